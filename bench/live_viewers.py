@@ -17,6 +17,8 @@ LONGEST_S = 60.0
 PING, PONG = 0x89, b"\x8a\x80" + bytes(4)
 TICK_BYTES = 64
 """Shorter messages are only heartbeats."""
+BUFFER = bytearray(1 << 16)
+"""Shared by all viewers. asyncio would allocate 256 KiB for each read, which takes longer than the server's write."""
 
 
 def header(data: bytes, at: int) -> tuple[int, int, int] | None:
@@ -28,7 +30,7 @@ def header(data: bytes, at: int) -> tuple[int, int, int] | None:
     return data[at], begin, short if short < 126 else int.from_bytes(data[at + 2 : begin])
 
 
-class Viewer(asyncio.Protocol):
+class Viewer(asyncio.BufferedProtocol):
     """Receives messages. `at` is when the first one arrived since the last request."""
 
     def __init__(self, path: str, word: bytes) -> None:
@@ -47,7 +49,11 @@ class Viewer(asyncio.Protocol):
         self.transport = transport
         transport.write((head + key).encode())
 
-    def data_received(self, data: bytes) -> None:
+    def get_buffer(self, _size: int) -> bytearray:
+        return BUFFER
+
+    def buffer_updated(self, size: int) -> None:
+        data = bytes(BUFFER[:size])
         if not self.opened.done():
             assert data.startswith(b"HTTP/1.1 101"), data[:200]
             self.opened.set_result(None)

@@ -1,7 +1,8 @@
 """A change on 1,000 open pages.
 
-A cluster goes down or recovers, and its event, its row and the head of the overview reach all pages. A bare aiohttp
-server sends as many bytes.
+A cluster goes down or recovers: the time until one process with all viewers has read the cluster's row of the overview,
+or its lane of the timeline. The CPU time includes the updates that follow, such as the recorded event. A bare aiohttp
+server sends as many bytes as the row's message has.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from bench.processes import sampled
 from bench.results import Figures, Measured, alternate
 
 VIEWERS = 1000
-PATH = "/live?page=/frame&page=/"
+OVERVIEW, TIMELINE = ("/", 'id="cluster-c0"'), ("/timeline", 'id="lane-c0"')
+"""Pages, each with the text in the message that shows the change."""
 UNITS = {"median": "ms", "p99": "ms", "CPU": "ms"}
 
 
@@ -40,10 +42,11 @@ class Process:
 class Side:
     """A server and its viewers. With a `size`, it's the bare server."""
 
-    def __init__(self, stack: ExitStack, size: int = 0) -> None:
+    def __init__(self, stack: ExitStack, page: str, text: str, size: int = 0) -> None:
         self.size = size
         self._server = Process(stack, "bench.live_server", str(size))
-        self._viewers = Process(stack, "bench.live_viewers", self._server.read()[0], str(VIEWERS), PATH)
+        port, path = self._server.read()[0], f"/live?page=/frame&page={page}"
+        self._viewers = Process(stack, "bench.live_viewers", port, str(VIEWERS), path, text)
         self._viewers.read()
 
     def change(self) -> Figures:
@@ -59,7 +62,8 @@ class Side:
 
 def measure(runs: int) -> Measured:
     with ExitStack() as stack:
-        zkdash = Side(stack)
-        zkdash.change()
-        bare = Side(stack, zkdash.size)
-        return alternate({"zkdash": zkdash.change, "bare aiohttp": bare.change}, 2 * runs)
+        overview, timeline = Side(stack, *OVERVIEW), Side(stack, *TIMELINE)
+        overview.change()
+        bare = Side(stack, "/", "x", overview.size)
+        ways = {"zkdash": overview.change, "zkdash, timeline": timeline.change, "bare aiohttp": bare.change}
+        return alternate(ways, 2 * runs)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 
@@ -18,6 +18,7 @@ from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.components import lanes
 from zkdash.web.components.lanes import MOST, by_cluster, lane_of, swimlane
 from zkdash.web.core import Dashboard, SitePart
+from zkdash.web.core.elements import is_update
 from zkdash.web.core.failures import if_readable
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.time_range import TimelineQuery
@@ -32,6 +33,9 @@ KEPT_ROWS = 1000
 PAGE = 100
 """The number of events per page."""
 UNREADABLE = "The database can't be read, so past events are missing here. The current states are correct."
+RECORDS = "Event.recorded!", "Incident.changed!", "Clusters.changed!"
+"""The messages after which a view must be read again."""
+KEPT_VIEWS, KEPT_MS = 100, MINUTE_MS
 TIMELINE: web.AppKey[TimelineViews] = web.AppKey("timeline")
 
 
@@ -43,6 +47,14 @@ class TimelineViews(SitePart):
         self._draw = lru_cache(KEPT_ROWS)(draw_row)
         self._lanes: dict[object, tuple[object, Markup]] = {}
         """The rendered lanes, each with the value that changes with its content."""
+        self._views: dict[tuple[TimelineQuery, Permissions], TimelineView] = {}
+        """What open pages have read since the last record, so that a new state doesn't wait for the database."""
+
+    def heard(self) -> Iterable[tuple[str, Callable[..., None]]]:
+        return ((message, self._forget) for message in RECORDS)
+
+    def _forget(self, *_: object) -> None:
+        self._views = {}  # a read that is in progress fills the old one
 
     # Reading
 
@@ -51,8 +63,15 @@ class TimelineViews(SitePart):
 
         If the database can't be read, it has only the current states, and `trouble` says why.
         """
-        read = await if_readable(self._dashboard, self._read(view, level))
-        return TimelineView(view, level, trouble=UNREADABLE) if read is None else read
+        kept = self._views if is_update() else {}
+        if (read := kept.get((view, level))) is None or not 0 <= now_ms() - read.at < KEPT_MS:
+            read = await if_readable(self._dashboard, self._read(view, level))
+        if read is None:
+            return TimelineView(view, level, trouble=UNREADABLE)
+        if len(kept) >= KEPT_VIEWS:
+            kept.clear()
+        kept[view, level] = read
+        return read
 
     async def _read(self, view: TimelineQuery, level: Permissions) -> TimelineView:
         now, seen = now_ms(), Visible(self._dashboard, level)
@@ -74,7 +93,7 @@ class TimelineViews(SitePart):
         segments = await seen.events.lanes(view.clusters or seen.clusters.names(), since, until)
         wanted = IncidentFilter(clusters=view.clusters, since=since, until=until)
         incidents = by_cluster(await seen.alerts.page(wanted, MOST))
-        return TimelineView(view, level, rows, len(events) > PAGE, segments, incidents)
+        return TimelineView(view, level, rows, len(events) > PAGE, segments, incidents, at=now)
 
     def lanes(self, shown: TimelineView) -> Markup:
         """Render all lanes of a view with their axis."""
@@ -129,7 +148,7 @@ def draw_row(event: Event, label: str, incident_id: int | None) -> Markup:
 class TimelineView:
     """A view with its content for one visibility level.
 
-    `rows` are rendered events by id. `more`: whether there are older events.
+    `rows` are rendered events by id. `more`: whether there are older events. `at`: when it was read (UTC ms).
     """
 
     view: TimelineQuery
@@ -139,6 +158,7 @@ class TimelineView:
     segments: Mapping[str, Sequence[LaneSegment]] = field(default_factory=dict)
     incidents: Mapping[str, Sequence[Incident]] = field(default_factory=dict)
     trouble: str = ""
+    at: int = 0
 
     @property
     def oldest(self) -> int | None:

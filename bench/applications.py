@@ -22,7 +22,8 @@ from zkdash.apps.application import Application, application_types
 from zkdash.apps.reading import ApplicationReader
 from zkdash.apps.service import understand
 from zkdash.config.clusters import ClusterConfig
-from zkdash.znodes.reader import EVERYTHING, ClusterReader
+from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.crawl import crawl
 from zkdash.zookeeper.watches import ChangeKind, ZnodeChange

@@ -1,7 +1,7 @@
 """Start with 50 clusters.
 
-The time from the start of the process until the overview is complete, beside a process that imports the same
-libraries and serves an empty page.
+The time from the start of the process until the overview is complete, beside a process that imports only
+zkdash's largest libraries and serves an empty page.
 """
 
 from __future__ import annotations
@@ -22,7 +22,9 @@ CLUSTERS = 50
 UNITS = {"first page": "s", "CPU": "s", "all connected": "s"}
 EMPTY = """
 import sys
-import zkdash.app, zkdash.web.app
+import gc
+gc.disable()
+import aiosqlite, asab, jinja2, kazoo.client, prometheus_client, sqlalchemy.ext.asyncio
 from aiohttp import web
 async def page(request): return web.Response()
 app = web.Application()
@@ -59,4 +61,4 @@ def _shows(port: int) -> bool:
 def measure(runs: int) -> Measured:
     with ZooKeeperServer(config={"maxClientCnxns": "0"}) as server:
         make_roots(server.address, CLUSTERS)
-        return alternate({"zkdash": lambda: of_zkdash(server.address), "imports and an empty page": of_imports}, runs)
+        return alternate({"zkdash": lambda: of_zkdash(server.address), "libraries and an empty page": of_imports}, runs)

@@ -1,7 +1,8 @@
 """Changes of clusters' states.
 
-50 clusters go down and recover in turn, 100 times a second, with one open page: the delay until each change is
-committed, and its cost. The comparison writes one row in a transaction of its own, with the same settings of SQLite.
+50 clusters go down and recover in turn, 100 times a second, with and without an open overview: the delay until each
+change is committed, and its cost. The comparison writes one row in a transaction of its own, with the same settings of
+SQLite.
 """
 
 from __future__ import annotations
@@ -43,11 +44,11 @@ def figures(took: list[float], cpu_s: float) -> Figures:
     return {"median": took[len(took) // 2], "p99": took[len(took) * 99 // 100], "CPU": 1000 * cpu_s / len(took)}
 
 
-async def of_zkdash() -> Figures:
+async def of_zkdash(*pages: str) -> Figures:
     with tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder:
         async with running_site(Path(folder), *(f"c{number}" for number in range(CLUSTERS))) as site:
-            viewer = await site.listen("/", "/frame")
-            reading = asyncio.create_task(_read(viewer))
+            viewers = [await site.listen(*pages)] if pages else []
+            reading = asyncio.gather(*map(_read, viewers))
             began_at: dict[str, deque[float]] = defaultdict(deque)
             took: list[float] = []
 
@@ -72,8 +73,9 @@ async def of_zkdash() -> Figures:
             while len(took) < count:  # noqa: ASYNC110 - an event for each would be measured with it
                 await asyncio.sleep(0.005)
             measured = figures(took, time.process_time() - cpu)
-            reading.cancel()
-            await viewer.close()
+            for viewer in viewers:
+                await viewer.close()
+            await reading
             return measured
 
 
@@ -110,7 +112,7 @@ async def of_sqlite() -> Figures:
             return measured
 
 
-WAYS = {"zkdash": of_zkdash, "SQLite, a row each": of_sqlite}
+WAYS = {"zkdash": partial(of_zkdash, "/", "/frame"), "zkdash, no open page": of_zkdash, "SQLite, a row each": of_sqlite}
 
 
 def in_its_own_process(name: str) -> Figures:

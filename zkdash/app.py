@@ -41,7 +41,7 @@ from zkdash.sessions.service import SessionService
 from zkdash.store import Store, incidents
 from zkdash.store.errors import StoreUnavailable
 from zkdash.timeline.service import EventService
-from zkdash.web.app import WebServer
+from zkdash.web.server import WebServer
 from zkdash.zookeeper.addresses import lookups_running
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.states import Severity
@@ -152,14 +152,14 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
 
         self._to_stop.append(self.clusters.stop)
 
-        self.changes = ServerStateLog(self, self.store)
+        self.server_states = ServerStateLog(self, self.store)
         self.history = HistoryService(self, self.store, self.config.store.samples)
         self.recorder = RecorderService(self, self.store, self.events)
         self._to_stop.append(self._stop_recording)
         self._to_stop.append(self.history.stop)
 
         try:
-            restarts = await self.changes.restarts_since(now_ms() - LONGEST_MS)
+            restarts = await self.server_states.restarts_since(now_ms() - LONGEST_MS)
         except StoreUnavailable as error:
             raise StartError(f"can't read which servers have restarted: {error}") from error
         self.ensemble = EnsembleService(self, self.clusters, hold=self.alerts.hold, restarts=restarts)
@@ -217,7 +217,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         await self.alerts.start_sending(alongside=alongside)
         await self.history.stop()
         await self.history.start()
-        for service in (self.changes, self.sessions, self.recorder):
+        for service in (self.server_states, self.sessions, self.recorder):
             await service.start()
             self._recording.append(service.stop)
         self._close_others()

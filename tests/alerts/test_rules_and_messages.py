@@ -288,7 +288,7 @@ def test_test_message_says_that_nothing_is_wrong() -> None:
 @pytest.mark.slow
 @given(st.text(), st.integers(), st.none() | st.integers(-(2**63), 2**63 - 1))
 def test_message_can_contain_any_reason_and_time(reason: str, at: int, session_id: int | None) -> None:
-    one = Event(7, "a", at, *(lost("a").kind, lost("a").cause), reason=reason, session_id=session_id)
+    one = Event("a", at, lost("a").kind, lost("a").cause, id=7, reason=reason, session_id=session_id)
     context = Context({7: one}, {3: [one]}, ClusterNames(lambda _: reason))
     told = build_message(DeliveryKind.FIRING, [incident()], "ops", at, context)
     assert json.loads(told.encode())["data"]["reason"] == reason

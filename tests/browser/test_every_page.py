@@ -145,6 +145,13 @@ def test_page_is_accessible_at_every_width_without_scripts_and_with_a_strict_csp
     assert violations(same_page, last_look=True) == {}
 
 
+def test_folded_cells_have_their_labels_on_a_phone(site: ZkDashProcess, same_page: Page) -> None:
+    same_page.set_viewport_size({"width": 360, "height": 740})
+    same_page.goto(site.url("/clusters/prod/clients/127.0.0.1"))
+    port = same_page.locator(".folds tbody th").first
+    assert port.evaluate("cell => getComputedStyle(cell, '::before').content") == '"Port"'
+
+
 def test_charts_without_data_say_so(site: ZkDashProcess, same_page: Page) -> None:
     same_page.goto(site.url("/clusters/gone/charts"))
     expect(same_page.get_by_role("main")).to_contain_text("No data in this time")

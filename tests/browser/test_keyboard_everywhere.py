@@ -68,8 +68,8 @@ def test_shortcuts_lead_from_any_page_to_any_other(site: ZkDashProcess, same_pag
     expect(same_page).to_have_url(re.compile("/clusters/prod/servers/"))
     tab_to(same_page, "Production", "Shift+Tab")
 
-    general = {place.keys: place.href for place in items(Menu.MAIN, Menu.OTHERS) if " " in place.keys}
-    own = {place.keys: place.href for place in of_cluster("prod")}
+    general = {place.shortcut: place.href for place in items(Menu.MAIN, Menu.OTHERS) if " " in place.shortcut}
+    own = {place.shortcut: place.href for place in of_cluster("prod")}
     more = {"u": "/clusters/prod", "]": "/clusters/gone", "[": "/clusters/gone"}
     same_page.evaluate(RECORD_LINKS)
     keys(same_page, "".join(general | own | more).replace(" ", ""))

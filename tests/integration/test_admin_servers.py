@@ -1,9 +1,10 @@
-"""Several servers on one host that share the guessed address of an AdminServer."""
+"""Real AdminServers, and servers on one host that share the guessed address of one."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -14,7 +15,9 @@ from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.demo import free_port
 from zkdash.ensemble.verdict import Health
-from zkdash.zookeeper.admin import FailureReason, Transport
+from zkdash.sessions.known import KnownSessions
+from zkdash.zookeeper.admin import Command, CommandAnswer, CommandTarget, FailureReason, Transport
+from zkdash.zookeeper.admin.commands import ask
 
 pytestmark = pytest.mark.zookeeper
 
@@ -72,3 +75,18 @@ async def test_the_admin_server_of_another_port_for_tls_is_refused(
 
             await until(lambda: FailureReason.FOREIGN_ADMIN_SERVER in reasons())
             assert not any(sample.way is Transport.ADMIN for sample in probing.samples)
+
+
+@pytest.mark.parametrize("way", [Transport.WORD, Transport.ADMIN])
+async def test_counter_of_expired_sessions_is_found_in_both_forms(
+    secure: tuple[ZooKeeperServer, int], way: Transport
+) -> None:
+    server, admin = secure[0], secure[0].admin_url if way is Transport.ADMIN else ""
+    answer = await ask(
+        CommandTarget("zk1", "127.0.0.1", server.client_port, "127.0.0.1", admin, guessed=False), Command.MNTR
+    )
+    assert isinstance(answer, CommandAnswer)
+    assert answer.way is way
+    with mock.patch.object(KnownSessions, "count_expired") as counted:
+        KnownSessions().add([answer], answer.at)
+    counted.assert_called_once_with("zk1", 0, answer.at)

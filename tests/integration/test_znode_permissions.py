@@ -8,8 +8,6 @@ import gzip
 import json
 import re
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -19,51 +17,15 @@ from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from tests.conftest import Tree
 from tests.support.deadlines import patience_s
+from tests.support.people import Door, grant, may
 from tests.support.site import Site, running_site
 from tests.support.systems import SECRETS, YARN_KEY, znodes_of_systems
-from tests.support.watching import watched
-from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Person, Role
-from zkdash.access.service import AccessService
+from tests.support.watching import looking_at, watched
+from zkdash.access.permissions import OPERATOR_OF_ALL, Person, Role
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 SECRET = "hunter2-xyzzy"
 HIDDEN = ("zqvault", "zqplanted")
-
-
-class Door:
-    """An AccessService that identifies everybody as the person that the test sets."""
-
-    def __init__(self, real: AccessService) -> None:
-        self.real = real
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.real, name)
-
-    person = Person(OPERATOR_OF_ALL)
-
-    async def identify(self, _request: Any) -> Person | None:
-        return self.person
-
-    def holds(self, _person: Person) -> bool:
-        return True
-
-
-def may(*grants: Grant) -> Person:
-    return Person(Permissions(frozenset(grants)), "ada", via="basic")
-
-
-def grant(role: Role | None = Role.VIEWER, *paths: str, unmask: bool = False) -> Grant:
-    return Grant("one", role, users=("*",), paths=paths or ("/",), unmask=unmask)
-
-
-@asynccontextmanager
-async def looking_at(tmp_path: Path, tree: Tree, **masking: Any) -> AsyncIterator[Site]:
-    """A site that watches a real tree as the cluster "prod"."""
-    async with running_site(tmp_path) as site:
-        site.bus.config = replace(site.bus.config, masking=replace(site.bus.config.masking, **masking))
-        site.bus.access = Door(site.bus.access)
-        async with watched(site, "prod", tree):
-            yield site
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -343,6 +305,10 @@ async def test_hidden_children_are_not_counted(site: Site) -> None:
     site.bus.access.person = DENIED
     answer = await (await site.client.get("/api/v1/clusters/prod/znodes?path=/apps")).json()
     assert (answer["stat"]["num_children"], [child["name"] for child in answer["children"]]) == (2, ["plain", "shop"])
+    row = re.search(r"<tr>.*>apps</a>.*", await site.text("/clusters/prod/znodes/?tab=children"))
+    assert row is not None
+    assert re.findall(r'"table__number">([^<]*)', row[0])[0] == "2"
+    assert "2 children" in await site.text("/clusters/prod/znodes/?tree=more")
 
 
 @pytest.mark.parametrize("way", ["clients", "holder?path=/apps/shop", "watchers?path=/apps/shop"])

@@ -81,3 +81,10 @@ async def test_the_pictures_have_a_history(tmp_path: Path) -> None:
     with sqlite3.connect(tmp_path / "zkdash.sqlite") as database:
         recorded = {name for (name,) in database.execute("SELECT DISTINCT cluster FROM events")}
     assert recorded == {*LABELS}
+
+
+def test_architecture_lists_all_messages_on_the_bus() -> None:
+    source = "".join(file.read_text() for file in (ROOT / "zkdash").rglob("*.py"))
+    own = set(re.findall(r'"((?!Application\.)[A-Z]\w+\.\w+!)"', source))  # the others are asab's, or states
+    listed = set(re.findall(r"`([A-Z]\w+\.\w+!)`", (ROOT / "docs" / "architecture.md").read_text()))
+    assert own == listed

@@ -63,8 +63,8 @@ def ada(site: ZkDashProcess, same_page: Page) -> Page:
 def test_every_shortcut_works_on_every_page(site: ZkDashProcess, ada: Page) -> None:
     """Each page is opened by its shortcut on the page before it."""
     places = items(Menu.MAIN, Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
-    general = {place.keys: place.href for place in places if " " in place.keys}
-    own = {place.keys: place.href for place in of_cluster("prod")}
+    general = {place.shortcut: place.href for place in places if " " in place.shortcut}
+    own = {place.shortcut: place.href for place in of_cluster("prod")}
     neighbours = {"]": "/clusters/gone", "[": "/clusters/gone"}
     opened = own | {shortcut: href for shortcut, href in general.items() if href != WALL}
     ada.goto(site.url("/clusters/prod"))

@@ -91,7 +91,7 @@ async def following(
     async def fires() -> tuple[Any, ...]:
         return firing
 
-    bus.changes = SimpleNamespace(between=between)
+    bus.server_states = SimpleNamespace(between=between)
     service = SessionService(bus, store, RuleLog(recorded.append, fires, now=clock.now))
     await service.load()
     await service.start()

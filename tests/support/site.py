@@ -35,7 +35,7 @@ from zkdash.recorder.service import RecorderService
 from zkdash.replicas.service import ReplicaService
 from zkdash.store import Store
 from zkdash.timeline.service import EventService
-from zkdash.web.app import make_site
+from zkdash.web.app import site_of
 from zkdash.zookeeper.states import (
     NOT_CHECKED,
     ClusterStatus,
@@ -240,16 +240,16 @@ async def running_site(
     await bus.events.start()
     bus.alerts = AlertService(bus, store, bus.events, routes)
     await bus.alerts.start()
-    bus.ensemble, bus.changes = Ensembles(bus), ServerStateLog(bus, store)
+    bus.ensemble, bus.server_states = Ensembles(bus), ServerStateLog(bus, store)
     bus.apps = ApplicationService(bus)
     bus.history = HistoryService(bus, store, SamplesConfig())
-    await bus.changes.start()
+    await bus.server_states.start()
     await bus.history.start()
     bus.recorder = RecorderService(bus, store, bus.events)
     await bus.recorder.start()
     bus.replicas = lone_replica(store)
     await bus.replicas.start()
-    client = TestClient(TestServer(make_site(bus)))
+    client = TestClient(TestServer(site_of(bus).app))
     site = Site(bus, client)
     try:
         await client.start_server()
@@ -262,7 +262,7 @@ async def running_site(
         await client.close()
         await bus.recorder.stop()
         await bus.history.stop()
-        await bus.changes.stop()
+        await bus.server_states.stop()
         await bus.alerts.stop()
         await bus.events.stop()
         await access_service.stop()

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 from tests.conftest import Tree
-from tests.support.site import Site
+from tests.support.people import Door
+from tests.support.site import Site, running_site
 from tests.support.until import until
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper.container import ClusterContainer
@@ -18,7 +21,7 @@ from zkdash.zookeeper.container import ClusterContainer
 async def watched(site: Site, name: str, tree: Tree, below: str = "", **options: Any) -> AsyncIterator[None]:
     """Let the site watch a test's tree, or one of its paths, as a cluster with this name."""
     host, _, port = tree.server.address.partition(":")
-    config = ClusterConfig(name, ((host, int(port)),), path=tree.root + below, **options)
+    config = ClusterConfig(name, ((host, int(port)),), path=tree.root + below, **{"admin": ()} | options)
     container = ClusterContainer(SimpleNamespace(App=site.bus, ProactorService=None), config)  # type: ignore[arg-type]  # all it needs
     container.start()
     site.bus.clusters.all[name] = container
@@ -28,3 +31,13 @@ async def watched(site: Site, name: str, tree: Tree, below: str = "", **options:
         yield
     finally:
         await container._stop()
+
+
+@asynccontextmanager
+async def looking_at(tmp_path: Path, tree: Tree, **masking: Any) -> AsyncIterator[Site]:
+    """Run a site that watches a real tree as the cluster "prod". Its visitor is `site.bus.access.person`."""
+    async with running_site(tmp_path) as site:
+        site.bus.config = replace(site.bus.config, masking=replace(site.bus.config.masking, **masking))
+        site.bus.access = Door(site.bus.access)
+        async with watched(site, "prod", tree):
+            yield site

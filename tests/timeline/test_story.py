@@ -18,7 +18,7 @@ LEADING = {"zk1": ServerState.FOLLOWER, "zk2": ServerState.LEADER, "zk3": Server
 
 
 def moved(at_s: float, cause: Cause, before: State, after: State, server: str = "zk1") -> Event:
-    return Event(1, "prod", T0 + round(at_s * 1000), EventKind.STATE, cause, before, after, 1, server, 5_000)
+    return Event("prod", T0 + round(at_s * 1000), EventKind.STATE, cause, before, after, 1, server, 5_000, id=1)
 
 
 SUSPENDED = moved(0, Cause.CONNECTION_LOST, State.CONNECTED, State.SUSPENDED)

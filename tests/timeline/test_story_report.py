@@ -132,7 +132,7 @@ def sources(paths: tuple[str, ...] = (), later: Sequence[Event] = (LOST, BACK)) 
 
     return SimpleNamespace(
         events=SimpleNamespace(find=find, lanes=lanes, about=nothing),
-        changes=SimpleNamespace(between=nothing),
+        server_states=SimpleNamespace(between=nothing),
         history=SimpleNamespace(series=series),
         clusters=SimpleNamespace(get=lambda _: None, together=lambda name: paths if name in paths else (name,)),
     )

@@ -22,8 +22,7 @@ from zkdash.config.access import AccessConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
-from zkdash.web import app
-from zkdash.web.app import ConnectionLimits, listen, max_connections
+from zkdash.web.server import ConnectionLimits, listen, max_connections
 
 PAGE = bytes(20_000_000)
 Opened = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -77,7 +76,7 @@ async def ended(reader: asyncio.StreamReader) -> bool:
 @pytest.mark.slow
 @pytest.mark.parametrize("sent", [b"", b"GET / HTTP/1.1\r\n", b"GET / HTTP/1.1\r\nHost: localhost\r\nCookie: a"])
 async def test_half_open_request_is_closed_after_deadline(monkeypatch: pytest.MonkeyPatch, sent: bytes) -> None:
-    monkeypatch.setattr(app, "IDLE_S", 0.2)
+    monkeypatch.setattr("zkdash.web.server.IDLE_S", 0.2)
     async with serving(config_with()) as (limits, connect):
         reader, _ = await connect(sent)
         assert await ended(reader)
@@ -85,7 +84,7 @@ async def test_half_open_request_is_closed_after_deadline(monkeypatch: pytest.Mo
 
 
 async def test_sending_slowly_does_not_extend_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(app, "IDLE_S", 0.2)
+    monkeypatch.setattr("zkdash.web.server.IDLE_S", 0.2)
     async with serving(config_with()) as (_, connect):
         reader, writer = await connect(b"GET / HTTP/1.1\r\n")
 
@@ -102,7 +101,7 @@ async def test_sending_slowly_does_not_extend_the_deadline(monkeypatch: pytest.M
 @pytest.mark.slow
 @pytest.mark.skipif(not hasattr(socket, "TCP_USER_TIMEOUT"), reason="only Linux has this option")
 async def test_client_that_reads_nothing_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(app, "UNREAD_S", 0.5)
+    monkeypatch.setattr("zkdash.web.server.UNREAD_S", 0.5)
     async with serving(config_with()) as (limits, connect):
         reader, _ = await connect(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
         assert await reader.readline() == b"HTTP/1.1 200 OK\r\n"  # the reader buffers 2 KiB and then stops reading

@@ -16,7 +16,7 @@ from tests.support.http import request
 from tests.support.site import Site, running_site
 from zkdash.common import StartError
 from zkdash.config.web import WebConfig
-from zkdash.web.app import WebServer, load_templates, why
+from zkdash.web.server import WebServer, load_templates, why
 
 
 async def server_of(site: Site, *listen: tuple[str, int]) -> WebServer:
@@ -70,7 +70,7 @@ async def test_loading_templates_leaves_most_of_the_time_to_others(monkeypatch: 
     """If it didn't, storing an event after a start would take many seconds on a busy machine."""
     compile_s, rests = 0.02, AsyncMock()
     templates = SimpleNamespace(list_templates=lambda: ["a", "b"], get_template=lambda _: time.sleep(compile_s))
-    monkeypatch.setattr("zkdash.web.app.environment", lambda: templates)
+    monkeypatch.setattr("zkdash.web.server.environment", lambda: templates)
     monkeypatch.setattr("zkdash.common.tasks.asyncio", SimpleNamespace(sleep=rests))
     await load_templates()
     assert [rest.args[0] >= 4 * compile_s for rest in rests.await_args_list] == [True, True]

@@ -22,7 +22,8 @@ from zkdash.znodes.holders import (
     holder_report,
     watcher_report,
 )
-from zkdash.znodes.reader import EVERYTHING, ClusterReader
+from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper import addresses, members
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, CommandTarget, FailureReason, Transport
 from zkdash.zookeeper.members import members_of

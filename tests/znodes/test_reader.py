@@ -12,7 +12,8 @@ from kazoo.protocol.states import ZnodeStat
 from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.web import MaskingConfig
-from zkdash.znodes.reader import EVERYTHING, UNSEEN, ClusterReader
+from zkdash.znodes.reader import UNSEEN, ClusterReader
+from zkdash.znodes.unrestricted import EVERYTHING
 
 TREE = {"/": ["apps", "other"], "/apps": ["hidden", "shop"], "/apps/shop": [], "/apps/hidden": [], "/other": []}
 SECRET = b'{"password": "hunter2-xyzzy"}'

@@ -88,22 +88,17 @@ async def start_session(
 ) -> tuple[Session, str]:
     """Start a session for an authenticated user, and end this browser's previous one."""
     old = access.session_of(request)
-    made = await access.sessions.begin(
-        name,
-        groups,
-        via,
-        stamp=stamp,
-        address=request.remote or "",
-        agent=request.headers.get("User-Agent", ""),
-        lifetime_s=access.config.lifetime_s,
+    address, agent = request.remote or "", request.headers.get("User-Agent", "")
+    session, cookie = await access.sessions.begin(
+        name, groups, via, stamp=stamp, address=address, agent=agent, lifetime_s=access.config.lifetime_s
     )
-    name = made[0].who
+    name = session.who
     over = access.sessions.of(name)[MOST_SESSIONS:]
     if old is not None or over:
         await access.end([*over, *([old] if old is not None else [])])
     await access.regroup(name, via, groups)
-    await access.audit.record("sign-in", access.person_of(made[0]), address=request.remote or "")
-    return made
+    await access.audit.record("sign-in", access.person_of(session), address=address)
+    return session, cookie
 
 
 def shown(name: str) -> str:

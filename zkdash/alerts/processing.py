@@ -236,16 +236,15 @@ async def acknowledge(
     if row is None or not (first := of_row(Incident, row)).is_open:
         raise LookupError(f"there is no open incident {incident_id}")
     clusters = {first.cluster, *names.together(first.cluster)}
-    covered = [
-        each.id
-        for each in [of_row(Incident, row) for row in (await incident_rows.tracked(connection, clusters))[1]]
-        if is_covered(each, first, names)
-        and any(map(operates, names.of(each)))
-        and (each.acknowledged_at is not None if at is None else each.acknowledged_at in (None, first.acknowledged_at))
-    ]
-    ids = {incident_id, *covered}
+    _, open_rows = await incident_rows.tracked(connection, clusters)
+    ids = {incident_id}
+    for other in (of_row(Incident, row) for row in open_rows):
+        was_at = other.acknowledged_at
+        may_change = was_at is not None if at is None else was_at in (None, first.acknowledged_at)
+        if may_change and is_covered(other, first, names) and any(map(operates, names.of(other))):
+            ids.add(other.id)
     rows = await incident_rows.acknowledge_incidents(connection, ids, at, by, note)
-    changed = [of_row(Incident, each) for each in rows]
+    changed = [of_row(Incident, row) for row in rows]
     await incident_rows.wake_notifications(connection, ids)
     return sorted(changed, key=lambda incident: (incident.id != incident_id, incident.id))
 
@@ -284,11 +283,11 @@ async def resend(
     if before.state is DeliveryState.SENT:
         number = 1 + await delivery_rows.last_number(connection)
         again = new_delivery(number, before.kind, before.route, before.payload, now)
-        made = replace(again, incident_id=before.incident_id, event_id=before.event_id, cluster=before.cluster)
-        contents = [{**row, "delivery_id": made.id} for row in await delivery_rows.contents_of(connection, before.id)]
-        await delivery_rows.add(connection, [made.row], contents)
+        queued = replace(again, incident_id=before.incident_id, event_id=before.event_id, cluster=before.cluster)
+        contents = [{**row, "delivery_id": queued.id} for row in await delivery_rows.contents_of(connection, before.id)]
+        await delivery_rows.add(connection, [queued.row], contents)
     else:
         # A failed delivery is retried for another day with the same id: the receiver may have accepted it already.
-        made = replace(before, state=DeliveryState.PENDING, next_try_at=now, created_at=now, refusals=0)
-        await delivery_rows.make_pending(connection, made.id, now)
-    return before, made
+        queued = replace(before, state=DeliveryState.PENDING, next_try_at=now, created_at=now, refusals=0)
+        await delivery_rows.make_pending(connection, queued.id, now)
+    return before, queued

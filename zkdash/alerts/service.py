@@ -271,12 +271,12 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         Raises LookupError if there is no such delivery or its route has been removed.
         """
         routes = {route.name for route in self.settings.routes}
-        before, made = await self._store.write(processing.resend, delivery_id, routes, self._now())
+        before, queued = await self._store.write(processing.resend, delivery_id, routes, self._now())
         L.log(NOTICE, "Delivery resent.", struct_data={"delivery": delivery_id, "by": by})
-        if before.id == made.id:
+        if before.id == queued.id:
             self._counts[before.state] -= 1
-        self._on_created(made)
-        return made
+        self._on_created(queued)
+        return queued
 
     def hold(self, reason: str | None) -> None:
         """Hold back all alerts for at most 5 minutes, because zkdash may have a problem. None ends the hold."""

@@ -23,7 +23,8 @@ from zkdash.apps.reading import ApplicationReader, Follower
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import Service, Work
-from zkdash.znodes.reader import EVERYTHING, ClusterReader
+from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 from zkdash.zookeeper.container import watch
@@ -186,9 +187,7 @@ class ApplicationService(Service):
 
     def reads(self, container: ClusterContainer) -> BulkReads:
         """Return an object that reads all of a cluster's znodes, with secrets masked."""
-        reads = ClusterReader(container, EVERYTHING, self.App.config.masking).bulk()
-        reads.beside_crawls = True
-        return reads
+        return ClusterReader(container, EVERYTHING, self.App.config.masking).bulk(beside_crawls=True)
 
     async def _refresh(self, container: ClusterContainer, state: _Cluster) -> None:
         """Look for the cluster's applications, and read those that no follower keeps current."""

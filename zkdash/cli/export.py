@@ -29,7 +29,8 @@ from zkdash.recorder.service import RecordedChanges
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 from zkdash.znodes.export import ExportOptions, export, export_known
-from zkdash.znodes.reader import EVERYTHING, ClusterReader
+from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.znodes.walk import TreeWalk
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
 from zkdash.zookeeper.service import temporary_container

@@ -313,11 +313,11 @@ def _is_out_of_step(behind: tuple[Sample, Sample | None], ahead: tuple[Sample, S
     an old zxid for longer. So only an older epoch counts, or a leader that is behind. A leader's own zxid isn't
     meaningful before its first transaction.
     """
-    (now, before), (its_now, its_before) = behind, ahead
-    if before is None or its_before is None or None in (now.zxid, before.zxid, its_now.zxid, its_before.zxid):
+    (now, before), (ahead_now, ahead_before) = behind, ahead
+    if before is None or ahead_before is None or None in (now.zxid, before.zxid, ahead_now.zxid, ahead_before.zxid):
         return False
-    zxid, had = now.zxid or 0, its_before.zxid or 0
-    restored = zxid < (before.zxid or 0) or (its_now.zxid or 0) < had
+    zxid, had = now.zxid or 0, ahead_before.zxid or 0
+    restored = zxid < (before.zxid or 0) or (ahead_now.zxid or 0) < had
     if restored or not had & COUNTER or zxid >= had:
         return False
     return not sure or zxid >> 32 < had >> 32 or now.role is before.role is ServerRole.LEADER

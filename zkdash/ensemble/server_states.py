@@ -195,15 +195,15 @@ def state_periods(
     for change in changes:
         by_server.setdefault(change.server, []).append(change)
     periods: dict[str, tuple[StatePeriod, ...]] = {}
-    for server, its_changes in by_server.items():
-        made: list[StatePeriod] = []
-        ends = [change.at for change in its_changes[1:]] + [until]
-        for change, end in zip(its_changes, ends, strict=True):
+    for server, of_server in by_server.items():
+        spans: list[StatePeriod] = []
+        ends = [change.at for change in of_server[1:]] + [until]
+        for change, end in zip(of_server, ends, strict=True):
             start = max(change.at, since)
             end = _known_until(watched, start, min(end, until))
             if end > start and change.now is not ServerState.NOT_PROBED:
-                made.append(StatePeriod(change.now, start, end))
-        periods[server] = tuple(made)
+                spans.append(StatePeriod(change.now, start, end))
+        periods[server] = tuple(spans)
     return periods
 
 

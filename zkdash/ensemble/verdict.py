@@ -219,8 +219,8 @@ def judge(
     leader = votes.leader if quorum is not False else None
     outside = {*groups.read_only, *groups.leaders, *(() if alone else groups.standalone)} - {leader}
     serving = {leader, *groups.followers, *groups.observers, *groups.standalone} - {None, *outside}
-    its_samples = {name: sample for name, sample in samples.items() if name not in groups.foreign}
-    its_facts = {name: config for name, config in facts.items() if name not in groups.foreign}
+    own_samples = {name: sample for name, sample in samples.items() if name not in groups.foreign}
+    own_facts = {name: config for name, config in facts.items() if name not in groups.foreign}
     # A load balancer isn't a server, but counts as one if no other server is known.
     own = [server for server in servers if server.name not in groups.foreign]
     total = sum(not server.balanced for server in own) + votes.nameless
@@ -255,10 +255,10 @@ def judge(
         at_least=at_least,
         contested=contested,
         losing=quorum is None and votes.outvoted,
-        skew=skew(its_samples),
-        drift=drift(its_facts),
-        lag=lag(leader, its_samples),
-        diverged=diverged(its_facts),
+        skew=skew(own_samples),
+        drift=drift(own_facts),
+        lag=lag(leader, own_samples),
+        diverged=diverged(own_facts),
     )
     missing = votes.in_quorum is not None and votes.in_quorum[1] < (votes.voters or 0)
     verdict = replace(verdict, health=_health(verdict, missing=missing))

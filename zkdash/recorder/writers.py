@@ -9,7 +9,8 @@ from dataclasses import dataclass
 
 from zkdash.recorder.changes import Operation
 from zkdash.znodes.holders import Holders, MissingAnswer, gaps_of
-from zkdash.znodes.reader import EVERYTHING, ClusterReader
+from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper.admin import Command, CommandAnswer
 from zkdash.zookeeper.admin.answers import ClientConnection, connections
 from zkdash.zookeeper.container import ClusterContainer

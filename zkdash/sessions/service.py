@@ -266,7 +266,7 @@ class SessionService(FiringRules):
                 followed.ignored |= {int(session["session_id"], 16) for session in stored}
             sessions = [session for session in list(known.by_id.values()) if session.id not in followed.ignored]
             since = min((session.silent for session in sessions if session.expired), default=now)
-            changes = await self.App.changes.between(cluster, since - KEPT_MS, now)
+            changes = await self.App.server_states.between(cluster, since - KEPT_MS, now)
             late_ms = round(1000 * max(followed.container.config.probe_every_s, followed.every_s))
             answers = {server: list(times) for server, times in known.answers.items()}
             settings = known.tick_ms, late_ms, int(followed.settings.get("max_client_cnxns", 0)), answers

@@ -55,15 +55,15 @@ async def find_views(
     connection: Connection, owner: str, limit: int, normalize: Callable[[str], str] = str
 ) -> list[Row]:
     """Return the saved views of the team and of `owner`: pinned views first, then sorted by name."""
-    mine = saved_views.c.owner.in_(["", *await spellings(connection, saved_views.c.owner, [owner], normalize)])
+    is_visible = saved_views.c.owner.in_(["", *await spellings(connection, saved_views.c.owner, [owner], normalize)])
     order = (saved_views.c.pinned.desc(), saved_views.c.name, saved_views.c.id)
-    return await fetch(connection, select(saved_views).where(mine).order_by(*order).limit(limit))
+    return await fetch(connection, select(saved_views).where(is_visible).order_by(*order).limit(limit))
 
 
 async def count_views(connection: Connection, owner: str, normalize: Callable[[str], str] = str) -> int:
     """Return the number of saved views that `owner` has; "" is the team."""
-    mine = saved_views.c.owner.in_(await spellings(connection, saved_views.c.owner, [owner], normalize))
-    query = select(func.count()).select_from(saved_views).where(mine)
+    is_owned = saved_views.c.owner.in_(await spellings(connection, saved_views.c.owner, [owner], normalize))
+    query = select(func.count()).select_from(saved_views).where(is_owned)
     return int((await connection.execute(query)).scalar_one())
 
 
@@ -130,8 +130,8 @@ async def change_groups(
     """Update the user's groups (JSON) in their sessions, tokens and share links."""
     for table, owner in ((sessions, sessions.c.who), (tokens, tokens.c.who), (shares, shares.c.made_by)):
         names = await spellings(connection, owner, [user], normalize)
-        mine = (owner.in_(names), table.c.via == via, table.c.groups != groups)
-        await connection.execute(update(table).where(*mine).values(groups=groups))
+        outdated = (owner.in_(names), table.c.via == via, table.c.groups != groups)
+        await connection.execute(update(table).where(*outdated).values(groups=groups))
 
 
 async def remove_rows(connection: Connection, table: Table, row_ids: Collection[str | int]) -> None:

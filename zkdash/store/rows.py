@@ -5,17 +5,16 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping
 from functools import cache
-from typing import Any, TypeAlias, TypeVar, get_args, get_type_hints
+from typing import Any, TypeAlias, TypeVar, cast, get_args, get_type_hints
 
 T = TypeVar("T")
 Row: TypeAlias = Mapping[Any, Any]
 """Column name -> value."""
 
 
-def words(value: object) -> dict[str, Any]:
-    """Convert a dataclass with slots to a row. Enums are replaced by their values."""
-    names: tuple[str, ...] = value.__slots__  # type: ignore[attr-defined]  # all these dataclasses have slots
-    return {name: getattr(field := getattr(value, name), "value", field) for name in names}
+def words(value: Any) -> dict[str, Any]:
+    """Convert a dataclass to a row. Enums are replaced by their values."""
+    return {name: getattr(field := getattr(value, name), "value", field) for name in value.__dataclass_fields__}
 
 
 def new_row(value: object) -> dict[str, Any]:
@@ -24,12 +23,11 @@ def new_row(value: object) -> dict[str, Any]:
 
 
 def of_row(kind: type[T], row: Row, **values: object) -> T:
-    """Create a dataclass with slots from a row. Additional columns are ignored, and `values` override columns.
+    """Create a dataclass from a row. Additional columns are ignored, and `values` override columns.
 
     Values of enum fields are converted to the enum.
     """
-    names: tuple[str, ...] = kind.__slots__  # type: ignore[attr-defined]  # as above
-    fields = {name: row[name] for name in names if name not in values}
+    fields = {name: row[name] for name in cast(Any, kind).__dataclass_fields__ if name not in values}
     for name, kind_of_enum in _enums(kind).items():  # type: ignore[arg-type]  # a type is hashable
         if fields.get(name) is not None:
             fields[name] = kind_of_enum(fields[name])

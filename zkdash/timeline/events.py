@@ -15,31 +15,18 @@ from typing import Any
 
 from zkdash.common.spans import span_words, spans_ms
 from zkdash.store.rows import Row, of_row, storable, words
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity, State, signed
+from zkdash.zookeeper.states import Cause, Observation, State, signed
 
 _LONGEST_TEXT = 2_000
 
 
-@dataclass(frozen=True, slots=True)
-class Event:
-    """An event in the log. Fields are as in `Observation`; `id` increases with every event."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Event(Observation):
+    """An observation in the log. `id` increases with every event."""
 
     id: int
-    cluster: str
-    at: int
-    kind: EventKind
-    cause: Cause
-    from_state: State | None = None
-    to_state: State | None = None
-    session_id: int | None = None
-    server: str | None = None
-    lasted_ms: int | None = None
-    reason: str = ""
     about: int | None = None
     """For a notice: the id of the transition that it belongs to."""
-    rule: str = ""
-    subject: str = ""
-    severity: Severity | None = None
 
 
 def row_of(observation: Observation, run_id: int, seq: int) -> dict[str, Any]:

@@ -100,7 +100,7 @@ class Sources(Protocol):
     """The services that provide the evidence."""
 
     events: EventService
-    changes: ServerStateLog
+    server_states: ServerStateLog
     history: HistoryService
 
     @property
@@ -127,7 +127,7 @@ async def explain(sources: Sources, event: Event, clusters: Collection[str], now
     hit = await sources.events.find(clusters=connected, since=start - HIT_MS, until=start + HIT_MS, limit=MANY)
     evidence = Evidence(
         episode=tuple(episode),
-        changes=tuple(await sources.changes.between(cluster, since, until)),
+        changes=tuple(await sources.server_states.between(cluster, since, until)),
         rules=tuple(reversed([event for event in around if event.kind is EventKind.RULE])),
         notices=tuple(reversed([notice for notice in around if notice.kind is EventKind.NOTICE])),
         others={name: ensembles[name] for name in connected},

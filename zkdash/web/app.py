@@ -1,69 +1,24 @@
-"""The website as an aiohttp application, and the web server with its connection limits."""
+"""The website as an aiohttp application, put together from its features."""
 
 from __future__ import annotations
-
-import asyncio
-import errno
-import functools
-import os
-import resource
-import socket
-import time
-from collections import Counter
-from typing import Any, cast
 
 from aiohttp import web
 
 from zkdash.access.permissions import RequiredRole
-from zkdash.access.service import is_among
-from zkdash.access.throttle import network_of
-from zkdash.common import StartError
-from zkdash.common.log import NOTICE, RepeatedWarning, get_logger
-from zkdash.common.tasks import rest_after
-from zkdash.config import Config
-from zkdash.config.web import WebConfig
 from zkdash.ensemble.clients import RequestCounts
 from zkdash.web import account, alerts, apps, changes, clusters, forecast, overview, sessions, sharing, timeline, znodes
 from zkdash.web import help as help_pages
 from zkdash.web import live as live_pages
 from zkdash.web.api import openapi as api
-from zkdash.web.core import HOLDERS, READER, REQUEST_COUNTS, Dashboard, assets, visibility
-from zkdash.web.core.assets import shipped
+from zkdash.web.core import CHILDREN, HOLDERS, REQUEST_COUNTS, Dashboard, actions, assets
 from zkdash.web.core.audit import UNMASKED, RecentUnmasking
 from zkdash.web.core.forms import MAX_BODY_BYTES
 from zkdash.web.core.middleware import MIDDLEWARES, add_security_headers
-from zkdash.web.core.rendering import environment
 from zkdash.web.core.site import Site
 from zkdash.web.core.urls import at, mount
 from zkdash.znodes.children import ChildrenReader
 from zkdash.znodes.holders import Holders
-from zkdash.zookeeper.addresses import server_name
 
-L = get_logger(__name__)
-IDLE_S = 20.0
-"""A connection is closed if no complete request head arrives for this long."""
-UNREAD_S = 30.0
-"""A connection is closed if the client reads none of the pending data for this long."""
-_malformed = RepeatedWarning(L, "Refused a request that can't be read as HTTP.")
-OWN_FILES = 250
-"""The number of open files that zkdash needs besides its connections to browsers and ZooKeeper."""
-IF_PROXY = "If all come from one address, and it's a proxy's, add it to [access] proxy_addresses."
-FEW = 10
-"""A tenth of all connections is reserved for addresses with fewer open connections than this, such as health checks."""
-BACKLOG = 128
-MAX_LINE_BYTES = 64 * 1024
-"""The maximum length of a URL. Percent-encoding makes a znode's path up to three times longer."""
-LIKELY_OWNERS = {2180: "another zkdash", 2181: "ZooKeeper", 8080: "ZooKeeper's AdminServer"}
-"""The programs that usually listen on these ports of a ZooKeeper host, for error messages."""
-OLD_PORT = 8080
-"""The port of versions before 1.0. The container also listens there, unless it shares a host with AdminServer."""
-LOAD_REST_TIMES, LOAD_REST_S = 4.0, 0.01
-"""How much longer zkdash rests than it took to load a template, and how long at least.
-
-Compiling one blocks the event loop, of which a transaction needs dozens of turns.
-"""
-STOP_S = 1.0
-"""How long zkdash waits for running requests when it stops."""
 FEATURES = (
     *(live_pages, api, overview, clusters, sessions, forecast, apps, changes, znodes, timeline, alerts, sharing),
     *(account, help_pages),
@@ -71,21 +26,16 @@ FEATURES = (
 """What the website consists of. Each has a function `setup(site)`, and is started in this order."""
 
 
-def make_site(dashboard: Dashboard) -> web.Application:
-    """Return the website as an aiohttp application, which starts and stops its background services."""
-    return site_of(dashboard).app
-
-
 def site_of(dashboard: Dashboard) -> Site:
     """Put the website together: each feature adds its pages and services."""
     mount(dashboard.config.web.base_path)
     site = Site(dashboard, web.Application(middlewares=MIDDLEWARES, client_max_size=MAX_BODY_BYTES))
-    site.app[READER], site.app[REQUEST_COUNTS] = ChildrenReader(), RequestCounts()
+    site.app[CHILDREN], site.app[REQUEST_COUNTS] = ChildrenReader(), RequestCounts()
     site.app[UNMASKED] = RecentUnmasking()
     site.serve(HOLDERS, Holders())
     for feature in FEATURES:
         feature.setup(site)
-    site.resource("/acts.css", visibility.stylesheet)
+    site.resource("/acts.css", actions.stylesheet)
     site.resource("/static/{version}/{path:.+}", assets.serve, RequiredRole.NOTHING)
     site.app.on_response_prepare.append(add_security_headers)
     if at(""):  # users are redirected to it
@@ -97,198 +47,3 @@ def site_of(dashboard: Dashboard) -> Site:
 async def below(_request: web.Request) -> web.Response:
     """GET / if base_path is set: redirect to the overview."""
     raise web.HTTPFound(at("/"))
-
-
-class WebServer:
-    """Serves the website on the configured addresses. `urls` are the URLs to open in a browser."""
-
-    def __init__(self, dashboard: Dashboard, config: WebConfig) -> None:
-        self._dashboard = dashboard
-        self._config = config
-        self._runner: web.AppRunner | None = None
-        self._limits = ConnectionLimits(dashboard, resource.getrlimit(resource.RLIMIT_NOFILE)[0])
-        self._listening: list[asyncio.Server] = []
-        self._loading: asyncio.Task[None] | None = None
-        self.urls: list[str] = []
-
-    async def start(self) -> None:
-        """Listen on every address. Raises StartError if one isn't available, or if static files are missing."""
-        shipped()
-        runner = web.AppRunner(make_site(self._dashboard), access_log=None, shutdown_timeout=STOP_S)
-        await runner.setup()
-        self._runner = runner
-        try:
-            for host, port in self._config.listen:
-                try:
-                    self._listening.append(await self._listen(cast(web.Server, runner.server), host, port))
-                except StartError as error:
-                    if port != OLD_PORT or not self._listening:
-                        raise
-                    L.warning("The port of earlier versions isn't available.", struct_data={"error": f"{error}"})
-        except BaseException:
-            await self.stop()
-            raise
-        sockets = [listener for listening in self._listening for listener in listening.sockets]
-        self.urls = [url_of(*listener.getsockname()[:2]) for listener in sockets]
-        self._loading = asyncio.create_task(load_templates(), name="zkdash: load templates")
-        for url in self.urls:
-            L.log(NOTICE, "Open in a browser.", struct_data={"url": url})
-
-    async def stop(self) -> None:
-        """Stop listening, close the websockets and let running requests finish, within about two seconds."""
-        if self._loading is not None:
-            self._loading.cancel()
-        for listening in self._listening:
-            listening.close()
-        self._dashboard.access.passwords.close()
-        runner, self._runner = self._runner, None
-        if runner is not None:
-            await runner.cleanup()
-        self._listening, self.urls = [], []
-
-    async def _listen(self, server: web.Server, host: str, port: int) -> asyncio.Server:
-        try:
-            return await listen(server, self._limits, host, port)
-        except OSError as error:
-            reason = f"can't listen on {server_name(host, port)}: {why(error, port)}"
-            raise StartError(f"{reason}; choose another address with --listen or [web] listen") from None
-
-
-async def load_templates() -> None:
-    """Load all templates one by one, so that only the first requests have to wait for theirs."""
-    for name in environment().list_templates():
-        began = time.monotonic()
-        environment().get_template(name)
-        await rest_after(began, LOAD_REST_TIMES, LOAD_REST_S)
-
-
-def url_of(host: str, port: int) -> str:
-    """Return the URL to open in a browser."""
-    return f"http://{server_name(host, port)}{at('/')}"
-
-
-def why(error: OSError, port: int) -> str:
-    """Explain why an address isn't available."""
-    match error.errno:
-        case errno.EADDRINUSE:
-            owner = LIKELY_OWNERS.get(port)
-            return f"another program listens there{f', probably {owner}' if owner else ''}"
-        case errno.EADDRNOTAVAIL:
-            return "this machine doesn't have that address"
-        case errno.EACCES:
-            return "this user isn't allowed to listen there"
-    if isinstance(error, socket.gaierror):
-        return "that host name isn't known"
-    return os.strerror(error.errno).lower() if error.errno else str(error)
-
-
-async def listen(server: web.Server, limits: ConnectionLimits, host: str, port: int) -> asyncio.Server:
-    """Serve on an address. Raises OSError."""
-    loop = asyncio.get_running_loop()
-    connection = functools.partial(
-        Connection,
-        server,
-        limits,
-        loop=loop,
-        access_log=None,
-        auto_decompress=False,  # prevents decompression bombs
-        keepalive_timeout=IDLE_S,
-        max_line_size=MAX_LINE_BYTES,
-        max_field_size=MAX_LINE_BYTES,
-    )
-    listening = await loop.create_server(connection, host, port, backlog=BACKLOG, start_serving=False)
-    if hasattr(socket, "TCP_USER_TIMEOUT"):  # Linux; accepted connections inherit it
-        for listener in listening.sockets:
-            listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(UNREAD_S * 1000))
-    await listening.start_serving()
-    return listening
-
-
-class Connection(web.RequestHandler):
-    """A client's connection, which is closed immediately if there are too many."""
-
-    __slots__ = ("_address", "_limits")
-
-    def __init__(self, manager: web.Server, limits: ConnectionLimits, **options: Any) -> None:
-        super().__init__(manager, **options)
-        self._limits = limits
-        self._address: str | None = None
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        peer = transport.get_extra_info("peername")
-        address = str(peer[0]) if peer else ""
-        if not self._limits.admit(address):
-            cast(asyncio.Transport, transport).abort()
-            return
-        self._address = address
-        super().connection_made(transport)
-
-    def connection_lost(self, exc: BaseException | None) -> None:
-        if self._address is not None:
-            self._limits.release(self._address)
-            self._address = None
-        super().connection_lost(exc)
-
-    def handle_error(
-        self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
-    ) -> web.StreamResponse:
-        """Answer a malformed request. aiohttp would log all of it, including cookies and tokens."""
-        if status >= 500:
-            return super().handle_error(request, status, exc, message)
-        _malformed(address=request.remote, error=type(exc).__name__)
-        response = web.Response(status=status, text="This request can't be read as HTTP.", headers={"Server": "zkdash"})
-        response.force_close()
-        return response
-
-
-class ConnectionLimits:
-    """Counts open connections by address, so that one client can't use them all.
-
-    Trusted proxies have no limit per address, because each of them serves many users.
-    """
-
-    def __init__(self, dashboard: Dashboard, open_files: int) -> None:
-        self._dashboard = dashboard
-        self._open_files = open_files
-        self._by_address: Counter[str] = Counter()
-        self._total = 0
-        self._refused = RepeatedWarning(L, f"Too many connections: a new one was closed. {IF_PROXY}")
-
-    def admit(self, address: str) -> bool:
-        """Count a new connection. Returns False if there are too many, in total or from this address."""
-        config, network = self._dashboard.config, network_of(address)
-        open_here, allowed = self._by_address[network], max_connections(config, self._open_files)
-        has_too_many = open_here >= min(config.web.connections_per_address, allowed // 2)
-        left = allowed - self._total - (0 if open_here < FEW else allowed // 10)
-        has_too_many = has_too_many and not is_among(address, config.access.proxies)
-        if has_too_many:
-            self._dashboard.access.crowded = address
-        if left <= 0 or has_too_many:
-            self._refused(address=address, open=self._total, from_address=open_here)
-            return False
-        self._by_address[network] += 1
-        self._total += 1
-        return True
-
-    def release(self, address: str) -> None:
-        """Stop counting an admitted connection that has closed."""
-        network = network_of(address)
-        self._total -= 1
-        self._by_address[network] -= 1
-        if not self._by_address[network]:
-            del self._by_address[network]
-            if network == network_of(self._dashboard.access.crowded):
-                self._dashboard.access.crowded = ""
-
-    def __len__(self) -> int:
-        return self._total
-
-
-def max_connections(config: Config, open_files: int) -> int:
-    """Return the maximum number of connections from browsers for this limit of open files.
-
-    Each cluster can need one connection for its session and two for each server. At least a quarter of the files is
-    reserved for browsers.
-    """
-    for_clusters = sum(1 + 2 * len(cluster.servers) for cluster in config.clusters)
-    return min(config.web.connections, max(open_files - OWN_FILES - for_clusters, open_files // 4))

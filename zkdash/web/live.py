@@ -156,9 +156,8 @@ class OpenPage:
     @property
     def content(self) -> str:
         """All live elements of the page, which are the same for all that connect before the next change."""
-        self._state = self._state or "".join(changes({}, self._elements)) + partial(
-            "outdated", self._trouble, "innerHTML"
-        )
+        if not self._state:
+            self._state = "".join(changes({}, self._elements)) + partial("outdated", self._trouble, "innerHTML")
         return self._state
 
     def concerns(self, message: str, what: Any) -> bool:

@@ -223,9 +223,9 @@ def _spans(line: str, bounds: list[tuple[int, int, str]], left: int) -> tuple[Sp
     for (_, low, _), (high, end, look) in pairwise(cuts):
         shown, covered = pieces(line[low:high], max(left - len(spans), 0))
         spans += [Span(piece.text, MARKED if piece.marked else UNMARKED) for piece in shown]
-        for text, its_look in ((line[low + covered : high], UNMARKED), (line[high:end], look)):
+        for text, text_look in ((line[low + covered : high], UNMARKED), (line[high:end], look)):
             if text:
-                spans.append(Span(text.translate(_Visible()) if UNSEEN.search(text) else text, its_look))
+                spans.append(Span(text.translate(_Visible()) if UNSEEN.search(text) else text, text_look))
     return tuple(spans)
 
 

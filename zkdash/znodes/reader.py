@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncGenerator, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from kazoo.exceptions import NoAuthError, NoNodeError
@@ -99,26 +99,6 @@ class ZnodeFilter(Protocol):
     def unmasks(self, path: str) -> bool: ...
 
     def could_unmask(self, path: str) -> bool: ...
-
-
-class EveryZnode:
-    """Permission to see every znode, with its secrets masked."""
-
-    def sees_clients(self) -> bool:
-        return True
-
-    def sees(self, path: str) -> bool:
-        return True
-
-    passes = whole = sees
-
-    def hides_a_child(self, path: str) -> bool:
-        return False
-
-    unmasks = could_unmask = hides_a_child
-
-
-EVERYTHING = EveryZnode()
 
 
 class ClusterReader:
@@ -265,17 +245,19 @@ class ClusterReader:
             raise NoNodeError
         return await self.bulk().total(path)
 
-    def bulk(self) -> BulkReads:
-        """Return an object that reads many znodes at once."""
-        return BulkReads(self._cluster) if self._is_unlimited else VisibleBulkReads(self, self._cluster)
+    def bulk(self, *, beside_crawls: bool = False) -> BulkReads:
+        """Return an object that reads many znodes at once. Unless it may read `beside_crawls`, it waits for them."""
+        reads = BulkReads if self._is_unlimited else partial(VisibleBulkReads, self)
+        return reads(self._cluster, beside_crawls=beside_crawls)
 
     async def stats(self, of: Sequence[str]) -> tuple[dict[str, ZnodeStat], dict[str, bytes | None]]:
         """Like `read_stats`, without hidden znodes, and with secrets masked."""
         stats, stored = await read_stats(self._cluster, of if self._sees_all else list(filter(self.may_see, of)))
         values = dict(zip(stored, await self.mask_all(stored.items()), strict=True))
         stats |= {path: sized(stats[path], value) for path, value in values.items()}
-        if not self._sees_all:
-            stats |= {path: stat._replace(numChildren=0) for path, stat in stats.items() if self.hides_a_child(path)}
+        if parents := [path for path in stats if not self._sees_all and self.hides_a_child(path)]:
+            for path, names in zip(parents, await self.bulk(beside_crawls=True).children(parents), strict=True):
+                stats[path] = stats[path]._replace(numChildren=len(names) if isinstance(names, list) else 0)
         return stats, values
 
     def frontier(self, root: str, *, data: bool) -> Frontier:
@@ -383,8 +365,8 @@ def sized(stat: ZnodeStat, value: bytes | None) -> ZnodeStat:
 class VisibleBulkReads(BulkReads):
     """Reads many znodes at once, without hidden ones, and with secrets masked."""
 
-    def __init__(self, reader: ClusterReader, container: ClusterContainer) -> None:
-        super().__init__(container)
+    def __init__(self, reader: ClusterReader, container: ClusterContainer, *, beside_crawls: bool) -> None:
+        super().__init__(container, beside_crawls=beside_crawls)
         self._reader = reader
         self._sees_all = reader.may_see_all()
 

@@ -40,10 +40,10 @@ class BulkReads:
     The methods that read raise ClusterUnavailable, and InvalidPath for invalid paths.
     """
 
-    def __init__(self, container: ClusterContainer) -> None:
+    def __init__(self, container: ClusterContainer, *, beside_crawls: bool = False) -> None:
         self.cluster = container.name
         self.size = FIRST
-        self.beside_crawls = False
+        self._beside_crawls = beside_crawls
         """Whether these reads may run during a crawl. Only set it for a few reads that somebody is waiting for."""
         self._container = container
         self._client = container.ZooKeeper.Client
@@ -86,7 +86,7 @@ class BulkReads:
         return results
 
     async def _many(self, operations: list[Any]) -> list[Any]:
-        async with contextlib.nullcontext() if self.beside_crawls else self._client.crawls.turn:
+        async with contextlib.nullcontext() if self._beside_crawls else self._client.crawls.turn:
             await self._client.crawls.pace(len(operations), RATE_LIMIT)
             results = await self._answers(operations)
         self._learn(results)
@@ -155,8 +155,7 @@ async def read_stats(
     MultiRead returns stats only together with the data. If that would exceed STATS_REPLY_BYTES, each stat is requested
     separately. Nothing is read from servers before 3.6. Raises ClusterUnavailable and InvalidPath.
     """
-    reads = BulkReads(container)
-    reads.beside_crawls = True
+    reads = BulkReads(container, beside_crawls=True)
     client = container.ZooKeeper.Client
     if not of or not (await client.features.get()).multi_read:
         return {}, {}

@@ -129,11 +129,11 @@ def targets_at(config: ClusterConfig, addresses: Sequence[Address], names: Seque
     tls = (lambda: tls_context(tls_config)) if tls_config is not None else None
     named = {(address.server, name) for address, name in zip(addresses, names, strict=True)}
     servers = Counter(server for server, _ in named)
-    made: list[CommandTarget] = []
+    addressed: list[CommandTarget] = []
     for address, name in zip(addresses, names, strict=True):
         admin, guessed = _admin(config, address, alone=servers[address.server] == 1)
-        made.append(CommandTarget(name, address.host, address.port, address.ip, admin, guessed, tls))
-    return made
+        addressed.append(CommandTarget(name, address.host, address.port, address.ip, admin, guessed, tls))
+    return addressed
 
 
 def _admin(config: ClusterConfig, address: Address, *, alone: bool) -> tuple[str, bool]:

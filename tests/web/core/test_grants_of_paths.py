@@ -10,14 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.test_znode_permissions import Door
+from tests.conftest import Tree
 from tests.support.alerting import route
 from tests.support.models import statuses_of
+from tests.support.people import Door
 from tests.support.receiver import receiver, status
 from tests.support.replay import tree as captured
-from tests.support.routes import ROUTES
-from tests.support.site import Site, config_of, running_site
+from tests.support.routes import EXAMPLES, ROUTES
+from tests.support.site import Site, running_site
 from tests.support.until import until
+from tests.support.watching import watched
 from tests.web.changes.test_changes_pages import change, record
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Person, Role
 from zkdash.alerts.silences import Matchers, SilenceDraft
@@ -30,12 +32,14 @@ from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 HIDDEN = ("zqvault", "zqkafka", "zqanswer")
 """Parts of hidden znodes, applications and texts about them, and of what a receiver answered."""
-LEFT_OUT = re.compile(
-    r"/(znodes|count|export|holder|watchers|search|compare|usage|restore|clients|live|stream|\{token|static)\b"
-)
-"""Endless answers, and URLs that read znodes: tests/integration/test_znode_permissions.py opens those."""
+LEFT_OUT = re.compile(r"/(live|stream|\{token|static)\b")
+"""Endless answers, and what is the same for everybody."""
 EVERYBODY = Person(OPERATOR_OF_ALL, "bob")
+VALUES = {"name": "prod", "page": "alerts", "app": "kafka", "route": "ops", "id": "{id}"}
 QUERIES = {
+    "/api/v1/clusters/{name}/export": "path=/",
+    "/api/v1/search": "larger=0B",
+    "/clusters/{name}/znodes/{path:.*}": "tab=children",
     "/api/v1/clusters/{name}/changes": "path=/",
     "/alerts/silences/preview": "clusters=prod",
     "/go": "q=vault",
@@ -44,16 +48,21 @@ QUERIES = {
 
 
 @pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    """A site with events, incidents, messages, silences, views and changes, all about znodes outside of /apps/shop."""
+async def site(tmp_path: Path, tree: Tree) -> AsyncIterator[Site]:
+    """A site with a real tree, and with events, incidents, messages, silences, views and changes.
+
+    All of them are about znodes outside of /apps/shop.
+    """
+    for path in ("/apps/shop", "/apps/zqvault", "/zqvault/deep"):
+        tree.make(path, b"zqvault" if "zq" in path else b"open")
     access = AccessConfig(grants=(GrantConfig("paths", users=("*",), paths=("/apps/shop",)),))
     async with (
         receiver() as there,
         running_site(tmp_path, access=access, routes=(route(there, on=frozenset({"*"})),)) as running,
+        watched(running, "prod", tree),
     ):
         there.otherwise = status(400, "zqanswer")
-        running.add(config_of("prod", record=("/",)))
-        running["prod"].connect()
+        running["prod"].config = replace(running["prod"].config, record=("/",))  # only the test adds changes
         running.bus.access = Door(running.bus.access)
         running.bus.access.person = EVERYBODY
         await fill(running)
@@ -101,8 +110,8 @@ async def urls(site: Site) -> AsyncIterator[str]:
     for each in ROUTES:
         if each.method != "GET" or LEFT_OUT.search(each.path):
             continue
-        path = each.path.replace("{page}", "alerts").replace("{server}", "127.0.0.1:1")
-        path = path.format(name="prod", app="kafka", route="ops", id="{id}") + f"?{QUERIES.get(each.path, '')}"
+        path = each.path.replace("{server}", "127.0.0.1:1").replace("{path:.*}", "")
+        path = path.format(**EXAMPLES | VALUES) + f"?{QUERIES.get(each.path, '')}"
         objects = next((known for name, known in ids.items() if f"/{name}/" in path), ())
         for url in [path.replace("{id}", str(known)) for known in objects] if "{id}" in path else [path]:
             yield url

@@ -14,8 +14,8 @@ from tests.support.site import READS, Site, running_site
 from zkdash.access.passwords import Passwords, Users
 from zkdash.access.permissions import Grant, Permissions, Person, Role
 from zkdash.web.core import REQUIRED_ROLES
+from zkdash.web.core.actions import can_operate, sheet_of
 from zkdash.web.core.assets import shipped
-from zkdash.web.core.visibility import can_operate, sheet_of
 
 
 class Door:

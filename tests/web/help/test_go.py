@@ -75,7 +75,7 @@ def test_search_box_recognises_ip_addresses(typed: str, address: str) -> None:
 
 def test_shortcuts_are_unique() -> None:
     everywhere = menus.items(Menu.MAIN, Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
-    keys = [place.keys for place in (*everywhere, *menus.of_cluster("a")) if place.keys]
+    keys = [place.shortcut for place in (*everywhere, *menus.of_cluster("a")) if place.shortcut]
     assert sorted(set(keys)) == sorted(keys)
     assert {place.href.partition("?")[0] for place in everywhere} <= {route.path for route in ROUTES}
 
@@ -169,7 +169,7 @@ async def test_suggestions_contain_only_pages_that_the_person_may_open(tmp_path:
             await sign_in(site, name)
         found, keys = await site.text("/go", headers=OF_THE_BOX), await site.text("/keys")
     assert [place.href in found for place in theirs] == [index < known for index in range(len(theirs))]
-    assert [f"<dd>{place.text}</dd>" in keys for place in theirs if place.keys] == [known > 0, known > 1]
+    assert [f"<dd>{place.text}</dd>" in keys for place in theirs if place.shortcut] == [known > 0, known > 1]
 
 
 @READS

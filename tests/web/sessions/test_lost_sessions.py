@@ -147,10 +147,11 @@ async def test_pages_say_when_zkdash_was_not_watching(site: Site, page: str, mon
     assert "wasn’t watching this cluster from" in await site.text(page)
 
 
-async def test_loss_that_was_noticed_late_is_listed_at_its_time(site: Site) -> None:
+@pytest.mark.parametrize("page", ["losses", f"clients/{CLIENT}"])
+async def test_loss_that_was_noticed_late_is_listed_at_its_time(site: Site, page: str) -> None:
     await lose(site, sentence="The later one.")
     await lose(site, at=NOW - 5000, sentence="The earlier one.")
-    text = await site.text("/clusters/prod/losses")
+    text = await site.text(f"/clusters/prod/{page}")
     assert text.index("The later one.") < text.index("The earlier one.")
 
 

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from html import unescape
 from pathlib import Path
+from typing import Any
 
 import pytest
 from multidict import MultiDict
 from yarl import URL
 
-from tests.support.site import Site, running_site
+from tests.support.site import Site, message, message_with, running_site
 from zkdash.common.clock import now_ms
 from zkdash.web.core.time_range import TimelineQuery, parse_timeline_query
 from zkdash.web.timeline import views
@@ -154,8 +156,7 @@ async def test_incidents_are_open_until_the_cluster_is_back(site: Site) -> None:
     ],
 )  # fmt: skip
 def test_timeline_query_is_parsed(query: dict[str, str], view: TimelineQuery) -> None:
-    reading = parse_timeline_query(MultiDict(query))
-    assert (reading.view, reading.problems) == (view, {})
+    assert parse_timeline_query(MultiDict(query)) == (view, {})
 
 
 @pytest.mark.parametrize(
@@ -174,7 +175,7 @@ def test_timeline_query_is_parsed(query: dict[str, str], view: TimelineQuery) ->
     ],
 )
 def test_invalid_timeline_fields_are_named(query: dict[str, str], field: str) -> None:
-    assert set(parse_timeline_query(MultiDict(query)).problems) == {field}
+    assert set(parse_timeline_query(MultiDict(query))[1]) == {field}
 
 
 @pytest.mark.parametrize(
@@ -187,10 +188,38 @@ def test_invalid_timeline_fields_are_named(query: dict[str, str], field: str) ->
     ],
 )
 def test_timeline_url_can_be_parsed_again(view: TimelineQuery) -> None:
-    assert parse_timeline_query(URL(view.url()).query).view == view
+    assert parse_timeline_query(URL(view.url()).query) == (view, {})
 
 
 async def test_empty_timeline_explains_how_to_add_a_cluster(tmp_path: Path) -> None:
     async with running_site(tmp_path) as site:
         for path in ("/timeline", "/search"):
             assert "how to add one" in await site.text(path)
+
+
+async def test_new_state_does_not_wait_for_the_database(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    find, may_read = site.bus.events.find, asyncio.Event()
+
+    async def slow_find(**filters: Any) -> object:
+        await may_read.wait()
+        return await find(**filters)
+
+    async with await site.listen("/timeline") as viewer:
+        await message(viewer)
+        monkeypatch.setattr(site.bus.events, "find", slow_find)
+        async with site.bus.store.begin():  # so that the event is only recorded afterwards
+            site["a"].drop("the cable")
+            update = await message_with(viewer, "lane__bar--suspended")
+            assert "The database can" not in update  # which it says if it has waited in vain
+        may_read.set()
+        await message_with(viewer, 'id="event-5"')
+
+
+async def test_open_page_is_read_again_when_its_events_may_have_left_the_range(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with await site.listen("/timeline") as viewer:
+        assert 'id="event-1"' in await message(viewer)
+        monkeypatch.setattr(views, "now_ms", lambda: now_ms() + 2 * 3_600_000)
+        site.bus.PubSub.publish("Cluster.reason!", site["a"])
+        assert 'id="event-' not in await message_with(viewer, '<hx-partial id="events"')

@@ -16,7 +16,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from functools import partial
 from html import escape
-from typing import Any, ClassVar
+from typing import Any
 from urllib.parse import unquote
 
 from zkdash.alerts.deliveries import Delivery
@@ -87,7 +87,6 @@ class AppriseSettings:
 
     url: str = field(repr=False)
     timeout_s: float = 30.0
-    acknowledges: ClassVar[bool] = False
 
     @property
     def keeps_incidents(self) -> bool:

@@ -262,12 +262,12 @@ class Retention:
                 at = begins[level]
                 there = await server_history.blocks(connection, [server], level.step_s, at, at + 1)
                 before[level] = there[0][2] if there else None
-        made = {
+        rolled_up = {
             level: await asyncio.to_thread(add_hour, before[level], level, begins[level], samples, hour, until)
             for level in LEVELS
         }
         async with self._store.begin() as connection:
-            for level, data in made.items():
+            for level, data in rolled_up.items():
                 if data is not None:
                     await server_history.put_block(connection, server, level.step_s, begins[level], data)
         self.rolled[server] = until

@@ -69,7 +69,7 @@ async def sign_in(request: web.Request) -> web.Response:
     if access.config.sign_in != "basic":
         raise web.HTTPConflict(text="Signing in with a password isn't available.")
     try:
-        made = await sign_in_with_password(access, form["user"], form["password"][:LONGEST], request)
+        signed_in = await sign_in_with_password(access, form["user"], form["password"][:LONGEST], request)
     except RetryLater as wait:
         seconds = math.ceil(wait.seconds)
         problem = f"Too many failed sign-ins. Try again in {seconds} s."
@@ -78,17 +78,17 @@ async def sign_in(request: web.Request) -> web.Response:
         return response
     except TooManySignIns:
         return page(request, after, status=503, problem="Too many people are signing in. Try again.", user=form["user"])
-    if made is None:
+    if signed_in is None:
         return page(request, after, status=403, problem=WRONG, user=form["user"])
-    return welcome(request, made, after)
+    return welcome(request, signed_in, after)
 
 
-def welcome(request: web.Request, made: tuple[Session, str], after: str) -> web.Response:
+def welcome(request: web.Request, signed_in: tuple[Session, str], after: str) -> web.Response:
     """Set the cookie of the new session, and redirect to the originally requested page."""
     access = request.app[ZKDASH].access
     response = web.Response(status=303, headers={"Location": after})
     response.set_cookie(
-        access.cookie_name(request), made[1], max_age=round(access.config.lifetime_s), **_cookie_options(request)
+        access.cookie_name(request), signed_in[1], max_age=round(access.config.lifetime_s), **_cookie_options(request)
     )
     return response
 

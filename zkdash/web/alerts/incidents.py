@@ -11,6 +11,7 @@ from types import MappingProxyType
 from aiohttp import web
 from markupsafe import Markup
 
+from zkdash.access.permissions import Person
 from zkdash.alerts.causes import AFTERWARDS_MS, IncidentGroup, by_cause
 from zkdash.alerts.deliveries import Delivery, Notification
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, STATE_RULES, Incident
@@ -320,9 +321,7 @@ def history_of(
 
 async def acknowledge(request: web.Request) -> web.Response:
     """POST /alerts/incidents/{id}/acknowledge (by, note, back): `back` is the page to return to"""
-    person = require_person(request)
-    incident = await find(request)
-    require_operator(person, incident.cluster)
+    person, incident = await find_to_operate(request)
     form, problems = await read_form(request, ("by", "note", "back")), dict[str, str]()
     by, note = forms.name_of_actor(request, person, form, problems), text_field(form, "note", LONGEST_NOTE, problems)
     if not problems:
@@ -345,9 +344,7 @@ async def acknowledge(request: web.Request) -> web.Response:
 
 async def unacknowledge(request: web.Request) -> web.Response:
     """POST /alerts/incidents/{id}/unacknowledge (by)"""
-    person = require_person(request)
-    incident = await find(request)
-    require_operator(person, incident.cluster)
+    person, incident = await find_to_operate(request)
 
     async def do(by: str) -> str:
         await request.app[ZKDASH].alerts.unacknowledge(incident.id, by, operates=person.permissions.operates)
@@ -359,9 +356,7 @@ async def unacknowledge(request: web.Request) -> web.Response:
 
 async def publish(request: web.Request) -> web.Response:
     """POST /alerts/incidents/{id}/note (by, text): a note for people outside the team"""
-    person = require_person(request)
-    incident = await find(request)
-    require_operator(person, incident.cluster)
+    person, incident = await find_to_operate(request)
     form, problems = await read_form(request, ("by", "text")), dict[str, str]()
     by, text = forms.name_of_actor(request, person, form, problems), text_field(form, "text", LONGEST_NOTE, problems)
     if not text:
@@ -383,6 +378,13 @@ async def find(request: web.Request) -> Incident:
     """Return the incident in the URL. Raises 404."""
     missing = "Incident not found. It may have been deleted because of its age."
     return await find_by_id(request, visible_to(request).alerts.incident, missing)
+
+
+async def find_to_operate(request: web.Request) -> tuple[Person, Incident]:
+    """Return the user, and the incident in the URL. Raises 404, and 403 unless they are an operator of its cluster."""
+    person, incident = require_person(request), await find(request)
+    require_operator(person, incident.cluster)
+    return person, incident
 
 
 @dataclass(frozen=True, slots=True)

@@ -124,13 +124,13 @@ class Fields(dict[str, Any]):
         empty or 0 to null, if the field allows that.
         """
         attributes, conversions = cls._conversions()
-        made = cls(
+        derived = cls(
             {name: given[name] if name in given else getattr(source, attribute) for name, attribute in attributes}
         )
         for name, convert in conversions:
-            if made[name] is not None:
-                made[name] = convert(made[name])
-        return made
+            if derived[name] is not None:
+                derived[name] = convert(derived[name])
+        return derived
 
     @classmethod
     @cache

@@ -26,7 +26,7 @@ from zkdash.web.api import Fields, Id, Keywords, Limit, Time, act, get, read_lim
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import LONGEST_ACTOR_NAME, SCRIPT, InvalidFields, as_conflict, read_json, text_field
-from zkdash.web.core.permissions import require_operator, require_operator_somewhere, require_person
+from zkdash.web.core.permissions import require_operator_somewhere, require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import json_response
 from zkdash.web.core.urls import at
@@ -426,9 +426,7 @@ async def acknowledge_incident(request: web.Request) -> IncidentDetails:
     This stops repeat notifications and escalation, also for other open incidents with the same `group`, except more
     severe ones. The resolved notice is still sent.
     """
-    person = require_person(request)
-    incident = await alerts_incidents.find(request)
-    require_operator(person, incident.cluster)
+    person, incident = await alerts_incidents.find_to_operate(request)
     body, errors = await read_json(request, ("by", "note")), dict[str, str]()
     note = text_field(body, "note", LONGEST_NOTE, errors)
     by = _named(person, body, errors)
@@ -444,9 +442,7 @@ async def acknowledge_incident(request: web.Request) -> IncidentDetails:
 @act("POST", "/api/v1/incidents/{id}/unacknowledge", 409, body=Actor)
 async def unacknowledge_incident(request: web.Request) -> IncidentDetails:
     """Remove the acknowledgement of an incident."""
-    person = require_person(request)
-    incident = await alerts_incidents.find(request)
-    require_operator(person, incident.cluster)
+    person, incident = await alerts_incidents.find_to_operate(request)
     by = _actor(request, await read_json(request, ("by",)))
     await _do("by", request.app[ZKDASH].alerts.unacknowledge(incident.id, by, operates=person.permissions.operates))
     await alerts_incidents.audit_incident(request, "incident-unacknowledge", incident, by)

@@ -16,10 +16,10 @@ from zkdash.access.permissions import RequiredRole
 from zkdash.store.access import AuditFilter
 from zkdash.web.account.audit import PAGE, TYPES, wanted
 from zkdash.web.api import Fields, Id, Keywords, get
+from zkdash.web.api.streams import stream
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import visible_entry, write_audit_entry
 from zkdash.web.core.query import Query
-from zkdash.web.core.rendering import stream
 
 MAX_LIMIT = 1000
 

@@ -9,9 +9,9 @@ import orjson
 from aiohttp import web
 
 from zkdash.web.api import Fields, Flag, Keywords, Rounded, ZnodePath, get
+from zkdash.web.api.streams import has_gone, stream
 from zkdash.web.api.znodes import PathParameters
 from zkdash.web.core.query import Query
-from zkdash.web.core.rendering import has_gone, stream
 from zkdash.web.core.visibility import cluster_of, visible_to
 from zkdash.web.znodes import compare as compare_page
 from zkdash.web.znodes import search as search_page

@@ -20,12 +20,12 @@ from zkdash.timeline.events import Event
 from zkdash.timeline.story import ServerDuringOutage, Story
 from zkdash.timeline.story_report import StoryLine, StoryReport
 from zkdash.web.api import SESSION_STATE, Fields, Id, Limit, SessionId, Time, get, read_limit
+from zkdash.web.components.story import find_event, story_of
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.middleware import refuse_foreign_origin
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.live import send_away, websocket
-from zkdash.web.timeline.page import find_event, story_of
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper.states import State
 

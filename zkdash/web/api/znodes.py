@@ -12,12 +12,12 @@ from kazoo.protocol.states import ZnodeStat
 from zkdash.common.clock import iso
 from zkdash.recorder.restore import only_counted, past_znodes
 from zkdash.web.api import UNMASK, Fields, Flag, Id, Keywords, Limit, SessionId, Switch, ZnodePath, get, read_limit
+from zkdash.web.api.streams import has_gone, stream
 from zkdash.web.changes.restore import asked_time, read_counted
 from zkdash.web.changes.restore import read as read_recorded
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import unmask, write_audit_entry
 from zkdash.web.core.query import Query
-from zkdash.web.core.rendering import has_gone, stream
 from zkdash.web.core.visibility import cluster_of
 from zkdash.web.znodes.page import LISTER
 from zkdash.web.znodes.view import choice_of

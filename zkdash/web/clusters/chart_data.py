@@ -102,9 +102,8 @@ def parse_chart_query(
     cluster: str, query: MultiMapping[str], servers: Collection[str]
 ) -> tuple[ChartQuery, dict[str, str]]:
     """Return the selection in a query, and errors by field. `servers` are the existing ones; others are an error."""
-    time = parse_timeline_query(query)
-    problems = dict(time.problems)
-    view = replace(time.view, clusters=(), states=(), before=None)
+    times, problems = parse_timeline_query(query)
+    view = replace(times, clusters=(), states=(), before=None)
     chosen = tuple(dict.fromkeys(name for name in query.getall("server", []) if name))
     for name in chosen:
         if name not in servers:
@@ -165,11 +164,11 @@ def mean(sums: Sequence[Point] | None, counts: Sequence[Point] | None) -> list[P
 
     The minimum and maximum aren't known, so both are set to the average.
     """
-    made: list[Point] = []
+    means: list[Point] = []
     for total, count in zip(sums or (), counts or (), strict=False):
         if total is None or count is None or count[1] <= 0:
-            made.append(None)
+            means.append(None)
         else:
             value = total[1] / count[1]
-            made.append((value, value, value))
-    return made
+            means.append((value, value, value))
+    return means

@@ -52,7 +52,7 @@ async def draw(
     recorded = await dashboard.events.lanes([name], since, until)
     since = lanes.starts_at(recorded.values(), since, until) if live else since
     events = await dashboard.events.find(clusters=[name], since=since, until=until, limit=MARKS)
-    changes = await dashboard.changes.between(name, since, until)
+    changes = await dashboard.server_states.between(name, since, until)
     return draw_recorded(container, servers, recorded[name], events, changes, since, until, live)
 
 
@@ -87,13 +87,13 @@ def draw_recorded(
 
 def joined(watched: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
     """Merge adjacent intervals into one."""
-    made: list[tuple[int, int]] = []
+    merged: list[tuple[int, int]] = []
     for start, end in watched:
-        if made and made[-1][1] == start:
-            made[-1] = made[-1][0], end
+        if merged and merged[-1][1] == start:
+            merged[-1] = merged[-1][0], end
         else:
-            made.append((start, end))
-    return made
+            merged.append((start, end))
+    return merged
 
 
 def marks(
@@ -105,17 +105,17 @@ def marks(
     def place(at: int) -> float:
         return round((at - since) * 100 / span, 3)
 
-    made = [
+    chart_marks = [
         ChartMark(event.at, place(event.at), kind, _words_of(event), url_for_event(event.id))
         for event in events
         if (kind := mark_kind(event)) is not None
     ]
     for elected_at, server in elections(dict(states)):
         if since <= elected_at < until:
-            made.append(
+            chart_marks.append(
                 ChartMark(elected_at, place(elected_at), "election", f"{server} leads", url_for_server(cluster, server))
             )
-    return sorted(made, key=lambda mark: mark.at)
+    return sorted(chart_marks, key=lambda mark: mark.at)
 
 
 def _words_of(event: Event) -> str:

@@ -59,7 +59,7 @@ async def show_cluster(request: web.Request) -> web.Response:
         watched = await availability_by_window(visible.events, container, now)
         time = TimelineQuery(range=range_of(container, alerts, watched["24h"].known_ms, now))
         drawn = await chart_marks.draw(dashboard, container, servers, time.since(now), now, live=time.live)
-        changes = await visible.whole.changes.between(container.name, now - LOOK_BACK_MS, now)
+        changes = await visible.whole.server_states.between(container.name, now - LOOK_BACK_MS, now)
         outage = await views.read_outage(container, watched["30d"].outages, changes)
         return worth_showing(watched), time, drawn, await draw_sequence(visible, container.name, changes), outage
 
@@ -101,7 +101,7 @@ async def draw_verdict(request: web.Request, container: ClusterReader, others: I
 
     async def read() -> OutageContext | None:
         outages = (await availability_by_window(visible.events, container, now))[DEFAULT_WINDOW].outages
-        changes = await visible.whole.changes.between(container.name, now - LOOK_BACK_MS, now)
+        changes = await visible.whole.server_states.between(container.name, now - LOOK_BACK_MS, now)
         return await views.read_outage(container, outages, changes)
 
     return views.verdict(container, await if_readable(request.app[ZKDASH], read()), others)

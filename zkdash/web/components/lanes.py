@@ -76,14 +76,14 @@ def stretches(segments: Sequence[LaneSegment], patience_ms: int) -> tuple[LaneSp
     A loss directly after such a gap that lasts at most `patience_ms` (the session timeout) only means that zkdash was
     connecting.
     """
-    made = []
-    for index, each in enumerate(segments):
-        word = STATE_WORDS[each.state] if each.state is not None else "unknown"
+    spans = []
+    for index, segment in enumerate(segments):
+        word = STATE_WORDS[segment.state] if segment.state is not None else "unknown"
         after_unknown = index > 0 and segments[index - 1].state is None
-        if each.state is State.LOST and after_unknown and each.end - each.start <= patience_ms:
+        if segment.state is State.LOST and after_unknown and segment.end - segment.start <= patience_ms:
             word = "connecting"
-        made.append(LaneSpan(word, each.start, each.end, each.event_id))
-    return tuple(made)
+        spans.append(LaneSpan(word, segment.start, segment.end, segment.event_id))
+    return tuple(spans)
 
 
 def with_present(recorded: Iterable[LaneSpan], word: str, since: int, now: int) -> tuple[LaneSpan, ...]:
@@ -115,20 +115,20 @@ def bars(
     lanes to the left.
     """
     span = max(until - since, 1)
-    shown = [each for each in lane if each.end > since and each.start < until + runs_on]
+    shown = [stretch for stretch in lane if stretch.end > since and stretch.start < until + runs_on]
     if len(shown) > MAX_BARS:
         shown = worst_in_slots(shown, since, until, drawn)
-    made = []
-    for each in shown:
-        start, end = max(each.start, since), min(each.end, until)
+    placed = []
+    for stretch in shown:
+        start, end = max(stretch.start, since), min(stretch.end, until)
         x, width = (start - since) * 100 / span, (end - start) * 100 / span
-        if each.word in trouble:
+        if stretch.word in trouble:
             width = max(width, MIN_TROUBLE_PERCENT)
-        if runs_on and each is shown[-1]:
+        if runs_on and stretch is shown[-1]:
             x, width = min(x, 100 - NOW_PERCENT), width + 100
-        made.append(Bar(each, round(x, 3), round(width, 3)))
-    present = made[-1:] if runs_on else []  # drawn last, because it may overlap the previous state
-    return sorted(made[: len(made) - len(present)], key=lambda bar: drawn.index(bar.stretch.word)) + present
+        placed.append(Bar(stretch, round(x, 3), round(width, 3)))
+    present = placed[-1:] if runs_on else []  # drawn last, because it may overlap the previous state
+    return sorted(placed[: len(placed) - len(present)], key=lambda bar: drawn.index(bar.stretch.word)) + present
 
 
 def worst_in_slots(lane: Sequence[LaneSpan], since: int, until: int, drawn: Sequence[str] = DRAWN) -> list[LaneSpan]:
@@ -138,11 +138,11 @@ def worst_in_slots(lane: Sequence[LaneSpan], since: int, until: int, drawn: Sequ
     """
     size = max(-(-(until - since) // MAX_BARS), 1)
     slots: dict[int, str] = {}
-    for each in lane[:-1]:
-        first = max(each.start - since, 0) // size
-        last = max(min(each.end, until) - 1 - since, 0) // size
+    for stretch in lane[:-1]:
+        first = max(stretch.start - since, 0) // size
+        last = max(min(stretch.end, until) - 1 - since, 0) // size
         for slot in range(first, last + 1):
-            slots[slot] = max(slots.get(slot, each.word), each.word, key=drawn.index)
+            slots[slot] = max(slots.get(slot, stretch.word), stretch.word, key=drawn.index)
     merged: list[LaneSpan] = []
     for slot, word in sorted(slots.items()):
         start = since + slot * size
@@ -247,13 +247,13 @@ def on_lane(incidents: Iterable[Incident], since: int, until: int) -> list[LaneM
     """Return the incident marks of a lane from `since` to `until` (UTC ms), sorted by time."""
     span = max(until - since, 1)
     groups: list[list[Incident]] = []
-    for each in sorted(incidents, key=lambda one: one.opened_at):
-        if not since <= each.opened_at < until:
+    for incident in sorted(incidents, key=lambda one: one.opened_at):
+        if not since <= incident.opened_at < until:
             continue
-        if groups and (each.opened_at - groups[-1][0].opened_at) * 100 / span < NEAR_PERCENT:
-            groups[-1].append(each)
+        if groups and (incident.opened_at - groups[-1][0].opened_at) * 100 / span < NEAR_PERCENT:
+            groups[-1].append(incident)
         else:
-            groups.append([each])
+            groups.append([incident])
     return [_mark(group, since, span) for group in groups]
 
 

@@ -46,7 +46,7 @@ class Dashboard(Protocol):
     store: Store
     access: AccessService
     audit: AuditLog
-    changes: ServerStateLog
+    server_states: ServerStateLog
     history: HistoryService
     events: EventService
     alerts: AlertService
@@ -72,7 +72,7 @@ STATE_MESSAGES = (*STATE_CHANGES, "ZooKeeperContainer.notice!", "Cluster.reason!
 ZKDASH: web.AppKey[Dashboard] = web.AppKey("zkdash")
 HOLDERS: web.AppKey[Holders] = web.AppKey("holders")
 REQUIRED_ROLES: web.AppKey[Mapping[tuple[str, str], RequiredRole]] = web.AppKey("required roles")
-READER: web.AppKey[ChildrenReader] = web.AppKey("reader")
+CHILDREN: web.AppKey[ChildrenReader] = web.AppKey("children")
 OBSTACLE: web.AppKey[Callable[[str], Awaitable[str]]] = web.AppKey("obstacle")
 """Returns why a server of a cluster that is restarted now may not get back in, "" if nothing speaks against it."""
 LOADS: web.AppKey[Callable[[str], Mapping[str, PathLoad]]] = web.AppKey("loads")

@@ -24,13 +24,14 @@ class Menu(enum.Enum):
 class MenuItem:
     """A page in a menu. `href` has no base_path, and may contain {name} for a cluster's name.
 
-    `keys` is the shortcut, "" for none; `also` has more search terms. Items with a lower `order` come first.
+    `key` is the name by which a template marks it as the current page. `shortcut` is "" for none, and `also` has more
+    search terms. Items with a lower `order` come first.
     """
 
     key: str
     text: str
     href: str
-    keys: str = ""
+    shortcut: str = ""
     also: str = ""
     order: int = 0
 
@@ -40,10 +41,10 @@ _items: dict[Menu, dict[str, MenuItem]] = {menu: {} for menu in Menu}
 
 def add(menu: Menu, *pages: MenuItem) -> None:
     """List pages in a menu. Raises ValueError if another page has the same shortcut."""
-    href_of = {item.keys: item.href for item in items(*Menu) if item.keys}
+    href_of = {item.shortcut: item.href for item in items(*Menu) if item.shortcut}
     for page in pages:
-        if page.keys and href_of.setdefault(page.keys, page.href) != page.href:
-            raise ValueError(f"The shortcut {page.keys} of {page.href} already opens {href_of[page.keys]}")
+        if page.shortcut and href_of.setdefault(page.shortcut, page.href) != page.href:
+            raise ValueError(f"The shortcut {page.shortcut} of {page.href} already opens {href_of[page.shortcut]}")
     _items[menu].update((page.key, page) for page in pages)
 
 
@@ -70,6 +71,6 @@ def of_cluster(name: str) -> tuple[MenuItem, ...]:
     Their URLs include base_path.
     """
     return tuple(
-        MenuItem(item.key, item.text, at(item.href.replace("{name}", quote(name, safe=""))), item.keys, item.also)
+        MenuItem(item.key, item.text, at(item.href.replace("{name}", quote(name, safe=""))), item.shortcut, item.also)
         for item in items(Menu.CLUSTER)
     )

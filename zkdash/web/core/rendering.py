@@ -6,8 +6,8 @@ import hashlib
 import os
 import shutil
 import sys
-from collections.abc import AsyncGenerator, Mapping, MutableMapping
-from contextlib import aclosing, suppress
+from collections.abc import Mapping, MutableMapping
+from contextlib import suppress
 from functools import cache, partial
 from importlib.util import cache_from_source
 from pathlib import Path
@@ -17,23 +17,22 @@ import jinja2
 import orjson
 from aiohttp import web
 from jinja2.bccache import Bucket, FileSystemBytecodeCache
-from kazoo.exceptions import NoAuthError, NoNodeError
 from markupsafe import Markup
 
 import zkdash
 from zkdash.common.clock import duration, iso, now_ms
 from zkdash.common.invisible import visible
 from zkdash.common.words import count, exact_size, size_in_words
-from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import LIVE, SHARED, ZKDASH, formatting, menus, urls, words
+from zkdash.web.core.actions import can_operate, operates_some_clusters
 from zkdash.web.core.assets import assets_root, shipped
 from zkdash.web.core.elements import live_part
 from zkdash.web.core.permissions import current_person, route_of
 from zkdash.web.core.query import IGNORED
 from zkdash.web.core.urls import at
-from zkdash.web.core.visibility import can_operate, level_of, operates_some_clusters, visible_to
+from zkdash.web.core.visibility import level_of, visible_to
 from zkdash.web.core.words import mark_icons
-from zkdash.zookeeper import ClusterUnavailable, InvalidReply, paths
+from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import CAUSE_WORDS, explain
 
 PREFIX = "templates-"
@@ -109,12 +108,13 @@ def environment() -> jinja2.Environment:
         cache_size=-1,
         bytecode_cache=CompiledTemplates(),
     )
-    own = ("timed", "hex_id", "utc", "name", "number", "figures", "sentence", "time", "short", "child_name", "browser")
+    own = ("timed", "hex_id", "utc", "name", "number", "figures", "sentence", "short", "child_name", "browser")
     env.filters.update({name: getattr(formatting, name) for name in (*own, "date_field", "percent")})
     env.filters.update(
         iso=iso,
         visible=visible,
         last_name=paths.last_name,
+        plain_duration=duration,
         duration=lambda ms: formatting.figures(duration(ms)),
         size=lambda size: formatting.figures(size_in_words(size)),
         exact_size=lambda size: formatting.figures(exact_size(size)),
@@ -224,48 +224,14 @@ def render(request: web.Request, template: str, *, status: int = 200, **context:
     whole = not is_partial(request)
     text = page(request, template, **context, done=flash_message(request) if whole else "")
     response = web.Response(text=text, status=status, content_type="text/html", headers={"Vary": "HX-Request"})
-    if whole:
-        forget_flash(request, response)
+    if whole and FLASH_COOKIE in request.cookies:
+        response.del_cookie(FLASH_COOKIE, path=at("/"), httponly=True, samesite="Strict")
     return response
 
 
 def json_response(body: Mapping[str, object], status: int = 200) -> web.Response:
     """Respond with JSON."""
     return web.Response(body=orjson.dumps(body), status=status, content_type="application/json")
-
-
-def has_gone(request: web.Request) -> bool:
-    """Return whether the client has disconnected."""
-    return request.transport is None or request.transport.is_closing()
-
-
-async def stream(
-    request: web.Request, content_type: str, pieces: AsyncGenerator[bytes, None], file_name: str = ""
-) -> web.StreamResponse:
-    """Stream a response piece by piece, no faster than the client reads, until it disconnects.
-
-    Errors before the first piece are raised. Later ones abort the connection, so that the client notices that the
-    response is incomplete.
-    """
-    response = web.StreamResponse(headers={"Content-Type": content_type})
-    if file_name:
-        response.headers["Content-Disposition"] = f'attachment; filename="{file_name}"'
-    async with aclosing(pieces):
-        first = await anext(pieces)
-        await response.prepare(request)
-        try:
-            await response.write(first)
-            async for piece in pieces:
-                if has_gone(request):
-                    return response
-                await response.write(piece)
-            await response.write_eof()
-        except (ClusterUnavailable, InvalidReply, NoNodeError, NoAuthError, StoreUnavailable):
-            if request.transport is not None:
-                request.transport.abort()
-        except ConnectionError:
-            pass  # the client disconnected
-    return response
 
 
 def flash_message(request: web.Request) -> str:
@@ -279,9 +245,3 @@ def flash_message(request: web.Request) -> str:
     if done == "acknowledged" and seen:
         return fragment("components/_acknowledged.html", clusters=seen)
     return words.TEXTS["done"].get(done, "")
-
-
-def forget_flash(request: web.Request, response: web.Response) -> None:
-    """Delete the message after it has been shown."""
-    if FLASH_COOKIE in request.cookies:
-        response.del_cookie(FLASH_COOKIE, path=at("/"), httponly=True, samesite="Strict")

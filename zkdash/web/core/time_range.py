@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 from multidict import MultiMapping
@@ -62,16 +62,8 @@ class TimelineQuery:
         return with_query(at("/timeline"), self.parameters(**changes))
 
 
-@dataclass(slots=True)
-class ParsedTimelineQuery:
-    """The parsed filters, and errors by field."""
-
-    view: TimelineQuery
-    problems: dict[str, str] = field(default_factory=dict)
-
-
-def parse_timeline_query(query: MultiMapping[str]) -> ParsedTimelineQuery:
-    """Parse a query string. Invalid fields are left out and described in `problems`."""
+def parse_timeline_query(query: MultiMapping[str]) -> tuple[TimelineQuery, dict[str, str]]:
+    """Parse a query string. Invalid fields are left out and described in the second result."""
     problems: dict[str, str] = {}
     start, end = (moment(query.get(key, ""), key, problems) for key in ("from", "to"))
     chosen = query.get("range", "own" if start is not None or end is not None else DEFAULT_RANGE)
@@ -82,25 +74,23 @@ def parse_timeline_query(query: MultiMapping[str]) -> ParsedTimelineQuery:
         start = end = None
     elif start is None:
         problems.setdefault("from", "A custom range needs a start.")
+        end, chosen = None, DEFAULT_RANGE
     elif end is not None and end <= start:
         problems["to"] = "The end must be after the beginning."
     clusters = tuple(dict.fromkeys(name for name in query.getall("cluster", []) if name))
-    for name in clusters:
-        if not NAME.fullmatch(name):
-            problems["cluster"] = f"{name!r} isn't a valid cluster name."
-    clusters = tuple(name for name in clusters if NAME.fullmatch(name))
+    if invalid := [name for name in clusters if not NAME.fullmatch(name)]:
+        problems["cluster"] = f"{invalid[-1]!r} isn't a valid cluster name."
+    clusters = tuple(name for name in clusters if name not in invalid)
     states = states_of(query.getall("state", []), problems)
     before = event_number(query.get("before", ""), "before", problems)
-    if problems:
-        start, end, chosen = (None, None, DEFAULT_RANGE) if chosen == "own" and start is None else (start, end, chosen)
-    return ParsedTimelineQuery(TimelineQuery(chosen, start, end, clusters, states, before), problems)
+    return TimelineQuery(chosen, start, end, clusters, states, before), problems
 
 
 def states_of(asked: list[str], problems: dict[str, str]) -> tuple[State, ...]:
     """Parse the names of states. Duplicates are removed, and the result has the order of State."""
-    wanted = {each.upper() for each in asked if each}
-    for each in sorted(wanted - set(State)):
-        problems["state"] = f"Unknown state {each!r}. Allowed: {', '.join(State)}."
+    wanted = {name.upper() for name in asked if name}
+    if unknown := wanted - set(State):
+        problems["state"] = f"Unknown state {max(unknown)!r}. Allowed: {', '.join(State)}."
     return tuple(state for state in State if state in wanted)
 
 

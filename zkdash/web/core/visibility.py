@@ -1,15 +1,15 @@
-"""The clusters, events and alerts that a user can see, and the actions that they can use."""
+"""The clusters, events and alerts that a user can see."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import Any, TypeVar
 
 from aiohttp import web
 
-from zkdash.access.permissions import Grant, Permissions, Person, Role, ZnodePermissions, may_read_silence, may_silence
+from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions, may_read_silence
 from zkdash.access.sharing import digest_of
 from zkdash.alerts.causes import IncidentGroup, group_of
 from zkdash.alerts.current import ExpectedNotification
@@ -23,8 +23,7 @@ from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
-from zkdash.web.core.permissions import cluster_not_found, current_person, permissions_of, require_person
-from zkdash.web.core.query import Query
+from zkdash.web.core.permissions import cluster_not_found, current_person, permissions_of
 from zkdash.znodes.reader import ClusterFacts, ClusterReader
 from zkdash.zookeeper.states import Cause
 
@@ -382,35 +381,6 @@ class VisibleAlerts:
 def _fitting(patterns: Collection[str], names: Collection[str]) -> tuple[str, ...]:
     """Return the patterns that match at least one of the names."""
     return tuple(pattern for pattern in patterns if any(fnmatchcase(name, pattern) for name in names))
-
-
-def can_operate(person: Person | None, cluster: str) -> bool:
-    """Return whether the user is an operator of this cluster, even if it is no longer watched."""
-    return person is not None and person.permissions.operates(cluster)
-
-
-def operates_some_clusters(person: Person | None) -> bool:
-    """Return whether the user is an operator of at least one cluster."""
-    return person is not None and person.role >= Role.OPERATOR and bool(may_silence(person.permissions, ()))
-
-
-def sheet_of(permissions: Permissions, clusters: Iterable[str]) -> str:
-    """Return a stylesheet that hides the actions on clusters that the user doesn't operate."""
-    theirs = filter(permissions.operates, clusters)
-    but = ", ".join(f'[data-acts-on="{quoted(name)}"]' for name in theirs)
-    return f"[data-acts-on]{f':not({but})' if but else ''} {{ display: none; }}\n"
-
-
-def quoted(name: str) -> str:
-    """Return a text as a CSS string."""
-    return "".join(each if each.isalnum() or each in "-_." else f"\\{ord(each):x} " for each in name)
-
-
-async def stylesheet(request: web.Request) -> web.Response:
-    """GET /acts.css"""
-    Query(request, ())
-    text = sheet_of(require_person(request).permissions, visible_to(request).clusters.names())
-    return web.Response(text=text, content_type="text/css", headers={"Cache-Control": "private, no-cache"})
 
 
 def cluster_of(request: web.Request, *, unmask: bool = False) -> ClusterReader:

@@ -17,8 +17,8 @@ SLOWNESS: web.AppKey[SlownessService] = web.AppKey("slowness")
 async def section(request: web.Request, cluster: ClusterReader) -> Markup:
     """Render why a cluster is slow; empty if it isn't, or if that isn't known."""
     causes = request.app[SLOWNESS].causes(cluster.name)
-    told = [(in_words(cause, cluster), cause.advice, cause.cause in BY_CLIENTS) for cause in causes]
-    return fragment("forecast/_slowness.html", cluster=cluster, causes=told, felt=any(cause.felt for cause in causes))
+    rows = [(in_words(cause, cluster), cause.advice, cause.cause in BY_CLIENTS) for cause in causes]
+    return fragment("forecast/_slowness.html", cluster=cluster, causes=rows, felt=any(cause.felt for cause in causes))
 
 
 def in_words(cause: Slowness, cluster: ClusterReader) -> str:

@@ -76,11 +76,11 @@ class WeeklyMessages(SitePart):
                 alerts._on_created(made)  # noqa: SLF001 - wakes the sender, as for a test message
 
 
-async def _add(connection: Connection, made: Delivery) -> bool:
+async def _add(connection: Connection, delivery: Delivery) -> bool:
     """Add a delivery, unless there is one with its id."""
-    if await deliveries.by_id(connection, [made.id]):
+    if await deliveries.by_id(connection, [delivery.id]):
         return False
-    await deliveries.add(connection, [replace(made, number=1 + await deliveries.last_number(connection)).row], [])
+    await deliveries.add(connection, [replace(delivery, number=1 + await deliveries.last_number(connection)).row], [])
     return True
 
 

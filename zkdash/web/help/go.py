@@ -15,7 +15,7 @@ from zkdash.access.permissions import Role
 from zkdash.common.invisible import visible
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
-from zkdash.web.core import READER, SHARED, Dashboard, menus, urls
+from zkdash.web.core import CHILDREN, SHARED, Dashboard, menus, urls
 from zkdash.web.core.permissions import current_person, permissions_of, route_of, safe_return_url
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
@@ -103,14 +103,14 @@ async def _incidents(viewer: Visible, typed: str, *, is_open: bool) -> tuple[Hit
         return ()
     hits = [
         Hit(
-            f"{viewer.clusters.label(each.cluster)}: {rule_words(each.rule)} {each.subject}".rstrip(),
-            urls.url_for_incident(each.id),
-            f"incident {each.id}",
-            also=f"#{each.id} {each.id} {each.cluster} {'open' if is_open else 'resolved over'} incident",
-            display_state=SEVERITY_DISPLAY_STATES.get(each.severity, "") if is_open else "",
-            rank=each.severity.rank if is_open else 0,
+            f"{viewer.clusters.label(incident.cluster)}: {rule_words(incident.rule)} {incident.subject}".rstrip(),
+            urls.url_for_incident(incident.id),
+            f"incident {incident.id}",
+            also=f"#{incident.id} {incident.id} {incident.cluster} {'open' if is_open else 'resolved over'} incident",
+            display_state=SEVERITY_DISPLAY_STATES.get(incident.severity, "") if is_open else "",
+            rank=incident.severity.rank if is_open else 0,
         )
-        for each in incidents
+        for incident in incidents
     ]
     return fitting(typed, hits, SHOWN)
 
@@ -143,7 +143,7 @@ async def _completed(request: web.Request, container: ClusterReader, typed: str)
     try:
         path = paths.from_text(parent)
         async with asyncio.timeout(ZNODES_S):
-            page, _ = await request.app[READER].page(container, path, limit=SHOWN, prefix=begun)
+            page, _ = await request.app[CHILDREN].page(container, path, limit=SHOWN, prefix=begun)
     except (NoNodeError, NoAuthError, InvalidPath):
         return []
     except (ClusterUnavailable, TimeoutError):
@@ -171,7 +171,7 @@ def _clients(seen: list[ClusterReader], here: ClusterReader | None, typed: str) 
 
 def _pages(request: web.Request, seen: list[ClusterReader], here: ClusterReader | None, typed: str) -> Iterator[Hit]:
     for place in (*menus.main(), *menus.others(current_person(request))):
-        yield Hit(place.text, urls.at(place.href), also=place.also, keys=place.keys)
+        yield Hit(place.text, urls.at(place.href), also=place.also, shortcut=place.shortcut)
     if not typed:
         return
     for container in seen:
@@ -181,7 +181,7 @@ def _pages(request: web.Request, seen: list[ClusterReader], here: ClusterReader 
                 f"{container.label}: {place.text}",
                 place.href,
                 also=f"{container.name} {place.text} {place.also}",
-                keys=place.keys if container is here else "",
+                shortcut=place.shortcut if container is here else "",
                 rank=near,
             )
 
@@ -244,14 +244,14 @@ def _search(typed: str, here: ClusterReader | None) -> tuple[Hit, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Hit:
-    """A result. `also` are further search terms; `display_state` is shown before it, `keys` after it."""
+    """A result. `also` are further search terms; `display_state` is shown before it, `shortcut` after it."""
 
     text: str
     href: str
     note: str = ""
     also: str = ""
     display_state: str = ""
-    keys: str = ""
+    shortcut: str = ""
     mono: bool = False
     rank: int = 0
     """The quality of the match; 0 is best."""

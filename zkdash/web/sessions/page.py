@@ -27,8 +27,7 @@ async def index(request: web.Request) -> web.Response:
     cluster, before = whole_cluster_of(request), Query(request, ("before",)).integer("before")
     losses = await read_losses(request, cluster, PAGE + 1, before=before)
     more = losses[PAGE - 1].id if len(losses) > PAGE else None
-    losses = sorted(losses[:PAGE], key=lambda loss: loss.last, reverse=True)  # some were noticed late
-    return await _render(request, "sessions/index.html", cluster, losses=losses, before=before, more=more)
+    return await _render(request, "sessions/index.html", cluster, losses=losses[:PAGE], before=before, more=more)
 
 
 async def client(request: web.Request) -> web.Response:
@@ -55,7 +54,8 @@ async def client(request: web.Request) -> web.Response:
 
 
 async def _render(request: web.Request, template: str, cluster: ClusterReader, **content: Any) -> web.Response:
-    """Render a page that also says when zkdash wasn't watching the cluster in the last day."""
+    """Render a page with `losses`, the latest first. It also says when zkdash wasn't watching in the last day."""
+    content["losses"].sort(key=lambda loss: loss.last, reverse=True)  # some were noticed late
     now = now_ms()
     lane = (await visible_to(request).events.lanes([cluster.name], now - DAY_MS, now))[cluster.name]
     gaps = [period for period in reversed(lane[1:]) if period.state is None]  # before zkdash's first start, it's none

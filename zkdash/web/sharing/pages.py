@@ -13,6 +13,7 @@ from yarl import URL
 
 from zkdash.access.permissions import Decision, Person, RequiredRole, Scope, decide
 from zkdash.common.clock import duration
+from zkdash.web.components.story import lost_together, story_of
 from zkdash.web.core import SHARED, ZKDASH, Shared
 from zkdash.web.core.elements import not_collected
 from zkdash.web.core.page_address import LONGEST_ADDRESS, PageAddress
@@ -20,7 +21,6 @@ from zkdash.web.core.permissions import PERSON, route_of
 from zkdash.web.core.visibility import visible_to
 from zkdash.web.live import content_request
 from zkdash.web.sharing.sanitizing import sanitize
-from zkdash.web.timeline.page import lost_together, story_of
 from zkdash.zookeeper import InvalidPath
 from zkdash.zookeeper.states import State
 

@@ -3,56 +3,51 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
 
 from aiohttp import web
 
-from zkdash.common.clock import duration, now_ms
-from zkdash.common.words import listed
-from zkdash.ensemble.failures import MOST_NAMED
+from zkdash.common.clock import duration
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.timeline import story_report
 from zkdash.timeline.events import Event
 from zkdash.timeline.story import Story
-from zkdash.timeline.story_report import HIT_MS, StoryReport
-from zkdash.web.components.losses import read_losses, what_to_check
+from zkdash.timeline.story_report import StoryReport
+from zkdash.web.components.losses import what_to_check
 from zkdash.web.components.outage import read_impact
+from zkdash.web.components.story import find_event, lost_together, story_of
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.query import Query, find_by_id
+from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import RANGE_WORDS, parse_timeline_query
 from zkdash.web.core.urls import absolute_url, url_for_event
-from zkdash.web.core.visibility import Visible, level_of, visible_to, without_names
+from zkdash.web.core.visibility import Visible, level_of, visible_to
 from zkdash.web.core.words import STATE_WORDS, of_event
 from zkdash.web.timeline.views import TIMELINE, TimelineView
 from zkdash.zookeeper.states import Cause, EventKind, State
 
 DELIVERIES = 200
 """The maximum number of deliveries on an event's page, newest first."""
-AFTER_MS = 30_000
-"""How long after an outage sessions still count as lost in it. An election starts the time of each session again."""
-MOST_LOSSES = 50
 
 
 async def index(request: web.Request) -> web.Response:
     """GET /timeline?range=&from=&to=&cluster=&state=&before="""
-    reading = parse_timeline_query(request.query)
+    view, problems = parse_timeline_query(request.query)
     feed = request.app[TIMELINE]
     level, names = level_of(request), visible_to(request).clusters.names()
-    shown = TimelineView(reading.view, level) if reading.problems else await feed.show(reading.view, level)
+    shown = TimelineView(view, level) if problems else await feed.show(view, level)
     return render(
         request,
         "timeline/page.html",
-        status=400 if reading.problems else 200,
-        view=reading.view,
-        problems=reading.problems,
+        status=400 if problems else 200,
+        view=view,
+        problems=problems,
         asked={key: request.query.get(key, "") for key in ("from", "to")},
         ranges=RANGE_WORDS,
-        names=[*names, *(name for name in reading.view.clusters if name not in names)],
+        names=[*names, *(name for name in view.clusters if name not in names)],
         states=list(State),
         shown=shown,
-        lanes=feed.lanes(shown) if not reading.problems else "",
+        lanes=feed.lanes(shown) if not problems else "",
     )
 
 
@@ -77,12 +72,6 @@ async def event(request: web.Request) -> web.Response:
         incidents=await visible.alerts.of_event(event.id),
         deliveries=await visible.alerts.deliveries(DeliveryFilter(event=event.id), DELIVERIES),
     )
-
-
-async def find_event(request: web.Request) -> Event:
-    """Return the event in the URL. Raises 404."""
-    missing = "Event not found. It may have been deleted because of its age."
-    return await find_by_id(request, visible_to(request).events.get, missing)
 
 
 def was(event: Event, before: list[Event]) -> str:
@@ -134,31 +123,6 @@ async def story(request: web.Request) -> web.Response:
         losses=report.losses,
         what_to_check=what_to_check,
     )
-
-
-async def story_of(request: web.Request) -> StoryReport:
-    """Return the outage report for the event in the URL. Raises 404."""
-    visible = visible_to(request)
-    event = await find_event(request)
-    report = await story_report.explain(request.app[ZKDASH], event, visible.clusters.names(), now_ms())
-    if report is None:
-        raise web.HTTPNotFound(text="This event isn't part of an outage.")
-    rules = tuple(without_names(rule, visible.level) for rule in report.evidence.rules)
-    report = replace(report, evidence=replace(report.evidence, rules=rules))
-    cluster = visible.clusters.get(event.cluster)
-    if cluster is None or not cluster.config.probe or not visible.sees_clients(event.cluster):
-        return report
-    during = {"since": report.evidence.start, "until": report.evidence.until + AFTER_MS}
-    return replace(report, losses=tuple(await read_losses(request, cluster, MOST_LOSSES, **during)))
-
-
-async def lost_together(visible: Visible, report: StoryReport) -> str:
-    """Return the labels of all clusters on the same servers that had the outage, that of the event first."""
-    name, start = report.event.cluster, report.evidence.start
-    others = [other for other in visible.clusters.together(name) if other != name]
-    began = await visible.events.find(clusters=others, since=start - HIT_MS, until=start + HIT_MS) if others else ()
-    hit = {event.cluster for event in began if event.from_state is State.CONNECTED}  # not when watching begins
-    return listed([visible.clusters.label(each) for each in (name, *others) if each == name or each in hit], MOST_NAMED)
 
 
 def reasons(story: Story) -> tuple[str, ...]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from zkdash.web.core import READER, Live, Shared, menus
+from zkdash.web.core import CHILDREN, Live, Shared, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.web.core.site import Site
 from zkdash.web.znodes import compare, page, search, usage
@@ -15,7 +15,7 @@ from zkdash.znodes.children import ChildrenLister
 def setup(site: Site) -> None:
     site.serve(CRAWLS, Crawls(site.dashboard))
     site.serve(ZNODES, WatchedZnodes(site.dashboard))
-    site.serve(LISTER, ChildrenLister(site.app[READER]))
+    site.serve(LISTER, ChildrenLister(site.app[CHILDREN]))
     for path in ("/clusters/{name}/znodes", "/clusters/{name}/znodes/{path:.*}"):
         site.page(path, page.show, live=Live(follow=page.follow), shared=Shared.LIVE)
     site.page("/clusters/{name}/usage", usage.index, live=crawl_updates(usage.query_of), shared=Shared.SNAPSHOT)

@@ -17,7 +17,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from zkdash.common.clock import now_ms
 from zkdash.common.invisible import visible
 from zkdash.web.components.applications import about_znode
-from zkdash.web.core import HOLDERS, READER, ZKDASH, urls
+from zkdash.web.core import CHILDREN, HOLDERS, ZKDASH, urls
 from zkdash.web.core.audit import unmask
 from zkdash.web.core.elements import is_update, render_again
 from zkdash.web.core.failures import Failure, failure_of
@@ -108,19 +108,19 @@ async def page(request: web.Request, cluster: ClusterReader, path: str, query: Z
     """Return the whole page, or only the znode for htmx. Raises the same exceptions as reading the znode."""
     only_node = is_partial(request) and request.headers.get("HX-Target", "").endswith("#node")
     lister = request.app[LISTER]
-    (value, its_stat), branches = await asyncio.gather(
+    (value, znode_stat), branches = await asyncio.gather(
         cluster.data(path), nothing() if only_node else _tree(request, cluster, path, query)
     )
-    if not value and its_stat.numChildren and "tab" not in Query(request) and cluster.may_see(path):
+    if not value and znode_stat.numChildren and "tab" not in Query(request) and cluster.may_see(path):
         query = replace(query, tab=Tab.CHILDREN)
-    context = await context_of(lister, cluster, path, query, value, its_stat)
+    context = await context_of(lister, cluster, path, query, value, znode_stat)
     context["about"] = about_znode(request.app[ZKDASH].apps.latest(cluster.name), cluster, path)
     if Query(request).flag("unmask"):
         context |= {"node_page": "", "unmasked": True}  # not live, because each unmasked view is audited
     real_path = paths.server_path(cluster.config.path, path)
     context |= {
-        "commands": commands(cluster.connection_string, real_path, its_stat.version),
-        "version": its_stat.version,
+        "commands": commands(cluster.connection_string, real_path, znode_stat.version),
+        "version": znode_stat.version,
         "editor": editor_link(request.app[ZKDASH].config.web.editor, cluster.name, real_path),
         "live_page": "",  # `node_page` is live instead: it changes with the tab and with the selected znode
     }
@@ -158,7 +158,7 @@ async def update(request: web.Request, cluster: ClusterReader, path: str, query:
 
 async def _tree(request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery) -> tuple[TreeLevel, ...]:
     after = query.children.after if not query.children.filter else ""
-    return await with_looks(cluster, await request.app[READER].branches(cluster, path, after))
+    return await with_looks(cluster, await request.app[CHILDREN].branches(cluster, path, after))
 
 
 async def level(request: web.Request, cluster: ClusterReader, path: str, side: TreeSide) -> web.Response:
@@ -166,7 +166,7 @@ async def level(request: web.Request, cluster: ClusterReader, path: str, side: T
     after = Query(request).text("after")
     context: dict[str, Any] = {"cluster": cluster, "path": path, "side": side}
     try:
-        children, _ = await request.app[READER].page(cluster, path, after)
+        children, _ = await request.app[CHILDREN].page(cluster, path, after)
     except UNREADABLE as error:
         failure = failure_of(error, request)
         return render(request, "znodes/_trouble.html", status=failure.status, failure=failure, after=after, **context)
@@ -179,7 +179,7 @@ async def completions(request: web.Request, cluster: ClusterReader, typed: str) 
     parent, _, begun = typed.rpartition("/")
     try:
         path = paths.from_text(parent)
-        page, _ = await request.app[READER].page(cluster, path, limit=COMPLETIONS, prefix=begun)
+        page, _ = await request.app[CHILDREN].page(cluster, path, limit=COMPLETIONS, prefix=begun)
         completed = [paths.join(path, name) for name in page.names]
     except UNREADABLE:
         completed = []
@@ -215,7 +215,7 @@ async def missing(request: web.Request, cluster: ClusterReader, path: str) -> we
 
     A znode that the user may not see gets the same response, but never appears.
     """
-    nearest = await request.app[READER].nearest(cluster, path)
+    nearest = await request.app[CHILDREN].nearest(cluster, path)
     detail = f"{visible(path)} doesn't exist, or it has just been deleted."
     if path == "/":
         detail = f"The path that is configured for this cluster, {cluster.config.path}, doesn't exist."

@@ -98,13 +98,7 @@ def _boxes(shown: list[SubtreeTotals], rest: SubtreeTotals, by: UsageUnit) -> li
     parts.append((None, getattr(rest, by)))
     parts.sort(key=lambda part: -part[1])
     return [
-        TreemapBox(
-            *parts[box.index],
-            round(box.x, 3),
-            round(box.y * 100 / HEIGHT, 3),
-            round(box.width, 3),
-            round(box.height * 100 / HEIGHT, 3),
-        )
+        TreemapBox(*parts[box.index], box.x, box.y * 100 / HEIGHT, box.width, box.height * 100 / HEIGHT)
         for box in squarify([number for _, number in parts], WIDTH, HEIGHT)
     ]
 

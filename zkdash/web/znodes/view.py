@@ -49,13 +49,13 @@ async def context_of(
     path: str,
     query: ZnodeQuery,
     value: bytes | None,
-    its_stat: ZnodeStat,
+    znode_stat: ZnodeStat,
 ) -> dict[str, Any]:
     """Return the template context of a znode's page for the requested tab.
 
     Raises ClusterUnavailable and kazoo's errors.
     """
-    known = its_stat if cluster.may_see(path) else None
+    known = znode_stat if cluster.may_see(path) else None
     listed, acls, quotas = await asyncio.gather(
         lister.list(cluster, path, query.children, known) if query.tab is Tab.CHILDREN else nothing(),
         cluster.acl(path) if query.tab is Tab.ACL else nothing(),
@@ -75,10 +75,10 @@ async def context_of(
         "unmasked": False,
         "unseen": not cluster.may_see(path),
         "lines": await _lines(data) if query.tab is Tab.DATA and data.sheet else "",
-        "stat": its_stat,
-        "kind": stat.kind_of(its_stat),
+        "stat": znode_stat,
+        "kind": stat.kind_of(znode_stat),
         "zxid": stat.zxid,
-        "tabs": tabs_of(its_stat),
+        "tabs": tabs_of(znode_stat),
         "listed": listed,
         "acls": acls and stat.describe_acl(acls[0]),
         "quotas": quotas,
@@ -100,14 +100,14 @@ def page_of(cluster: str, path: str, parameters: Mapping[str, object]) -> str:
     return url.removeprefix(urls.at("")) if len(path.encode()) <= LIVE_PATH_BYTES else ""
 
 
-def tabs_of(its_stat: ZnodeStat) -> tuple[tuple[Tab, str, str], ...]:
+def tabs_of(znode_stat: ZnodeStat) -> tuple[tuple[Tab, str, str], ...]:
     """Return the tabs of a znode's page as (value, title, count)."""
     return (
         (Tab.DATA, "Data", ""),
-        (Tab.CHILDREN, "Children", f"{its_stat.numChildren:,}"),
+        (Tab.CHILDREN, "Children", f"{znode_stat.numChildren:,}"),
         (Tab.STAT, "Stat", ""),
         (Tab.ACL, "Access", ""),
-        (Tab.HOLDER, "Held by" if its_stat.ephemeralOwner else "Watchers", ""),
+        (Tab.HOLDER, "Held by" if znode_stat.ephemeralOwner else "Watchers", ""),
     )
 
 
@@ -115,9 +115,9 @@ async def nothing() -> None:
     """Return None, in the place of something that isn't needed."""
 
 
-async def rows_of(lister: ChildrenLister, cluster: ClusterReader, path: str, its_stat: ZnodeStat) -> TreeLevel | None:
+async def rows_of(lister: ChildrenLister, cluster: ClusterReader, path: str, znode_stat: ZnodeStat) -> TreeLevel | None:
     """Return the first rows below the znode in the tree; None if it has too many children for live updates."""
-    if its_stat.numChildren > LIVE_CHILDREN:
+    if znode_stat.numChildren > LIVE_CHILDREN:
         return None
     page, _ = await lister.reader.page(cluster, path)
     (branch,) = await with_looks(cluster, (TreeLevel(path, page),))

@@ -224,16 +224,13 @@ async def _get(
     async with session.get(
         (url / name).with_host(ip), headers=headers, allow_redirects=False, server_hostname=sni, ssl=tls
     ) as reply:
-        chunks: list[bytes] = []
-        size = 0
+        body = bytearray()
         async for chunk in reply.content.iter_any():
-            size += len(chunk)
-            if size > limit:
+            body += chunk
+            if len(body) > limit:
                 raise too_large(limit)
-            chunks.append(chunk)
-        status = reply.status
-    body = b"".join(chunks)
-    return _checked(url, status, body) if size <= LOOP_BYTES else await asyncio.to_thread(_checked, url, status, body)
+    answer = url, reply.status, bytes(body)
+    return _checked(*answer) if len(body) <= LOOP_BYTES else await asyncio.to_thread(_checked, *answer)
 
 
 def _checked(url: URL, status: int, body: bytes) -> tuple[bytes, dict[str, Any]]:

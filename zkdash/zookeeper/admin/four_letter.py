@@ -54,19 +54,17 @@ async def ask(
 
 
 async def _until_end(reader: asyncio.StreamReader, limit: int) -> bytes:
-    chunks: list[bytes] = []
-    size = 0
+    body = bytearray()
     try:
         while chunk := await reader.read(CHUNK_BYTES):
-            size += len(chunk)
-            if size > limit:
+            body += chunk
+            if len(body) > limit:
                 raise too_large(limit)
-            chunks.append(chunk)
     except ConnectionResetError:
-        if not chunks:
+        if not body:
             raise
         # Some relays reset the connection after the answer.
-    return b"".join(chunks)
+    return bytes(body)
 
 
 def checked(word: str, body: bytes) -> bytes:

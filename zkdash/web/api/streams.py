@@ -1,0 +1,46 @@
+"""Responses that are sent while they are read, such as exports."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from aiohttp import web
+from kazoo.exceptions import NoAuthError, NoNodeError
+
+from zkdash.store.errors import StoreUnavailable
+from zkdash.zookeeper import ClusterUnavailable, InvalidReply
+
+
+def has_gone(request: web.Request) -> bool:
+    """Return whether the client has disconnected."""
+    return request.transport is None or request.transport.is_closing()
+
+
+async def stream(
+    request: web.Request, content_type: str, pieces: AsyncGenerator[bytes, None], file_name: str = ""
+) -> web.StreamResponse:
+    """Stream a response piece by piece, no faster than the client reads, until it disconnects.
+
+    Errors before the first piece are raised. Later ones abort the connection, so that the client notices that the
+    response is incomplete.
+    """
+    response = web.StreamResponse(headers={"Content-Type": content_type})
+    if file_name:
+        response.headers["Content-Disposition"] = f'attachment; filename="{file_name}"'
+    async with aclosing(pieces):
+        first = await anext(pieces)
+        await response.prepare(request)
+        try:
+            await response.write(first)
+            async for piece in pieces:
+                if has_gone(request):
+                    return response
+                await response.write(piece)
+            await response.write_eof()
+        except (ClusterUnavailable, InvalidReply, NoNodeError, NoAuthError, StoreUnavailable):
+            if request.transport is not None:
+                request.transport.abort()
+        except ConnectionError:
+            pass  # the client disconnected
+    return response

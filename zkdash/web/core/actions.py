@@ -1,0 +1,41 @@
+"""Which actions a page offers: only those on the clusters that the user operates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from aiohttp import web
+
+from zkdash.access.permissions import Permissions, Person, Role, may_silence
+from zkdash.web.core.permissions import require_person
+from zkdash.web.core.query import Query
+from zkdash.web.core.visibility import visible_to
+
+
+def can_operate(person: Person | None, cluster: str) -> bool:
+    """Return whether the user is an operator of this cluster, even if it is no longer watched."""
+    return person is not None and person.permissions.operates(cluster)
+
+
+def operates_some_clusters(person: Person | None) -> bool:
+    """Return whether the user is an operator of at least one cluster."""
+    return person is not None and person.role >= Role.OPERATOR and bool(may_silence(person.permissions, ()))
+
+
+def sheet_of(permissions: Permissions, clusters: Iterable[str]) -> str:
+    """Return a stylesheet that hides the actions on clusters that the user doesn't operate."""
+    theirs = filter(permissions.operates, clusters)
+    but = ", ".join(f'[data-acts-on="{quoted(name)}"]' for name in theirs)
+    return f"[data-acts-on]{f':not({but})' if but else ''} {{ display: none; }}\n"
+
+
+def quoted(name: str) -> str:
+    """Return a text as a CSS string."""
+    return "".join(each if each.isalnum() or each in "-_." else f"\\{ord(each):x} " for each in name)
+
+
+async def stylesheet(request: web.Request) -> web.Response:
+    """GET /acts.css"""
+    Query(request, ())
+    text = sheet_of(require_person(request).permissions, visible_to(request).clusters.names())
+    return web.Response(text=text, content_type="text/css", headers={"Cache-Control": "private, no-cache"})

@@ -1,0 +1,21 @@
+"""The permissions with which zkdash reads for itself. Lint refuses this module in code that answers people."""
+
+
+class EveryZnode:
+    """Permission to see every znode, with its secrets masked."""
+
+    def sees_clients(self) -> bool:
+        return True
+
+    def sees(self, path: str) -> bool:
+        return True
+
+    passes = whole = sees
+
+    def hides_a_child(self, path: str) -> bool:
+        return False
+
+    unmasks = could_unmask = hides_a_child
+
+
+EVERYTHING = EveryZnode()

@@ -287,7 +287,9 @@ async def test_ancestors_of_permitted_paths_show_only_their_names(site: Site) ->
     site.bus.access.person = ONLY_SHOP
     answer = await (await site.client.get("/api/v1/clusters/prod/znodes?path=/apps")).json()
     assert (answer["data"], answer["stat"], answer["children"]) == (None, None, [{"name": "shop"}])
-    assert "You can see only its name" in await site.text("/clusters/prod/znodes/apps")
+    page = await site.text("/clusters/prod/znodes/apps")
+    assert "You can see only its name" in page
+    assert not re.search(r"Children\s*<span", page)  # their number is only known from the list
     assert await hits(site, name="", larger="0B") == [
         f"/apps/shop{end}" for end in ("", "/java", "/packed", "/props", "/xml", "/yaml")
     ] or set(await hits(site, name="", larger="0B")) == {
@@ -309,6 +311,7 @@ async def test_hidden_children_are_not_counted(site: Site) -> None:
     assert row is not None
     assert re.findall(r'"table__number">([^<]*)', row[0])[0] == "2"
     assert "2 children" in await site.text("/clusters/prod/znodes/?tree=more")
+    assert '"children":2' in await site.text("/api/v1/search?name=apps")
 
 
 @pytest.mark.parametrize("way", ["clients", "holder?path=/apps/shop", "watchers?path=/apps/shop"])

@@ -80,7 +80,7 @@ async def test_half_open_request_is_closed_after_deadline(monkeypatch: pytest.Mo
     async with serving(config_with()) as (limits, connect):
         reader, _ = await connect(sent)
         assert await ended(reader)
-        await until(lambda: len(limits) == 0)
+        await until(lambda: limits._total == 0)
 
 
 async def test_sending_slowly_does_not_extend_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -105,17 +105,17 @@ async def test_client_that_reads_nothing_is_disconnected(monkeypatch: pytest.Mon
     async with serving(config_with()) as (limits, connect):
         reader, _ = await connect(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
         assert await reader.readline() == b"HTTP/1.1 200 OK\r\n"  # the reader buffers 2 KiB and then stops reading
-        await until(lambda: len(limits) == 0)
+        await until(lambda: limits._total == 0)
 
 
 async def test_one_address_can_not_take_all_connections() -> None:
     async with serving(config_with(connections_per_address=2)) as (limits, connect):
         first, _ = await connect(), await connect()
-        await until(lambda: len(limits) == 2)
+        await until(lambda: limits._total == 2)
         refused, _ = await connect()
         assert await ended(refused)
         first[1].close()
-        await until(lambda: len(limits) == 1)
+        await until(lambda: limits._total == 1)
         reader, _ = await connect(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
         assert await reader.readline() == b"HTTP/1.1 200 OK\r\n"
 
@@ -150,7 +150,7 @@ def test_flood_of_connections_does_not_block_other_addresses() -> None:
     limits = limits_of(config_with(connections=100), 10_000)
     for number in range(300):
         limits.admit(f"192.0.2.{number % 3}")
-    assert len(limits) == 90
+    assert limits._total == 90
     assert limits.admit("198.51.100.1")
     assert not limits.admit("192.0.2.1")
 

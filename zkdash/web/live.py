@@ -437,9 +437,6 @@ class WebsocketSessions(SitePart):
         until = time.monotonic() + PROXY_S if person.via == "proxy" else math.inf
         self._open[response] = person, until, self._dashboard.config.masking
 
-    def __len__(self) -> int:
-        return len(self._open)
-
     def _on_change(self, _message: str) -> None:
         self._wake.wake()
 

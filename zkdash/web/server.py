@@ -236,9 +236,6 @@ class ConnectionLimits:
             if network == network_of(self._dashboard.access.crowded):
                 self._dashboard.access.crowded = ""
 
-    def __len__(self) -> int:
-        return self._total
-
 
 def max_connections(config: Config, open_files: int) -> int:
     """Return the maximum number of connections from browsers for this limit of open files.

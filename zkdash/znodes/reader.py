@@ -19,7 +19,7 @@ from kazoo.security import ACL
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.cache import VALUES, on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules, rules_of
-from zkdash.zookeeper import paths
+from zkdash.zookeeper import ClusterUnavailable, paths
 from zkdash.zookeeper.addresses import server_name
 from zkdash.zookeeper.bulk_reads import BulkReads, read_stats
 from zkdash.zookeeper.container import watch
@@ -213,7 +213,8 @@ class ClusterReader:
     async def stat(self, path: str) -> ZnodeStat | None:
         """Return a znode's stat, or None if it doesn't exist.
 
-        The size of the data is left out if secrets are masked, because it depends on what is masked.
+        The size of the data is left out if secrets are masked, because it depends on what is masked. If only the name
+        is visible, it's like UNSEEN, and only `children` has the number of children.
         """
         stat = await self._cluster.stat(path)
         if stat is None or not self.may_list(path):
@@ -255,10 +256,8 @@ class ClusterReader:
         stats, stored = await read_stats(self._cluster, of if self._sees_all else list(filter(self.may_see, of)))
         values = dict(zip(stored, await self.mask_all(stored.items()), strict=True))
         stats |= {path: sized(stats[path], value) for path, value in values.items()}
-        if parents := [path for path in stats if not self._sees_all and self.hides_a_child(path)]:
-            for path, names in zip(parents, await self.bulk(beside_crawls=True).children(parents), strict=True):
-                stats[path] = stats[path]._replace(numChildren=len(names) if isinstance(names, list) else 0)
-        return stats, values
+        counts = await self._visible_children(stats)
+        return stats | {path: stats[path]._replace(numChildren=count) for path, count in counts.items()}, values
 
     def frontier(self, root: str, *, data: bool) -> Frontier:
         """Return the initial frontier for crawling a subtree. Raises ClusterUnavailable and InvalidPath."""
@@ -273,7 +272,7 @@ class ClusterReader:
                 async for batch in batches:
                     if not self.may_list(root):  # only now, so that a hidden znode takes as long as a missing one
                         raise NoNodeError
-                    yield await self._masked(batch if whole else self._visible(batch))
+                    yield await self._masked(batch if whole else await self._visible(batch))
         except CrawlStopped as stop:
             progress = stop.progress if whole else replace(stop.progress, total=None)
             raise CrawlStopped(stop.reason, progress, stop.rest, disconnected=stop.disconnected) from None
@@ -286,10 +285,13 @@ class ClusterReader:
             return batch
         return replace(batch, data=values, stats=list(map(sized, batch.stats, values)))
 
-    def _visible(self, batch: Batch) -> Batch:
-        """Return the batch without hidden znodes, and without counts that would reveal them."""
+    async def _visible(self, batch: Batch) -> Batch:
+        """Return the batch without hidden znodes, which aren't counted either."""
         rows = [row for row, path in enumerate(batch.paths) if self.may_see(path)]
-        children = [0 if self.hides_a_child(batch.paths[row]) else batch.children[row] for row in rows]
+        counts = dict.fromkeys(filter(self.hides_a_child, batch.paths), 0)
+        with contextlib.suppress(ClusterUnavailable):  # the crawl stops by itself, and continues after this batch
+            counts = await self._visible_children(counts)
+        children = [counts.get(batch.paths[row], batch.children[row]) for row in rows]
         return replace(
             batch,
             paths=[batch.paths[row] for row in rows],
@@ -352,6 +354,12 @@ class ClusterReader:
             return stat
         names, _ = await self._cluster.children(path)
         return stat._replace(numChildren=len(self._listed(path, names)))
+
+    async def _visible_children(self, of: Iterable[str]) -> dict[str, int]:
+        """Count the visible children of those of these znodes that may also have hidden ones."""
+        parents = [] if self._sees_all else list(filter(self.hides_a_child, of))
+        lists = await self.bulk(beside_crawls=True).children(parents) if parents else ()
+        return {path: len(names) if isinstance(names, list) else 0 for path, names in zip(parents, lists, strict=True)}
 
     def _without_size(self, stat: ZnodeStat) -> ZnodeStat:
         return stat if self._is_unlimited else stat._replace(dataLength=0)

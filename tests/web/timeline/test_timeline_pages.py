@@ -223,3 +223,11 @@ async def test_open_page_is_read_again_when_its_events_may_have_left_the_range(
         monkeypatch.setattr(views, "now_ms", lambda: now_ms() + 2 * 3_600_000)
         site.bus.PubSub.publish("Cluster.reason!", site["a"])
         assert 'id="event-' not in await message_with(viewer, '<hx-partial id="events"')
+
+
+async def test_open_page_links_to_the_events_that_have_left_it(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(views, "PAGE", 4)
+    async with await site.listen("/timeline") as viewer:
+        assert "Older" not in await message(viewer)
+        site["a"].drop()
+        await message_with(viewer, 'href="/timeline?before=2">Older')

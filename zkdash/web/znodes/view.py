@@ -78,7 +78,7 @@ async def context_of(
         "stat": znode_stat,
         "kind": stat.kind_of(znode_stat),
         "zxid": stat.zxid,
-        "tabs": tabs_of(znode_stat),
+        "tabs": tabs_of(known),
         "listed": listed,
         "acls": acls and stat.describe_acl(acls[0]),
         "quotas": quotas,
@@ -100,14 +100,14 @@ def page_of(cluster: str, path: str, parameters: Mapping[str, object]) -> str:
     return url.removeprefix(urls.at("")) if len(path.encode()) <= LIVE_PATH_BYTES else ""
 
 
-def tabs_of(znode_stat: ZnodeStat) -> tuple[tuple[Tab, str, str], ...]:
-    """Return the tabs of a znode's page as (value, title, count)."""
+def tabs_of(known: ZnodeStat | None) -> tuple[tuple[Tab, str, str], ...]:
+    """Return the tabs of a znode's page as (value, title, count). If only its name is visible, no stat is `known`."""
     return (
         (Tab.DATA, "Data", ""),
-        (Tab.CHILDREN, "Children", f"{znode_stat.numChildren:,}"),
+        (Tab.CHILDREN, "Children", f"{known.numChildren:,}" if known else ""),
         (Tab.STAT, "Stat", ""),
         (Tab.ACL, "Access", ""),
-        (Tab.HOLDER, "Held by" if znode_stat.ephemeralOwner else "Watchers", ""),
+        (Tab.HOLDER, "Held by" if known and known.ephemeralOwner else "Watchers", ""),
     )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, TypedDict, Unpack, cast
 
-from sqlalchemy import JSON, case, func, literal, select, text, update
+from sqlalchemy import ColumnElement, Text, case, column, func, select, text, update, values
 from sqlalchemy.ext.asyncio import AsyncConnection
 from sqlalchemy.sql import Select
 
@@ -121,22 +121,19 @@ async def transitions(connection: Connection, clusters: Collection[str], since: 
     within: Select[Any] = select(*_MARK).where(
         events.c.cluster.in_(clusters), events.c.kind == "state", events.c.at >= since, events.c.at < until
     )
-    last = _last_of_each(connection, clusters, events.c.kind == "state", events.c.at < since)
+    last = _last_of_each(clusters, events.c.kind == "state", events.c.at < since)
     before: Select[Any] = select(*_MARK).where(events.c.id.in_(last))
     rows = await fetch(connection, before) + await fetch(connection, within)
     return sorted(rows, key=lambda row: int(row["id"]))
 
 
-def _last_of_each(
-    connection: Connection, clusters: Collection[str], *conditions: Any, by_time: bool = True
-) -> Select[Any]:
+def _last_of_each(clusters: Collection[str], *conditions: ColumnElement[bool], by_time: bool = True) -> Select[Any]:
     """Select the id of each cluster's last event that meets the conditions: the latest, or the last recorded one."""
-    # One index lookup per cluster instead of a scan of the whole table. VALUES would be compiled anew each time.
-    elements = func.json_array_elements_text if connection.dialect.name == "postgresql" else func.json_each
-    lanes = elements(literal(list(clusters), JSON)).table_valued("value")
+    # One index lookup per cluster instead of a scan of the whole table.
+    lanes = values(column("name", Text), name="lanes").data([(name,) for name in clusters]).cte("lanes")
     last = (
         select(events.c.id)
-        .where(events.c.cluster == lanes.c.value, *conditions)
+        .where(events.c.cluster == lanes.c.name, *conditions)
         .order_by(*([events.c.at.desc()] if by_time else []), events.c.id.desc())
         .limit(1)
         .correlate(lanes)
@@ -147,14 +144,14 @@ def _last_of_each(
 
 async def last_addresses(connection: Connection, clusters: Collection[str]) -> dict[str, str]:
     """Return the server addresses with which each cluster was last watched."""
-    last = _last_of_each(connection, clusters, events.c.cause == "starting")
+    last = _last_of_each(clusters, events.c.cause == "starting")
     found = await connection.execute(select(events.c.cluster, events.c.subject).where(events.c.id.in_(last)))
     return {cluster: addresses for cluster, addresses in found}
 
 
 async def recorded(connection: Connection, clusters: Collection[str]) -> tuple[Row | None, list[Row], list[Row]]:
     """Return the last run like `last_run`, and the last recorded transition and all conditions of each cluster."""
-    last = _last_of_each(connection, clusters, events.c.kind == "state", by_time=False)
+    last = _last_of_each(clusters or [""], events.c.kind == "state", by_time=False)
     transitions: Select[Any] = select(*_MARK).where(events.c.id.in_(last))
     rules = select(conditions).where(conditions.c.cluster.in_(clusters))
     last_runs, last_transitions, known = await together(connection, _LAST_RUN, transitions, rules)

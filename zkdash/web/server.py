@@ -28,7 +28,7 @@ from zkdash.web.core.rendering import environment
 from zkdash.web.core.urls import at
 from zkdash.zookeeper.addresses import server_name
 
-L = get_logger(__name__)
+L = get_logger("zkdash.web.app")  # its name in released versions, which filters of logs may rely on
 IDLE_S = 20.0
 """A connection is closed if no complete request head arrives for this long."""
 UNREAD_S = 30.0

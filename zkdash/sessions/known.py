@@ -183,7 +183,7 @@ class KnownSessions:
                 self._compare(answer)
             elif answer.command is Command.CONS:
                 self._connected(answer, asked_at)
-            elif total := re.search(rf"{EXPIRED}\W+(\d+)".encode(), answer.body):  # parsing all takes too long
+            elif total := re.search(rf"{EXPIRED}\W+(\d+)".encode(), answer.body):  # faster than a full parse
                 self.count_expired(answer.server, int(total[1]), answer.at)
         self._forget(asked_at)
 

@@ -1,4 +1,4 @@
-"""The permissions with which zkdash reads for itself. Lint refuses this module in code that answers people."""
+"""The permissions with which zkdash reads for itself. Pages and the API can't import this module."""
 
 
 class EveryZnode:

@@ -151,8 +151,8 @@ class ClusterViews(SitePart):
     def started(self, view: EnsembleStatus, name: str) -> int | None:
         """Return the time (UTC ms) when a server started serving. It only changes after a restart."""
         full = None if name in view.away else view.full.get(name)  # data from before it was away is out of date
-        samples = [one for one in (view.samples.get(name), full) if one is not None]
-        sample = next((one for one in samples if one.uptime_ms is not None), None)
+        samples = [sample for sample in (view.samples.get(name), full) if sample is not None]
+        sample = next((sample for sample in samples if sample.uptime_ms is not None), None)
         if sample is None or sample.uptime_ms is None:
             return None
         began, key = sample.at - sample.uptime_ms, (view.cluster, name)

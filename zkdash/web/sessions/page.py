@@ -10,6 +10,7 @@ from aiohttp import web
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.ensemble.clients import as_listed, fetch_clients
+from zkdash.sessions.losses import Loss
 from zkdash.web.components.applications import holders_in
 from zkdash.web.components.losses import read_losses, what_to_check
 from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
@@ -53,9 +54,11 @@ async def client(request: web.Request) -> web.Response:
     )
 
 
-async def _render(request: web.Request, template: str, cluster: ClusterReader, **content: Any) -> web.Response:
+async def _render(
+    request: web.Request, template: str, cluster: ClusterReader, losses: list[Loss], **content: Any
+) -> web.Response:
     """Render a page with `losses`, the latest first. It also says when zkdash wasn't watching in the last day."""
-    content["losses"].sort(key=lambda loss: loss.last, reverse=True)  # some were noticed late
+    content["losses"] = sorted(losses, key=lambda loss: loss.last, reverse=True)  # some were noticed late
     now = now_ms()
     lane = (await visible_to(request).events.lanes([cluster.name], now - DAY_MS, now))[cluster.name]
     gaps = [period for period in reversed(lane[1:]) if period.state is None]  # before zkdash's first start, it's none

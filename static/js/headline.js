@@ -1,20 +1,18 @@
-// Shows the summary of the headline in the tab's title and icon.
+// Shows the summary of the headline in the tab's title and icon, unless it may be out of date.
+const WARNINGS = { gone: "no answer", late: "not live" };
 const icon = document.getElementById("favicon");
-let title = document.title;
-let written = title;
-let { summary } = document.getElementById("headline").dataset;
 
 function write() {
-  written = document.documentElement.dataset.live === "gone" ? `no answer · ${title}` : title;
-  document.title = written;
+  const { summary, favicon } = document.getElementById("headline").dataset;
+  const { live } = document.documentElement.dataset;
+  const page = [...document.querySelectorAll("main [data-title]")].at(-1).dataset.title;
+  const title = [WARNINGS[live], page, summary, "zkdash"].filter(Boolean).join(" · ");
+  if (document.title !== title) document.title = title;
+
+  const isDoubtful = live === "gone" || (live === "late" && favicon.endsWith("=connected"));
+  const href = isDoubtful ? favicon.replace(/=\w+$/, "=none") : favicon;
+  if (icon.getAttribute("href") !== href) icon.href = href;
 }
 
-document.addEventListener("htmx:after:swap", () => {
-  const headline = document.getElementById("headline").dataset;
-  if (document.title !== written) title = document.title; // htmx has loaded another page
-  title = title.replace(summary, headline.summary);
-  summary = headline.summary;
-  if (icon.getAttribute("href") !== headline.favicon) icon.href = headline.favicon;
-  write();
-});
+document.addEventListener("htmx:after:swap", write);
 document.addEventListener("zkdash:live", write);

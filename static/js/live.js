@@ -1,88 +1,87 @@
-// Shows whether the page is live and how old its content is. Polls while there is no websocket.
-import { set, heardAt } from "./lib/clock.js";
+// Keeps the websockets of a page connected, and shows whether the page is live or how old it is.
+import { heardAt } from "./lib/clock.js";
+import { Feed } from "./lib/feed.js";
 import { clock, span } from "./time.js";
 
-const LATE_MS = 7500; // zkdash sends a message every 5 s; after this time without one, the page shows its age
-const DEAD_MS = 15000; // the websocket doesn't work: poll
-const POLL_MS = 5000;
+const MAX_AGE_MS = 5000; // older content isn't live
+const MAX_POLLED_AGE_MS = 10000;
 const GRACE_MS = 2500; // how long connecting may take before the page mentions it
+const WORST_FIRST = ["gone", "late", "polling", "off", "live"];
 
-const root = document.documentElement;
-const shown = document.getElementById("live");
-const text = document.getElementById("live-text");
-const poller = document.getElementById("poll");
+const mark = document.getElementById("live");
+const markText = document.getElementById("live-text");
 const announcer = document.getElementById("announcer");
+const feeds = new WeakMap();
+let loadedAt = Number(mark.dataset.rendered);
+let shownState = "";
 
-let open = false; // whether the websocket is open
-let answered = false; // whether the last poll was answered
-let heard = performance.now(); // when zkdash last sent anything, on the page's own clock
-let quietUntil = performance.now() + GRACE_MS;
-let spoke = 0; // when the last websocket message arrived
-let asked = 0; // when the last poll was sent
-let state = "";
+const sockets = () => [...document.querySelectorAll("[hx-ws\\:connect]")];
 
-function hear(serverNow) {
-  heard = performance.now();
-  if (serverNow) {
-    set(serverNow);
-    document.dispatchEvent(new CustomEvent("zkdash:clock"));
-  }
-  update();
+function feedOf(element) {
+  if (!feeds.has(element)) feeds.set(element, new Feed(element, update));
+  return feeds.get(element);
 }
 
-function judge() {
-  const age = performance.now() - heard;
-  if (open && age < DEAD_MS) return age < LATE_MS ? ["live", "live"] : ["late", `no news for ${span(age / 1000)}`];
-  if (performance.now() < quietUntil) return ["off", "connecting"];
-  if (answered && age < POLL_MS + LATE_MS) return ["polling", "not live: polling every 5 s"];
-  return ["gone", `no answer from zkdash since ${clock(new Date(heardAt()))}`];
+function judge(feed) {
+  const old = { state: "late", words: `not live: ${span(feed.ageMs / 1000)} old` };
+  if (feed.needsReload) return { state: "late", words: "not live: reload this page" };
+  if (feed.socket === "open") {
+    if (feed.ageMs > MAX_AGE_MS) return old;
+    return feed.fault ? { state: "off", words: "updating" } : { state: "live", words: "live" };
+  }
+  const isBrief = feed.offlineMs < GRACE_MS;
+  if (feed.isAnswered === false && !isBrief) return { state: "gone", words: `no answer from zkdash since ${clock(new Date(heardAt()))}` };
+  if (feed.isAnswered && feed.hasFailed && !isBrief && feed.ageMs < MAX_POLLED_AGE_MS) return { state: "polling", words: "not live: polling every 5 s" };
+  return feed.ageMs > MAX_AGE_MS ? old : { state: "off", words: "connecting" };
+}
+
+function judgePage() {
+  const verdicts = [];
+  for (const socket of sockets()) {
+    const verdict = judge(feedOf(socket));
+    // Each click in the tree of znodes opens a websocket for content that has just been loaded.
+    if (socket.id === "socket" || verdict.words !== "connecting") verdicts.push(verdict);
+  }
+  return verdicts.sort((a, b) => WORST_FIRST.indexOf(a.state) - WORST_FIRST.indexOf(b.state))[0];
 }
 
 function update() {
-  const [now, words] = judge();
-  if (text.textContent !== words) text.textContent = words;
-  if (now === state) return;
-  const before = state;
-  state = shown.dataset.state = root.dataset.live = now;
+  const { state, words } = judgePage();
+  const isFrameOnly = !sockets().some((socket) => "content" in socket.dataset);
+  const text = isFrameOnly && ["live", "off"].includes(state) ? `as of ${clock(new Date(loadedAt))}` : words;
+  if (markText.textContent !== text) markText.textContent = text;
+  mark.toggleAttribute("data-frame-only", isFrameOnly);
+  mark.title = isFrameOnly ? "Only the states of the clusters are live. Reload the page to update the rest." : "";
+  if (state === shownState) return;
+
+  if (state === "gone" || state === "polling") announcer.textContent = words;
+  if (state === "live" && (shownState === "gone" || shownState === "polling")) announcer.textContent = "live again";
+  shownState = mark.dataset.state = document.documentElement.dataset.live = state;
   document.dispatchEvent(new CustomEvent("zkdash:live"));
-  if (now === "gone" || now === "polling") announcer.textContent = words;
-  if (now === "live" && (before === "gone" || before === "polling")) announcer.textContent = "live again";
 }
 
-function poll() {
-  const needed = !open || performance.now() - heard > DEAD_MS;
-  if (needed && !document.hidden) poller.dispatchEvent(new CustomEvent("zkdash:poll"));
+function check() {
+  for (const socket of sockets()) feedOf(socket).check();
+  update();
 }
 
-document.addEventListener("htmx:ws:after:connection", (event) => { open ||= event.target.id === "socket"; });
-document.addEventListener("htmx:ws:close", (event) => {
-  if (!open || event.target.id !== "socket") return; // another failed attempt to connect
-  open = answered = false;
-  quietUntil = performance.now() + GRACE_MS;
-  poll();
-  update();
-});
-document.addEventListener("htmx:ws:before:message:incoming", (event) => {
-  const { data } = event.detail.message;
-  spoke = performance.now();
-  hear(data.startsWith("{") ? JSON.parse(data).now : 0);
-});
-poller.addEventListener("zkdash:poll", () => { asked = performance.now(); });
-document.addEventListener("htmx:before:response", (event) => {
-  if (event.target.matches?.("#poll, #node-poll") && spoke > asked) event.preventDefault(); // the response may be older than the last websocket message
-});
-poller.addEventListener("htmx:after:request", (event) => {
-  const { status, headers } = event.detail.ctx.response;
-  answered = status === 200;
-  if (answered) hear(Number(headers.get("Zkdash-Now")));
-});
-for (const failure of ["htmx:error", "htmx:response:error"]) {
-  poller.addEventListener(failure, () => { answered = false; update(); });
+function onSocket(name, handle) {
+  document.addEventListener(`htmx:ws:${name}`, (event) => {
+    if (event.target.matches?.("[hx-ws\\:connect]")) handle(feedOf(event.target), event.detail, event);
+  });
 }
-document.addEventListener("visibilitychange", () => {
-  if (!document.hidden) quietUntil = performance.now() + GRACE_MS;
-  update();
+
+onSocket("before:connection", (feed, { connection }) => feed.onConnecting(connection));
+onSocket("close", (feed, { reason, code }) => { if (reason === "closed") feed.onClose(code); });
+onSocket("before:message:incoming", (feed, { connection, message }, event) => {
+  if (!feed.onMessage(connection, message.data)) event.preventDefault();
 });
-setInterval(poll, POLL_MS);
-setInterval(update, 1000);
+onSocket("after:message:incoming", (feed, { connection, message }) => feed.onSwapped(connection, message.data));
+
+document.addEventListener("htmx:after:history:push", () => { loadedAt = heardAt(); });
+// Otherwise, htmx would replace the whole body after Back, with the elements that scripts have looked up.
+document.addEventListener("htmx:before:history:restore", (event) => event.preventDefault());
+document.addEventListener("visibilitychange", check);
+addEventListener("online", () => sockets().forEach((socket) => feedOf(socket).connect()));
+setInterval(check, 1000);
 update();

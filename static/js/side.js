@@ -16,4 +16,6 @@ side.addEventListener("click", (event) => {
   write("pinned", pinned.includes(name) ? pinned.filter((one) => one !== name) : [...pinned, name]);
   location.reload();
 });
+// Live updates are the same for all pages, so a new entry doesn't say that it's the cluster of this one.
+document.addEventListener("htmx:after:swap", () => document.getElementById(`side-${cluster}`)?.querySelector("a").setAttribute("aria-current", "page"));
 side.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });

@@ -14,7 +14,7 @@ from playwright.sync_api import Page, WebSocketRoute, expect
 from tests.support.axe import violations
 from tests.support.overflow import fits, spills
 from tests.support.zkdash_process import ZkDashProcess
-from zkdash.web.live import partial
+from zkdash.web.core.elements import partial
 
 OpenPage = Callable[..., Page]
 MOVING = ".top, .side, time[data-as=ago], time[data-as=for]"

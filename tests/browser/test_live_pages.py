@@ -12,7 +12,7 @@ from tests.browser.conftest import OpenPage
 from tests.support.faults import Proxy
 from tests.support.stopwatch import Stopwatch
 from tests.support.zkdash_process import ZkDashProcess
-from zkdash.web.live import partial
+from zkdash.web.core.elements import partial
 
 LIVE = re.compile("^live$")
 POLL = "document.getElementById('poll').dispatchEvent(new CustomEvent('zkdash:poll'))"

@@ -17,7 +17,7 @@ from yarl import URL
 
 from tests.support.site import running_site
 from tests.support.until import until
-from zkdash.web.live import LIVE_PAGES
+from zkdash.web.live.service import LIVE_PAGES
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.states import State
 

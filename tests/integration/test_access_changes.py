@@ -33,7 +33,7 @@ from zkdash.common.clock import now_ms
 from zkdash.config.access import GrantConfig, write_users
 from zkdash.sessions.losses import LostSession
 from zkdash.store import losses
-from zkdash.web.live import SESSIONS
+from zkdash.web.live.sessions import SESSIONS
 from zkdash.web.sharing import viewer
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 

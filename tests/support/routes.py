@@ -11,8 +11,12 @@ from zkdash.config import Config
 from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
 from zkdash.web.app import site_of
+from zkdash.web.core import LIVE
 
-ROUTES = tuple(site_of(Mock(config=Config((), WebConfig(), StoreConfig("")))).routes)
+_SITE = site_of(Mock(config=Config((), WebConfig(), StoreConfig(""))))
+ROUTES = tuple(_SITE.routes)
+LIVE_PAGES = [route.name for route in ROUTES if route.is_page and route.name in _SITE.app[LIVE]]
+"""The routes of all pages that update themselves."""
 ROLES_OF_ROUTES = {(route.method, route.name): route.role for route in ROUTES}
 """The role that each route requires, by method and path."""
 

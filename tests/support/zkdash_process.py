@@ -201,6 +201,11 @@ class ZkDashProcess:
         """Return the causes of all events of a cluster, oldest first."""
         return [event["cause"] for event in self.events(cluster)]
 
+    def page_repairs(self) -> dict[str, float]:
+        """Return how often open pages have fetched their content again, by reason."""
+        samples = re.findall(r'zkdash_page_repairs_total\{reason="(\w+)"\} (\S+)', self.get("/metrics").text)
+        return {reason: float(count) for reason, count in samples}
+
     def wait_for(self, predicate: Callable[[], T | None], deadline_s: float, what: str) -> T:
         """Return the first true value of `predicate`, like `until`. The error contains the log if there is none."""
         try:

@@ -16,8 +16,9 @@ from tests.support.deadlines import patience_s
 from tests.support.html import Page as Markup
 from tests.support.site import Site, config_of, message, message_with, running_site
 from tests.support.stopwatch import Stopwatch
-from zkdash.web import live
-from zkdash.web.live import LIVE_PAGES, frame
+from zkdash.web.live import service, viewers
+from zkdash.web.live.service import LIVE_PAGES
+from zkdash.web.live.viewers import frame
 
 EVENT = re.compile(r'class="event event--(\w+)".*?class="event__cluster"[^>]* title="(\w+)"', re.DOTALL)
 """The state and the cluster of an event in a message."""
@@ -124,7 +125,7 @@ async def test_the_alerts_are_live(site: Site) -> None:
 
 
 async def test_heartbeat_contains_the_time(site: Site, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(live, "TICK_S", 0.05)
+    monkeypatch.setattr(service, "HEARTBEAT_INTERVAL_S", 0.05)
     other = tmp_path / "other"
     other.mkdir()
     async with running_site(other, "a") as ticking, await ticking.listen("/frame") as viewer:
@@ -167,7 +168,7 @@ async def test_a_page_without_a_websocket_polls_the_same_state(site: Site) -> No
 async def test_a_viewer_that_does_not_read_is_dropped_and_the_others_do_not_wait(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(live, "BACKLOG_BYTES", 64 * 1024)
+    monkeypatch.setattr(viewers, "BACKLOG_BYTES", 64 * 1024)
     pages = site.client.app[LIVE_PAGES]  # type: ignore[union-attr]  # a running site has one
     deaf = await deaf_viewer(site)
     async with await site.listen("/") as viewer:
@@ -177,7 +178,7 @@ async def test_a_viewer_that_does_not_read_is_dropped_and_the_others_do_not_wait
         async with asyncio.timeout(patience_s()):
             while len(pages.viewers) == 2:
                 sent += 1
-                await pages.write(f"{sent} {text}", pages.viewers)
+                pages.send(f"{sent} {text}", pages.viewers)
                 assert (await message_with(viewer, f"{sent} xx")).startswith(f"{sent} xx")
         assert pages.dropped == 1
     deaf.close()
@@ -210,12 +211,12 @@ async def test_websocket_with_large_messages_is_closed(site: Site) -> None:
 
 @pytest.mark.realtime
 async def test_shutdown_asks_viewers_to_reconnect(site: Site) -> None:
-    viewers = [await site.listen("/") for _ in range(20)]
-    for viewer in viewers:
+    sockets = [await site.listen("/") for _ in range(20)]
+    for viewer in sockets:
         await message(viewer)
     closing, watch = asyncio.create_task(site.client.server.close()), Stopwatch()
     async with asyncio.timeout(patience_s()):
-        for viewer in viewers:
+        for viewer in sockets:
             while (await viewer.receive()).type is WSMsgType.TEXT:
                 pass
             assert viewer.close_code == 1001

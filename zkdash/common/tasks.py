@@ -97,9 +97,12 @@ class Service:
         await cancel(*self._tasks)
 
 
-async def rest_after(began: float, times: float, at_least_s: float = 0.0) -> None:
-    """Wait `times` as long as the work took since `began` (time.monotonic()), so that other tasks can run."""
-    await asyncio.sleep(max(at_least_s, times * (time.monotonic() - began)))
+async def rest_after(began: float, times: float, at_least_s: float = 0.0, at_most_s: float = math.inf) -> None:
+    """Wait `times` as long as the work took since `began` (time.monotonic()), so that other tasks can run.
+
+    That includes what the work has waited for, such as a timeout. Set `at_most_s` if an open page depends on it.
+    """
+    await asyncio.sleep(min(max(at_least_s, times * (time.monotonic() - began)), at_most_s))
 
 
 @contextlib.asynccontextmanager

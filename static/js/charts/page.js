@@ -6,12 +6,20 @@ import { Plot } from "./plot.js";
 const POINTS = 600;
 const NEAR = "300px"; // also load charts this far below the viewport
 const FETCH_MS = 5000; // fetch new points at most this often, and never faster than they are recorded
-const root = document.querySelector("[data-charts]");
+let started = null;
 
-if (root) {
-  const view = { since: Number(root.dataset.since), until: Number(root.dataset.until), live: "live" in root.dataset };
+/** Start the charts of the page. A live update can add them, or replace them with those of other servers. */
+function startNew() {
+  const root = document.querySelector("[data-charts]");
+  if (!root || root === started) return;
+  started = root;
+  start(root, document.getElementById("chart-range").dataset);
+}
+
+function start(root, range) {
+  const view = { since: Number(range.since), until: Number(range.until), live: "live" in range };
   const began = view.since;
-  const longest = Number(root.dataset.live);
+  const longest = Number(range.live);
   const plots = new Map();
   let wanted = new Set();
   let busy = false;
@@ -87,13 +95,13 @@ if (root) {
     let asked = now();
     const step = Math.min(Math.max((view.until - began) / 1000, 1000), 10000);
     setInterval(() => {
-      if (document.hidden || now() > heardAt() + 8000) return; // no news from zkdash: don't move the range on
+      if (document.hidden || !root.isConnected || now() > heardAt() + 8000) return; // no news from zkdash: don't move the range on
       follow();
       for (const plot of plots.values()) plot.move();
     }, step);
     setInterval(() => {
       const steps = [...plots.values()].map((plot) => plot.body?.step_ms ?? Infinity);
-      if (document.hidden || now() - asked < Math.max(FETCH_MS, Math.min(...steps))) return;
+      if (document.hidden || !root.isConnected || now() - asked < Math.max(FETCH_MS, Math.min(...steps))) return;
       asked = now();
       renew();
     }, 1000);
@@ -103,3 +111,6 @@ if (root) {
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", redraw);
   new MutationObserver(redraw).observe(document.documentElement, { attributeFilter: ["data-theme"] });
 }
+
+document.addEventListener("htmx:after:swap", startNew);
+startNew();

@@ -159,6 +159,29 @@ document.addEventListener("htmx:after:swap", () => {
   adopt();
 });
 
+/** Return the row of the znode in the page's URL, if it has been loaded. */
+function rowOfUrl() {
+  const pathOf = (href) => decodeURIComponent(new URL(href, location.href).pathname).replace(/\/$/, "");
+  const path = pathOf(location.href);
+  return [...tree().querySelectorAll(".tree__row")].find((row) => pathOf(linkOf(row).href) === path);
+}
+
+// Back and Forward load only the znode, so that the tree stays as it is.
+document.addEventListener("htmx:before:history:restore", ({ detail }) => {
+  const row = rowOfUrl();
+  if (!row) return location.reload();
+  select(row);
+  for (let above = parentOf(row); above; above = parentOf(above)) open(above);
+  htmx.ajax("GET", detail.path, { source: "#node", target: "#node", swap: "innerHTML show:none", push: "false" });
+});
+
+// Live updates have changed the rows. The selected znode may have been deleted and created again.
+tree().addEventListener("zkdash:rows", () => {
+  const row = tree().querySelector('[aria-selected="true"]') ? null : rowOfUrl();
+  if (row) select(row);
+  adopt();
+});
+
 adopt();
 
 const shown = tree()?.querySelector('.tree__row[aria-selected="true"]');

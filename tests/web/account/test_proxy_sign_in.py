@@ -16,8 +16,8 @@ from tests.support.signed import GRANTS, LOOPBACK, OURS, by_password, user
 from tests.support.site import Site, running_site
 from zkdash.access.service import is_among
 from zkdash.config.access import AccessConfig, GrantConfig
-from zkdash.web import live
 from zkdash.web.core.middleware import client_of
+from zkdash.web.live import sessions
 
 ELSEWHERE = (ipaddress.ip_network("10.0.0.0/8"),)
 ADA = {"X-Forwarded-User": "ada", "X-Forwarded-Groups": "ops, all"}
@@ -131,7 +131,7 @@ async def test_tokens_use_current_groups_from_the_proxy(site: Site) -> None:
 
 
 async def test_websocket_behind_the_proxy_is_closed_periodically(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(live, "PROXY_S", 0.0)
+    monkeypatch.setattr(sessions, "PROXY_S", 0.0)
     socket = await site.listen("/", **ADA)
     while (message := await socket.receive(timeout=patience_s())).type is WSMsgType.TEXT:
         pass

@@ -24,7 +24,7 @@ from zkdash.config.access import write_users
 from zkdash.config.web import WebConfig
 from zkdash.web.core.formatting import browser
 from zkdash.web.core.permissions import safe_return_url
-from zkdash.web.live import SESSIONS
+from zkdash.web.live.sessions import SESSIONS
 
 COOKIE = "zkdash-session"
 

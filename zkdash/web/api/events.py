@@ -25,7 +25,7 @@ from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.middleware import refuse_foreign_origin
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import Visible, visible_to
-from zkdash.web.live import send_away, websocket
+from zkdash.web.live.viewers import send_away, websocket
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper.states import State
 

@@ -32,7 +32,7 @@ from zkdash.web.api.events import EventStreams
 from zkdash.web.core import ZKDASH, Dashboard, SitePart
 from zkdash.web.core.rendering import json_response
 from zkdash.web.core.visibility import Visible, level_of
-from zkdash.web.live import LivePages
+from zkdash.web.live.service import LivePages
 from zkdash.znodes.reader import ClusterFacts
 from zkdash.zookeeper.states import STATE_CHANGES, State
 
@@ -134,6 +134,7 @@ class Metrics(SitePart, Collector):
             "zkdash_records": dashboard.replicas.records,
         }.items():
             yield _family(name, [((), value)])
+        yield _family("zkdash_page_repairs", (((reason,), number) for reason, number in live_pages.repairs.items()))
         yield _family("zkdash_deliveries", (((state,), counts.get(state, 0)) for state in DeliveryState))
         if replicas := dashboard.replicas.present:
             labels = ((replica.name, replica.zone, replica.version, replica.config) for replica in replicas)

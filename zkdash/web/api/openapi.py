@@ -25,7 +25,7 @@ from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.site import Route, Site
 from zkdash.web.core.urls import at
-from zkdash.web.live import LIVE_PAGES
+from zkdash.web.live.service import LIVE_PAGES
 
 
 @cache

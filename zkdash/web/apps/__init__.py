@@ -11,9 +11,8 @@ from zkdash.web.core.site import Site
 
 def setup(site: Site) -> None:
     site.page("/clusters/{name}/apps", page.index, live=Live((CHANGED, *STATE_MESSAGES)), shared=Shared.LIVE)
-    site.page(
-        "/clusters/{name}/apps/{app}", page.show, live=Live((CHANGED, *STATE_MESSAGES), page.follow), shared=Shared.LIVE
-    )
+    live = Live((CHANGED, *STATE_MESSAGES), follow=page.follow, check_interval_s=60.0)
+    site.page("/clusters/{name}/apps/{app}", page.show, live=live, shared=Shared.LIVE)
     site.page("/clusters/{name}/rule", page.try_rule)
     also = "kafka locks elections services"
     menus.add(Menu.CLUSTER, MenuItem("apps", "Applications", "/clusters/{name}/apps", "c p", also, order=3))

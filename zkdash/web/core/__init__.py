@@ -82,13 +82,17 @@ REQUEST_COUNTS: web.AppKey[RequestCounts] = web.AppKey("request counts")
 
 @dataclass(frozen=True, slots=True)
 class Live:
-    """When an open page is rendered again: after these messages on the bus, and whenever `follow` yields.
-
-    `follow` runs while the page is open. It gets a request for the page.
-    """
+    """When an open page is rendered again: after these messages on the bus, and after each reload."""
 
     messages: tuple[str, ...] = ()
     follow: Callable[[web.Request], AsyncGenerator[None, None]] | None = None
+    """Runs while the page is open, and yields whenever it must be rendered again."""
+    check_interval_s: float = 5.0
+    """How often it's rendered without a change, at most. Longer for pages that send admin commands to servers."""
+    urgent: bool = False
+    """Whether it shows outages and is rendered from memory. It then never waits for pages that aren't urgent."""
+    guard: Callable[[web.Request], Awaitable[object]] | None = None
+    """Runs when access may have changed. It can call `end_updates` and render what the page shows from then on."""
 
 
 class Shared(Enum):

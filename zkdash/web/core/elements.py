@@ -1,17 +1,19 @@
 """The live elements of a page: templates mark them, and zkdash sends those that differ when it renders the page again.
 
 Elements can contain others. Each is kept with a marker in the place of every element in it, so that only the innermost
-ones that have changed are sent.
+ones that have changed are sent. Each message ends with a stamp, by which the browser checks that it has them all.
 """
 
 from __future__ import annotations
 
 import re
+import zlib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from markupsafe import Markup
+from jinja2.utils import htmlsafe_json_dumps
+from markupsafe import Markup, escape
 
 Elements = Mapping[str, str]
 """The markup of each element by its id, with `\\0ID\\0` in the place of elements in it."""
@@ -41,7 +43,7 @@ def live_part(element_id: str, html: Markup | None = None, caller: Callable[[], 
     elements = _collected.get()
     if elements is None:
         return drawn
-    elements[element_id] = str(drawn)
+    elements[element_id] = str(drawn).replace(">", " data-part>", 1)  # see `stamp`
     return Markup(f"\0{element_id}\0")  # noqa: S704 - replaced by `whole`
 
 
@@ -95,12 +97,26 @@ def whole(elements: Elements, element_id: str) -> str:
     )
 
 
+def roots(elements: Elements) -> list[str]:
+    """Return the ids of the elements that aren't inside another."""
+    inner = {name for html in elements.values() for name in _MARKER.findall(html)}
+    return [name for name in elements if name not in inner]
+
+
+def stamp(page_number: int, elements: Elements) -> str:
+    """Return the end of a message, which says what ids the page's elements with the attribute `data-part` have now."""
+    checksum = sum(zlib.crc32(name.encode()) for name in elements) % 2**32
+    fields = {"page": page_number, "roots": roots(elements), "checksum": checksum}
+    return f"<hx-stamp>{htmlsafe_json_dumps(fields)}</hx-stamp>"
+
+
 def changes(before: Elements, after: Elements) -> Iterator[str]:
-    """Return messages that turn a page with the elements `before` into one with `after`; {} replaces all of them."""
-    inner = {name for html in after.values() for name in _MARKER.findall(html)}
-    for name in after:
-        if name not in inner:
-            yield from _changes_of(name, before, after)
+    """Return the parts of a message that turns the elements `before` into `after`; {} replaces all of them.
+
+    htmx finds the targets of all parts before it swaps any, so each target is an element that the page already has.
+    """
+    for name in roots(after):
+        yield from _changes_of(name, before, after)
 
 
 def _changes_of(name: str, before: Elements, after: Elements) -> Iterator[str]:
@@ -111,18 +127,30 @@ def _changes_of(name: str, before: Elements, after: Elements) -> Iterator[str]:
     if old != new and not _is_same_list(old, new):
         yield partial(name, whole(after, name))
         return
+
     old_ids, new_ids = old[1::2], new[1::2]
     kept = set(old_ids) & set(new_ids)
-    for gone in old_ids:
-        if gone not in kept:
-            yield partial(gone, "", "delete")
-    for previous, inner in zip((None, *new_ids), new_ids, strict=False):
+    for inner in old_ids:
+        if inner not in kept:
+            yield partial(inner, "", "delete")
+    for previous, added in _added_rows(new_ids, kept).items():
+        html = "".join(whole(after, inner) for inner in added)
+        yield partial(name, html, "afterbegin") if previous is None else partial(previous, html, "afterend")
+    for inner in new_ids:  # last, because a morph may replace an element that others are added after
         if inner in kept:
             yield from _changes_of(inner, before, after)
-        elif previous is None:
-            yield partial(name, whole(after, inner), "afterbegin")
+
+
+def _added_rows(ids: list[str], kept: set[str]) -> dict[str | None, list[str]]:
+    """Return the new ids by the kept one that they follow; None for those at the beginning."""
+    added: dict[str | None, list[str]] = {}
+    previous = None
+    for name in ids:
+        if name in kept:
+            previous = name
         else:
-            yield partial(previous, whole(after, inner), "afterend")
+            added.setdefault(previous, []).append(name)
+    return added
 
 
 def _is_same_list(old: list[str], new: list[str]) -> bool:
@@ -144,5 +172,5 @@ def _only_opens(text: str) -> bool:
 
 
 def partial(element_id: str, html: str, swap: str = "outerMorph") -> str:
-    """Return markup that htmx swaps into the element with this id. The id isn't escaped."""
-    return f'<hx-partial id="{element_id}" hx-swap="{swap}">{html}</hx-partial>'
+    """Return markup that htmx swaps into the element with this id."""
+    return f'<hx-partial id="{escape(element_id)}" hx-swap="{swap}">{html}</hx-partial>'

@@ -26,7 +26,7 @@ from zkdash.common.words import count, exact_size, size_in_words
 from zkdash.web.core import LIVE, SHARED, ZKDASH, formatting, menus, urls, words
 from zkdash.web.core.actions import can_operate, operates_some_clusters
 from zkdash.web.core.assets import assets_root, shipped
-from zkdash.web.core.elements import live_part
+from zkdash.web.core.elements import is_update, live_part
 from zkdash.web.core.permissions import current_person, route_of
 from zkdash.web.core.query import IGNORED
 from zkdash.web.core.urls import at
@@ -191,11 +191,21 @@ def own_clusters(request: web.Request) -> tuple[tuple[str, ...], tuple[str, ...]
     return pinned, tuple(name for name in recent if name not in pinned)
 
 
+def layout_of(request: web.Request) -> str:
+    """Return the template that a page extends."""
+    if is_update():
+        return "components/live_content.html"
+    if is_partial(request):
+        return "components/main_only.html"
+    return "base.html" if current_person(request) else "bare.html"
+
+
 def page(request: web.Request, template: str, **context: Any) -> str:
     """Return a page's HTML, or only its `main` block for htmx. Pages use `{% extends layout %}`."""
     person, here = current_person(request), str(request.rel_url).removeprefix(urls.at("")) or "/"
+    is_live = request.method != "POST" and route_of(request) in request.app[LIVE]
     context = {
-        "layout": "components/main_only.html" if is_partial(request) else "base.html" if person else "bare.html",
+        "layout": layout_of(request),
         "signed_in": person if person is not None and person.via != "none" else None,
         "other_places": menus.others(person),
         "role": person.role.word if person is not None else "",
@@ -208,7 +218,7 @@ def page(request: web.Request, template: str, **context: Any) -> str:
         "now": now_ms(),
         "has_file": bool(request.app[ZKDASH].config.files),
         "here": here,
-        "live_page": here if route_of(request) in request.app[LIVE] and len(here) <= LONGEST_LIVE else "",
+        "live_page": here if is_live and len(here) <= LONGEST_LIVE else "",
         "is_shareable": route_of(request) in request.app[SHARED],
         "ignored": request.get(IGNORED, ()),
     } | context

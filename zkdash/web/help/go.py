@@ -24,7 +24,7 @@ from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.core.words import display_state, rule_words
 from zkdash.web.help.manual import ManualPage, manual
 from zkdash.web.help.pages import WORDS, GlossaryEntry
-from zkdash.web.live import content_request
+from zkdash.web.live.endpoint import content_request
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
 from zkdash.zookeeper.states import Severity, State

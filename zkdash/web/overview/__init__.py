@@ -15,8 +15,8 @@ from zkdash.web.overview.page import KEPT_PAGES, KeptPages
 def setup(site: Site) -> None:
     board = site.serve(BOARD, Board(site.dashboard))
     site.app[FRAMES], site.app[KEPT_PAGES] = board, KeptPages()
-    site.page("/", page.index, live=Live(follow=page.follow), shared=Shared.LIVE)
-    site.resource("/frame", page.frame, live=Live(follow=page.follow))
+    site.page("/", page.index, live=Live(follow=page.follow, urgent=True), shared=Shared.LIVE)
+    site.resource("/frame", page.frame, live=Live(follow=page.follow, urgent=True))
     site.resource("/favicon.svg", page.favicon, RequiredRole.NOTHING)
     site.resource("/favicon.ico", page.favicon, RequiredRole.NOTHING)
     site.action("/acknowledge", page.acknowledge)

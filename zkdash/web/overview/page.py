@@ -90,10 +90,10 @@ async def index(request: web.Request) -> web.Response:
 
 
 async def frame(request: web.Request) -> web.Response:
-    """GET /frame?own=&own=: what changes in the frame of a page. `own` are the clusters in its sidebar."""
-    board, level = request.app[BOARD], level_of(request)
-    own = [name for name in request.query.getall("own", []) if name in board.names(level)]
-    return render(request, "overview/frame.html", own_names=own)
+    """GET /frame?pinned=&recent=: what changes in the frame of a page, with these clusters in its sidebar."""
+    pinned = tuple(dict.fromkeys(request.query.getall("pinned", [])))
+    recent = tuple(name for name in dict.fromkeys(request.query.getall("recent", [])) if name not in pinned)
+    return render(request, "overview/frame.html", own=(pinned, recent))
 
 
 async def follow(request: web.Request) -> AsyncGenerator[None, None]:
@@ -119,7 +119,8 @@ def redirect(request: web.Request, level: Permissions) -> None:
 
 def starts(request: web.Request, level: Permissions) -> bool:
     """Return whether the overview should show the getting-started section."""
-    hidden = request.cookies.get(START_COOKIE) == "hidden" or require_person(request).via == "share"
+    choice = request.query.get("start") or request.cookies.get(START_COOKIE)  # live updates have no cookies
+    hidden = choice == "hidden" or require_person(request).via == "share"
     return request.app[BOARD].is_new and level.sees_every_cluster and not hidden
 
 
@@ -131,9 +132,12 @@ def context(
     large, config = board.is_large(level), request.app[ZKDASH].config
     is_new = bool(board.names(level)) and starts(request, level)
     wanted = [*words.lower().split(), *([f":{state}"] if state else [])]
+    live_query = {"q": words, "state": state, "group": grouping.key if grouping else None}
+    if board.is_new and not starts(request, level):
+        live_query["start"] = "hidden"
     return {
         "content": filtered(board.content(level, grouping), wanted),
-        "live_page": with_query("/", {"group": grouping.key if grouping else None}),
+        "live_page": with_query("/", live_query),
         "large": large,
         "counts": board.counts(level),
         "states": STATES,

@@ -7,11 +7,12 @@ from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.web.core.site import Site
 from zkdash.web.sessions import page
 
-LIVE = Live(("Sessions.lost!",))
+LOSSES_LIVE = Live(("Sessions.lost!",))
+CLIENT_LIVE = Live(("Sessions.lost!",), check_interval_s=60.0)
 
 
 def setup(site: Site) -> None:
-    site.page("/clusters/{name}/losses", page.index, live=LIVE, shared=Shared.CLIENTS)
-    site.page("/clusters/{name}/clients/{address}", page.client, live=LIVE, shared=Shared.CLIENTS)
+    site.page("/clusters/{name}/losses", page.index, live=LOSSES_LIVE, shared=Shared.CLIENTS)
+    site.page("/clusters/{name}/clients/{address}", page.client, live=CLIENT_LIVE, shared=Shared.CLIENTS)
     also = "expired sessions disconnected clients why"
     menus.add(Menu.CLUSTER, MenuItem("losses", "Lost sessions", "/clusters/{name}/losses", "c l", also, order=6))

@@ -24,7 +24,7 @@ def setup(site: Site) -> None:
     site.page("/shares/new", links.new, RequiredRole.OPERATOR)
     site.action("/shares/{id}/revoke", links.revoke)
     site.action("/shares/{id}/release", links.release, RequiredRole.ADMIN)
-    site.page("/s/{token}", viewer.show, RequiredRole.NOTHING, live=Live(WAKES))
+    site.page("/s/{token}", viewer.show, RequiredRole.NOTHING, live=Live(WAKES, guard=viewer.guard))
     site.action("/s/{token}", viewer.unlock, RequiredRole.NOTHING)
     site.resource("/s/{token}/live", viewer.live, RequiredRole.NOTHING)
     site.page("/status/{page}", status.show, RequiredRole.NOTHING)

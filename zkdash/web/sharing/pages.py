@@ -19,7 +19,7 @@ from zkdash.web.core.elements import not_collected
 from zkdash.web.core.page_address import LONGEST_ADDRESS, PageAddress
 from zkdash.web.core.permissions import PERSON, route_of
 from zkdash.web.core.visibility import visible_to
-from zkdash.web.live import content_request
+from zkdash.web.live.endpoint import content_request
 from zkdash.web.sharing.sanitizing import sanitize
 from zkdash.zookeeper import InvalidPath
 from zkdash.zookeeper.states import State

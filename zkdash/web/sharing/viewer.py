@@ -26,7 +26,7 @@ from zkdash.web.core.forms import read_form
 from zkdash.web.core.middleware import refuse_foreign_origin
 from zkdash.web.core.rendering import environment
 from zkdash.web.core.urls import at
-from zkdash.web.live import content_request, serve_pages
+from zkdash.web.live.endpoint import content_request, serve_pages
 from zkdash.web.sharing.pages import ONGOING, NotShared, SharedPage, drawn, target_of, title_of
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.states import STATE_CHANGES
@@ -132,10 +132,26 @@ async def update(request: web.Request) -> web.Response:
             raise NotShared
         title, content = await request.app[SHARING].view(request, share)
     except NotShared:
-        end_updates()
-        return page("sharing/link_expired.html", 410, words=NOTHING_HERE)
+        return expire()
     render_again(REDRAW_S)
     return page("sharing/viewer.html", 200, share=share, title=title, content=content, live="", now=now_ms())
+
+
+async def guard(request: web.Request) -> None:
+    """End the updates of an open view if its link has expired or was revoked."""
+    share = await found(request)
+    try:
+        if share is None:
+            raise NotShared
+        await request.app[SHARING].target(request, share)
+    except NotShared:
+        expire()
+
+
+def expire() -> web.Response:
+    """Render the last update of an open view."""
+    end_updates()
+    return page("sharing/link_expired.html", 410, words=NOTHING_HERE)
 
 
 async def found(request: web.Request) -> ShareLink | None:
@@ -249,4 +265,6 @@ class Sharing(SitePart):
             now = await title_of(target) if ONGOING.search(share.title) else ""
             return Markup.escape(now or share.title), content
 
+        if is_update():  # all open pages of a link share it already, and it must not be older than they say
+            return await render()
         return await self._views.get((share.id, viewer.permissions), render, KEEP_S, keep_times=KEEP_TIMES)

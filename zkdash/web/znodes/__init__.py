@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from zkdash.web.core import CHILDREN, Live, Shared, menus
+from zkdash.web.core import CHILDREN, STATE_MESSAGES, Live, Shared, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.web.core.site import Site
-from zkdash.web.znodes import compare, page, search, usage
+from zkdash.web.znodes import compare, page, search, tree, usage
 from zkdash.web.znodes.crawls import CRAWLS, Crawls, crawl_updates
 from zkdash.web.znodes.page import LISTER
 from zkdash.web.znodes.watched import ZNODES, WatchedZnodes
@@ -18,6 +18,7 @@ def setup(site: Site) -> None:
     site.serve(LISTER, ChildrenLister(site.app[CHILDREN]))
     for path in ("/clusters/{name}/znodes", "/clusters/{name}/znodes/{path:.*}"):
         site.page(path, page.show, live=Live(follow=page.follow), shared=Shared.LIVE)
+    site.resource("/clusters/{name}/tree", tree.show, live=Live(STATE_MESSAGES, follow=tree.follow))
     site.page("/clusters/{name}/usage", usage.index, live=crawl_updates(usage.query_of), shared=Shared.SNAPSHOT)
     site.page("/clusters/{name}/count", usage.count, shared=Shared.SNAPSHOT)
     site.page("/clusters/{name}/holder", page.holder, shared=Shared.CLIENTS)

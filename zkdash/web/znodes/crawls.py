@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Hashable, Iterable, Mapping
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from aiohttp import web
 from markupsafe import Markup
@@ -13,7 +13,6 @@ from markupsafe import Markup
 from zkdash.web.core import Dashboard, Live, SitePart
 from zkdash.web.core.elements import is_update
 from zkdash.web.core.query import Query
-from zkdash.web.core.urls import at
 from zkdash.znodes.jobs import J, Job, Jobs, ResultFile
 
 STOPS_WITHIN_S = 0.5
@@ -22,6 +21,7 @@ AT_ONCE_S = 0.15
 """Results that are available within this time are part of the first response."""
 CONTINUES_MAX = 3
 """How often a crawl on an open page continues by itself after an outage, in case it causes the outages."""
+NO_JOB: Mapping[str, Any] = {"job": None, "pieces": {}, "live_page": "", "refresh": False}
 Fields = Mapping[str, list[str]]
 CRAWLS: web.AppKey[Crawls] = web.AppKey("crawls")
 
@@ -43,24 +43,28 @@ class CrawlQuery(Protocol[J]):
         """Return the URL of the page."""
 
 
-async def crawl_context(request: web.Request, query: CrawlQuery[J] | None) -> dict[str, Any]:
+async def crawl_context(request: web.Request, query: CrawlQuery[J] | None) -> Mapping[str, Any]:
     """Run the crawl of a page, and return its template context.
 
-    That's its job, its elements, its live page, and whether to reload without scripts. The parameter `run` of its URL
+    That's its job, its elements, and whether to reload without scripts. The parameter `run` of its URL
     controls the job: "stop" stops it unless others are viewing it, "on" continues a failed or stopped one, and
     "again" starts over. There is no job without a query, or if it was stopped and its results have expired.
     """
+    if query is None:
+        return NO_JOB
+    jobs = request.app[CRAWLS].jobs
+    if is_update():  # it's rendered again and again, so it only reads
+        job = cast(J, jobs.find(query.key) or jobs.open(query.key, query.make))
+        return {"job": job, "pieces": query.pieces(job), "refresh": False}
+
     run = Query(request).text("run")
-    job = None if query is None else await _run(request.app[CRAWLS].jobs, query, run)
-    if query is None or job is None:
-        return {"job": None, "pieces": {}, "live_page": "", "refresh": False}
-    live = run != "stop"
-    return {
-        "job": job,
-        "pieces": query.pieces(job),
-        "live_page": query.url().removeprefix(at("")) if live else "",
-        "refresh": live and not job.phase.ended,
-    }
+    started = await _run(jobs, query, run)
+    if started is None:
+        return NO_JOB
+    context = {"job": started, "pieces": query.pieces(started), "refresh": not started.phase.ended}
+    if run == "stop":
+        context |= {"live_page": "", "refresh": False}  # an open page would keep it running
+    return context
 
 
 async def _run(jobs: Jobs, query: CrawlQuery[J], run: str) -> J | None:
@@ -77,7 +81,7 @@ async def _run(jobs: Jobs, query: CrawlQuery[J], run: str) -> J | None:
     if run in ("again", "on"):
         raise web.HTTPSeeOther(query.url())
     job = jobs.open(query.key, query.make)
-    await _wait(job, 0.0 if is_update() else AT_ONCE_S)
+    await _wait(job, AT_ONCE_S)
     return job
 
 
@@ -109,15 +113,15 @@ class Crawls(SitePart):
         self.jobs = Jobs()
 
     def heard(self) -> Iterable[tuple[str, Callable[..., None]]]:
-        """Subscribe to new connections of clusters, because crawls that failed in an outage continue after it."""
-        return (("ZooKeeperContainer.state/CONNECTED!", self._on_connected),)
+        """Wake open pages: crawls that failed in an outage continue after it, and a reload can replace clusters."""
+        return ("ZooKeeperContainer.state/CONNECTED!", self._wake), ("Clusters.changed!", self._wake)
 
     async def stop(self) -> None:
         """End all crawls."""
         await super().stop()
         await self.jobs.stop()
 
-    def _on_connected(self, *_: object) -> None:
+    def _wake(self, *_: object) -> None:
         self.jobs.wake()
 
 
@@ -125,17 +129,16 @@ def crawl_updates(asked: Callable[[web.Request], CrawlQuery[J] | None]) -> Live:
     """Return when to render a crawl's page again. `asked` reads the query in its URL."""
 
     async def follow(request: web.Request) -> AsyncGenerator[None, None]:
-        query, continued = asked(request), 0
-        if query is None:
-            return
-        with request.app[CRAWLS].jobs.viewing(query.key, query.make) as job:
-            while True:
-                if job.can_recover and continued < CONTINUES_MAX:
-                    continued += 1
-                    job.start()
-                number = job.number
-                yield
-                await asyncio.sleep(REDRAW_S)
-                await job.after(number)
+        continued = 0
+        while (query := asked(request)) is not None:  # a reload may change its clusters, and with them its job
+            with request.app[CRAWLS].jobs.viewing(query.key, query.make) as job:
+                while (current := asked(request)) is not None and current.key == query.key:
+                    if job.can_recover and continued < CONTINUES_MAX:
+                        continued += 1
+                        job.start()
+                    number = job.number
+                    yield
+                    await asyncio.sleep(REDRAW_S)
+                    await job.after(number)
 
     return Live(follow=follow)

@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.clock import now_ms
 from zkdash.common.invisible import visible
@@ -25,7 +26,7 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.visibility import cluster_of, whole_cluster_of
 from zkdash.web.core.words import OPERATIONS
-from zkdash.web.znodes.view import MISSING, MISSING_NODE, Tab, ZnodeQuery, context_of, nothing, page_of, rows_of
+from zkdash.web.znodes.view import MISSING, MISSING_NODE, Tab, ZnodeQuery, context_of, nothing, page_of
 from zkdash.web.znodes.watched import ZNODES, ZnodeNotice, ZnodeSnapshot, news_of
 from zkdash.znodes import data_view
 from zkdash.znodes.children import ChildrenLister, TreeLevel, with_looks
@@ -106,7 +107,10 @@ def remember_charset(response: web.Response, cluster: str, path: str, charset: C
 
 async def page(request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery) -> web.Response:
     """Return the whole page, or only the znode for htmx. Raises the same exceptions as reading the znode."""
-    only_node = is_partial(request) and request.headers.get("HX-Target", "").endswith("#node")
+    target = request.headers.get("HX-Target", "") if is_partial(request) else ""
+    if target.endswith("#missing"):  # it has been created, and the page that said it was missing has no tree
+        return web.Response(headers={"HX-Refresh": "true"})
+    only_node = target.endswith("#node")
     lister = request.app[LISTER]
     (value, znode_stat), branches = await asyncio.gather(
         cluster.data(path), nothing() if only_node else _tree(request, cluster, path, query)
@@ -114,18 +118,24 @@ async def page(request: web.Request, cluster: ClusterReader, path: str, query: Z
     if not value and znode_stat.numChildren and "tab" not in Query(request) and cluster.may_see(path):
         query = replace(query, tab=Tab.CHILDREN)
     context = await context_of(lister, cluster, path, query, value, znode_stat)
-    context["about"] = about_znode(request.app[ZKDASH].apps.latest(cluster.name), cluster, path)
+    context |= head_context(request, cluster, path, znode_stat)
     if Query(request).flag("unmask"):
         context |= {"node_page": "", "unmasked": True}  # not live, because each unmasked view is audited
+    context["live_page"] = ""  # `node_page` is live instead: it changes with the tab and with the selected znode
+    template = "znodes/_node.html" if only_node else "znodes/page.html"
+    return render(request, template, **context, branches=branches)
+
+
+def head_context(request: web.Request, cluster: ClusterReader, path: str, znode_stat: ZnodeStat) -> dict[str, Any]:
+    """Return the context for the top of a znode's page: its purpose, and the ways to change it in other tools."""
+    dashboard = request.app[ZKDASH]
     real_path = paths.server_path(cluster.config.path, path)
-    context |= {
+    return {
+        "about": about_znode(dashboard.apps.latest(cluster.name), cluster, path),
         "commands": commands(cluster.connection_string, real_path, znode_stat.version),
         "version": znode_stat.version,
-        "editor": editor_link(request.app[ZKDASH].config.web.editor, cluster.name, real_path),
-        "live_page": "",  # `node_page` is live instead: it changes with the tab and with the selected znode
+        "editor": editor_link(dashboard.config.web.editor, cluster.name, real_path),
     }
-    template = "znodes/_node.html" if only_node else "znodes/page.html"
-    return render(request, template, **context | {"only_node": only_node, "branches": branches})
 
 
 def editor_link(template: str, cluster: str, path: str) -> str:
@@ -150,7 +160,7 @@ async def update(request: web.Request, cluster: ClusterReader, path: str, query:
     if now is not None and now.stat is not None and not news.deleted and not news.trouble:
         lister = request.app[LISTER]
         context = await context_of(lister, cluster, path, query, now.value, now.stat)
-        context["branch"] = await rows_of(lister, cluster, path, now.stat)
+        context |= head_context(request, cluster, path, now.stat)
         if context["listed"] is not None and context["listed"].progress:
             render_again(SORTING_S)
     return render(request, "znodes/_update.html", **context | await news_of(news, now, query))
@@ -171,7 +181,7 @@ async def level(request: web.Request, cluster: ClusterReader, path: str, side: T
         failure = failure_of(error, request)
         return render(request, "znodes/_trouble.html", status=failure.status, failure=failure, after=after, **context)
     (branch,) = await with_looks(cluster, (TreeLevel(path, children),))
-    return render(request, "znodes/_rows.html", branch=branch, **context)
+    return render(request, "znodes/_rows.html", branch=branch, ends=(side,), **context)
 
 
 async def completions(request: web.Request, cluster: ClusterReader, typed: str) -> web.Response:

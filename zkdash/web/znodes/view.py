@@ -19,7 +19,7 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.words import mark_icons
 from zkdash.znodes import data_view, stat
-from zkdash.znodes.children import ChildrenLister, TreeLevel, with_looks
+from zkdash.znodes.children import ChildrenLister
 from zkdash.znodes.data_view import Charset, TextPosition, View
 from zkdash.znodes.masking import masked_by
 from zkdash.znodes.pages import ChildrenQuery, Match, Sort
@@ -33,8 +33,6 @@ MISSING, MISSING_NODE = "missing", "missing-node"
 """Values of the parameter `seen` for the pages of missing znodes."""
 LIVE_PATH_BYTES = 4000
 """Pages of longer paths aren't live, because the URL of their websocket would be too long."""
-LIVE_CHILDREN = 10_000
-"""If a znode has more children, its rows in the tree aren't updated live."""
 FIND_CHARS_MAX = 200
 FILTER_CHARS_MAX = 1000
 _count = lru_cache(4096)(number)
@@ -113,15 +111,6 @@ def tabs_of(known: ZnodeStat | None) -> tuple[tuple[Tab, str, str], ...]:
 
 async def nothing() -> None:
     """Return None, in the place of something that isn't needed."""
-
-
-async def rows_of(lister: ChildrenLister, cluster: ClusterReader, path: str, znode_stat: ZnodeStat) -> TreeLevel | None:
-    """Return the first rows below the znode in the tree; None if it has too many children for live updates."""
-    if znode_stat.numChildren > LIVE_CHILDREN:
-        return None
-    page, _ = await lister.reader.page(cluster, path)
-    (branch,) = await with_looks(cluster, (TreeLevel(path, page),))
-    return branch
 
 
 class Tab(enum.StrEnum):

@@ -33,6 +33,7 @@ Key: TypeAlias = tuple[str, str, Permissions]
 """A znode as seen with certain permissions: cluster, path and permissions."""
 L = get_logger(__name__)
 REST_S = 0.1
+MAX_REST_S = 2.0
 REST_SHARE = 5.0
 """The pause after each read, as a multiple of how long the read took."""
 WAIT_FOR_CLUSTER_S = 1.0
@@ -99,6 +100,21 @@ def _difference(before: bytes, after: bytes, query: ZnodeQuery) -> Difference:
     )
 
 
+async def keep_watching(find: Callable[[], ClusterReader | None], path: str, on_change: Callable[[], None]) -> None:
+    """Call `on_change` whenever a znode may have changed, even after its cluster was reconnected or reconfigured."""
+    while True:
+        cluster = find()
+        if cluster is not None:
+            try:
+                changes = cluster.watch(path)
+            except InvalidPath:
+                return  # no znode can have this path
+            async with changes:
+                async for _ in changes:
+                    on_change()
+        await asyncio.sleep(WAIT_FOR_CLUSTER_S)
+
+
 class WatchedZnode:
     """Watches a znode, and reads it after each change. `version` increases when there is something new to show."""
 
@@ -115,7 +131,8 @@ class WatchedZnode:
 
     def start(self) -> None:
         """Set the watch."""
-        self._tasks = asyncio.create_task(self._listen()), asyncio.create_task(self._work())
+        watching = keep_watching(self.find, self.path, self.stir)
+        self._tasks = asyncio.create_task(watching), asyncio.create_task(self._work())
 
     async def ready(self) -> None:
         """Wait for the first read."""
@@ -174,20 +191,6 @@ class WatchedZnode:
         elif self.news.trouble:
             self.news = ZnodeNotice(self.news.at, self.news.before)
 
-    async def _listen(self) -> None:
-        """Watch for changes, even after the cluster was reconnected or reconfigured."""
-        while True:
-            cluster = self.find()
-            if cluster is not None:
-                try:
-                    changes = cluster.watch(self.path)
-                except InvalidPath:
-                    return  # no znode can have this path
-                async with changes:
-                    async for _ in changes:
-                        self._dirty.set()
-            await asyncio.sleep(WAIT_FOR_CLUSTER_S)
-
     async def _work(self) -> None:
         while True:
             await self._dirty.wait()
@@ -198,7 +201,7 @@ class WatchedZnode:
                     self.version.increase()
             except Exception:  # whatever goes wrong with one reading, the page must follow later changes
                 L.exception("Reading a displayed znode failed.", struct_data={"path": self.path})
-            await rest_after(began, REST_SHARE, REST_S)
+            await rest_after(began, REST_SHARE, at_least_s=REST_S, at_most_s=MAX_REST_S)
 
 
 @dataclass(frozen=True, slots=True)

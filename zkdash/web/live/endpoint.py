@@ -1,0 +1,83 @@
+"""GET /live?page=URL, and the requests with which zkdash runs the handlers of its own pages."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from aiohttp import web
+from yarl import URL
+
+from zkdash.access.permissions import Decision, RequiredRole, decide
+from zkdash.web.core import LIVE
+from zkdash.web.core.middleware import refuse_foreign_origin
+from zkdash.web.core.permissions import PERSON, current_person, required_role_of, route_of
+from zkdash.web.core.urls import at
+from zkdash.web.core.visibility import visible_to
+from zkdash.web.live.service import LIVE_PAGES
+
+MAX_PAGES = 8
+
+
+async def live_updates(request: web.Request) -> web.StreamResponse:
+    """GET /live?page=…&page=…: a websocket with live updates, or the present state as an HTTP response."""
+    refuse_foreign_origin(request)
+    if "topic" in request.query and not is_websocket(request):
+        return reload_page()
+    addresses = list(dict.fromkeys(filter(None, request.query.getall("page", []))))
+    if not 0 < len(addresses) <= MAX_PAGES:
+        raise web.HTTPBadRequest(text=f"Name one to {MAX_PAGES} pages: /live?page=/timeline")
+    return await serve_pages(request, [await page_request(request, address) for address in addresses])
+
+
+async def serve_pages(request: web.Request, pages: Collection[web.Request]) -> web.StreamResponse:
+    """Send the live elements of pages over a websocket, or once as an HTTP response."""
+    if is_websocket(request):
+        return await request.app[LIVE_PAGES].listen(request, pages)
+    if "HX-Request" in request.headers:  # only pages of earlier versions poll with htmx
+        return reload_page()
+    return await request.app[LIVE_PAGES].poll(pages)
+
+
+def is_websocket(request: web.Request) -> bool:
+    """Return whether the request asks for a websocket."""
+    return bool(web.WebSocketResponse().can_prepare(request))
+
+
+def reload_page() -> web.Response:
+    """Return the response for a page that an earlier version of zkdash has rendered. It makes htmx reload the page."""
+    return web.Response(headers={"HX-Refresh": "true"})
+
+
+async def page_request(request: web.Request, address: str) -> web.Request:
+    """Return a request for one of zkdash's live pages by the same user. Raises 400 if there is none for them."""
+    unknown = web.HTTPBadRequest(text=f"There is no live page {address}.")
+    if not address.startswith("/") or address.startswith("//"):
+        raise unknown
+    try:
+        page = await content_request(request, address)
+    except ValueError:
+        raise unknown from None
+    page[PERSON] = person = current_person(request)
+    if page.match_info.http_exception is not None or route_of(page) not in request.app[LIVE]:
+        raise unknown
+    if required_role_of(page) is RequiredRole.NOTHING:  # a shared page, which may need a password
+        raise unknown
+    name = page.match_info.get("name")
+    if name is not None and visible_to(page).clusters.get(name) is None:
+        raise unknown
+    if decide(person, required_role_of(page), name) is not Decision.YES:
+        raise unknown
+    return page
+
+
+async def content_request(request: web.Request, address: str) -> web.Request:
+    """Return a request for only the content of a page, without the tree of znodes. Raises ValueError.
+
+    Of the original request's headers, only Host is passed on.
+    """
+    headers = {"Host": request.host, "HX-Request": "true", "HX-Request-Type": "partial", "HX-Target": "div#node"}
+    page = request.clone(method="GET", rel_url=URL(at(address), encoded=True), headers=headers)
+    match = await request.app.router.resolve(page)
+    match.add_app(request.app)
+    page._match_info = match  # aiohttp has no public way to pass a request to another handler
+    return page

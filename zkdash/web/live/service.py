@@ -1,0 +1,347 @@
+"""The pages that are open now: when each is rendered, and what its viewers are sent."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Collection, Hashable, Iterable, Mapping
+from contextlib import ExitStack, aclosing, asynccontextmanager, suppress
+from typing import Any
+
+import orjson
+from aiohttp import WSCloseCode, web
+from markupsafe import Markup
+
+from zkdash.common.clock import now_ms
+from zkdash.common.tasks import Work
+from zkdash.store.errors import StoreUnavailable
+from zkdash.web.core import Dashboard, Live, SitePart
+from zkdash.web.core.assets import shipped
+from zkdash.web.core.elements import Collected, collected, partial
+from zkdash.web.core.failures import RETRY_S, failure_of
+from zkdash.web.core.permissions import current_person, route_of
+from zkdash.web.core.rendering import fragment
+from zkdash.web.live.pages import OpenPage, age_ms_of, sharing_key, visitor_of
+from zkdash.web.live.queue import RenderQueue
+from zkdash.web.live.viewers import Viewer, send_away, websocket
+
+HEARTBEAT_INTERVAL_S = 2.0
+MIN_REST_S = 0.05
+MAX_REST_S = 2.0
+REST_FACTOR = 2.0
+"""How long a page rests after a rendering, as a multiple of how long that took."""
+MAX_PAUSE_S = 0.025
+"""The longest pause between the renderings of pages that aren't urgent, in which other work has the processor."""
+MAX_CHECK_INTERVAL_S = 20.0
+CHECKS_PER_S = 4.0
+"""How many pages are rendered each second without a change. If more are open, each is checked less often."""
+CHECK_COST_FACTOR = 100.0
+"""A page waits for its next check at least this many times as long as its rendering took."""
+GUARD_INTERVAL_S = 5.0
+MAX_CATCH_UP_S = 1.5
+"""How long a new viewer waits for its pages to be rendered. Then it gets those that are ready, and the others later."""
+LINGER_S = 10.0
+"""How long a page stays open after a poll for which it wasn't ready, so that the next poll gets it."""
+BATCH_WINDOW_S = 0.01
+"""How long a message waits for those of other pages, because one write for each viewer takes less time than two."""
+VIEWERS_PER_SLICE = 500
+"""The number of viewers to write to before yielding to the event loop."""
+MIN_REPAIR_INTERVAL_S = 1.0
+REPAIR_REASONS = ("missing", "ids", "skipped")
+"""What a browser sends if an element is missing, if the ids in one differ, or if it hasn't shown a message."""
+LIVE_PAGES: web.AppKey[LivePages] = web.AppKey("live pages")
+
+
+class LivePages(SitePart):
+    """The pages that are open now, and their viewers."""
+
+    def __init__(self, dashboard: Dashboard, routes: Mapping[str, Live]) -> None:
+        super().__init__(dashboard)
+        self._routes = routes
+        self.viewers: dict[Viewer, Collection[OpenPage]] = {}
+        self.dropped = 0
+        self.repairs = Counter(dict.fromkeys(REPAIR_REASONS, 0))
+        self._pages: dict[Hashable, OpenPage] = {}
+        self._urgent_queue = RenderQueue(max_pause_s=0.0)
+        self._ordinary_queue = RenderQueue(max_pause_s=MAX_PAUSE_S)
+        self._unwritten: dict[Viewer, None] = {}
+        self._has_unwritten = asyncio.Event()
+        self._stopping = False
+
+    def heard(self) -> Iterable[tuple[str, Callable[..., None]]]:
+        messages = {message for live in self._routes.values() for message in live.messages}
+        yield from ((message, self._on_message) for message in sorted(messages))
+        yield "Clusters.changed!", self._on_reload
+        yield "Access.changed!", self._on_access
+
+    def background(self) -> Iterable[Work]:
+        return self._urgent_queue.run, self._ordinary_queue.run, self._write_messages, self._send_heartbeats
+
+    async def stop(self) -> None:
+        """Close every websocket (1001, "come back")."""
+        self._stopping = True
+        await super().stop()
+        for page in self._pages.values():
+            stop_tasks(page)
+        await send_away([viewer.response for viewer in self.viewers])
+
+    def _on_message(self, message: str, what: Any = None, *_: object) -> None:
+        for page in self._pages.values():
+            if page.concerns(message, what):
+                page.invalidate()
+
+    def _on_reload(self, _message: str) -> None:
+        for page in self._pages.values():
+            page.invalidate()
+
+    def _on_access(self, _message: str) -> None:
+        for page in self._pages.values():
+            page.access_changed.wake()
+
+    # Viewers
+
+    async def listen(self, request: web.Request, requests: Collection[web.Request]) -> web.StreamResponse:
+        """Serve a websocket until it closes: first the present state of the requested pages, then every change."""
+        if self._stopping:
+            raise web.HTTPServiceUnavailable(text="zkdash is stopping.")
+        async with self._open(requests) as pages:
+            response = websocket()
+            try:
+                await response.prepare(request)
+            except ConnectionResetError:
+                return web.Response()  # never sent, because the viewer has disconnected
+            if request.transport is None:
+                return response
+
+            person = current_person(request)
+            if self._stopping or (person is not None and not self._dashboard.access.holds(person)):
+                await send_away([response])  # while it waited for its pages
+            else:
+                await self._serve(Viewer(request.transport, response), pages, request.path_qs)
+        return response
+
+    async def _serve(self, viewer: Viewer, pages: Collection[OpenPage], url: str) -> None:
+        # Send the state and subscribe in one step, so that no change is missed or sent twice.
+        send_snapshots(viewer, pages, content=reload_if_older(url))
+        viewer.allow_backlog()
+        self.viewers[viewer] = pages
+        for page in pages:
+            page.viewers[viewer] = None
+
+        try:
+            if any(page.is_over for page in pages):
+                await viewer.response.close(code=WSCloseCode.POLICY_VIOLATION)
+            async for message in viewer.response:
+                if message.data in REPAIR_REASONS:
+                    self.repairs[message.data] += 1
+                    send_snapshots(viewer, pages)
+                    await asyncio.sleep(MIN_REPAIR_INTERVAL_S)
+        finally:
+            del self.viewers[viewer]
+            for page in pages:
+                del page.viewers[viewer]
+
+    async def poll(self, requests: Collection[web.Request]) -> web.Response:
+        """Return the present state over plain HTTP, for pages that have no websocket."""
+        async with self._open(requests) as pages:
+            for page in pages:
+                if not page.renderings.number:
+                    page.visitors[visitor_of(page.request)] += 1
+                    asyncio.get_running_loop().call_later(LINGER_S, self._leave, page, page.request)
+            text = "".join(page.snapshot() for page in pages)
+            headers = {"Zkdash-Now": f"{now_ms()}", "Zkdash-Heartbeat": heartbeat(pages, version=shipped().version)}
+        return web.Response(text=text, content_type="text/html", headers=headers)
+
+    @asynccontextmanager
+    async def _open(self, requests: Collection[web.Request]) -> AsyncIterator[list[OpenPage]]:
+        """Keep pages open for one viewer. Raises 400 if a URL has an invalid path or parameter."""
+        with ExitStack() as stack:
+            pages = []
+            for request in requests:
+                page = self._join(request)
+                stack.callback(self._leave, page, request)
+                pages.append(page)
+
+            await catch_up(pages)
+            for page in pages:
+                if page.invalid:
+                    raise web.HTTPBadRequest(text=page.invalid)
+            yield list(dict.fromkeys(pages))
+
+    def _join(self, request: web.Request) -> OpenPage:
+        key = sharing_key(request)
+        if key not in self._pages:
+            self._pages[key] = self._start_page(request)
+        page = self._pages[key]
+        page.visitors[visitor_of(request)] += 1
+        return page
+
+    def _leave(self, page: OpenPage, request: web.Request) -> None:
+        visitor = visitor_of(request)
+        page.visitors[visitor] -= 1
+        if not page.visitors[visitor]:
+            del page.visitors[visitor]
+        if not page.visitors:
+            del self._pages[page.key]
+            stop_tasks(page)
+
+    # Rendering
+
+    def _start_page(self, request: web.Request) -> OpenPage:
+        page = OpenPage(self._routes[route_of(request)], request)
+        if page.live.follow is not None:
+            page.tasks.append(asyncio.create_task(follow(page, page.live.follow)))
+        if page.live.guard is not None:
+            page.tasks.append(asyncio.create_task(self._guard(page, page.live.guard)))
+        page.tasks.append(asyncio.create_task(self._keep_current(page)))
+        return page
+
+    async def _keep_current(self, page: OpenPage) -> None:
+        """Render a page now, after each change, and from time to time without one."""
+        queue = self._urgent_queue if page.live.urgent else self._ordinary_queue
+        while not page.is_over:
+            async with queue.turn(page.owner, page.cost_s):
+                page.changed.clear()
+                wait_s = await self._render(page)
+            page.renderings.increase()
+
+            await asyncio.sleep(min(max(MIN_REST_S, REST_FACTOR * page.cost_s), MAX_REST_S))
+            if not page.is_over:
+                await page.changed.sleep(wait_s)
+                page.invalidate()
+        await close_viewers(page)
+
+    async def _render(self, page: OpenPage) -> float:
+        """Render a page and send what differs. Return after how many seconds that's needed again, at the latest."""
+        began = time.monotonic()
+        try:
+            elements = await collect(page.request.match_info.handler, page.request)
+        except Exception as error:
+            failure = failure_of(error, page.request)
+            page.invalid = failure.detail if failure.status == 400 else ""
+            self.send(page.fail(fragment("errors/_outdated.html", failure=failure)), page.viewers)
+            return RETRY_S
+        finally:
+            page.cost_s = time.monotonic() - began
+
+        page.invalid = ""
+        if not page.is_over:  # its guard may have ended it meanwhile
+            self.send(page.show(elements, began), page.viewers)
+        return elements.again_s or self._check_interval_s(page)
+
+    def _check_interval_s(self, page: OpenPage) -> float:
+        """Return when to render a page without a change, for what no message announces, such as growing durations."""
+        affordable_s = max(len(self._pages) / CHECKS_PER_S, CHECK_COST_FACTOR * page.cost_s)
+        return max(page.live.check_interval_s, min(affordable_s, MAX_CHECK_INTERVAL_S))
+
+    async def _guard(self, page: OpenPage, guard: Callable[[web.Request], Awaitable[object]]) -> None:
+        """End a page as soon as its guard says so, without waiting for its turn or for a rendering."""
+        while not page.is_over:
+            await page.access_changed.sleep(GUARD_INTERVAL_S)
+            with suppress(StoreUnavailable):  # then it can't be rendered either, and says so
+                elements = await collect(guard, page.request)
+                if elements.is_over:
+                    self.send(page.show(elements, time.monotonic()), page.viewers)
+        await close_viewers(page)
+
+    # Writing
+
+    def send(self, text: str, viewers: Iterable[Viewer]) -> None:
+        """Send a message to these viewers soon, unless it's empty."""
+        if not text:
+            return
+        for viewer in viewers:
+            viewer.add(text)
+            self._unwritten[viewer] = None
+        self._has_unwritten.set()
+
+    async def _send_heartbeats(self) -> None:
+        while True:
+            await asyncio.sleep(HEARTBEAT_INTERVAL_S)
+            for viewer, pages in self.viewers.items():
+                viewer.add_heartbeat(heartbeat(pages, messages=viewer.message_count))
+                self._unwritten[viewer] = None
+            self._has_unwritten.set()
+
+    async def _write_messages(self) -> None:
+        while True:
+            await self._has_unwritten.wait()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(BATCH_WINDOW_S):
+                    await self._urgent_queue.idle.wait()
+                    await self._ordinary_queue.idle.wait()
+
+            self._has_unwritten.clear()
+            viewers, self._unwritten = self._unwritten, {}
+            for count, viewer in enumerate(viewers, 1):
+                if not viewer.send():
+                    self.dropped += 1
+                if count % VIEWERS_PER_SLICE == 0:
+                    await asyncio.sleep(0)
+
+
+async def catch_up(pages: Iterable[OpenPage]) -> None:
+    """Wait until those pages that aren't current have been rendered once more, or for MAX_CATCH_UP_S."""
+    renderings = {page: page.renderings.number for page in pages if not page.is_current}
+    with suppress(TimeoutError):
+        async with asyncio.timeout(MAX_CATCH_UP_S):
+            for page, number in renderings.items():
+                await page.renderings.after(number)
+
+
+async def follow(page: OpenPage, source: Callable[[web.Request], AsyncGenerator[None, None]]) -> None:
+    """Render a page again when its own source says so, such as the watch on a znode. Retries if the source fails."""
+    while True:
+        try:
+            async with aclosing(source(page.request)) as changes:
+                async for _ in changes:
+                    page.invalidate()
+            return
+        except Exception as error:
+            failure_of(error, page.request)  # logs it, unless it's one that the page shows by itself
+            await asyncio.sleep(RETRY_S)
+
+
+async def collect(handler: Callable[[web.Request], Awaitable[object]], request: web.Request) -> Collected:
+    """Return the live elements that a handler renders. Raises what the handler raises."""
+    with collected() as elements:
+        await handler(request)
+    return elements
+
+
+def stop_tasks(page: OpenPage) -> None:
+    """Stop rendering a page, and following its source."""
+    for task in page.tasks:
+        task.cancel()
+
+
+async def close_viewers(page: OpenPage) -> None:
+    """Send the last message of a page that is over, and close its websockets so that they don't reconnect."""
+    for viewer in page.viewers:
+        viewer.send()
+    await asyncio.gather(*(viewer.response.close(code=WSCloseCode.POLICY_VIOLATION) for viewer in page.viewers))
+
+
+def send_snapshots(viewer: Viewer, pages: Collection[OpenPage], **fields: str) -> None:
+    """Send all elements of the pages that are ready, and then a heartbeat with these further fields."""
+    for page in pages:
+        if snapshot := page.snapshot():
+            viewer.add(snapshot)
+    version = shipped().version
+    viewer.add_heartbeat(heartbeat(pages, messages=viewer.message_count, whole=True, version=version, **fields))
+    viewer.send()
+
+
+def heartbeat(pages: Collection[OpenPage], **fields: object) -> str:
+    """Return the JSON that says what time it is, and how old the pages are."""
+    return orjson.dumps({"now": now_ms(), "age_ms": age_ms_of(pages), **fields}).decode()
+
+
+def reload_if_older(url: str) -> str:
+    """Return markup that reloads a page of zkdash 1.1 or earlier, which lacks some of today's elements.
+
+    Only those pages have the element `poll`. It polls `url`, and `serve_pages` answers with a reload.
+    """
+    poller = Markup('<div hidden hx-get="{}" hx-trigger="load" hx-swap="none"></div>').format(url)
+    return partial("poll", poller, "afterend")

@@ -1,0 +1,103 @@
+"""The websockets of open pages."""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+import zlib
+from collections.abc import Iterable
+from functools import lru_cache
+
+from aiohttp import WSCloseCode, web
+
+PING_S = 20.0
+MAX_INCOMING_BYTES = 1024
+KEPT_FRAMES = 16
+"""How many of the latest messages are kept as frames, because many viewers get the same ones."""
+CLOSE_S = 1.0
+TEXT_FRAME = 0x81
+DEFLATED_TEXT_FRAME = 0xC1
+BACKLOG_BYTES = 1 << 20
+"""The maximum unsent data for a viewer, besides the initial state. Slower viewers are disconnected, then reconnect."""
+
+
+def websocket() -> web.WebSocketResponse:
+    """Return a websocket that only sends."""
+    return web.WebSocketResponse(heartbeat=PING_S, max_msg_size=MAX_INCOMING_BYTES, timeout=CLOSE_S)
+
+
+async def send_away(responses: Iterable[web.WebSocketResponse]) -> None:
+    """Close websockets (1001, "come back") within `CLOSE_S`."""
+    closing = {asyncio.create_task(each.close(code=WSCloseCode.GOING_AWAY, drain=False)): each for each in responses}
+    if closing:
+        _, late = await asyncio.wait(closing, timeout=CLOSE_S)
+        for task in late:
+            task.cancel()
+            request = closing[task]._req
+            if request is not None and request.transport is not None:
+                request.transport.abort()
+
+
+class Viewer:
+    """An open websocket. Frames are written directly to the transport, whose buffer serves as a bounded queue.
+
+    Its messages are compressed if the browser `inflates` them.
+    """
+
+    __slots__ = ("_unsent", "inflates", "limit", "message_count", "response", "transport")
+
+    def __init__(self, transport: asyncio.Transport, response: web.WebSocketResponse) -> None:
+        self.transport = transport
+        self.response = response
+        self.inflates = response.compress == zlib.MAX_WBITS
+        self.limit = BACKLOG_BYTES
+        self.message_count = 0
+        """How many messages were added, without heartbeats. The browser compares it with those that it has shown."""
+        self._unsent: list[bytes] = []
+
+    def add(self, text: str) -> None:
+        """Add a message to those that `send` sends."""
+        self.message_count += 1
+        self._unsent.append(frame(text, deflated=self.inflates))
+
+    def add_heartbeat(self, text: str) -> None:
+        """Add a heartbeat, which is too short to be worth compressing."""
+        self._unsent.append(to_frame(text.encode(), first_byte=TEXT_FRAME))
+
+    def send(self) -> bool:
+        """Send the added messages. Returns False if the viewer was disconnected because it's too slow."""
+        frames, self._unsent = self._unsent, []
+        if not frames or self.transport.is_closing():
+            return True
+        if self.transport.get_write_buffer_size() > self.limit:
+            self.transport.abort()
+            return False
+        self.transport.writelines(frames)
+        return True
+
+    def allow_backlog(self) -> None:
+        """Don't count what is unsent now against the limit, because the initial state may be large."""
+        self.limit = BACKLOG_BYTES + self.transport.get_write_buffer_size()
+
+
+@lru_cache(KEPT_FRAMES)
+def frame(text: str, *, deflated: bool = False) -> bytes:
+    """Return the text as a websocket frame.
+
+    It's `deflated` alone (RFC 7692, section 7.2.1), so that all viewers share one frame.
+    """
+    if not deflated:
+        return to_frame(text.encode(), first_byte=TEXT_FRAME)
+    deflate = zlib.compressobj(wbits=-zlib.MAX_WBITS)
+    payload = deflate.compress(text.encode()) + deflate.flush(zlib.Z_SYNC_FLUSH)
+    return to_frame(payload[:-4], first_byte=DEFLATED_TEXT_FRAME)
+
+
+def to_frame(payload: bytes, first_byte: int) -> bytes:
+    """Return an unmasked frame (RFC 6455, section 5.2)."""
+    size = len(payload)
+    if size < 126:
+        return struct.pack("!BB", first_byte, size) + payload
+    if size < 1 << 16:
+        return struct.pack("!BBH", first_byte, 126, size) + payload
+    return struct.pack("!BBQ", first_byte, 127, size) + payload

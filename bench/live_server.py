@@ -1,7 +1,7 @@
 """Servers for bench.viewers: zkdash's whole site, or a bare aiohttp server that only sends.
 
-python -m bench.live_server BYTES: prints its port. For each input line, it sends one change to all viewers, and prints
-the time of the change (monotonic ns) and the CPU time (ms). With 0 bytes it's zkdash.
+python -m bench.live_server zkdash|busy|BYTES: prints its port. For each input line, it sends one change to all viewers,
+and prints the time of the change (monotonic ns) and the CPU time (ms). With a number of bytes, it's the bare server.
 """
 
 from __future__ import annotations
@@ -10,36 +10,68 @@ import asyncio
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 from aiohttp import web
 
+from bench import different_pages
 from tests.support.site import running_site
+from zkdash.web.live.service import LIVE_PAGES
 
+Change = Callable[[], Awaitable[int]]
+"""Makes a change, and returns its time (monotonic ns)."""
 SETTLES_S = 1.0
+BUSY_SETTLES_S = 4.0
+HEAD_START_S = 0.1
 
 
 @asynccontextmanager
-async def zkdash() -> AsyncIterator[tuple[int, Callable[[], None]]]:
+async def zkdash() -> AsyncIterator[tuple[int, Change]]:
     """Yield its port, and a function that makes a change: a cluster is suspended or recovers."""
     with tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder:
         async with running_site(Path(folder), *(f"c{number}" for number in range(10))) as site:
             cluster, number = site["c0"], 1
 
-            def change() -> None:
+            async def change() -> int:
                 nonlocal number
+                at = time.monotonic_ns()
                 if cluster.status.state == "CONNECTED":
                     cluster.drop()
                 else:
                     cluster.connect(number := number + 1)
+                return at
 
             yield site.client.port, change
 
 
 @asynccontextmanager
-async def bare(size: int) -> AsyncIterator[tuple[int, Callable[[], None]]]:
+async def busy_zkdash() -> AsyncIterator[tuple[int, Change]]:
+    """Yield the same for the zkdash of bench.different_pages. c0 is lost or recovers while all other pages change."""
+    async with different_pages.running() as site:
+        cluster = site["c0"]
+
+        async def change() -> int:
+            for pages in site.client.app[LIVE_PAGES].viewers.values():
+                for page in pages:
+                    if not page.live.urgent:
+                        page.invalidate()
+            await asyncio.sleep(HEAD_START_S)
+
+            at = time.monotonic_ns()
+            if cluster.status.state == "CONNECTED":
+                cluster.drop()
+                cluster.time_out()
+            else:
+                cluster.connect(at)
+            return at
+
+        yield site.client.port, change
+
+
+@asynccontextmanager
+async def bare(size: int) -> AsyncIterator[tuple[int, Change]]:
     """Yield the same for a server that sends a prepared message of this size to one viewer after the other."""
     viewers: list[web.WebSocketResponse] = []
     message = "x" * size
@@ -58,8 +90,9 @@ async def bare(size: int) -> AsyncIterator[tuple[int, Callable[[], None]]]:
         for viewer in viewers:
             await viewer.send_str(message)
 
-    def change() -> None:
+    async def change() -> int:
         tasks.add(asyncio.create_task(send()))
+        return time.monotonic_ns()
 
     app = web.Application()
     app.router.add_get("/live", live)
@@ -71,14 +104,15 @@ async def bare(size: int) -> AsyncIterator[tuple[int, Callable[[], None]]]:
 
 
 async def main() -> None:
-    size = int(sys.argv[1])
+    kind = sys.argv[1]
+    server = bare(int(kind)) if kind.isdigit() else {"zkdash": zkdash, "busy": busy_zkdash}[kind]()
     loop = asyncio.get_running_loop()
-    async with bare(size) if size else zkdash() as (port, change):
+    async with server as (port, change):
         print(port, flush=True)
         while await loop.run_in_executor(None, sys.stdin.readline):
-            busy, at = time.process_time(), time.monotonic_ns()
-            change()
-            await asyncio.sleep(SETTLES_S)
+            busy = time.process_time()
+            at = await change()
+            await asyncio.sleep(BUSY_SETTLES_S if kind == "busy" else SETTLES_S)
             print(at, 1000 * (time.process_time() - busy), flush=True)
 
 

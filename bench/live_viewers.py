@@ -1,13 +1,15 @@
 """Many viewers in one process, for bench.viewers: bare sockets with a minimal websocket implementation.
 
-python -m bench.live_viewers PORT COUNT PATH [WORD]: prints "ready" when all have received their first state. For each
-input line, it waits until all have received another message (containing WORD), and prints the median, the 99th
-percentile and the maximum of their arrival times (monotonic ns), and the size of the first message in bytes.
+python -m bench.live_viewers PORT COUNT PATHS [WORD]: the viewers open the PATHS in turn, which are separated by spaces.
+It prints "ready" when all have received their first state. For each input line, it waits until all have received
+another message (containing WORD), and prints the median, the 99th percentile and the maximum of their arrival times
+(monotonic ns), and the size of the first message in bytes.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import sys
 import time
 
@@ -15,8 +17,7 @@ AT_ONCE = 200
 QUIET_S = 0.3
 LONGEST_S = 60.0
 PING, PONG = 0x89, b"\x8a\x80" + bytes(4)
-TICK_BYTES = 64
-"""Shorter messages are only heartbeats."""
+HEARTBEAT = b'{"now"'
 BUFFER = bytearray(1 << 16)
 """Shared by all viewers. asyncio would allocate 256 KiB for each read, which takes longer than the server's write."""
 
@@ -71,7 +72,7 @@ class Viewer(asyncio.BufferedProtocol):
                 break
             if kind == PING:
                 self.transport.write(PONG)  # silent clients are disconnected
-            elif size > TICK_BYTES and self.word in data[begin : begin + size]:
+            elif not data.startswith(HEARTBEAT, begin) and self.word in data[begin : begin + size]:
                 self.at = self.at or time.monotonic_ns()
                 self.size = self.size or size
             at = begin + size
@@ -82,11 +83,12 @@ class Viewer(asyncio.BufferedProtocol):
             self.opened.set_exception(error or ConnectionResetError())
 
 
-async def open_all(port: int, count: int, path: str, word: bytes) -> list[Viewer]:
+async def open_all(port: int, count: int, paths: list[str], word: bytes) -> list[Viewer]:
     loop, viewers = asyncio.get_running_loop(), []
+    next_paths = itertools.cycle(paths)
     for begin in range(0, count, AT_ONCE):
         several = range(min(AT_ONCE, count - begin))
-        opening = (loop.create_connection(lambda: Viewer(path, word), "127.0.0.1", port) for _ in several)
+        opening = (loop.create_connection(lambda: Viewer(next(next_paths), word), "127.0.0.1", port) for _ in several)
         made = await asyncio.gather(*opening)
         viewers += [viewer for _, viewer in made]
         await asyncio.gather(*(viewer.opened for _, viewer in made))
@@ -94,8 +96,8 @@ async def open_all(port: int, count: int, path: str, word: bytes) -> list[Viewer
 
 
 async def main() -> None:
-    port, count, path, word = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3], "".join(sys.argv[4:])
-    viewers = await open_all(port, count, path, word.encode())
+    port, count, paths, word = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3].split(), "".join(sys.argv[4:])
+    viewers = await open_all(port, count, paths, word.encode())
     await asyncio.sleep(QUIET_S)
     loop = asyncio.get_running_loop()
     print("ready", flush=True)

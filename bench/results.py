@@ -56,6 +56,7 @@ PROMISES = (
     Promise("a notification after a cluster is lost: first byte at the receiver", "hook", "first byte", "ms"),
     Promise("a change of a cluster's state is on 99 % of 1,000 open overviews", "viewers", "p99", "ms", 50),
     Promise("… and of 1,000 open timelines", "viewers", "p99", "ms", 50, "zkdash, timeline"),
+    Promise("… and of overviews among 200 different pages", "viewers", "p99", "ms", 250, "zkdash, 200 different pages"),
     Promise("the CPU time for a change of a cluster's state, with an open overview", "transitions", "CPU", "ms", 3),
     Promise("the overview with 100 clusters, CPU time", "pages", "CPU", "ms"),
     Promise("the first page of a znode with 100,000 children", "first_page", "first page", "ms"),

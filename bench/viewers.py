@@ -1,8 +1,11 @@
-"""A change on 1,000 open pages.
+"""A change on many open pages.
 
-A cluster goes down or recovers: the time until one process with all viewers has read the cluster's row of the overview,
-or its lane of the timeline. The CPU time includes the updates that follow, such as the recorded event. A bare aiohttp
-server sends as many bytes as the row's message has.
+A cluster goes down or recovers: the time until one process with 1,000 viewers has read the cluster's row of the
+overview, or its lane of the timeline. The CPU time includes the updates that follow, such as the recorded event. A bare
+aiohttp server sends as many bytes as the row's message has.
+
+With 200 different pages, 20 are overviews and the others are of all kinds, with znodes of a real server. A cluster is
+lost or recovers 0.1 s after all the others have changed: the time until each overview has its row.
 """
 
 from __future__ import annotations
@@ -10,13 +13,15 @@ from __future__ import annotations
 import subprocess
 import sys
 from contextlib import ExitStack
+from urllib.parse import urlencode
 
+from bench import different_pages
 from bench.processes import sampled
 from bench.results import Figures, Measured, alternate
 
 VIEWERS = 1000
-OVERVIEW, TIMELINE = ("/", 'id="cluster-c0"'), ("/timeline", 'id="lane-c0"')
-"""Pages, each with the text in the message that shows the change."""
+ROW, LANE = 'id="cluster-c0"', 'id="lane-c0"'
+"""The texts in the messages that show the change on the overview and in the timeline."""
 UNITS = {"median": "ms", "p99": "ms", "CPU": "ms"}
 
 
@@ -40,14 +45,21 @@ class Process:
 
 
 class Side:
-    """A server and its viewers. With a `size`, it's the bare server."""
+    """A server of this `kind` (see bench.live_server), with `count` viewers that open the pages in turn."""
 
-    def __init__(self, stack: ExitStack, page: str, text: str, size: int = 0) -> None:
-        self.size = size
-        self._server = Process(stack, "bench.live_server", str(size))
-        port, path = self._server.read()[0], f"/live?page=/frame&page={page}"
-        self._viewers = Process(stack, "bench.live_viewers", port, str(VIEWERS), path, text)
-        self._viewers.read()
+    def __init__(self, stack: ExitStack, kind: str, pages: list[str], text: str, count: int = VIEWERS) -> None:
+        self.size = 0
+        self._stack = stack
+        self._server = Process(stack, "bench.live_server", kind)
+        self._port = self._server.read()[0]
+        self._viewers = self.open(pages, count, text)
+
+    def open(self, pages: list[str], count: int, text: str = "") -> Process:
+        """Open pages, each with its frame, as browsers do."""
+        paths = " ".join(f"/live?{urlencode([('page', '/frame'), ('page', page)])}" for page in pages)
+        viewers = Process(self._stack, "bench.live_viewers", self._port, str(count), paths, text)
+        viewers.read()
+        return viewers
 
     def change(self) -> Figures:
         """Make one change, and return its delays and its CPU time."""
@@ -62,8 +74,14 @@ class Side:
 
 def measure(runs: int) -> Measured:
     with ExitStack() as stack:
-        overview, timeline = Side(stack, *OVERVIEW), Side(stack, *TIMELINE)
+        overview = Side(stack, "zkdash", ["/"], ROW)
+        timeline = Side(stack, "zkdash", ["/timeline"], LANE)
         overview.change()
-        bare = Side(stack, "/", "x", overview.size)
+        bare = Side(stack, str(overview.size), ["/"], "x")
         ways = {"zkdash": overview.change, "zkdash, timeline": timeline.change, "bare aiohttp": bare.change}
-        return alternate(ways, 2 * runs)
+        measured = alternate(ways, 2 * runs)
+
+    with ExitStack() as stack:  # afterwards, because it's never idle
+        busy = Side(stack, "busy", different_pages.OVERVIEWS, ROW, count=len(different_pages.OVERVIEWS))
+        busy.open(different_pages.OTHERS, len(different_pages.OTHERS))
+        return measured | alternate({"zkdash, 200 different pages": busy.change}, 2 * runs)

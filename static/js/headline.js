@@ -5,7 +5,7 @@ const icon = document.getElementById("favicon");
 function write() {
   const { summary, favicon } = document.getElementById("headline").dataset;
   const { live } = document.documentElement.dataset;
-  const page = [...document.querySelectorAll("main [data-title]")].at(-1).dataset.title;
+  const page = [...document.querySelectorAll("main [data-title]")].at(-1)?.dataset.title;
   const title = [WARNINGS[live], page, summary, "zkdash"].filter(Boolean).join(" · ");
   if (document.title !== title) document.title = title;
 

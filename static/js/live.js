@@ -12,7 +12,7 @@ const mark = document.getElementById("live");
 const markText = document.getElementById("live-text");
 const announcer = document.getElementById("announcer");
 const feeds = new WeakMap();
-let loadedAt = Number(mark.dataset.rendered);
+let loadedAt = Date.parse(mark.querySelector("time").dateTime);
 let shownState = "";
 
 const sockets = () => [...document.querySelectorAll("[hx-ws\\:connect]")];
@@ -78,6 +78,15 @@ onSocket("before:message:incoming", (feed, { connection, message }, event) => {
 });
 onSocket("after:message:incoming", (feed, { connection, message }) => feed.onSwapped(connection, message.data));
 
+// [data-holds-input] isn't updated while something is typed into it, because an update may remove the field.
+document.addEventListener("input", ({ target }) => {
+  const section = target.closest("[data-holds-input]");
+  if (!section) return;
+  const isTyped = [...section.querySelectorAll("input")].some((field) => field.name !== "by" && field.value !== field.defaultValue);
+  const wasHeld = section.hasAttribute("hx-morph-skip");
+  section.toggleAttribute("hx-morph-skip", isTyped);
+  if (wasHeld && !isTyped) feedOf(document.getElementById("socket")).connect(); // for what it has missed
+});
 document.addEventListener("htmx:after:history:push", () => { loadedAt = heardAt(); });
 // Otherwise, htmx would replace the whole body after Back, with the elements that scripts have looked up.
 document.addEventListener("htmx:before:history:restore", (event) => event.preventDefault());

@@ -63,5 +63,7 @@ def test_acknowledgement_by_another_user_keeps_typed_note(site: ZkDashProcess, p
     request(site.port, "POST", "/alerts/incidents/1/acknowledge", headers=OUR_FORM, body=b"by=Grace")
     expect(page.locator("#acknowledged")).to_contain_text("by Grace")
     expect(page.get_by_label("Note for your team")).to_have_value("half a no")
+    page.get_by_label("Note for your team").clear()
+    expect(page.get_by_role("button", name="Remove acknowledgement")).to_be_visible()
     request(site.port, "POST", "/alerts/incidents/1/unacknowledge", headers=OUR_FORM)
     expect(page.locator("#acknowledged")).to_have_text("no")

@@ -4,20 +4,42 @@ from __future__ import annotations
 
 import re
 import time
+from collections.abc import Callable, Iterator
 
 import pytest
-from playwright.sync_api import APIResponse, Page, Route, WebSocketRoute, expect
+from hypothesis import HealthCheck, given, settings
+from playwright.sync_api import APIResponse, Browser, Page, Route, WebSocketRoute, expect
 
 from tests.browser.conftest import OpenPage
+from tests.support.deadlines import patience_s
 from tests.support.faults import Proxy
+from tests.support.live_elements import Part, pages
 from tests.support.stopwatch import Stopwatch
 from tests.support.zkdash_process import ZkDashProcess
-from zkdash.web.core.elements import partial
+from zkdash.web.core.assets import shipped
+from zkdash.web.core.elements import changes, stamp, whole
 
 LIVE = re.compile("^live$")
-POLL = "document.getElementById('poll').dispatchEvent(new CustomEvent('zkdash:poll'))"
-COUNT_POLLS = """document.getElementById('poll').addEventListener(
-    'htmx:finally:request', () => { window.polls = (window.polls ?? 0) + 1; })"""
+HIDE = """() => {
+    Object.defineProperties(document, {hidden: {value: true}, visibilityState: {value: "hidden"}});
+    document.dispatchEvent(new Event("visibilitychange"));
+}"""
+"""Headless Chromium hides no tabs. test_firefox.py really hides one."""
+COUNT_POLLS = """
+    AbortSignal.timeout = () => undefined;
+    const read = Response.prototype.text;
+    Response.prototype.text = function () {
+        return read.call(this).finally(() => setTimeout(() => { window.polls = (window.polls ?? 0) + 1; }));
+    };
+"""
+"""Lets polls wait forever, and counts those that the page has dealt with."""
+SWAP = """async ([before, message, module]) => {
+    const { findFault, readStamp } = await import(module);
+    const place = document.getElementById("content");
+    place.innerHTML = before;
+    await htmx.swap({sourceElement: place, target: place, swap: "none", text: message});
+    return [place.innerHTML.replaceAll(/ (data-part|class)=""/g, ""), findFault([readStamp(message)])];
+}"""
 
 
 def open_live(page: Page, site: ZkDashProcess, path: str) -> None:
@@ -129,53 +151,149 @@ def test_pages_miss_nothing_while_zkdash_is_frozen_or_restarted(
     assert [event.get_attribute("id") for event in shown.all()] == expected
 
 
-def test_event_received_by_poll_and_websocket_is_shown_once(
+class Wire:
+    """Stands between a page and zkdash's websockets. Playwright delivers messages only during calls to the page."""
+
+    def __init__(self, page: Page) -> None:
+        self.sockets: list[WebSocketRoute] = []
+        self.silent: list[WebSocketRoute] = []
+        self.refuses = False
+        self.rewrite: Callable[[str], str] = lambda message: message
+        """Returns what the page gets instead of a message; empty for nothing."""
+        page.route_web_socket(re.compile("/live"), self._connect)
+
+    def _connect(self, socket: WebSocketRoute) -> None:
+        if self.refuses:
+            socket.close()
+            return
+        self.sockets.append(socket)
+        socket.connect_to_server().on_message(lambda message: self._pass_on(socket, message))
+
+    def _pass_on(self, socket: WebSocketRoute, message: str) -> None:
+        if socket not in self.silent and (rewritten := self.rewrite(message)):
+            socket.send(rewritten)
+
+
+@pytest.fixture
+def faulty_page(browser: Browser) -> Iterator[Page]:
+    """A page that may warn that it differs from what it was sent. That fails the tests of all others."""
+    context = browser.new_context(locale="en")
+    context.set_default_timeout(1000 * patience_s())
+    errors = []
+    context.on("weberror", lambda error: errors.append(error.error))
+    yield context.new_page()
+    context.close()
+    assert errors == []
+
+
+@pytest.mark.parametrize(("selector", "reason"), [("#cluster-prod", "ids"), ("#badge", "missing")])
+def test_page_notices_a_missing_element(
+    unprobed_site: ZkDashProcess, faulty_page: Page, selector: str, reason: str
+) -> None:
+    open_live(faulty_page, unprobed_site, "/")
+    faulty_page.locator(selector).evaluate("element => element.remove()")
+    unprobed_site.wait_for(lambda: faulty_page.title() and unprobed_site.page_repairs()[reason], 0, "a repair")
+    expect(faulty_page.locator(selector)).to_be_attached()
+    expect(faulty_page.locator("#live")).to_have_text("live")
+    assert never_reloaded(faulty_page) is (reason == "ids")  # nothing says where an outermost element belongs
+
+
+def test_page_notices_a_skipped_message(unprobed_site: ZkDashProcess, link: Proxy, faulty_page: Page) -> None:
+    wire = Wire(faulty_page)
+    open_live(faulty_page, unprobed_site, "/")
+    wire.rewrite = lambda message: "" if 'id="cluster-prod"' in message and 'id="content"' not in message else message
+    link.refuse()
+    expect(faulty_page.locator("#cluster-prod")).to_have_attribute("data-state", "LOST")
+    assert sum(unprobed_site.page_repairs().values()) > 0
+    assert never_reloaded(faulty_page)
+
+
+def test_page_says_how_old_it_is_although_heartbeats_arrive(site: ZkDashProcess, open_page: OpenPage) -> None:
+    page = open_page(own=True, viewport={"width": 390, "height": 800})
+    wire = Wire(page)
+    open_live(page, site, "/")
+    wire.rewrite = lambda message: re.sub(r'"age_ms":\d+', '"age_ms":1800000', message)
+    expect(page.get_by_text("not live: 30 min old")).to_be_in_viewport()
+    expect(page).to_have_title(re.compile("^not live · 1 lost"))
+    wire.rewrite = lambda message: message
+    expect(page.locator("#live")).to_have_text("live")
+    expect(page).to_have_title(re.compile("^1 lost"))
+
+
+def test_page_whose_content_is_not_updated_does_not_say_live(site: ZkDashProcess, page: Page) -> None:
+    open_live(page, site, "/alerts/history")
+    expect(page.locator("#live")).to_have_text(re.compile(r"^as of \d\d:\d\d:\d\d$"))
+
+
+def test_silent_websocket_is_replaced(unprobed_site: ZkDashProcess, link: Proxy, open_page: OpenPage) -> None:
+    page = open_page(own=True)
+    wire = Wire(page)
+    open_live(page, unprobed_site, "/")
+    wire.silent = list(wire.sockets)
+    link.refuse()
+    expect(page.locator("#cluster-prod")).to_have_attribute("data-state", "LOST")
+    expect(page.locator("#live")).to_have_text("live")
+    assert len(wire.sockets) > len(wire.silent)
+    assert never_reloaded(page)
+
+
+@pytest.mark.parametrize("has_websocket", [True, False])
+def test_hidden_tab_keeps_its_title_and_icon_true(
+    unprobed_site: ZkDashProcess, link: Proxy, open_page: OpenPage, has_websocket: bool
+) -> None:
+    page = open_page(own=True)
+    Wire(page).refuses = not has_websocket
+    page.goto(unprobed_site.url("/"))
+    expect(page.locator("#live")).to_have_attribute("data-state", "live" if has_websocket else "polling")
+    page.evaluate(HIDE)
+    link.refuse()
+    expect(page).to_have_title("1 lost · zkdash")
+    expect(page.locator("#favicon")).to_have_attribute("href", "/favicon.svg?state=lost")
+
+
+def test_page_reloads_after_an_upgrade(site: ZkDashProcess, open_page: OpenPage) -> None:
+    page = open_page(own=True)
+    wire = Wire(page)
+    open_live(page, site, "/")
+
+    def upgrade_once(message: str) -> str:
+        if '"version"' in message:
+            wire.rewrite = lambda message: message
+        return re.sub(r'"version":"\w+"', '"version":"newer"', message)
+
+    wire.rewrite = upgrade_once
+    with page.expect_event("load"):
+        wire.sockets[-1].close(code=1001)
+    expect(page.locator("#live")).to_have_text("live")
+
+
+def test_late_poll_response_does_not_remove_newer_events(
     unprobed_site: ZkDashProcess, link: Proxy, open_page: OpenPage
 ) -> None:
-    """The websocket's messages are delayed while the page polls."""
-    held: list[str | bytes] = []
-    holding = False
-
-    def between(socket: WebSocketRoute) -> None:
-        server = socket.connect_to_server()
-        server.on_message(lambda message: held.append(message) if holding else socket.send(message))
-        sockets.append(socket)
-
-    sockets: list[WebSocketRoute] = []
+    """The response is delayed until a new websocket has delivered newer events."""
     page = open_page(own=True)
-    page.route_web_socket(re.compile("/live"), between)
+    page.add_init_script(COUNT_POLLS)
+    wire = Wire(page)
     open_live(page, unprobed_site, "/timeline")
-    expect(page.locator("#events > li")).to_have_count(len(unprobed_site.events()))
-    holding = True
-    link.refuse()
-    unprobed_site.wait_cause("prod", "session-timeout", 5)
-    count = len(unprobed_site.events())
-    page.evaluate(POLL)
-    expect(page.locator("#events > li")).to_have_count(count)
-    # Playwright delivers websocket messages only during calls such as `page.title()`.
-    newest = page.locator("#events > li").first.get_attribute("id")
-    unprobed_site.wait_for(lambda: page.title() and newest in "".join(map(str, held)), 0, "the last event by websocket")
-    for message in (*held, partial("announcer", "That was all.", "innerHTML")):
-        sockets[0].send(message)
-    expect(page.locator("#announcer")).to_have_text("That was all.")
-    ids = page.locator("#events > li").evaluate_all("all => all.map(one => one.id)")
-    assert ids == sorted(set(ids), reverse=True)
-    assert len(ids) == count
-
-
-def test_late_poll_response_does_not_remove_newer_events(live_site: ZkDashProcess, link: Proxy, page: Page) -> None:
-    """The response is delayed until the websocket has delivered newer events."""
-    open_live(page, live_site, "/timeline")
     answers: list[tuple[Route, APIResponse]] = []
     page.route(re.compile("/live"), lambda route: answers.append((route, route.fetch())))
-    page.evaluate("document.getElementById('poll').removeAttribute('hx-config')")  # its timeout of 4 s
-    page.evaluate(POLL)
-    while not answers:
-        page.wait_for_timeout(20)  # Playwright runs callbacks only while it waits
+    wire.sockets[-1].close(code=1001)
+    unprobed_site.wait_for(lambda: page.title() and answers, 0, "a poll")
+    page.evaluate("dispatchEvent(new Event('online'))")
     link.refuse()
-    expect(page.locator("#events > li").nth(2)).to_be_attached()
-    page.evaluate(COUNT_POLLS)
-    for route, answer in answers:
-        route.fulfill(response=answer)
-    page.wait_for_function("polls => window.polls >= polls", arg=len(answers))
-    assert page.locator("#events > li").count() >= 3
+    expect(page.locator("#events")).to_contain_text("suspended")
+    route, answer = answers[0]
+    route.fulfill(response=answer)
+    page.wait_for_function("() => window.polls > 0")
+    assert "suspended" in page.locator("#events").inner_text()
+
+
+@settings(max_examples=30, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@given(before=pages(), after=pages())
+def test_htmx_turns_the_old_page_into_the_new_one(site: ZkDashProcess, page: Page, before: Part, after: Part) -> None:
+    """tests/web/core/test_elements.py checks more pages, with a model of htmx."""
+    if not page.url.endswith("/glossary"):
+        open_live(page, site, "/glossary")
+    message = "".join(changes(before.elements(), after.elements())) + stamp(1, after.elements())
+    shown = page.evaluate(SWAP, [whole(before.elements(), "page"), message, site.url(shipped().url("js/lib/stamp.js"))])
+    assert shown == [after.render(), ""]

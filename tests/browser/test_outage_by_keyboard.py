@@ -46,6 +46,7 @@ async def test_keys_silence_acknowledge_and_copy_the_selected_row(tmp_path: Path
         await page.locator("#cluster-b .cluster__name a").focus()
         await page.keyboard.press("a")
         await expect(page.locator("#done")).to_contain_text("Incident acknowledged: b.")
+        await expect(page.locator("#done")).to_be_focused()
         await page.keyboard.press("Tab")
         await expect(page.locator("#done").get_by_role("button", name="Undo")).to_be_focused()
         await expect(page.locator("#cluster-b")).to_contain_text("is on it since")

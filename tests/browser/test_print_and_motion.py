@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 import pytest
@@ -12,6 +13,7 @@ from tests.support.axe import violations
 from tests.support.overflow import fits
 from tests.support.shared import share
 from tests.support.zkdash_process import ZkDashProcess
+from zkdash.common.clock import now_ms
 
 REPORTS = {
     "/alerts/incidents/1": ["#incident", "#story", "h1"],
@@ -23,7 +25,7 @@ FLIP = """async () => {
     await null; // the page's MutationObserver runs first
     return document.getAnimations().filter(one => one.playState === 'running').length;
 }"""
-OWN_TIME = "window.passed = 0; performance.now = () => window.passed;"
+OWN_TIME = "window.passed = 0; performance.now = Date.now = () => window.passed;"
 """Lets the page's time pass only when a test sets `window.passed` (ms)."""
 
 
@@ -47,12 +49,13 @@ def test_incident_page_can_be_printed(site: ZkDashProcess, same_page: Page, path
 @pytest.mark.parametrize("path", ["/", "SHARED"])
 def test_page_without_updates_says_that_it_is_outdated(site: ZkDashProcess, open_page: OpenPage, path: str) -> None:
     page = open_page(own=True, viewport={"width": 1280, "height": 900}, reduced_motion="reduce")
-    page.route_web_socket(re.compile(r"/live(\?|$)"), lambda _: None)  # it opens, but sends nothing
+    heartbeats = [json.dumps({"now": now_ms(), "age_ms": 60_000, "messages": 0})]  # and then nothing
+    page.route_web_socket(re.compile(r"/live(\?|$)"), lambda socket: heartbeats and socket.send(heartbeats.pop()))
     page.route(re.compile(r"/live(\?|$)"), lambda route: route.abort())
     page.add_init_script(OWN_TIME)
     page.goto(site.url(share(site.port, "/clusters/prod") if path == "SHARED" else path))
-    for passed_ms, state in ((9_000, "late"), (40_000, "gone")):
-        page.evaluate("ms => { window.passed = ms; }", passed_ms)
+    for step_ms, state in ((0, "late"), (5_000, "gone")):
+        page.evaluate("ms => { setInterval(() => { window.passed += ms; }, 200); }", step_ms)
         expect(page.locator("#live")).to_have_attribute("data-state", state)
         assert violations(page, last_look=True) == {}, state
     expect(page.locator("#live")).to_contain_text("no answer from zkdash since")

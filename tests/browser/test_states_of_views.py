@@ -521,4 +521,4 @@ def test_each_state_of_a_view_is_explained_and_accessible(world: World, same_pag
 def test_pages_contain_the_parts_that_detect_missing_updates(world: World, home: str) -> None:
     """test_print_and_motion.py checks that an outdated page says so."""
     ids = Markup(world.page("ada", home)).attribute("id")
-    assert {"live", "live-text", "socket", "poll"} <= set(ids)
+    assert {"live", "live-text", "socket"} <= set(ids)

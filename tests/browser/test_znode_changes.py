@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -10,6 +11,8 @@ from playwright.sync_api import Page, expect
 
 from tests.conftest import Tree, kazoo_client
 from tests.support.zkdash_process import ZkDashProcess
+
+NAMES = ("one", "two", "inner", "late")
 
 
 @pytest.fixture
@@ -76,6 +79,59 @@ def test_znode_that_gets_its_first_child_can_be_expanded(
     client.delete("/app/two/inner")
     expect(inner).to_have_count(0)
     expect(row).not_to_have_attribute("aria-expanded", "true")
+
+
+def test_every_expanded_branch_is_live_and_survives_back(
+    shared_dash: ZkDashProcess, client: KazooClient, page: Page, app: str
+) -> None:
+    client.create("/app/one/inner")
+    page.goto(shared_dash.url(f"/clusters/prod/znodes{app}"))
+    tree = page.get_by_role("tree")
+    one, two, inner, late = (tree.get_by_role("treeitem", name=name, exact=True) for name in NAMES)
+    one.locator(".tree__toggle").click()
+    expect(inner).to_be_visible()
+    two.get_by_role("link").click()
+    expect(page.locator("#node-shown")).to_have_attribute("data-path", f"{app}/two")
+    page.go_back()
+    expect(page.locator("#node-shown")).to_have_attribute("data-path", app)
+    expect(tree.locator('[aria-selected="true"]')).to_have_accessible_name("app")
+    expect(page).to_have_title(re.compile(f"^{app} · "))
+
+    client.create("/app/one/late")
+    client.delete("/app/two")
+    expect(late).to_be_visible()
+    expect(two).to_have_count(0)
+    expect(inner).to_be_visible()
+    expect(page.locator("#live")).to_have_text("live")
+    page.keyboard.press("Control+k")
+    expect(page.locator("#go")).to_be_visible()
+
+
+def test_later_page_of_a_branch_is_live(shared_dash: ZkDashProcess, client: KazooClient, page: Page, app: str) -> None:
+    transaction = client.transaction()
+    for number in range(250):
+        transaction.create(f"/app/one/child-{number:03}")
+    transaction.commit()
+    page.goto(shared_dash.url(f"/clusters/prod/znodes{app}/one/child-240"))
+    rows = page.get_by_role("tree").get_by_role("link", name="child-")
+    expect(rows).to_have_count(50)
+    client.delete("/app/one/child-200")
+    client.create("/app/one/child-240, too")
+    expect(rows.first).to_have_text("child-201")
+    expect(rows.nth(40)).to_have_text("child-240, too")
+    page.get_by_text("Show 200 before").click()
+    expect(rows).to_have_count(250)
+    client.delete("/app/one/child-000")
+    expect(rows.first).to_have_text("child-001")
+
+
+def test_znode_appears_with_its_tree_when_it_is_created(
+    shared_dash: ZkDashProcess, client: KazooClient, page: Page, app: str
+) -> None:
+    page.goto(shared_dash.url(f"/clusters/prod/znodes{app}/soon"))
+    client.create("/app/soon", b"here")
+    expect(page.locator("#value")).to_contain_text("here")
+    expect(page.get_by_role("tree").locator('[aria-selected="true"]')).to_have_accessible_name("soon")
 
 
 def test_a_path_is_completed_while_it_is_typed(

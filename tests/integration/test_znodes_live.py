@@ -19,6 +19,9 @@ from tests.support.html import Page
 from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
+from zkdash.web.znodes.tree import MAX_LIVE_CHILDREN
+
+TREE = "/clusters/prod/tree?branch="
 
 
 class Viewer:
@@ -39,6 +42,12 @@ class Viewer:
         except TimeoutError:
             raise AssertionError(f"{piece} has no {parts}: {self.shown.get(piece)}") from None
         return self.shown[piece]
+
+    async def grow_old(self) -> None:
+        """Wait for a heartbeat which says that the page hasn't been current for a second."""
+        async with asyncio.timeout(patience_s()):
+            while not re.search(r'"age_ms":\d{4}', await self._socket.receive_str()):
+                pass
 
     def _has(self, piece: str, parts: tuple[str, ...], without: str) -> bool:
         text = self.shown.get(piece)
@@ -100,15 +109,40 @@ async def test_changed_data_is_shown_with_a_diff(dash: ZkDashProcess, client: Ka
 
 
 async def test_created_and_deleted_children_update_the_page(dash: ZkDashProcess, client: KazooClient) -> None:
-    async with looking(dash, "/a", tab="children") as viewer:
+    async with looking(dash, "/a", tab="children") as viewer, open_page(dash, f"{TREE}200,/a") as tree:
         await viewer.see("node-part", "No children")
+        await tree.see("tree-news", 'data-branch="200,/a"', without="treeitem")
         await asyncio.to_thread(client.create, "/a/worker-", b"", ephemeral=True, sequence=True)
         await viewer.see("node-part", "worker-0000000000", "ephemeral, sequential")
-        await viewer.see("tree-news", "worker-0000000000", 'data-total="1"')
+        await tree.see("branch-1", "worker-0000000000", 'aria-setsize="1"')
         await viewer.see("node-tabs", '<span class="tabs__count">1</span>')
         await asyncio.to_thread(client.delete, "/a/worker-0000000000")
         await viewer.see("node-part", "No children")
-        await viewer.see("tree-news", 'data-total="0"', without="worker")
+        await tree.see("branch-1", without="worker")
+
+
+async def test_watches_of_a_tree_end_with_its_page(dash: ZkDashProcess, own_server: ZooKeeperServer) -> None:
+    async with open_page(dash, f"{TREE}200,/&branch=200,/a"):
+        await until_watches(own_server, 2)
+    await until_watches(own_server, 0)
+
+
+async def test_branch_with_too_many_children_says_that_it_is_not_live(dash: ZkDashProcess, client: KazooClient) -> None:
+    def create_children() -> None:
+        transaction = client.transaction()
+        for number in range(MAX_LIVE_CHILDREN + 1):
+            transaction.create(f"/a/{number}")
+        transaction.commit()
+
+    await asyncio.to_thread(create_children)
+    async with open_page(dash, f"{TREE}200,/a") as tree:
+        await tree.see("tree-news", "data-not-live", without="treeitem")
+
+
+@pytest.mark.parametrize("branch", ["/a", "200,a", "0,/a", "9999,/a", "x,/a", "200,/..", "200,%25zz/a"])
+async def test_invalid_branch_is_rejected(dash: ZkDashProcess, branch: str) -> None:
+    answer = await asyncio.to_thread(dash.get, f"/live?{urlencode({'page': TREE + branch})}")
+    assert answer.status == 400
 
 
 async def test_deleted_znode_is_marked_and_its_data_stays_visible(dash: ZkDashProcess, client: KazooClient) -> None:
@@ -144,16 +178,16 @@ async def test_page_gets_its_present_state_and_then_only_what_changes(dash: ZkDa
     addresses = [parse_qs(urlsplit(url).query)["page"] for url in page.attribute("hx-ws:connect")]
     assert ["/clusters/prod/znodes/a?tab=stat"] in addresses
     async with looking(dash, "/a") as viewer:
-        await viewer.see("tree-news", 'data-total="0"')
+        await viewer.see("node-tabs", "Children")
         await viewer.see("node-part", "replicas")
         viewer.shown.clear()
         await asyncio.to_thread(client.set, "/a", b"new")
         await viewer.see("node-part", "new")
         await viewer.see("node-news", "Changed")
-        assert "tree-news" not in viewer.shown
+        assert "node-tabs" not in viewer.shown
         async with looking(dash, "/a") as late:
             await late.see("node-part", "new")
-            await late.see("tree-news", 'data-total="0"')
+            await late.see("node-tabs", "Children")
 
 
 async def test_simultaneous_viewers_all_get_the_change(dash: ZkDashProcess) -> None:
@@ -171,6 +205,7 @@ async def test_changes_during_an_outage_are_shown_after_it(
         await viewer.see("node-part", "No children")
         own_server.kill()
         await viewer.see("node-news", "Not live", "suspended")
+        await viewer.grow_old()
         own_server.start()
         await asyncio.to_thread(client.retry, client.create, "/a/late", b"")
         await viewer.see("node-part", "late")

@@ -15,7 +15,8 @@ OUTLINES = """(reloaded) => {
     function outline(page) {
         const lines = [`title: ${page.title}`, `icon: ${page.querySelector("[rel=icon]").getAttribute("href")}`];
         function walk(node) {
-            if (node.nodeType === Node.TEXT_NODE && node.data.trim()) lines.push(node.data.trim().replace(/\\s+/g, " "));
+            const text = node.nodeType === Node.TEXT_NODE ? node.data.trim() : "";
+            if (text) lines.push(text.replace(/\\s+/g, " "));
             if (node.nodeType !== Node.ELEMENT_NODE || node.matches(skipped)) return;
             const names = attributes.filter((name) => node.hasAttribute(name));
             if (names.length) lines.push(names.map((name) => `${name}=${node.getAttribute(name)}`).join(" "));

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from aiohttp import ClientWebSocketResponse
+from aiohttp import ClientWebSocketResponse, WSMsgType
 from aiohttp.test_utils import TestClient, TestServer
 
 from tests.support.bus import Bus
@@ -185,6 +185,15 @@ async def message_with(viewer: ClientWebSocketResponse, *texts: str) -> str:
             received = await message(viewer)
             if all(text in received for text in texts):
                 return received
+
+
+async def close_code(viewer: ClientWebSocketResponse) -> int:
+    """Skip all messages until zkdash closes the websocket, and return the code that it has sent."""
+    async with asyncio.timeout(patience_s()):
+        while (received := await viewer.receive()).type is WSMsgType.TEXT:
+            pass
+    assert received.type is WSMsgType.CLOSE
+    return int(received.data)
 
 
 class LoneHost:

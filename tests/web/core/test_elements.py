@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
+from xml.etree.ElementTree import Element, fromstring, tostring
 
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, settings
 from markupsafe import Markup
 
-from zkdash.web.core.elements import Collected, changes, collected, is_update, live_part
+from tests.support.live_elements import Part, pages
+from zkdash.web.core.elements import Collected, changes, collected, is_update, live_part, partial, stamp
 
 PARTIAL = re.compile(r'<hx-partial id="([^"]+)" hx-swap="(\w+)">(.*?)</hx-partial>', re.DOTALL)
 Rows = dict[str, str]
@@ -56,33 +57,49 @@ def test_marks_only_count_while_an_open_page_is_rendered() -> None:
         assert is_update()
 
 
-def apply(rows: Rows, messages: str) -> Rows:
-    """Do to a list of rows what a browser does."""
-    for name, swap, html in PARTIAL.findall(messages):
-        new = dict(re.findall(r'<li id="(\w+)">(.*?)</li>', html))
-        names = list(rows)
-        if swap == "delete":
-            del rows[name]
-        elif name == "list" and swap == "outerMorph":
-            rows = new
-        elif swap == "outerMorph":
-            rows |= new
-        else:
-            at = 0 if swap == "afterbegin" else names.index(name) + 1
-            rows = dict([*list(rows.items())[:at], *new.items(), *list(rows.items())[at:]])
-    return rows
+def test_neighbouring_new_rows_are_added_after_one_that_the_page_has() -> None:
+    assert sent(rendered({"a": "1"}), rendered({"a": "1", "b": "1", "c": "1"})) == [("a", "afterend")]
 
 
-any_rows = st.dictionaries(st.sampled_from("abcdefg"), st.sampled_from("123"))
+def swap_like_htmx(body: Element, message: str) -> None:
+    """Apply a message as htmx does: it finds all targets first, and drops the parts whose target is missing or gone."""
+    tasks = [(body.find(f".//*[@id='{name}']"), swap, html) for name, swap, html in PARTIAL.findall(message)]
+    for target, swap, html in tasks:
+        parent = next((element for element in body.iter() if target in list(element)), None)
+        if parent is None:
+            continue
+        new, index = list(parse(html)), list(parent).index(target)
+        if swap == "afterbegin":
+            target[:0] = new
+        elif swap == "afterend":
+            parent[index + 1 : index + 1] = new
+        else:  # a morph doesn't promise to keep the element
+            parent[index : index + 1] = new
 
 
-@given(any_rows, any_rows)
-def test_messages_turn_the_old_rows_into_the_new_ones(before: Rows, after: Rows) -> None:
-    messages = "".join(changes(rendered(before), rendered(after)))
-    assert list(apply(dict(before), messages).items()) == list(after.items())
+def parse(html: str) -> Element:
+    return fromstring(f"<body>{html.replace(' data-part', '')}</body>")  # noqa: S314 - the test's own markup
+
+
+@settings(max_examples=300)
+@given(pages(), pages())
+def test_messages_turn_the_old_page_into_the_new_one(before: Part, after: Part) -> None:
+    body = parse(before.render())
+    swap_like_htmx(body, "".join(changes(before.elements(), after.elements())))
+    assert tostring(body) == tostring(parse(after.render()))
+
+
+def test_stamp_changes_with_the_ids_but_not_with_their_order_or_text() -> None:
+    assert stamp(1, rendered({"a": "1", "b": "1"})) == stamp(1, rendered({"b": "2", "a": "1"}))
+    assert stamp(1, rendered({"a": "1", "b": "1"})) != stamp(1, rendered({"a": "1", "c": "1"}))
+
+
+def test_id_of_a_target_stays_text() -> None:
+    assert partial('"><b>', "") == '<hx-partial id="&#34;&gt;&lt;b&gt;" hx-swap="outerMorph"></hx-partial>'
 
 
 def test_a_new_viewer_gets_everything_once() -> None:
     text = "".join(changes({}, rendered({"a": "1", "b": "2"}, "title")))
     assert text.count("<hx-partial") == 1
-    assert '<main id="page"><h1>title</h1><ul id="list"><li id="a">1</li><li id="b">2</li></ul>' in text
+    expected = '<main id="page"><h1>title</h1><ul id="list"><li id="a">1</li><li id="b">2</li></ul>'
+    assert expected in text.replace(" data-part", "")

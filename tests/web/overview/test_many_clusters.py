@@ -60,7 +60,7 @@ async def test_sidebar_lists_problems_and_pinned_clusters(site: Site) -> None:
     )
     page = await site.text("/timeline")
     assert re.findall(r'<li id="((?:side|own)-[^"]+)"', page) == ["side-maps-qa", "own-ads-prod", "own-maps-dev"]
-    assert "page=%2Fframe%3Fown%3Dads-prod%26own%3Dnothing%26own%3Dmaps-dev" in page
+    assert "page=%2Fframe%3Fpinned%3Dads-prod%26pinned%3Dnothing%26recent%3Dmaps-dev" in page
 
 
 async def test_filters_can_be_set_in_the_url(site: Site) -> None:

@@ -18,7 +18,7 @@ from sqlalchemy import text as sql
 from tests.support.deadlines import patience_s
 from tests.support.routes import ROUTES
 from tests.support.signed import quick_hash
-from tests.support.site import READS, Site, config_of, message, message_with, running_site
+from tests.support.site import READS, Site, close_code, config_of, message, message_with, running_site
 from tests.web.core.test_permissions import Door, someone
 from zkdash.access import sharing
 from zkdash.access.permissions import NO_PERMISSIONS, Grant, Permissions, Person, RequiredRole, Role, Scope
@@ -287,6 +287,25 @@ async def test_revoking_a_link_closes_its_open_pages(own_site: Site, monkeypatch
         assert (await own_site.client.post("/shares/1/revoke", headers={"Sec-Fetch-Site": "same-origin"})).status == 200
         await message_with(socket, "This link has expired")
         assert (await socket.receive(timeout=patience_s())).type is WSMsgType.CLOSE
+
+
+async def test_revoking_a_link_does_not_wait_for_a_rendering(own_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    hangs = asyncio.Event()
+
+    async def hang(*_: object) -> None:
+        hangs.set()
+        await asyncio.Event().wait()
+
+    maker, link = own_site.bus.access.person, await share(own_site, "/clusters/prod")
+    async with own_site.client.ws_connect(f"{link}/live") as socket:
+        await message(socket)
+        monkeypatch.setattr(viewer, "drawn", hang)
+        own_site["prod"].drop()
+        await hangs.wait()
+        own_site.bus.access.person = maker
+        await own_site.client.post("/shares/1/revoke", headers={"Sec-Fetch-Site": "same-origin"})
+        await message_with(socket, "This link has expired")
+        assert await close_code(socket) == 1008
 
 
 @READS

@@ -91,7 +91,7 @@ def test_htmx_receives_only_the_znode_and_the_title(zkdash: ZkDashProcess) -> No
     answer = page(zkdash, "/data/json", HX_Request="true", HX_Target="div#node")
     assert "<html" not in answer.text
     assert 'role="tree"' not in answer.text
-    assert "<title>/data/json · up · " in answer.text
+    assert 'data-title="/data/json · up"' in answer.text
     assert shown_path(answer) == "/data/json"
 
 

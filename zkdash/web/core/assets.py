@@ -28,6 +28,8 @@ ZSTD_LEVEL, GZIP_LEVEL = 3, 3
 COMPRESSED_TYPES = ("text/", "image/svg+xml", "application/json")
 TYPES = {".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml", ".woff2": "font/woff2"}
 COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
+INDENT_OR_COMMENT_LINE = re.compile(rb"^ *(?://.*|/\*(?:(?!\*/).)*\*/)$|^ +", re.MULTILINE)
+"""What is left out of zkdash's own scripts and of all.css. Lines keep their numbers, for errors in the console."""
 FOR_EVER = "public, max-age=31536000, immutable"
 
 
@@ -91,7 +93,7 @@ class Assets:
                 digest.update(name.encode() + b"\0" + asset.body)
         # One file for all pages saves requests and compresses better.
         sheets = b"\n".join(self.files[name].body for name in self._in("css", ".css"))
-        self.files["css/all.css"] = Asset(sheets, TYPES[".css"])
+        self.files["css/all.css"] = Asset(INDENT_OR_COMMENT_LINE.sub(b"", sheets), TYPES[".css"])
         self.version = digest.hexdigest()[:12]
 
     def url(self, name: str) -> str:
@@ -123,7 +125,10 @@ def shipped() -> Assets:
 def load(path: Path) -> Asset:
     """Read a static file and return it as an asset."""
     content_type = TYPES.get(path.suffix) or mimetypes.guess_type(path.name)[0] or "application/octet-stream"
-    return Asset(path.read_bytes(), content_type)
+    body = path.read_bytes()
+    if path.suffix == ".js" and "vendor" not in path.parts[-3:]:
+        body = INDENT_OR_COMMENT_LINE.sub(b"", body)
+    return Asset(body, content_type)
 
 
 async def serve(request: web.Request) -> web.Response:

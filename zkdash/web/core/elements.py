@@ -23,11 +23,13 @@ _MARKER = re.compile("\0([^\0]*)\0")
 class Collected(dict[str, str]):
     """The live elements of a page that has been rendered.
 
-    If `again_s` is set, it must be rendered again by then. If `is_over`, it won't change any more.
+    If `again_s` is set, it must be rendered again by then. If `is_over`, it won't change any more. If
+    `is_outdated`, it shows the last known data.
     """
 
     again_s: float | None = None
     is_over = False
+    is_outdated = False
 
 
 _collected: ContextVar[Collected | None] = ContextVar("live elements", default=None)
@@ -57,6 +59,13 @@ def render_again(after_s: float) -> None:
     elements = _collected.get()
     if elements is not None:
         elements.again_s = after_s
+
+
+def mark_outdated() -> None:
+    """Keep an open page from saying that it's live, because it shows the last known data."""
+    elements = _collected.get()
+    if elements is not None:
+        elements.is_outdated = True
 
 
 def end_updates() -> None:

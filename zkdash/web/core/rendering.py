@@ -194,7 +194,7 @@ def own_clusters(request: web.Request) -> tuple[tuple[str, ...], tuple[str, ...]
 def layout_of(request: web.Request) -> str:
     """Return the template that a page extends."""
     if is_update():
-        return "components/live_content.html"
+        return "live/content.html"
     if is_partial(request):
         return "components/main_only.html"
     return "base.html" if current_person(request) else "bare.html"

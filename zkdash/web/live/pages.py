@@ -94,8 +94,9 @@ class OpenPage:
         """Replace the content with a rendering that `began` at this time. Return the message about what differs."""
         text = "".join(changes(self._elements, elements))
         self._elements = elements
-        self._current_at = began
-        self._is_current = self._changed_at <= began
+        if not elements.is_outdated:
+            self._current_at = began
+            self._is_current = self._changed_at <= began
         self.is_over = elements.is_over
         return self._message(text, error="")
 

@@ -103,8 +103,6 @@ class LivePages(SitePart):
 
     async def listen(self, request: web.Request, requests: Collection[web.Request]) -> web.StreamResponse:
         """Serve a websocket until it closes: first the present state of the requested pages, then every change."""
-        if self._stopping:
-            raise web.HTTPServiceUnavailable(text="zkdash is stopping.")
         async with self._open(requests) as pages:
             response = websocket()
             try:
@@ -156,6 +154,8 @@ class LivePages(SitePart):
     @asynccontextmanager
     async def _open(self, requests: Collection[web.Request]) -> AsyncIterator[list[OpenPage]]:
         """Keep pages open for one viewer. Raises 400 if a URL has an invalid path or parameter."""
+        if self._stopping:
+            raise web.HTTPServiceUnavailable(text="zkdash is stopping.")
         with ExitStack() as stack:
             pages = []
             for request in requests:

@@ -20,7 +20,7 @@ from zkdash.common.invisible import visible
 from zkdash.web.components.applications import about_znode
 from zkdash.web.core import CHILDREN, HOLDERS, ZKDASH, urls
 from zkdash.web.core.audit import unmask
-from zkdash.web.core.elements import is_update, render_again
+from zkdash.web.core.elements import is_update, mark_outdated, render_again
 from zkdash.web.core.failures import Failure, failure_of
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
@@ -156,6 +156,8 @@ async def update(request: web.Request, cluster: ClusterReader, path: str, query:
             now = ZnodeSnapshot(*await cluster.data(path))
         except NoNodeError:
             news = ZnodeNotice(now_ms(), deleted=True)
+    if news.trouble:
+        mark_outdated()
     context: dict[str, Any] = {"stat": None}
     if now is not None and now.stat is not None and not news.deleted and not news.trouble:
         lister = request.app[LISTER]

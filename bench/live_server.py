@@ -18,6 +18,8 @@ from aiohttp import web
 
 from bench import different_pages
 from tests.support.site import running_site
+from zkdash.app import SWITCH_S
+from zkdash.common.garbage import GarbageTuner
 from zkdash.web.live.service import LIVE_PAGES
 
 Change = Callable[[], Awaitable[int]]
@@ -53,10 +55,9 @@ async def busy_zkdash() -> AsyncIterator[tuple[int, Change]]:
         cluster = site["c0"]
 
         async def change() -> int:
-            for pages in site.client.app[LIVE_PAGES].viewers.values():
-                for page in pages:
-                    if not page.live.urgent:
-                        page.invalidate()
+            for page in site.client.app[LIVE_PAGES].pages:
+                if not page.live.urgent:
+                    page.invalidate()
             await asyncio.sleep(HEAD_START_S)
 
             at = time.monotonic_ns()
@@ -108,6 +109,8 @@ async def main() -> None:
     server = bare(int(kind)) if kind.isdigit() else {"zkdash": zkdash, "busy": busy_zkdash}[kind]()
     loop = asyncio.get_running_loop()
     async with server as (port, change):
+        sys.setswitchinterval(SWITCH_S)  # both as in a real zkdash
+        GarbageTuner().start()
         print(port, flush=True)
         while await loop.run_in_executor(None, sys.stdin.readline):
             busy = time.process_time()

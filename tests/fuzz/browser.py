@@ -143,7 +143,7 @@ class Browser:
         with contextlib.suppress(OSError):
             await writer.wait_closed()
         pages = self._site.client.server.app[LIVE_PAGES]  # type: ignore[attr-defined]  # of a TestServer, not of a raw one
-        await until(lambda: not pages.viewers, what="the viewer to be gone")
+        await until(lambda: not pages.broadcaster.viewers, what="the viewer to be gone")
         self._check()
 
     def _check(self) -> None:

@@ -21,7 +21,7 @@ from tests.support.until import until
 from tests.support.watching import looking_at
 from zkdash.access.permissions import Role
 from zkdash.store.errors import StoreUnavailable
-from zkdash.web.live import queue, service
+from zkdash.web.live import broadcaster, queue, service
 from zkdash.web.live.sessions import SESSIONS
 from zkdash.web.timeline.views import TimelineViews
 from zkdash.web.znodes.crawls import CRAWLS
@@ -55,7 +55,7 @@ def timeline(monkeypatch: pytest.MonkeyPatch) -> Timeline:
 
 @pytest.fixture
 async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
-    monkeypatch.setattr(service, "HEARTBEAT_INTERVAL_S", 0.05)
+    monkeypatch.setattr(broadcaster, "HEARTBEAT_INTERVAL_S", 0.05)
     async with running_site(tmp_path, "a", "b") as running:
         yield running
 
@@ -147,15 +147,38 @@ async def test_somebody_who_signs_out_during_the_first_rendering_does_not_get_it
 
 async def test_page_that_differs_gets_everything_again_and_is_counted(site: Site) -> None:
     async with await site.listen("/frame") as viewer:
-        first = await heartbeat_where(viewer, bool)
+        await heartbeat_where(viewer, bool)
         await viewer.send_str("something else")
         await viewer.send_str("ids")
         await message_with(viewer, 'id="headline"', 'id="side-a"', 'id="side-b"')
-        again = await heartbeat_where(viewer, lambda heartbeat: heartbeat.get("whole"))
-    assert again["messages"] > first["messages"]
+        await heartbeat_where(viewer, lambda heartbeat: heartbeat.get("whole"))
     metrics = await site.text("/metrics")
     assert 'zkdash_page_repairs_total{reason="ids"} 1.0' in metrics
     assert 'zkdash_page_repairs_total{reason="missing"} 0.0' in metrics
+
+
+async def test_heartbeats_count_the_messages_of_each_viewer(site: Site) -> None:
+    """Viewers join while messages for the others wait to be written."""
+
+    async def flap() -> None:
+        while True:
+            site["a"].drop()
+            await asyncio.sleep(0.02)
+            site["a"].connect()
+            await asyncio.sleep(0.02)
+
+    async def count(delay_s: float) -> None:
+        await asyncio.sleep(delay_s)
+        async with await site.listen("/frame", "/") as viewer:
+            expected = first = (await heartbeat_where(viewer, bool))["messages"]
+            while expected < first + 10:
+                text = await viewer.receive_str(timeout=patience_s())
+                expected += not text.startswith("{")
+                assert not text.startswith("{") or json.loads(text)["messages"] == expected
+
+    flapping = asyncio.create_task(flap())
+    await asyncio.gather(*(count(number / 100) for number in range(20)))
+    flapping.cancel()
 
 
 async def test_viewers_and_operators_each_get_their_own_forms(site: Site) -> None:
@@ -189,8 +212,8 @@ async def test_open_page_does_not_start_its_crawl_again(tmp_path: Path, tree: Tr
         assert "http-equiv" not in await message_with(viewer, 'data-phase="done"')
         (job,) = site.client.app[CRAWLS].jobs._jobs.values()
         number = job.number
-        for (open_page,) in site.client.app[service.LIVE_PAGES].viewers.values():
-            for _ in range(3):
-                open_page.invalidate()
-                await open_page.renderings.after(open_page.renderings.number)
+        (open_page,) = site.client.app[service.LIVE_PAGES].pages
+        for _ in range(3):
+            open_page.invalidate()
+            await open_page.renderings.after(open_page.renderings.number)
         assert (job.number, job.phase) == (number, "done")

@@ -71,3 +71,15 @@ async def test_page_that_is_closed_while_it_waits_gives_up_its_turn(
         await asyncio.sleep(0)
         await cancel(closed)
     assert await order_of(queue, ("eve", 1)) == [("eve", 1)]
+
+
+async def test_queue_lets_a_more_urgent_one_go_first(queue: RenderQueue, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(queue_module, "MAX_YIELD_S", 3600.0)
+    other = RenderQueue(max_pause_s=0.0, yields_to=queue)
+    running = asyncio.create_task(other.run())
+    urgent = asyncio.create_task(order_of(queue, *[("ada", 1)] * 20))
+    await asyncio.sleep(0)
+    async with other.turn("bob", 1):
+        is_idle = queue.idle.is_set()
+    await cancel(running)
+    assert (is_idle, len(await urgent)) == (True, 20)

@@ -126,8 +126,8 @@ class Metrics(SitePart, Collector):
         for name, value in {
             "zkdash_server_history_trouble": bool(dashboard.history.trouble),
             "zkdash_server_history_bytes": dashboard.history.size().bytes,
-            "zkdash_viewers": len(live_pages.viewers),
-            "zkdash_viewers_dropped": live_pages.dropped + streams.dropped,
+            "zkdash_viewers": len(live_pages.broadcaster.viewers),
+            "zkdash_viewers_dropped": live_pages.broadcaster.dropped + streams.dropped,
             "zkdash_stream_listeners": len(streams.listeners),
             "zkdash_history_trouble": bool(dashboard.events.trouble),
             "zkdash_config_last_reload_successful": not (dashboard.reload_trouble or dashboard.access.users.trouble),

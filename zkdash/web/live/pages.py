@@ -17,7 +17,7 @@ from zkdash.web.core.elements import Collected, changes, partial, stamp
 from zkdash.web.core.permissions import current_person, permissions_of
 from zkdash.web.core.visibility import level_of
 from zkdash.web.live.queue import MAX_TURN_S
-from zkdash.web.live.viewers import Viewer
+from zkdash.web.live.viewers import Audience
 
 _numbers = itertools.count(1)
 
@@ -32,7 +32,7 @@ class OpenPage:
         """The request with which it's rendered for all viewers. They have the same permissions."""
         self.visitors: Counter[str] = Counter()
         """How many requests of each visitor keep it open."""
-        self.viewers: dict[Viewer, None] = {}
+        self.audiences: dict[Audience, None] = {}
         self.tasks: list[asyncio.Task[None]] = []
         self.changed = Wakeup(later)
         self.access_changed = Wakeup(later)

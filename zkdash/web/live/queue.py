@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 MAX_TURN_S = 0.05
 """After this time, the next rendering starts even if one still waits for a database or a cluster."""
+MAX_YIELD_S = 0.1
 COST_FACTOR = 50.0
 """For how long a visitor's cheaper pages can overtake one of theirs, as a multiple of what that one costs."""
 
@@ -29,10 +30,12 @@ class RenderQueue:
 
     Visitors take turns, so nobody waits for more than one page of each other visitor. After each turn, the queue pauses
     for the CPU time that has passed in it, but for at most `max_pause_s`. Turns don't overlap, so no time counts twice.
+    If it `yields_to` another queue, each turn first waits a while for that one to be idle.
     """
 
-    def __init__(self, max_pause_s: float) -> None:
+    def __init__(self, max_pause_s: float, yields_to: RenderQueue | None = None) -> None:
         self._max_pause_s = max_pause_s
+        self._yields_to = yields_to
         self._tickets: dict[Hashable, list[Ticket]] = {}
         """A heap for each visitor. The first visitor is next."""
         self._has_tickets = asyncio.Event()
@@ -57,12 +60,19 @@ class RenderQueue:
         """Give out turns until cancelled."""
         while True:
             await self._has_tickets.wait()
+            await self._yield()
             began_cpu_s = time.thread_time()
             await self._give_next_turn()
             if not self._tickets:
                 self._has_tickets.clear()
                 self.idle.set()
             await asyncio.sleep(min(time.thread_time() - began_cpu_s, self._max_pause_s))
+
+    async def _yield(self) -> None:
+        if self._yields_to is not None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(MAX_YIELD_S):
+                    await self._yields_to.idle.wait()
 
     async def _give_next_turn(self) -> None:
         visitor, tickets = next(iter(self._tickets.items()))

@@ -1,4 +1,4 @@
-"""The pages that are open now: when each is rendered, and what its viewers are sent."""
+"""The pages that are open now: who has them open, and when each is rendered."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from contextlib import ExitStack, aclosing, asynccontextmanager, suppress
 from typing import Any
 
-import orjson
 from aiohttp import WSCloseCode, web
 from markupsafe import Markup
 
@@ -22,11 +21,11 @@ from zkdash.web.core.elements import Collected, collected, partial
 from zkdash.web.core.failures import RETRY_S, failure_of
 from zkdash.web.core.permissions import current_person, route_of
 from zkdash.web.core.rendering import fragment
-from zkdash.web.live.pages import OpenPage, age_ms_of, sharing_key, visitor_of
+from zkdash.web.live.broadcaster import Broadcaster, heartbeat
+from zkdash.web.live.pages import OpenPage, sharing_key, visitor_of
 from zkdash.web.live.queue import RenderQueue
 from zkdash.web.live.viewers import Viewer, send_away, websocket
 
-HEARTBEAT_INTERVAL_S = 2.0
 MIN_REST_S = 0.05
 MAX_REST_S = 2.0
 REST_FACTOR = 2.0
@@ -43,10 +42,6 @@ MAX_CATCH_UP_S = 1.5
 """How long a new viewer waits for its pages to be rendered. Then it gets those that are ready, and the others later."""
 LINGER_S = 10.0
 """How long a page stays open after a poll for which it wasn't ready, so that the next poll gets it."""
-BATCH_WINDOW_S = 0.01
-"""How long a message waits for those of other pages, because one write for each viewer takes less time than two."""
-VIEWERS_PER_SLICE = 500
-"""The number of viewers to write to before yielding to the event loop."""
 MIN_REPAIR_INTERVAL_S = 1.0
 REPAIR_REASONS = ("missing", "ids", "skipped")
 """What a browser sends if an element is missing, if the ids in one differ, or if it hasn't shown a message."""
@@ -59,15 +54,17 @@ class LivePages(SitePart):
     def __init__(self, dashboard: Dashboard, routes: Mapping[str, Live]) -> None:
         super().__init__(dashboard)
         self._routes = routes
-        self.viewers: dict[Viewer, Collection[OpenPage]] = {}
-        self.dropped = 0
         self.repairs = Counter(dict.fromkeys(REPAIR_REASONS, 0))
         self._pages: dict[Hashable, OpenPage] = {}
         self._urgent_queue = RenderQueue(max_pause_s=0.0)
-        self._ordinary_queue = RenderQueue(max_pause_s=MAX_PAUSE_S)
-        self._unwritten: dict[Viewer, None] = {}
-        self._has_unwritten = asyncio.Event()
+        self._ordinary_queue = RenderQueue(max_pause_s=MAX_PAUSE_S, yields_to=self._urgent_queue)
+        self.broadcaster = Broadcaster(self._urgent_queue, self._ordinary_queue)
         self._stopping = False
+
+    @property
+    def pages(self) -> Collection[OpenPage]:
+        """The pages that are open."""
+        return self._pages.values()
 
     def heard(self) -> Iterable[tuple[str, Callable[..., None]]]:
         messages = {message for live in self._routes.values() for message in live.messages}
@@ -76,27 +73,30 @@ class LivePages(SitePart):
         yield "Access.changed!", self._on_access
 
     def background(self) -> Iterable[Work]:
-        return self._urgent_queue.run, self._ordinary_queue.run, self._write_messages, self._send_heartbeats
+        yield self._urgent_queue.run
+        yield self._ordinary_queue.run
+        yield self.broadcaster.write_messages
+        yield self.broadcaster.send_heartbeats
 
     async def stop(self) -> None:
         """Close every websocket (1001, "come back")."""
         self._stopping = True
         await super().stop()
-        for page in self._pages.values():
+        for page in self.pages:
             stop_tasks(page)
-        await send_away([viewer.response for viewer in self.viewers])
+        await send_away([viewer.response for viewer in self.broadcaster.viewers])
 
     def _on_message(self, message: str, what: Any = None, *_: object) -> None:
-        for page in self._pages.values():
+        for page in self.pages:
             if page.concerns(message, what):
                 page.invalidate()
 
     def _on_reload(self, _message: str) -> None:
-        for page in self._pages.values():
+        for page in self.pages:
             page.invalidate()
 
     def _on_access(self, _message: str) -> None:
-        for page in self._pages.values():
+        for page in self.pages:
             page.access_changed.wake()
 
     # Viewers
@@ -120,25 +120,19 @@ class LivePages(SitePart):
         return response
 
     async def _serve(self, viewer: Viewer, pages: Collection[OpenPage], url: str) -> None:
-        # Send the state and subscribe in one step, so that no change is missed or sent twice.
-        send_snapshots(viewer, pages, content=reload_if_older(url))
+        self.broadcaster.subscribe(viewer, pages, content=reload_if_older(url))
         viewer.allow_backlog()
-        self.viewers[viewer] = pages
-        for page in pages:
-            page.viewers[viewer] = None
-
         try:
             if any(page.is_over for page in pages):
                 await viewer.response.close(code=WSCloseCode.POLICY_VIOLATION)
             async for message in viewer.response:
                 if message.data in REPAIR_REASONS:
                     self.repairs[message.data] += 1
-                    send_snapshots(viewer, pages)
+                    self.broadcaster.unsubscribe(viewer)
+                    self.broadcaster.subscribe(viewer, pages)
                     await asyncio.sleep(MIN_REPAIR_INTERVAL_S)
         finally:
-            del self.viewers[viewer]
-            for page in pages:
-                del page.viewers[viewer]
+            self.broadcaster.unsubscribe(viewer)
 
     async def poll(self, requests: Collection[web.Request]) -> web.Response:
         """Return the present state over plain HTTP, for pages that have no websocket."""
@@ -210,7 +204,7 @@ class LivePages(SitePart):
             if not page.is_over:
                 await page.changed.sleep(wait_s)
                 page.invalidate()
-        await close_viewers(page)
+        await self.broadcaster.close(page)
 
     async def _render(self, page: OpenPage) -> float:
         """Render a page and send what differs. Return after how many seconds that's needed again, at the latest."""
@@ -220,14 +214,14 @@ class LivePages(SitePart):
         except Exception as error:
             failure = failure_of(error, page.request)
             page.invalid = failure.detail if failure.status == 400 else ""
-            self.send(page.fail(fragment("errors/_outdated.html", failure=failure)), page.viewers)
+            self.broadcaster.send(page, page.fail(fragment("errors/_outdated.html", failure=failure)))
             return RETRY_S
         finally:
             page.cost_s = time.monotonic() - began
 
         page.invalid = ""
         if not page.is_over:  # its guard may have ended it meanwhile
-            self.send(page.show(elements, began), page.viewers)
+            self.broadcaster.send(page, page.show(elements, began))
         return elements.again_s or self._check_interval_s(page)
 
     def _check_interval_s(self, page: OpenPage) -> float:
@@ -242,43 +236,8 @@ class LivePages(SitePart):
             with suppress(StoreUnavailable):  # then it can't be rendered either, and says so
                 elements = await collect(guard, page.request)
                 if elements.is_over:
-                    self.send(page.show(elements, time.monotonic()), page.viewers)
-        await close_viewers(page)
-
-    # Writing
-
-    def send(self, text: str, viewers: Iterable[Viewer]) -> None:
-        """Send a message to these viewers soon, unless it's empty."""
-        if not text:
-            return
-        for viewer in viewers:
-            viewer.add(text)
-            self._unwritten[viewer] = None
-        self._has_unwritten.set()
-
-    async def _send_heartbeats(self) -> None:
-        while True:
-            await asyncio.sleep(HEARTBEAT_INTERVAL_S)
-            for viewer, pages in self.viewers.items():
-                viewer.add_heartbeat(heartbeat(pages, messages=viewer.message_count))
-                self._unwritten[viewer] = None
-            self._has_unwritten.set()
-
-    async def _write_messages(self) -> None:
-        while True:
-            await self._has_unwritten.wait()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(BATCH_WINDOW_S):
-                    await self._urgent_queue.idle.wait()
-                    await self._ordinary_queue.idle.wait()
-
-            self._has_unwritten.clear()
-            viewers, self._unwritten = self._unwritten, {}
-            for count, viewer in enumerate(viewers, 1):
-                if not viewer.send():
-                    self.dropped += 1
-                if count % VIEWERS_PER_SLICE == 0:
-                    await asyncio.sleep(0)
+                    self.broadcaster.send(page, page.show(elements, time.monotonic()))
+        await self.broadcaster.close(page)
 
 
 async def catch_up(pages: Iterable[OpenPage]) -> None:
@@ -314,28 +273,6 @@ def stop_tasks(page: OpenPage) -> None:
     """Stop rendering a page, and following its source."""
     for task in page.tasks:
         task.cancel()
-
-
-async def close_viewers(page: OpenPage) -> None:
-    """Send the last message of a page that is over, and close its websockets so that they don't reconnect."""
-    for viewer in page.viewers:
-        viewer.send()
-    await asyncio.gather(*(viewer.response.close(code=WSCloseCode.POLICY_VIOLATION) for viewer in page.viewers))
-
-
-def send_snapshots(viewer: Viewer, pages: Collection[OpenPage], **fields: str) -> None:
-    """Send all elements of the pages that are ready, and then a heartbeat with these further fields."""
-    for page in pages:
-        if snapshot := page.snapshot():
-            viewer.add(snapshot)
-    version = shipped().version
-    viewer.add_heartbeat(heartbeat(pages, messages=viewer.message_count, whole=True, version=version, **fields))
-    viewer.send()
-
-
-def heartbeat(pages: Collection[OpenPage], **fields: object) -> str:
-    """Return the JSON that says what time it is, and how old the pages are."""
-    return orjson.dumps({"now": now_ms(), "age_ms": age_ms_of(pages), **fields}).decode()
 
 
 def reload_if_older(url: str) -> str:

@@ -15,6 +15,8 @@ MAX_INCOMING_BYTES = 1024
 KEPT_FRAMES = 16
 """How many of the latest messages are kept as frames, because many viewers get the same ones."""
 CLOSE_S = 1.0
+VIEWERS_PER_SLICE = 500
+"""The number of viewers to write to before yielding to the event loop."""
 TEXT_FRAME = 0x81
 DEFLATED_TEXT_FRAME = 0xC1
 BACKLOG_BYTES = 1 << 20
@@ -44,40 +46,63 @@ class Viewer:
     Its messages are compressed if the browser `inflates` them.
     """
 
-    __slots__ = ("_unsent", "inflates", "limit", "message_count", "response", "transport")
+    __slots__ = ("inflates", "limit", "response", "transport")
 
     def __init__(self, transport: asyncio.Transport, response: web.WebSocketResponse) -> None:
         self.transport = transport
         self.response = response
         self.inflates = response.compress == zlib.MAX_WBITS
         self.limit = BACKLOG_BYTES
-        self.message_count = 0
-        """How many messages were added, without heartbeats. The browser compares it with those that it has shown."""
-        self._unsent: list[bytes] = []
 
-    def add(self, text: str) -> None:
-        """Add a message to those that `send` sends."""
-        self.message_count += 1
-        self._unsent.append(frame(text, deflated=self.inflates))
-
-    def add_heartbeat(self, text: str) -> None:
-        """Add a heartbeat, which is too short to be worth compressing."""
-        self._unsent.append(to_frame(text.encode(), first_byte=TEXT_FRAME))
-
-    def send(self) -> bool:
-        """Send the added messages. Returns False if the viewer was disconnected because it's too slow."""
-        frames, self._unsent = self._unsent, []
-        if not frames or self.transport.is_closing():
+    def write(self, frames: bytes) -> bool:
+        """Send frames. Returns False if the viewer was disconnected because it's too slow."""
+        if self.transport.is_closing():
             return True
         if self.transport.get_write_buffer_size() > self.limit:
             self.transport.abort()
             return False
-        self.transport.writelines(frames)
+        self.transport.write(frames)
         return True
 
     def allow_backlog(self) -> None:
         """Don't count what is unsent now against the limit, because the initial state may be large."""
         self.limit = BACKLOG_BYTES + self.transport.get_write_buffer_size()
+
+
+class Audience:
+    """Viewers that get the same bytes, because they have the same pages open. So little work is left for each."""
+
+    def __init__(self, *, inflates: bool) -> None:
+        self.viewers: dict[Viewer, None] = {}
+        self.message_count = 0
+        """How many messages were added, without heartbeats. Browsers compare it with those that they have shown."""
+        self.inflates = inflates
+        self._frames: list[bytes] = []
+
+    @property
+    def has_unwritten(self) -> bool:
+        """Whether messages wait for `write`. A viewer that joined now would get them after a newer state."""
+        return bool(self._frames)
+
+    def add(self, text: str) -> None:
+        """Add a message to those that `write` sends."""
+        self.message_count += 1
+        self._frames.append(frame(text, deflated=self.inflates))
+
+    def add_heartbeat(self, text: str) -> None:
+        """Add a heartbeat, which is too short to be worth compressing."""
+        self._frames.append(to_frame(text.encode(), first_byte=TEXT_FRAME))
+
+    async def write(self) -> int:
+        """Send the added messages. Returns how many viewers were disconnected because they are too slow."""
+        frames, self._frames = b"".join(self._frames), []
+        dropped = 0
+        for count, viewer in enumerate(tuple(self.viewers), 1):
+            if viewer in self.viewers and not viewer.write(frames):
+                dropped += 1
+            if count % VIEWERS_PER_SLICE == 0:
+                await asyncio.sleep(0)
+        return dropped
 
 
 @lru_cache(KEPT_FRAMES)

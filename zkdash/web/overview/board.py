@@ -6,6 +6,7 @@ import asyncio
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 
 from aiohttp import web
 from markupsafe import Markup
@@ -17,6 +18,7 @@ from zkdash.common.tasks import Version, Work, few_at_a_time
 from zkdash.timeline.events import Event, Outage, outages_of
 from zkdash.web.components.notified import AttentionCache
 from zkdash.web.core import STATE_MESSAGES, Dashboard, SitePart
+from zkdash.web.core.elements import live_part
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import at
 from zkdash.web.core.visibility import without_names
@@ -36,6 +38,7 @@ RECENT = 8
 NEW_MS = 86_400_000
 """How long after the installation the overview shows the getting-started section."""
 KEPT_EVENTS = 200
+KEPT_FRAGMENTS = 500
 SHORTEST_OUTAGE_MS = 10_000
 """Connecting for the first time may take this long without being an outage."""
 LANES_S = 1.0
@@ -71,6 +74,8 @@ class Board(SitePart):
         """The clusters whose lanes must be read."""
         self._reads = asyncio.Event()
         self._frames: dict[Permissions, Frame] = {}
+        self._cached_fragment = lru_cache(KEPT_FRAGMENTS)(fragment)
+        """Renders small templates that depend only on their arguments. Most are the same after a change."""
         self._events: deque[Event] = deque(maxlen=KEPT_EVENTS)
         self._installed_at = 0
         self._failing: tuple[str, ...] = ()
@@ -167,17 +172,18 @@ class Board(SitePart):
         names = self._cards.names(level)
         seen = [event for event in self._events if event.cluster in names and event.cause is not Cause.STOPPED]
         latest = sorted(seen, key=lambda event: event.at, reverse=True)[:RECENT]
-        events = [self._in_recent(without_names(event, level)) for event in latest]
-        return fragment("overview/_recent.html", events=events)
+        return Markup("\n").join(self._recent_row(without_names(event, level)) for event in latest)
 
-    def _in_recent(self, event: Event) -> tuple[Event, str, str]:
+    def _recent_row(self, event: Event) -> Markup:
         card = self._cards.get(event.cluster)
         firing = {"critical": "lost", "warning": "suspended"}.get(event.severity or "", "unknown")
         word = of_event(event)
         symbol = (firing if word == "firing" else "connected") if event.kind is EventKind.RULE else word
         if event.cause in (Cause.NEVER_CONNECTED, Cause.NO_ANSWER, Cause.AUTH_FAILED):
             symbol = "lost"
-        return event, card.label if card else event.cluster, symbol
+        label = card.label if card else event.cluster
+        row = self._cached_fragment("overview/_recent.html", event=event, label=label, symbol=symbol)
+        return live_part(f"recent-{event.id}", row)
 
     @property
     def is_new(self) -> bool:
@@ -210,12 +216,21 @@ class Board(SitePart):
         return self._entries("own", filter(self.names(level).__contains__, names), current)
 
     def _entries(self, kind: str, names: Iterable[str], current: str = "") -> Markup:
-        entries = [
-            (card.container, card.shown.display_state, self.alerts.of(name).is_silenced)
-            for name in names
-            if (card := self._cards.get(name)) is not None
-        ]
-        return fragment("components/_side.html", list=kind, entries=entries, words=DISPLAY_STATE_WORDS, current=current)
+        entries = []
+        for name in names:
+            card = self._cards[name]
+            entry = self._cached_fragment(
+                "components/_side.html",
+                list=kind,
+                name=name,
+                label=card.label,
+                display_state=card.shown.display_state,
+                word=DISPLAY_STATE_WORDS[card.shown.display_state],
+                is_silenced=self.alerts.of(name).is_silenced,
+                is_current=name == current,
+            )
+            entries.append(live_part(f"{kind}-{name}", entry))
+        return Markup("\n").join(entries)
 
     def news(self, level: Permissions) -> str:
         """Return the latest change of a visible cluster's state, for screen readers."""

@@ -16,7 +16,7 @@ from tests.support.deadlines import patience_s
 from tests.support.html import Page as Markup
 from tests.support.site import Site, config_of, message, message_with, running_site
 from tests.support.stopwatch import Stopwatch
-from zkdash.web.live import service, viewers
+from zkdash.web.live import broadcaster, viewers
 from zkdash.web.live.service import LIVE_PAGES
 from zkdash.web.live.viewers import frame
 
@@ -125,7 +125,7 @@ async def test_the_alerts_are_live(site: Site) -> None:
 
 
 async def test_heartbeat_contains_the_time(site: Site, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(service, "HEARTBEAT_INTERVAL_S", 0.05)
+    monkeypatch.setattr(broadcaster, "HEARTBEAT_INTERVAL_S", 0.05)
     other = tmp_path / "other"
     other.mkdir()
     async with running_site(other, "a") as ticking, await ticking.listen("/frame") as viewer:
@@ -173,14 +173,15 @@ async def test_a_viewer_that_does_not_read_is_dropped_and_the_others_do_not_wait
     deaf = await deaf_viewer(site)
     async with await site.listen("/") as viewer:
         await message(viewer)
-        assert len(pages.viewers) == 2
+        assert len(pages.broadcaster.viewers) == 2
+        (overview,) = pages.pages
         text, sent = "x" * 100_000, 0
         async with asyncio.timeout(patience_s()):
-            while len(pages.viewers) == 2:
+            while len(pages.broadcaster.viewers) == 2:
                 sent += 1
-                pages.send(f"{sent} {text}", pages.viewers)
+                pages.broadcaster.send(overview, f"{sent} {text}")
                 assert (await message_with(viewer, f"{sent} xx")).startswith(f"{sent} xx")
-        assert pages.dropped == 1
+        assert pages.broadcaster.dropped == 1
     deaf.close()
 
 
@@ -232,10 +233,9 @@ async def test_frames_are_decoded_by_a_websocket_client(site: Site, compress: in
         async with site.client.ws_connect("/live?page=/frame", compress=compress) as viewer:
             assert viewer.compress == compress
             await message(viewer)
-            payload, sender = "x" * size, list(pages.viewers)[-1]
+            payload, sender = "x" * size, list(pages.broadcaster.viewers)[-1]
             for text in (payload, "end"):
-                sender.add(text)
-            sender.send()
+                sender.write(frame(text, deflated=sender.inflates))
             assert await message(viewer) == payload
             assert await message(viewer) == "end"
 

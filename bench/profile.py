@@ -95,7 +95,7 @@ def by_function(samples: Counter[Stack]) -> Counter[str]:
 
 
 def named(frame: str) -> str:
-    """Return the file and function of a frame, such as `web/live.py: flush`."""
+    """Return the file and function of a frame, such as `web/live/viewers.py: write`."""
     function, file = frame.rpartition(" (")[0], file_of(frame)
     short = "/".join(file.split("/")[-3:]).removeprefix("zkdash/")
     return f"{short}: {function}"

@@ -38,7 +38,8 @@ def test_durations_in_outdated_data_do_not_grow(site: ZkDashProcess, same_page: 
     same_page.goto(site.url("/glossary"))
     same_page.evaluate("""() => {
         const lasting = '<time datetime="2026-01-01T00:00:00Z" data-as="for"></time>';
-        document.querySelector("main").innerHTML = `<p id="old" data-as-of="2026-01-01T00:04:00Z">${lasting}</p>`;
+        const old = `<p id="old" data-as-of="2026-01-01T00:04:00Z">${lasting}</p>`;
+        document.getElementById("content").innerHTML = old;
         document.dispatchEvent(new Event("zkdash:clock"));
     }""")
     expect(same_page.locator("#old")).to_have_text("4 min")

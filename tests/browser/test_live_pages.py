@@ -192,7 +192,7 @@ def test_page_notices_a_missing_element(
 ) -> None:
     open_live(faulty_page, unprobed_site, "/")
     faulty_page.locator(selector).evaluate("element => element.remove()")
-    unprobed_site.wait_for(lambda: faulty_page.title() and unprobed_site.page_repairs()[reason], 0, "a repair")
+    unprobed_site.wait_for(lambda: unprobed_site.page_repairs()[reason], 0, "a repair")
     expect(faulty_page.locator(selector)).to_be_attached()
     expect(faulty_page.locator("#live")).to_have_text("live")
     assert never_reloaded(faulty_page) is (reason == "ids")  # nothing says where an outermost element belongs

@@ -45,7 +45,8 @@ LOOK = """async ([where, alike, last, remembers, themes]) => {
         const its = shape(row);
         seen.set(its, (seen.get(its) ?? 0) + 1);
         const repeated = seen.get(its) > alike && row.matches(':not(:last-child)');
-        if (repeated && last) row.remove(); // axe measures what it leaves out, too
+        const isLive = row.matches('[data-part], :has([data-part])'); // the page would fetch it again
+        if (repeated && last && !isLive) row.remove(); // axe measures what it leaves out, too
         row.toggleAttribute('data-repeated', repeated);
     }
     const found = {};

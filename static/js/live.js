@@ -14,6 +14,7 @@ const announcer = document.getElementById("announcer");
 const feeds = new WeakMap();
 let loadedAt = Date.parse(mark.querySelector("time").dateTime);
 let shownState = "";
+let hasAnnouncedOutage = false;
 
 const sockets = () => [...document.querySelectorAll("[hx-ws\\:connect]")];
 
@@ -54,8 +55,13 @@ function update() {
   mark.title = isFrameOnly ? "Only the states of the clusters are live. Reload the page to update the rest." : "";
   if (state === shownState) return;
 
-  if (state === "gone" || state === "polling") announcer.textContent = words;
-  if (state === "live" && (shownState === "gone" || shownState === "polling")) announcer.textContent = "live again";
+  if (state === "gone" || state === "polling") {
+    announcer.textContent = words;
+    hasAnnouncedOutage = true;
+  } else if (state === "live" && hasAnnouncedOutage) {
+    announcer.textContent = "live again";
+    hasAnnouncedOutage = false;
+  }
   shownState = mark.dataset.state = document.documentElement.dataset.live = state;
   document.dispatchEvent(new CustomEvent("zkdash:live"));
 }
@@ -86,6 +92,11 @@ document.addEventListener("input", ({ target }) => {
   const wasHeld = section.hasAttribute("hx-morph-skip");
   section.toggleAttribute("hx-morph-skip", isTyped);
   if (wasHeld && !isTyped) feedOf(document.getElementById("socket")).connect(); // for what it has missed
+});
+// The error page of a cluster that is away loads again when the cluster's state changes.
+const awaitedState = document.getElementById("awaited")?.dataset.state;
+document.addEventListener("htmx:after:swap", () => {
+  if (document.getElementById("awaited")?.dataset.state !== awaitedState) location.reload();
 });
 document.addEventListener("htmx:after:history:push", () => { loadedAt = heardAt(); });
 // Otherwise, htmx would replace the whole body after Back, with the elements that scripts have looked up.

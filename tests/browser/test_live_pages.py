@@ -225,6 +225,18 @@ def test_page_whose_content_is_not_updated_does_not_say_live(site: ZkDashProcess
     expect(page.locator("#live")).to_have_text(re.compile(r"^as of \d\d:\d\d:\d\d$"))
 
 
+def test_error_page_of_a_lost_cluster_loads_again_when_it_is_back(
+    unprobed_site: ZkDashProcess, link: Proxy, page: Page
+) -> None:
+    link.refuse()
+    unprobed_site.wait_state("prod", "LOST")
+    open_live(page, unprobed_site, "/clusters/prod/znodes")
+    expect(page).to_have_title(re.compile("^prod is lost"))
+    link.heal()
+    expect(page.get_by_role("tree")).to_be_visible()
+    expect(page.locator("#live")).to_have_text("live")
+
+
 def test_silent_websocket_is_replaced(unprobed_site: ZkDashProcess, link: Proxy, open_page: OpenPage) -> None:
     page = open_page(own=True)
     wire = Wire(page)
@@ -294,6 +306,6 @@ def test_htmx_turns_the_old_page_into_the_new_one(site: ZkDashProcess, page: Pag
     """tests/web/core/test_elements.py checks more pages, with a model of htmx."""
     if not page.url.endswith("/glossary"):
         open_live(page, site, "/glossary")
-    message = "".join(changes(before.elements(), after.elements())) + stamp(1, after.elements())
+    message = "".join(changes(before.elements(), after.elements())) + stamp("/", after.elements())
     shown = page.evaluate(SWAP, [whole(before.elements(), "page"), message, site.url(shipped().url("js/lib/stamp.js"))])
     assert shown == [after.render(), ""]

@@ -94,7 +94,7 @@ export class Feed {
     const stamp = readStamp(text);
     if (!stamp || connection !== this.#connection) return;
     this.#messages += 1;
-    this.#stamps.set(stamp.page, stamp);
+    this.#stamps.set(stamp.route, stamp);
     const fault = findFault([stamp]);
     if (fault && this.socket === "open") this.#repair(fault);
   }

@@ -90,8 +90,8 @@ def test_messages_turn_the_old_page_into_the_new_one(before: Part, after: Part) 
 
 
 def test_stamp_changes_with_the_ids_but_not_with_their_order_or_text() -> None:
-    assert stamp(1, rendered({"a": "1", "b": "1"})) == stamp(1, rendered({"b": "2", "a": "1"}))
-    assert stamp(1, rendered({"a": "1", "b": "1"})) != stamp(1, rendered({"a": "1", "c": "1"}))
+    assert stamp("/", rendered({"a": "1", "b": "1"})) == stamp("/", rendered({"b": "2", "a": "1"}))
+    assert stamp("/", rendered({"a": "1", "b": "1"})) != stamp("/", rendered({"a": "1", "c": "1"}))
 
 
 def test_id_of_a_target_stays_text() -> None:

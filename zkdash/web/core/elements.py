@@ -112,10 +112,10 @@ def roots(elements: Elements) -> list[str]:
     return [name for name in elements if name not in inner]
 
 
-def stamp(page_number: int, elements: Elements) -> str:
+def stamp(route: str, elements: Elements) -> str:
     """Return the end of a message, which says what ids the page's elements with the attribute `data-part` have now."""
     checksum = sum(zlib.crc32(name.encode()) for name in elements) % 2**32
-    fields = {"page": page_number, "roots": roots(elements), "checksum": checksum}
+    fields = {"route": route, "roots": roots(elements), "checksum": checksum}
     return f"<hx-stamp>{htmlsafe_json_dumps(fields)}</hx-stamp>"
 
 

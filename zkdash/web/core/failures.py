@@ -142,6 +142,7 @@ def answer(request: web.Request, failure: Failure) -> web.Response:
             ways_back=ways_back(request),
             current=name if cluster is not None else "",
             cluster=cluster,
+            awaited=cluster if failure.cluster is not None and request.method == "GET" else None,
             here_in_cluster=page_of_cluster(request),
         )
     response.headers.extend(failure.headers)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import time
 from collections import Counter
 from collections.abc import Collection, Hashable
@@ -14,12 +13,10 @@ from aiohttp import web
 from zkdash.common.tasks import Version, Wakeup, later
 from zkdash.web.core import Live
 from zkdash.web.core.elements import Collected, changes, partial, stamp
-from zkdash.web.core.permissions import current_person, permissions_of
+from zkdash.web.core.permissions import current_person, permissions_of, route_of
 from zkdash.web.core.visibility import level_of
 from zkdash.web.live.queue import MAX_TURN_S
 from zkdash.web.live.viewers import Audience
-
-_numbers = itertools.count(1)
 
 
 class OpenPage:
@@ -45,7 +42,7 @@ class OpenPage:
         self.is_over = False
         """Whether it's no longer available, so that browsers shouldn't reconnect."""
 
-        self._number = next(_numbers)
+        self._route = route_of(request)
         self._elements = Collected()
         self._error = ""
         """Why it can't be updated, as markup."""
@@ -111,14 +108,14 @@ class OpenPage:
         if not text:
             return ""
         self._snapshot = ""
-        return text + stamp(self._number, self._elements)
+        return text + stamp(self._route, self._elements)
 
     def snapshot(self) -> str:
         """Return the message with all live elements; empty before the first rendering has ended."""
         if not self._snapshot and (self._elements or self._error):
             elements = "".join(changes({}, self._elements))
             error = partial("outdated", self._error, "innerHTML")
-            self._snapshot = elements + error + stamp(self._number, self._elements)
+            self._snapshot = elements + error + stamp(self._route, self._elements)
         return self._snapshot
 
 

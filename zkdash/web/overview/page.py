@@ -90,10 +90,14 @@ async def index(request: web.Request) -> web.Response:
 
 
 async def frame(request: web.Request) -> web.Response:
-    """GET /frame?pinned=&recent=: what changes in the frame of a page, with these clusters in its sidebar."""
+    """GET /frame?pinned=&recent=&awaited=: what changes in the frame of a page.
+
+    `pinned` and `recent` are the clusters in its sidebar, and `awaited` is the one that an error page waits for.
+    """
     pinned = tuple(dict.fromkeys(request.query.getall("pinned", [])))
     recent = tuple(name for name in dict.fromkeys(request.query.getall("recent", [])) if name not in pinned)
-    return render(request, "overview/frame.html", own=(pinned, recent))
+    awaited = visible_to(request).clusters.get(request.query.get("awaited", ""))
+    return render(request, "overview/frame.html", own=(pinned, recent), awaited=awaited)
 
 
 async def follow(request: web.Request) -> AsyncGenerator[None, None]:

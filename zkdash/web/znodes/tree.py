@@ -14,6 +14,7 @@ from markupsafe import Markup
 
 from zkdash.common.tasks import Wakeup, later
 from zkdash.web.core import CHILDREN
+from zkdash.web.core.elements import mark_outdated
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.visibility import cluster_of, visible_to
@@ -21,7 +22,7 @@ from zkdash.web.znodes.watched import keep_watching
 from zkdash.znodes.children import ChildrenReader, TreeLevel, with_looks
 from zkdash.znodes.pages import page_of
 from zkdash.znodes.reader import ClusterReader
-from zkdash.zookeeper import ReplyTooLarge, paths
+from zkdash.zookeeper import ClusterUnavailable, ReplyTooLarge, paths
 
 MAX_BRANCHES = 50
 MAX_ROWS_PER_BRANCH = 1000
@@ -48,8 +49,11 @@ async def show(request: web.Request) -> web.Response:
     """GET /clusters/{name}/tree?branch=&branch=: the present rows of these branches, for an open page of a znode."""
     cluster = cluster_of(request)
     rows_by_branch = {}
-    for branch in parse_branches(request):
-        rows_by_branch[branch.text] = await render_rows(request.app[CHILDREN], cluster, branch)
+    try:
+        for branch in parse_branches(request):
+            rows_by_branch[branch.text] = await render_rows(request.app[CHILDREN], cluster, branch)
+    except ClusterUnavailable:
+        mark_outdated()  # the selected znode says why
     return render(request, "znodes/_update_tree.html", cluster=cluster, rows_by_branch=rows_by_branch)
 
 

@@ -16,6 +16,7 @@ from aiohttp.test_utils import TestServer
 from joserfc import jwt
 from joserfc.jwk import RSAKey
 
+from tests.support.pieces import answer_in_pieces
 from tests.support.signed import GRANTS
 from tests.support.site import Site, running_site
 from zkdash.access.oidc import GROUPS
@@ -34,7 +35,7 @@ class StrictProvider:
         self.methods = ["client_secret_basic", "client_secret_post"]
         self.key = RSAKey.generate_key(2048, parameters={"kid": "one"}, private=True)
         self.asked: dict[str, str] = {}
-        app = web.Application()
+        app = web.Application(middlewares=[answer_in_pieces])
         app.router.add_get("/.well-known/openid-configuration", self.metadata)
         app.router.add_get("/keys", self.keys)
         app.router.add_post("/token", self.token)

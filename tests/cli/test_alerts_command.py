@@ -5,26 +5,24 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from http.server import HTTPServer
 from pathlib import Path
 
 import pytest
 
 from tests.support.alerting import alerting
+from tests.support.pieces import HandlerInPieces
 from zkdash.cli import program
 from zkdash.common.clock import now_ms
 from zkdash.store import Store
 from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 
-class _Receiver(BaseHTTPRequestHandler):
+class _Receiver(HandlerInPieces):
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers["Content-Length"]))
         self.send_response(204 if self.path == "/good" else 410)
         self.end_headers()
-
-    def log_message(self, *_: object) -> None:
-        """Do nothing."""
 
 
 @pytest.fixture

@@ -157,9 +157,9 @@ async def test_quorum_is_certain_after_a_full_probe() -> None:
     async def talk(wire: Wire) -> None:
         nonlocal asked
         if await wire.reader.readexactly(4) != b"mntr":
-            wire.writer.write(SRVR)
+            await wire.send(SRVR)
             return
-        wire.writer.write(b"zk_version\t3.9.2\n" + answers[asked % 2])
+        await wire.send(b"zk_version\t3.9.2\n" + answers[asked % 2])
         asked += 1
 
     async with scripted_server(talk) as server:
@@ -179,7 +179,7 @@ def admin_server(**answers: object) -> Conversation:
             name = request.rpartition("/")[2]
             body = orjson.dumps({"command": name, "error": None} | dict(answers[name])) if name in answers else b"no"  # type: ignore[call-overload]  # a dict
             status = "200 OK" if name in answers else "404 Not Found"
-            wire.writer.write(f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
+            await wire.send(f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
             await wire.writer.drain()
 
     return talk
@@ -239,7 +239,7 @@ async def test_probe_falls_back_if_srvr_is_not_whitelisted_and_names_the_setting
     async def talk(wire: Wire) -> None:
         asked = await wire.reader.readexactly(4)
         refused = asked + b" is not executed because it is not in the whitelist.\n"
-        wire.writer.write(mntr if asked == b"mntr" else refused)
+        await wire.send(mntr if asked == b"mntr" else refused)
         await wire.writer.drain()
 
     async with scripted_server(talk) as server, watched(cluster(server.port)) as probing:
@@ -253,7 +253,7 @@ def words(**answers: bytes) -> Conversation:
     """Answer these four-letter words, and send nothing for others."""
 
     async def talk(wire: Wire) -> None:
-        wire.writer.write(answers.get((await wire.reader.readexactly(4)).decode(), b""))
+        await wire.send(answers.get((await wire.reader.readexactly(4)).decode(), b""))
         await wire.writer.drain()
 
     return talk
@@ -286,7 +286,7 @@ async def test_a_restart_before_zkdash_started_is_still_known_after_the_next_ele
 
     async def talk(wire: Wire) -> None:
         mntr = b"zk_server_state\tfollower\nzk_uptime\t0\nzk_looking_count\t%d\n" % elections
-        wire.writer.write(mntr if await wire.reader.readexactly(4) == b"mntr" else SRVR)
+        await wire.send(mntr if await wire.reader.readexactly(4) == b"mntr" else SRVR)
         await wire.writer.drain()
 
     async with scripted_server(talk) as server, watched(cluster(server.port)) as probing:

@@ -6,9 +6,10 @@ import contextlib
 import threading
 import time
 from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import ThreadingHTTPServer
 
 from tests.support.http import serving
+from tests.support.pieces import HandlerInPieces
 from tests.support.receiver import Hit
 
 SILENT_S = 60.0
@@ -27,7 +28,7 @@ class HookSink:
         self.answers.set()
         sink = self
 
-        class Handler(BaseHTTPRequestHandler):
+        class Handler(HandlerInPieces):
             def do_POST(self) -> None:
                 body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
                 headers = {name.lower(): value for name, value in self.headers.items()}
@@ -41,9 +42,6 @@ class HookSink:
                     sink.taken.append(hit)
                 self.send_response(status)
                 self.end_headers()
-
-            def log_message(self, format: str, *args: object) -> None:
-                """Do nothing."""
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self._server.daemon_threads = True

@@ -8,6 +8,7 @@ import contextlib
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
+from tests.support.pieces import write_in_pieces
 from tests.support.serving import connected_to, copy, serving_tcp
 
 
@@ -27,12 +28,12 @@ async def http_proxy(port: int, user: str = "") -> AsyncIterator[HttpProxy]:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = await reader.readuntil(b"\r\n\r\n")
         if wanted not in head.decode().lower():
-            writer.write(b"HTTP/1.1 407 Proxy Authentication Required\r\nContent-Length: 0\r\n\r\n")
+            await write_in_pieces(writer, b"HTTP/1.1 407 Proxy Authentication Required\r\nContent-Length: 0\r\n\r\n")
             return
         proxy.asked.append(" ".join(head.decode().split()[:2]))
         async with connected_to("127.0.0.1", port) as (far_reader, far_writer):
             if head.startswith(b"CONNECT "):
-                writer.write(b"HTTP/1.1 200 Connection established\r\n\r\n")
+                await write_in_pieces(writer, b"HTTP/1.1 200 Connection established\r\n\r\n")
             else:
                 far_writer.write(head)
             await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))

@@ -6,13 +6,14 @@ import contextlib
 import json
 import re
 from collections.abc import Iterator, Mapping
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Self
 from urllib.parse import parse_qs, urlsplit
 
 from tests.support.certificates import self_signed, server_context
 from tests.support.http import serving
+from tests.support.pieces import HandlerInPieces
 
 LABELS = {"app.kubernetes.io/name": "zookeeper"}
 PRAVEGA = "zookeeper.pravega.io/v1beta1"
@@ -85,7 +86,7 @@ class KubernetesApi:
         self.asked: list[str] = []
         api = self
 
-        class Handler(BaseHTTPRequestHandler):
+        class Handler(HandlerInPieces):
             def do_GET(self) -> None:
                 api.asked.append(self.path)
                 status, answer = api._answer(self.path, self.headers.get("Authorization", ""))
@@ -95,9 +96,6 @@ class KubernetesApi:
                 self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
                 self.wfile.write(body)
-
-            def log_message(self, format: str, *args: object) -> None:
-                """Do nothing."""
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self._server.daemon_threads = True

@@ -16,6 +16,8 @@ from typing import Any
 
 from aiohttp import web
 
+from tests.support.pieces import answer_in_pieces
+
 How = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
@@ -121,7 +123,7 @@ async def headers_only(request: web.Request) -> web.StreamResponse:
 async def receiver(port: int = 0, tls: ssl.SSLContext | None = None) -> AsyncIterator[Receiver]:
     """Run a receiver on this loopback port, or on a free one."""
     hooks = Receiver()
-    app = web.Application()
+    app = web.Application(middlewares=[answer_in_pieces])
     app.router.add_route("*", "/{path:.*}", hooks.handle)
     runner = web.AppRunner(app, access_log=None, shutdown_timeout=0.1)
     await runner.setup()

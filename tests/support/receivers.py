@@ -27,11 +27,12 @@ from collections.abc import Iterator
 from copy import deepcopy
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from tests.support.http import serving
+from tests.support.pieces import FileInPieces, HandlerInPieces
 
 WRONG = "wrong"
 """Every key, token or password that contains this is unknown to its service."""
@@ -557,7 +558,7 @@ class Authority:
             return self._contexts[host]
 
 
-class Handler(BaseHTTPRequestHandler):
+class Handler(HandlerInPieces):
     """The proxy. Without a proxy, 127.0.0.1 has the outcome, and the receivers that people run themselves."""
 
     protocol_version, origin = "HTTP/1.1", "http://127.0.0.1"
@@ -603,11 +604,10 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(data)
 
-    def log_message(self, *_):
-        pass
-
 
 class MailHandler(socketserver.StreamRequestHandler):
+    disable_nagle_algorithm = True
+
     """SMTP with STARTTLS and AUTH PLAIN."""
 
     def handle(self):
@@ -641,7 +641,7 @@ class MailHandler(socketserver.StreamRequestHandler):
                     self.say("502 unknown command")
 
     def say(self, *lines):
-        self.wfile.write("".join(f"{line}\r\n" for line in lines).encode())
+        FileInPieces(self.wfile).write("".join(f"{line}\r\n" for line in lines).encode())
 
     def take(self, people):
         lines = []

@@ -8,6 +8,7 @@ import struct
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
 
+from tests.support.pieces import write_in_pieces
 from tests.support.serving import serving_tcp
 from zkdash.zookeeper.protocol import OWN_MS
 
@@ -25,22 +26,25 @@ class Wire:
         (length,) = struct.unpack("!i", await self.reader.readexactly(4))
         return await self.reader.readexactly(length)
 
-    def say(self, payload: bytes) -> None:
-        self.writer.write(struct.pack("!i", len(payload)) + payload)
+    async def send(self, data: bytes) -> None:
+        await write_in_pieces(self.writer, data)
+
+    async def say(self, payload: bytes) -> None:
+        await self.send(struct.pack("!i", len(payload)) + payload)
 
     async def welcome(self, session_id: int = 1, timeout_ms: int = 20_000) -> bytes:
         """Accept the session and answer the first ping. Returns the payload of the ConnectRequest."""
         request = await self.frame()
         own_ms = OWN_MS if timeout_ms else 0  # otherwise, zkdash would open another session
-        self.say(connect_response(session_id, timeout_ms // 100 * 100 + own_ms))
+        await self.say(connect_response(session_id, timeout_ms // 100 * 100 + own_ms))
         xid, _ = struct.unpack("!ii", (await self.frame())[:8])
-        self.say(struct.pack("!iqi", xid, 0, 0))
+        await self.say(struct.pack("!iqi", xid, 0, 0))
         return request
 
     async def answer_pings(self) -> None:
         while True:
             xid, _ = struct.unpack("!ii", (await self.frame())[:8])
-            self.say(struct.pack("!iqi", xid, 0, 0))
+            await self.say(struct.pack("!iqi", xid, 0, 0))
 
 
 def connect_response(session_id: int, timeout_ms: int) -> bytes:

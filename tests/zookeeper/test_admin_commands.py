@@ -58,8 +58,7 @@ def word(answer: bytes) -> Conversation:
 
     async def talk(wire: Wire) -> None:
         await wire.reader.readexactly(4)
-        wire.writer.write(answer)
-        await wire.writer.drain()
+        await wire.send(answer)
 
     return talk
 
@@ -70,8 +69,8 @@ def http(body: bytes, status: str = "200 OK", headers: str = "", length: int | N
     async def talk(wire: Wire) -> None:
         await wire.reader.readuntil(b"\r\n\r\n")
         size = len(body) if length is None else length
-        wire.writer.write(f"HTTP/1.1 {status}\r\nContent-Length: {size}\r\n{headers}\r\n".encode() + body)
-        await wire.writer.drain()
+        await wire.send(f"HTTP/1.1 {status}\r\nContent-Length: {size}\r\n{headers}\r\n".encode())
+        await wire.send(body)
 
     return talk
 

@@ -94,7 +94,7 @@ async def test_only_the_first_session_is_replaced_if_the_servers_limits_hide_who
 
     async def limited(wire: Wire) -> None:
         timeouts.append(max(least, min(most, struct.unpack_from("!i", await wire.frame(), 12)[0])))
-        wire.say(connect_response(len(timeouts), timeouts[-1]))
+        await wire.say(connect_response(len(timeouts), timeouts[-1]))
         await wire.answer_pings()
 
     async with scripted_server(limited) as server, watching(server.port) as (client, signals):
@@ -269,10 +269,10 @@ async def test_a_server_that_refuses_the_first_request_was_never_connected(
 ) -> None:
     async def enforce(wire: Wire) -> None:
         await wire.frame()
-        wire.say(connect_response(1, 2000))
+        await wire.say(connect_response(1, 2000))
         for error in (*(0 for _ in credentials), -124):
             xid, _ = struct.unpack("!ii", (await wire.frame())[:8])
-            wire.say(struct.pack("!iqi", xid, 0, error))
+            await wire.say(struct.pack("!iqi", xid, 0, error))
 
     async with scripted_server(enforce) as server, watching(server.port, **credentials) as (_, signals):
         await until(lambda: signals)
@@ -283,9 +283,9 @@ async def test_a_server_that_refuses_the_first_request_was_never_connected(
 async def test_nonsense_instead_of_a_sasl_challenge_is_reported(challenge: bytes) -> None:
     async def confuse(wire: Wire) -> None:
         await wire.frame()
-        wire.say(connect_response(1, 2000))
+        await wire.say(connect_response(1, 2000))
         xid, _ = struct.unpack("!ii", (await wire.frame())[:8])
-        wire.say(struct.pack("!iqii", xid, 0, 0, len(challenge)) + challenge)
+        await wire.say(struct.pack("!iqii", xid, 0, 0, len(challenge)) + challenge)
         await wire.frame()
 
     sasl = SaslConfig("ada", "right")
@@ -331,7 +331,7 @@ async def test_invalid_reply_closes_the_connection_and_the_next_one_works(nonsen
     async def lie(wire: Wire) -> None:
         await wire.welcome()
         await wire.frame()
-        wire.say(nonsense)
+        await wire.say(nonsense)
         await asyncio.Event().wait()
 
     async with scripted_server(lie, stay) as server, watching(server.port) as (client, signals):
@@ -389,7 +389,7 @@ async def test_new_session_is_requested_if_servers_keep_rejecting_the_old_one() 
         request = await wire.frame()
         wanted.append(struct.unpack("!iqiq", request[:24])[3])
         if wanted[-1] == 0:
-            wire.say(struct.pack("!iiqi", 0, 2000, 2, 16) + bytes(17))
+            await wire.say(struct.pack("!iiqi", 0, 2000, 2, 16) + bytes(17))
             await wire.answer_pings()
 
     async with scripted_server(stay_briefly, wiped) as server, watching(server.port) as (client, signals):
@@ -437,7 +437,7 @@ async def test_replies_and_errors_reach_their_callers() -> None:
         await wire.welcome()
         for error, payload in ((0, struct.pack("!i", 2) + b"hi" + bytes(68)), (NoNodeError.code, b"")):
             xid, _ = struct.unpack("!ii", (await wire.frame())[:8])
-            wire.say(struct.pack("!iqi", xid, 7, error) + payload)
+            await wire.say(struct.pack("!iqi", xid, 7, error) + payload)
         await asyncio.Event().wait()
 
     async with scripted_server(answer) as server, watching(server.port) as (client, signals):

@@ -191,7 +191,7 @@ async def test_short_frame_after_many_long_ones_is_not_delayed() -> None:
 
 async def answer_with(wire: Wire, payload: bytes) -> None:
     xid, _ = struct.unpack("!ii", (await wire.frame())[:8])
-    wire.say(struct.pack("!iqi", xid, 7, 0) + payload)
+    await wire.say(struct.pack("!iqi", xid, 7, 0) + payload)
 
 
 @pytest.mark.slow

@@ -18,6 +18,7 @@ import aiohttp
 import orjson
 
 from zkdash.alerts.notifiers.http import proxy_for
+from zkdash.common.bodies import read_body
 from zkdash.common.tasks import TimedCache
 from zkdash.config.access import OidcConfig
 from zkdash.config.values import is_loopback
@@ -259,7 +260,7 @@ class Provider:
             ):
                 if not all(is_safe(f"{response.url}") for response in (*answer.history, answer)):
                     raise ProviderDown(f"{urlsplit(url).netloc} redirects to an address that is not https")
-                body = await answer.content.read(MAX_BYTES)
+                body = await read_body(answer, MAX_BYTES)
                 status = answer.status
             content = orjson.loads(body)
         except (aiohttp.ClientError, TimeoutError, ValueError) as error:

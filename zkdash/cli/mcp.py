@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import json
 import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
@@ -19,11 +20,14 @@ from yarl import URL
 from zkdash import __version__
 from zkdash.cli.program import Parser
 from zkdash.common import StartError
+from zkdash.common.bodies import BodyTooLarge, read_body
 
 if TYPE_CHECKING:
     from mcp import types
 
 TOKEN = "ZKDASH_TOKEN"  # noqa: S105  # the variable's name
+ASK_FOR_LESS = "Ask for less, for example with limit or a filter."
+MAX_BODY_BYTES = 4 << 20
 MAX_ANSWER_CHARS = 100_000
 """The maximum length of a response, so that it doesn't exceed what an assistant can process."""
 TIMEOUT_S = 60.0
@@ -97,9 +101,10 @@ async def _tools(session: aiohttp.ClientSession, url: str) -> dict[str, tuple[ty
             if response.status == 401:
                 raise StartError(f"{url} needs a valid API token: create one under Account and put it into {TOKEN}")
             response.raise_for_status()
+            document = json.loads(await read_body(response, MAX_BODY_BYTES))
             tools = [
                 (_tool(operations["get"]), path)
-                for path, operations in (await response.json())["paths"].items()
+                for path, operations in document["paths"].items()
                 if path.startswith("/api/v1/") and "get" in operations and _is_json(operations["get"])
             ]
     except (aiohttp.ClientError, TimeoutError, ValueError, KeyError) as error:
@@ -149,9 +154,13 @@ async def _ask(session: aiohttp.ClientSession, address: str) -> tuple[str, bool]
     """Return (response text, True), or (error message, False)."""
     try:
         async with session.get(URL(address, encoded=True)) as response:
-            text = await response.text()
+            body = await read_body(response, MAX_BODY_BYTES)
+    except BodyTooLarge:
+        return f"The answer has more than {MAX_BODY_BYTES >> 20} MiB. {ASK_FOR_LESS}", False
     except (aiohttp.ClientError, TimeoutError) as error:
         return f"zkdash doesn't answer: {error or type(error).__name__}", False
+
+    text = body.decode(errors="replace")
     if len(text) > MAX_ANSWER_CHARS:
-        return f"The answer has {len(text):,} characters. Ask for less, for example with limit or a filter.", False
+        return f"The answer has {len(text):,} characters. {ASK_FOR_LESS}", False
     return text, response.ok

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
+from zkdash.common.bodies import BodyTooLarge, read_body
 from zkdash.common.clock import now_ms
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.config import values
@@ -287,12 +288,12 @@ async def _services(session: aiohttp.ClientSession, config: KubernetesConfig) ->
 
 async def _get(session: aiohttp.ClientSession, url: str, labels: str = "") -> Any:
     """Return the response of the API; None if the object or API doesn't exist. Raises ValueError for other errors."""
-    body = bytearray()
     async with session.get(url, params={"labelSelector": labels}, allow_redirects=False) as response:
-        while more := await response.content.readany():
-            body += more
-            if len(body) > MOST_BYTES:
-                raise ValueError(f"the answer has more than {MOST_BYTES >> 20} MiB; choose labels that fewer have")
+        try:
+            body = await read_body(response, MOST_BYTES)
+        except BodyTooLarge:
+            advice = f"the answer has more than {MOST_BYTES >> 20} MiB; choose labels that fewer have"
+            raise ValueError(advice) from None
     if response.status == 200:
         return orjson.loads(body)
     if response.status == 404 and not url.endswith("/services"):

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import re
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
+from urllib.parse import parse_qs, quote, unquote, urlencode, urlsplit
 
 from zkdash.config import values
 from zkdash.config.ini import HIDDEN, Document
@@ -31,30 +32,44 @@ _days = partial(values.whole_number, low=1, high=36500, what="for how many days"
 _POSTGRESQL = re.compile(r"(?:jdbc:)?postgres(?:ql)?(?:\+\w+)?://(?:(.*)@)?([^\s@/?#]*)/([^\s/?#]+)(?:\?(.*))?")
 _LITERAL = "!$&'()*+,;=~"
 _SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
-_FILES = ("sslrootcert", "sslcert", "sslkey", "sslcrl", "passfile")
-_PASSED = (*_FILES, "sslmode", "sslpassword", "target_session_attrs", "options", "host", "user", "password")
-"""The options of libpq that the driver knows."""
-_IGNORED = ("application_name", "channel_binding", "client_encoding", "connect_timeout", "gssencmode", "pgbouncer")
-"""Options that hosters add to their URLs. zkdash sets its own, or the driver has none."""
+_TLS_FILES = ("sslrootcert", "sslcert", "sslkey", "sslcrl")
+_ONLY_IN_DSN = (*_TLS_FILES, "sslpassword", "options")
+"""The options of libpq for which asyncpg has no argument. It reads them from its argument dsn."""
+_LIBPQ = (*_ONLY_IN_DSN, "sslmode", "passfile", "target_session_attrs", "host", "port", "user", "password")
+_ASYNCPG = ("ssl", "dsn", "database", "direct_tls", "gsslib", "krbsrvname", "service", "servicefile")
+_IGNORED = (
+    "application_name",
+    "channel_binding",
+    "client_encoding",
+    "command_timeout",
+    "connect_timeout",
+    "gssencmode",
+    "pgbouncer",
+    "prepared_statement_cache_size",
+    "server_settings",
+    "timeout",
+)
+"""Options that have no effect, because zkdash sets its own, or the driver has none."""
+_OPTIONS = (*_LIBPQ, *_ASYNCPG, *_IGNORED)
+_QUERY = re.compile(rf"\?(?=(?:{'|'.join(_OPTIONS)})=)")
+"""Where the options begin. Any other ? may be part of the password."""
+
+_UrlOptions = dict[str, list[str]]
+"""The options of a URL with their values. Several values of host name several servers."""
 
 
-def _postgresql(text: str) -> str:
+def _postgresql(text: str, environ: Mapping[str, str]) -> str:
     """Return a PostgreSQL URL for the driver, whatever characters the password has. Errors contain no part of it."""
-    match = _POSTGRESQL.fullmatch(text)
+    address, *queries = _QUERY.split(text, maxsplit=1)
+    match = _POSTGRESQL.fullmatch(address)
     if not match:
         raise ValueError(ALLOWED)
-    login, location, database, query = match.groups(default="")
-    options = {key: value for key, value in parse_qsl(query) if key not in _IGNORED}
-    if others := options.keys() - {*_PASSED, "ssl"}:
-        raise ValueError(f"there is no option {min(others)}: after the ? you can write {', '.join(_PASSED)}")
-    if options.get("sslmode", "prefer") not in _SSL_MODES:
-        raise ValueError(f"sslmode is one of {', '.join(_SSL_MODES)}")
-    usual = "system" if options.get("sslmode", "").startswith("verify") else ""
-    if options.get("sslrootcert", usual) == "system":
-        options["sslrootcert"] = ssl.get_default_verify_paths().cafile or ""
-    for key in set(_FILES) & options.keys():
-        if not Path(options[key]).is_file():
-            raise ValueError(f"the file in {key} doesn't exist")
+    login, location, database, unknown_query = match.groups(default="")
+
+    options = _parse_options("&".join([unknown_query, *queries]))
+    _choose_authorities(options, environ)
+    _check_tls(options)
+
     if location:
         try:
             values.host_port(location)
@@ -62,14 +77,55 @@ def _postgresql(text: str) -> str:
             raise ValueError(ALLOWED) from None  # its message may contain the password
     elif "host" not in options:
         raise ValueError(ALLOWED)
+
     user, colon, password = (quote(unquote(part), safe=_LITERAL) for part in login.partition(":"))
     url = f"postgresql://{user}{colon and ':'}{password}{login and '@'}{location}/{database}"
-    if options.keys() <= {"sslmode", "ssl", "host", "user", "password"}:
-        return f"{url}?{urlencode(options)}" if options else url
-    return f"{url}?{urlencode({'dsn': f'postgresql://?{urlencode(options)}'})}"  # asyncpg has no arguments for them
+    return f"{url}?{_to_driver_query(options)}" if options else url
 
 
-def _url(text: str) -> str:
+def _parse_options(query: str) -> _UrlOptions:
+    options = {key: texts for key, texts in parse_qs(query).items() if key not in _IGNORED}
+    if unknown := options.keys() - set(_OPTIONS):
+        raise ValueError(f"there is no option {min(unknown)}: after the ? you can write {', '.join(_LIBPQ)}")
+    if "dsn" in options and options.keys() & set(_ONLY_IN_DSN):
+        raise ValueError("write the options either in dsn or after the ?, not both")
+    return {key: texts if key in ("host", "port") else texts[-1:] for key, texts in options.items()}
+
+
+def _choose_authorities(options: _UrlOptions, environ: Mapping[str, str]) -> None:
+    """Verify the server with the system's certificate authorities, unless the driver has others."""
+    verifies = options.get("sslmode", [""])[0].startswith("verify")
+    if options.get("sslrootcert") == ["system"] or (verifies and not _has_own_authorities(options, environ)):
+        options["sslrootcert"] = [ssl.get_default_verify_paths().cafile or ""]
+
+
+def _has_own_authorities(options: _UrlOptions, environ: Mapping[str, str]) -> bool:
+    if "sslrootcert" in options or "dsn" in options or environ.get("PGSSLROOTCERT"):
+        return True
+    return os.access(Path(environ.get("HOME", "/"), ".postgresql/root.crt"), os.R_OK)
+
+
+def _check_tls(options: _UrlOptions) -> None:
+    for mode in options.get("sslmode", ()):
+        if mode.replace("_", "-") not in _SSL_MODES:
+            raise ValueError(f"sslmode is one of {', '.join(_SSL_MODES)}")
+    for key in _TLS_FILES:
+        if key in options and not Path(options[key][0]).is_file():
+            raise ValueError(f"the file in {key} doesn't exist")
+
+
+def _to_driver_query(options: _UrlOptions) -> str:
+    """Return a query in which each option is an argument of asyncpg."""
+    if options.keys().isdisjoint(_ONLY_IN_DSN):
+        return urlencode(options, doseq=True)
+
+    in_dsn = {key: texts for key, texts in options.items() if key in (*_ONLY_IN_DSN, "sslmode")}
+    arguments = {key: texts for key, texts in options.items() if key not in in_dsn}
+    arguments["dsn"] = [f"postgresql://?{urlencode(in_dsn, doseq=True)}"]
+    return urlencode(arguments, doseq=True)
+
+
+def _url(text: str, environ: Mapping[str, str]) -> str:
     scheme, separator, rest = text.partition("://")
     if not text:
         return ""
@@ -77,7 +133,7 @@ def _url(text: str) -> str:
         if not rest.startswith("/") or not rest.strip("/") or rest.endswith("/") or rest == "/:memory:" or "?" in rest:
             raise ValueError(ALLOWED)
         return values.one_line(text)
-    return _postgresql(text)
+    return _postgresql(text, environ)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +186,7 @@ def store_config(document: Document, environ: Mapping[str, str]) -> StoreConfig:
     reader = SectionReader(document, "store", options_of(StoreConfig))
     config = StoreConfig(samples=SamplesConfig(**reader.fields(SamplesConfig)), **reader.fields(StoreConfig))
     try:
-        if url := _url(reader.text("url")):
+        if url := _url(reader.text("url"), environ):
             return replace(config, url=url)
         if folder := state_folder(environ):
             return replace(config, url=f"sqlite:///{folder / FILE_NAME}")

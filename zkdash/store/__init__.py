@@ -395,6 +395,13 @@ async def prune(store: Store, before: int, *deletions: Callable[[AsyncConnection
         L.warning("Old data couldn't be deleted.", struct_data={"why": str(error)})
 
 
+def to_asyncpg_arguments(configured: str) -> dict[str, Any]:
+    """Return the arguments with which `asyncpg.connect` reaches a PostgreSQL database in the same way as a Store."""
+    url = async_url(configured)
+    _, arguments = url.get_dialect()().create_connect_args(url)
+    return dict(arguments)
+
+
 def async_url(configured: str) -> URL:
     """Return the URL for the async driver. Raises StartError if it's neither SQLite nor PostgreSQL."""
     try:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from zkdash.store import to_asyncpg_arguments
 from zkdash.store.errors import StoreUnavailable
 
 CHANNEL = "zkdash"
@@ -32,7 +33,8 @@ class NoticeChannel:
         if self._connection is not None and not self._connection.is_closed():
             return False
         with _explained("listen"):
-            self._connection = await asyncpg.connect(self._url, timeout=_TIMEOUT_S, command_timeout=_TIMEOUT_S)
+            arguments = to_asyncpg_arguments(self._url)
+            self._connection = await asyncpg.connect(**arguments, timeout=_TIMEOUT_S, command_timeout=_TIMEOUT_S)
             await self._connection.add_listener(CHANNEL, lambda *notice: self._heard(notice[-1]))
         return True
 

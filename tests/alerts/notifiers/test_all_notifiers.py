@@ -134,6 +134,33 @@ def test_secrets_can_come_from_files_and_the_environment(configured: Configured)
     assert getattr(settings, "connection", None).headers == headers  # type: ignore[union-attr]  # it has one
 
 
+@pytest.mark.parametrize(
+    "url",
+    [
+        "https://events.pagerduty.com/integration/0123456789abcdef/enqueue",
+        "https://events.eu.pagerduty.com/x-ere/R0123456789",
+        "https://api.opsgenie.com/v1/json/integrations/webhooks/zkdash?apiKey=0123",
+        "https://api.atlassian.com/automation/webhooks/jira/a/0123/4567",
+        "https://api.telegram.org/bot123:abc/sendMessage?chat_id=1&text=ZooKeeper",
+        "https://prod-1.westeurope.logic.azure.com:443/workflows/0a/triggers/When_a_request/paths/invoke?sv=1.0&sig=a",
+        "https://hooks.slack-gov.com/triggers/T0123/456/abcdef",
+    ],
+)
+def test_addresses_that_accept_any_json_are_webhooks(configured: Configured, url: str) -> None:
+    config = configured(f"[zookeeper:a]\nservers = zk1\n[alert:ops]\nurl = {url}\n")
+    assert (config.alerts[0].type, config.warnings) == ("webhook", ())
+
+
+def test_api_of_a_pager_is_accepted_with_a_template_file_or_an_explicit_type(configured: Configured) -> None:
+    route = "[zookeeper:a]\nservers = zk1\n[alert:ops]\nurl = https://events.pagerduty.com/v2/enqueue\n"
+    configured.file('{"summary": {{ title | tojson }}}', "event.json")
+
+    assert configured(f"{route}template_file = event.json\n").warnings == ()
+
+    (warning,) = configured(f"{route}type = webhook\n").warnings
+    assert "write url = pagerduty://KEY@zkdash" in str(warning)
+
+
 async def test_unknown_notifier_type_is_a_permanent_error() -> None:
     answer = await send(delivery(message()), AlertConfig("ops", "pigeon"), NOW)
     assert (answer.error, answer.permanent) == ("there is no notifier of type pigeon", True)

@@ -17,6 +17,7 @@ import pytest
 from joserfc import jwt
 from joserfc.jwk import KeySet, OctKey, RSAKey
 
+from tests.support.pieces import HandlerInPieces
 from tests.support.signed import GRANTS, OURS, actions
 from tests.support.site import Site, running_site
 from zkdash.access.oidc import (
@@ -45,6 +46,7 @@ def provider() -> Iterator[str]:
         from oidc_provider_mock import User, run_server_in_thread
     ada = User(sub="1", claims={"preferred_username": "ada", "groups": ["ops", "all"]})
     with run_server_in_thread(user_claims=(ada, User(sub="2", claims={}))) as server:
+        server.RequestHandlerClass = type("Handler", (server.RequestHandlerClass, HandlerInPieces), {})
         yield f"http://localhost:{server.server_port}"
 
 

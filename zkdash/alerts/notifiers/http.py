@@ -23,6 +23,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from zkdash import __version__
 from zkdash.alerts.notifiers import Secrets, SendResult, bounded, excerpt, secrets_of_url, shown_url
 from zkdash.common import local_shortage
+from zkdash.common.bodies import BodyTooLarge, read_body
 from zkdash.config import values
 from zkdash.config.cleaning import Form
 from zkdash.config.clusters import TlsConfig, tls_context, tls_files
@@ -46,8 +47,14 @@ def judged(status: int, headers: Mapping[str, str], now_ms: int) -> SendResult:
         error += ": a redirect, which zkdash doesn't follow; set url to the new address"
     elif status == http.HTTPStatus.GONE:
         error += ": the receiver no longer exists; remove the alert from the configuration"
-    is_permanent = status in _NEVER if status >= 500 else status >= 300 and status not in _TRY_AGAIN
-    return SendResult(status, error, retry_after_s(headers.get("Retry-After"), now_ms), is_permanent)
+    return SendResult(status, error, retry_after_s(headers.get("Retry-After"), now_ms), permanent=is_permanent(status))
+
+
+def is_permanent(status: int) -> bool:
+    """Return whether a later attempt is likely to get the same refusal."""
+    if status >= 500:
+        return status in _NEVER
+    return status >= 300 and status not in _TRY_AGAIN
 
 
 def retry_after_s(value: str | None, now_ms: int) -> float | None:
@@ -153,7 +160,8 @@ class HttpOptions:
             context = True if self.tls is None else await asyncio.to_thread(tls_context, self.tls)
         except (OSError, ValueError):  # the error's text would reveal a path
             return SendResult(error="the files of ca, cert or key can't be used any more", request=sent)
-        answer, body_of_answer = None, bytearray()
+        answer = SendResult()
+        body_of_answer = b""
         try:
             async with (
                 asyncio.timeout(self.timeout_s),
@@ -176,15 +184,21 @@ class HttpOptions:
                 head = excerpt(f"{response.status} {response.reason}", shown, b"", secrets)
                 answer = replace(judged(response.status, response.headers, now), response=head)
                 # Only the status matters. A short body is still read, so that the receiver can finish its response.
-                with contextlib.suppress(EOFError):
-                    while len(body_of_answer) < _LONGEST_ANSWER and (more := await response.content.readany()):
-                        body_of_answer += more
+                body_of_answer = await read_body(response, _LONGEST_ANSWER)
+        except BodyTooLarge as error:
+            body_of_answer = error.beginning
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            answer = answer or unanswered(error, self.timeout_s)
+            if answer.status is None:
+                answer = unanswered(error, self.timeout_s)
         if body_of_answer:
-            text = secrets.hide(bytes(body_of_answer).decode(errors="replace"))
+            text = secrets.hide(body_of_answer.decode(errors="replace"))
             answer = replace(answer, response=bounded(f"{answer.response}\n\n{text}"))
         return replace(answer, error=secrets.hide(answer.error), request=sent)
+
+
+HEADERS = tuple(declared for declared in options_of(HttpOptions) if declared.key == "headers")
+CONNECTION = tuple(declared for declared in options_of(HttpOptions) if declared.key != "headers")
+"""With HEADERS, the options of HttpOptions, for notifiers that list their options in KIND."""
 
 
 def read_connection(reader: SectionReader) -> HttpOptions:

@@ -7,6 +7,7 @@ import binascii
 import enum
 import hmac
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -20,7 +21,7 @@ from multidict import CIMultiDict
 
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.notifiers import SIGNATURE, Message, Secrets, SendResult, shown_url
-from zkdash.alerts.notifiers.apprise import notifier_for
+from zkdash.alerts.notifiers.apprise import notifier_for, service_of
 from zkdash.alerts.notifiers.http import HttpOptions, read_connection
 from zkdash.alerts.notifiers.rendering import rendered
 from zkdash.common.worker import SECONDS, Failed, on_worker_thread, run_limited
@@ -35,18 +36,23 @@ PREFIX = "whsec_"
 METHODS = ("POST", "PUT", "PATCH")
 _JSON = "application/json"
 _SHARED = {"url", "timeout"}
-PAGERS = {
-    "events.pagerduty.com": "pagerduty://KEY@zkdash",
-    "events.eu.pagerduty.com": "pagerduty://KEY@zkdash?region=eu",
-    "api.opsgenie.com": "opsgenie://KEY",
-    "api.eu.opsgenie.com": "opsgenie://KEY?region=eu",
-    "api.atlassian.com": "jira://KEY",
-    "api.telegram.org": "tgram://BOT_TOKEN/CHAT_ID",
-    "slack.com": "https://hooks.slack.com/services/…",
-    "chat.google.com": "https://chat.googleapis.com/v1/spaces/…",
-    "teams.microsoft.com": "https://HOST.logic.azure.com/workflows/…",
+_NOT_WEBHOOKS = {
+    r"events\.pagerduty\.com(/v2/enqueue)?/?(\?|$)": "pagerduty://KEY@zkdash",
+    r"events\.eu\.pagerduty\.com(/v2/enqueue)?/?(\?|$)": "pagerduty://KEY@zkdash?region=eu",
+    r"api\.opsgenie\.com(/v2/alerts)?/?(\?|$)": "opsgenie://KEY",
+    r"api\.eu\.opsgenie\.com(/v2/alerts)?/?(\?|$)": "opsgenie://KEY?region=eu",
+    r"api\.atlassian\.com(/jsm/ops/[^?]*/alerts)?/?(\?|$)": "jira://KEY",
+    r"api\.telegram\.org(/(?!.*[?&]text=)|$)": "tgram://BOT_TOKEN/CHAT_ID",
+    r"slack\.com(/(?!.*[?&]text=)|$)": "https://hooks.slack.com/services/…",
+    r"chat\.google\.com(/|$)": "https://chat.googleapis.com/v1/spaces/…",
+    r"teams\.microsoft\.com(/|$)": "https://HOST.logic.azure.com/workflows/…",
 }
-"""APIs and websites of receivers that don't understand webhooks, by host, with what to write instead."""
+"""APIs and websites that reject zkdash's JSON, with what to write instead.
+
+Other paths of the same hosts accept any JSON, such as PagerDuty's /integration/KEY/enqueue.
+"""
+_WORKFLOW = re.compile(r"/paths/invoke.*[?&]sig=|//hooks\.slack(-gov)?\.com/(triggers|workflows)/")
+"""The whole URL of a workflow of Azure or Slack, which accepts any JSON."""
 
 
 class CloudEventMode(enum.StrEnum):
@@ -237,15 +243,39 @@ class WebhookSettings:
         return text.encode()
 
 
+def _check_address(reader: SectionReader, url: str) -> None:
+    """Note an error if the URL is known to reject zkdash's JSON, or a warning if the route insists on a webhook."""
+    parts = urlsplit(url)
+    address = parts._replace(scheme="", netloc=parts.hostname or "").geturl().removeprefix("//")
+
+    for pattern, replacement in _NOT_WEBHOOKS.items():
+        if not re.match(pattern, address):
+            continue
+        advice = f"this address doesn't understand webhooks: write url = {replacement}"
+        if reader.has("type"):
+            reader.document.warning(reader.section, "type", f"{advice}, without type")
+        else:
+            reader.error("url", advice)
+
+
+def _choose_notifier(reader: SectionReader, url: str) -> NotifierType:
+    """Return the notifier for the service behind the URL, unless the route asks for a webhook."""
+    webhook_options = {option.key for option in KIND.options if reader.has(option.key)} - _SHARED
+    if webhook_options or reader.has("type"):
+        return KIND
+    if _WORKFLOW.search(url) and service_of(url) is None:
+        return KIND  # somebody's own workflow, not one that posts to a chat
+    return notifier_for(url) or KIND
+
+
 def _read(reader: SectionReader) -> Any:
     reader.require("url", "set the URL: url = https://example.com/hook")
-    url = reader.read("url")
-    if not reader.has("template") and (pager := PAGERS.get(urlsplit(url or "").hostname or "")):
-        reader.error("url", f"this address doesn't understand webhooks: write url = {pager}")
-    # The shared options say how to write to the receiver.
-    own = {option.key for option in KIND.options if reader.has(option.key)} - _SHARED
-    kind = None if own or reader.has("type") or url is None else notifier_for(url)
-    if kind is not None and kind is not KIND:
+    url = reader.read("url") or ""
+    if not reader.has("template") and not reader.has("template_file"):
+        _check_address(reader, url)
+
+    kind = _choose_notifier(reader, url)
+    if kind is not KIND:
         return kind.read(SectionReader(reader.document, reader.section, (*options_of(AlertConfig), *kind.options)))
     if reader.document.section(reader.section).get("secret") == "" and not reader.has("secret_file"):
         reader.error("secret", "it is empty; leave it out to send without a signature")

@@ -17,6 +17,7 @@ import orjson
 from yarl import URL
 
 from zkdash.common import local_shortage
+from zkdash.common.bodies import BodyTooLarge, read_body
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import TimedCache
 from zkdash.zookeeper.addresses import resolve
@@ -224,12 +225,11 @@ async def _get(
     async with session.get(
         (url / name).with_host(ip), headers=headers, allow_redirects=False, server_hostname=sni, ssl=tls
     ) as reply:
-        body = bytearray()
-        async for chunk in reply.content.iter_any():
-            body += chunk
-            if len(body) > limit:
-                raise too_large(limit)
-    answer = url, reply.status, bytes(body)
+        try:
+            body = await read_body(reply, limit)
+        except BodyTooLarge:
+            raise too_large(limit) from None
+    answer = url, reply.status, body
     return _checked(*answer) if len(body) <= LOOP_BYTES else await asyncio.to_thread(_checked, *answer)
 
 

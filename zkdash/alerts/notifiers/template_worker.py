@@ -1,0 +1,37 @@
+"""A program that renders one template, for notifiers of others that start it as webhook.py of zkdash 1.0 did.
+
+It reads {"template": …, "values": …} from standard input, and prints {"text": …} or {"error": …}. New notifiers call
+`zkdash.alerts.notifiers.webhook.render`.
+"""
+
+from __future__ import annotations
+
+import json
+import resource
+import signal
+import sys
+
+from zkdash.alerts.notifiers.rendering import rendered
+from zkdash.common.worker import MEMORY_BYTES
+
+SECONDS = 2
+"""The limit of CPU time for a template."""
+
+
+def main() -> None:
+    resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES, MEMORY_BYTES))
+    resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    signal.setitimer(signal.ITIMER_PROF, SECONDS)
+
+    request = json.load(sys.stdin)
+    result = rendered(request["template"], request["values"])
+
+    if result.trouble:
+        json.dump({"error": result.trouble}, sys.stdout)
+    else:
+        json.dump({"text": result.text}, sys.stdout)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,35 @@
+"""Read the body of an HTTP response, up to a limit."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from aiohttp import ClientResponse
+
+
+class BodyTooLarge(ValueError):
+    """A body is larger than its limit."""
+
+    def __init__(self, received: bytearray, max_bytes: int) -> None:
+        super().__init__(f"the answer has more than {max_bytes:,} bytes")
+        self._received = received
+        self._max_bytes = max_bytes
+
+    @property
+    def beginning(self) -> bytes:
+        """The part of the body within the limit. It's only copied on demand, because that blocks the event loop."""
+        return bytes(self._received[: self._max_bytes])
+
+
+async def read_body(response: ClientResponse, max_bytes: int) -> bytes:
+    """Return the whole body, in however many pieces it arrives. The caller limits the time.
+
+    Raises BodyTooLarge as soon as more than `max_bytes` have arrived, and aiohttp.ClientError if the body is cut off.
+    """
+    body = bytearray()
+    async for piece in response.content.iter_any():
+        body += piece
+        if len(body) > max_bytes:
+            raise BodyTooLarge(body, max_bytes)
+    return bytes(body)

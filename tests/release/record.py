@@ -1,7 +1,7 @@
 """Record what this version promises and stores, before it's released: python -m tests.release.record
 
 The recordings of the newest version in tests/data/releases are opened or read with today's code, and saved for the
-version in zkdash/__init__.py. Tables that are new in this version get a row.
+version in zkdash/__init__.py. rows.py has the rows of new tables, and awkward.toml has further configurations.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ import sys
 import tarfile
 import tempfile
 from pathlib import Path
-from typing import Any
 
-from sqlalchemy import Integer, LargeBinary, Numeric, Table, insert, select
+from sqlalchemy import Table, delete, insert, select
 
 import zkdash
-from tests.release import promises
+from tests.release import awkward, promises
+from tests.release.rows import ROWS
 from tests.support.site import running_site
 from zkdash.config import load
 from zkdash.store import Store
@@ -53,6 +53,7 @@ def main() -> None:
         folder = Path(name)
         save(target / "store.sqlite.xz", upgraded(before / "store.sqlite.xz", folder / "zkdash.sqlite"))
         save(target / "values.json.xz", as_json(values(configurations, folder)))
+        save(target / "awkward.json.xz", as_json(awkward.record_cases(folder / "awkward")))
         (target / "interface.txt").write_text("\n".join(sorted(asyncio.run(interface(folder)))) + "\n")
     save(target / "openapi.json.xz", as_json(build()))
     save(target / "message.json.xz", (ROOT / "docs/schemas/message.json").read_bytes())
@@ -77,7 +78,7 @@ def as_json(value: object) -> bytes:
 
 
 def upgraded(recorded: Path, path: Path) -> bytes:
-    """Return a recorded store after an upgrade to today's tables, with at least one row in each."""
+    """Return a recorded store after an upgrade to today's tables, with rows in each."""
     path.write_bytes(lzma.decompress(recorded.read_bytes()))
     asyncio.run(upgrade(path))
     with contextlib.closing(sqlite3.connect(path)) as connection:
@@ -88,23 +89,21 @@ def upgraded(recorded: Path, path: Path) -> bytes:
 async def upgrade(path: Path) -> None:
     store = Store(f"sqlite:///{path}")
     await store.open()
-    async with store.begin() as connection:
-        for table in metadata.sorted_tables:
-            await fill(connection, table)
-    await store.close()
+    try:
+        async with store.begin() as connection:
+            for table in metadata.sorted_tables:
+                await fill(connection, table)
+    finally:
+        await store.close()
 
 
 async def fill(connection: Connection, table: Table) -> None:
-    """Add a row with a value in every column if the table is empty."""
-    if (await connection.execute(select(table).limit(1))).first() is None:
-        row = {column.name: example(column.type) for column in table.columns}
-        await connection.execute(insert(table), [row])
-
-
-def example(kind: Any) -> object:
-    if isinstance(kind, LargeBinary):
-        return b"1"
-    return 1 if isinstance(kind, Integer | Numeric) else "1"
+    """Put the rows of tests/release/rows.py into a table. Exits if it has none, and the recorded table is empty."""
+    if table.name in ROWS:
+        await connection.execute(delete(table))
+        await connection.execute(insert(table), ROWS[table.name])
+    elif (await connection.execute(select(table).limit(1))).first() is None:
+        sys.exit(f"the table {table.name} is empty, so it would test nothing: add rows to tests/release/rows.py")
 
 
 def values(configurations: Path, folder: Path) -> dict[str, dict[str, str]]:

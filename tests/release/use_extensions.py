@@ -1,0 +1,67 @@
+"""Use the notifier and the application in a folder: python -m tests.release.use_extensions FOLDER
+
+It's a process of its own, because zkdash looks for notifiers and applications only once. It sends a message through
+the route in FOLDER/zkdash.conf, and prints the page of the application.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import jinja2
+
+from zkdash.alerts import notifiers
+from zkdash.apps import systems
+
+
+def install(folder: Path) -> None:
+    """Let zkdash find the files in the folder, as if they were among its own."""
+    (folder / "zkdash/alerts/notifiers/template_worker.py").symlink_to(
+        Path(notifiers.__path__[0], "template_worker.py")
+    )
+    notifiers.__path__.append(str(folder / "zkdash/alerts/notifiers"))
+    systems.__path__.append(str(folder / "zkdash/apps/systems"))
+
+
+async def notify(folder: Path) -> None:
+    from tests.support.messages import NOW, delivery, message
+    from zkdash.config import load
+
+    (route,) = load([folder / "zkdash.conf"], {"HOME": str(folder)}, ["prod=zk1:2181"]).alerts
+    result = await notifiers.send(delivery(message()), route, NOW)
+    assert not result.error, result
+
+
+async def render_application(folder: Path) -> str:
+    from tests.support.models import statuses_of
+    from tests.support.replay import Captured
+    from zkdash.web.components.applications import url_of
+    from zkdash.web.core.rendering import environment, fragment
+
+    znodes = (
+        Captured("/shop", b"", 0, 1, 2),
+        Captured("/shop/manager", b"", 0, 1, 0),
+        Captured("/shop/tills", b"", 0, 1, 1),
+        Captured("/shop/tills/north", b'{"port": 7001}', 1, 1, 0),
+    )
+    (status,) = await statuses_of(znodes, "shop")
+
+    environment().loader = jinja2.ChoiceLoader([environment().loader, jinja2.FileSystemLoader(folder / "templates")])
+    cluster = SimpleNamespace(name="prod", label="Production", status=SimpleNamespace(state="CONNECTED"))
+    return fragment(
+        "apps/_application.html", cluster=cluster, application=status, model=status.model, path="", url=url_of
+    )
+
+
+def main() -> None:
+    folder = Path(sys.argv[1])
+    install(folder)  # before anything is imported that lists the notifiers or applications
+    asyncio.run(notify(folder))
+    sys.stdout.write(asyncio.run(render_application(folder)))
+
+
+if __name__ == "__main__":
+    main()

@@ -16,16 +16,19 @@ from zkdash.config import load
 from zkdash.config.ini import ConfigError, ConfigProblem
 from zkdash.config.web import MaskingConfig
 from zkdash.ensemble.facts import facts_of
+from zkdash.sessions.known import KnownSessions
 from zkdash.znodes.formats.registry import body, detect
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import rules_of
 from zkdash.znodes.patterns import MAX_CHARS
 from zkdash.zookeeper import InvalidPath, InvalidReply, paths
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
-from zkdash.zookeeper.admin.answers import connections, ephemerals, json_of, watchers
-from zkdash.zookeeper.admin.stats import of_mntr, of_monitor, of_server_stats, of_srvr
+from zkdash.zookeeper.admin.answers import connections, ephemerals, json_of, max_client_connections, watchers
+from zkdash.zookeeper.admin.sessions import parse_connected_sessions, parse_expired_count, parse_expiry_times
+from zkdash.zookeeper.admin.stats import of_mntr, of_monitor, of_server_stats, of_srvr, version_in
 from zkdash.zookeeper.frontier import Frontier
-from zkdash.zookeeper.protocol import GetAllChildrenNumber, MultiRead
+from zkdash.zookeeper.observer import servers_in
+from zkdash.zookeeper.protocol import UNSIGNED_64, GetAllChildrenNumber, MultiRead
 
 _LOOP = asyncio.new_event_loop()
 SESSION = 0x100000000000001
@@ -71,6 +74,8 @@ def words(data: bytes) -> None:
     """Parse a server's answers to four-letter words."""
     for found in (of_srvr(data), of_mntr(data)):
         assert found is None or all(map(math.isfinite, found.metrics.values()))
+    version_in(data.decode(errors="replace"))
+    servers_in(data.decode(errors="replace"))
     for command in Command:
         _told(CommandAnswer("s", command, Transport.WORD, data, 0))
 
@@ -89,6 +94,12 @@ def _told(answer: CommandAnswer) -> None:
     list(connections(answer))
     ephemerals(answer, SESSION)
     watchers(answer, "/a")
+    max_client_connections(answer)
+    parse_expired_count(answer)
+
+    session_ids = [*parse_expiry_times(answer), *(session.id for session in parse_connected_sessions(answer))]
+    assert all(0 <= session_id <= UNSIGNED_64 for session_id in session_ids)
+    KnownSessions().add([answer, answer], 0)
 
 
 def jute(data: bytes) -> None:

@@ -38,8 +38,8 @@ from zkdash.recorder.writers import Writers
 from zkdash.store import Store, znode_changes
 from zkdash.store.rows import Row
 from zkdash.znodes.masking.rules import MaskingRules
+from zkdash.zookeeper.admin.stats import version_in
 from zkdash.zookeeper.container import ClusterContainer
-from zkdash.zookeeper.features import version_in
 
 MakeProcess = Callable[..., ZkDashProcess]
 CONFIG = """\

@@ -15,8 +15,9 @@ from tests.support.until import until
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper import features
+from zkdash.zookeeper.admin.stats import version_in
 from zkdash.zookeeper.bulk_reads import BulkReads
-from zkdash.zookeeper.features import NONE, Features, version_in
+from zkdash.zookeeper.features import NONE, Features
 from zkdash.zookeeper.protocol import (
     AddWatch,
     GetAllChildrenNumber,

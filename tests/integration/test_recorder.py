@@ -23,7 +23,7 @@ from tests.support.forked import run_zkdash
 from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.zookeeper.features import version_in
+from zkdash.zookeeper.admin.stats import version_in
 
 MakeProcess = Callable[..., ZkDashProcess]
 

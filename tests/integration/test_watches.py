@@ -16,8 +16,8 @@ from tests.support.reading import reading
 from tests.support.txnlog import written_since
 from tests.support.until import until
 from tests.support.zookeeper import ZooKeeperServer
+from zkdash.zookeeper.admin.stats import version_in
 from zkdash.zookeeper.container import watch
-from zkdash.zookeeper.features import version_in
 from zkdash.zookeeper.protocol import WatchMode
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
 from zkdash.zookeeper.states import Connected, Signal

@@ -17,7 +17,7 @@ from tests.support.reading import reading
 from tests.support.scripted_server import Wire, scripted_server
 from tests.support.until import until
 from zkdash.zookeeper import InvalidReply, ReplyTooLarge
-from zkdash.zookeeper.features import version_in
+from zkdash.zookeeper.admin.stats import version_in
 from zkdash.zookeeper.frames import FRAMES_A_TURN, Frames
 from zkdash.zookeeper.frontier import CHILDREN, Frontier
 from zkdash.zookeeper.protocol import (

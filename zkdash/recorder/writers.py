@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping
@@ -13,6 +14,7 @@ from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper.admin import Command, CommandAnswer
 from zkdash.zookeeper.admin.answers import ClientConnection, connections
+from zkdash.zookeeper.admin.commands import LOOP_BYTES
 from zkdash.zookeeper.container import ClusterContainer
 
 REST_SHARE = 10.0
@@ -70,7 +72,11 @@ class Writers:
         self.gaps = gaps_of(members, answers)
         took_s = time.monotonic() - began
         self._rests_until = began + took_s + min(REST_SHARE * took_s, MAX_REST_S)
-        listed = [link for answer in answers if isinstance(answer, CommandAnswer) for link in connections(answer)]
+
+        listed: list[ClientConnection] = []
+        for answer in answers:
+            if isinstance(answer, CommandAnswer):
+                listed += await _parse_connections(answer)
         if listed:
             self._clients_before, self._clients = self._clients, {link.session: link.client for link in listed}
             self._clients_until = time.monotonic() + CLIENTS_S
@@ -117,3 +123,9 @@ def top_writers(writes: Iterable[tuple[str, str, str, int]], most: int) -> list[
         by_client[client.rpartition(":")[0]][place, of_parent or operation == Operation.CHILDREN] += number
     writers = [Writer(client, places.total(), *places.most_common(1)[0][0]) for client, places in by_client.items()]
     return sorted(writers, key=lambda writer: (-writer.writes, writer.client))[:most]
+
+
+async def _parse_connections(answer: CommandAnswer) -> tuple[ClientConnection, ...]:
+    if len(answer.body) <= LOOP_BYTES:
+        return connections(answer)
+    return await asyncio.to_thread(connections, answer)

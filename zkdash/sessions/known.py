@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.common.spans import DAY_MS
-from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
-from zkdash.zookeeper.admin.answers import all_ephemerals, connections, json_of, mapping
+from zkdash.zookeeper.admin import Command, CommandAnswer
+from zkdash.zookeeper.admin.answers import all_ephemerals
+from zkdash.zookeeper.admin.sessions import EXPIRED as EXPIRED
+from zkdash.zookeeper.admin.sessions import (
+    is_complete_list,
+    parse_connected_sessions,
+    parse_expired_count,
+    parse_expiry_times,
+)
 from zkdash.zookeeper.observer import Transaction
-from zkdash.zookeeper.protocol import OWN_MS, UNSIGNED_64
+from zkdash.zookeeper.protocol import OWN_MS
 
 KEPT_MS = 600_000
 """How long sessions are remembered after their end."""
@@ -26,18 +32,10 @@ CLOCK_MS = 1000
 """How exact the times are that a four-letter word shows."""
 ANY_LEADER = "leader"
 """Whichever server leads, as its transactions and its times of expiry show."""
-EXPIRED = "stale_sessions_expired"
-"""The leader's counter of the sessions that have expired, since ZooKeeper 3.6."""
 NEARLY_ALL = 0.9
 """Sessions that seem to have expired after an election are only reported if the leader has counted this share."""
 MOST_MOVES = 4
 """How many earlier servers of a session are remembered, besides the last one."""
-_CONNECTION = re.compile(
-    r"^ ?/?([^(\s]+):\d+(?:\[\w+\])?\((?:queued=\d+,)?recved=(\d+),sent=\d+,sid=0x(\w+),.*?,to=(\d+)", re.MULTILINE
-)
-"""A line of `cons`. This is five times as fast as reading all fields."""
-_EXPIRING = re.compile(r"^\d+ expire at .*?(\d+):(\d+):(\d+).*\n((?:\t0x\w+\n)+)", re.MULTILINE)
-"""The sessions in `dump` that expire together, with the time."""
 
 
 @dataclass(slots=True, eq=False)
@@ -183,43 +181,35 @@ class KnownSessions:
                 self._compare(answer)
             elif answer.command is Command.CONS:
                 self._connected(answer, asked_at)
-            elif total := re.search(rf"{EXPIRED}\W+(\d+)".encode(), answer.body):  # faster than a full parse
-                self.count_expired(answer.server, int(total[1]), answer.at)
+            elif (total := parse_expired_count(answer)) is not None:
+                self.count_expired(answer.server, total, answer.at)
         self._forget(asked_at)
 
     def _connected(self, answer: CommandAnswer, asked_at: int) -> None:
         self.answered({answer.server: answer.at})
         self._listed[answer.server] = asked_at
-        listed: Iterable[tuple[str, int, int, int]]
-        if answer.way is Transport.WORD:
-            lines = _CONNECTION.findall(answer.body.decode(errors="replace"))
-            listed = ((host, int(received), int(id, 16), int(timeout)) for host, received, id, timeout in lines)
-        else:
-            listed = (
-                (link.client.rpartition(":")[0], link.received or 0, link.session, link.session_timeout_ms or 0)
-                for link in connections(answer)
-            )
-        for address, received, id, timeout in listed:
-            if timeout % 100 == OWN_MS:
-                self._own_timeout = timeout
-                self._own[id] = asked_at
+        for connected in parse_connected_sessions(answer):
+            if connected.timeout_ms % 100 == OWN_MS:
+                self._own_timeout = connected.timeout_ms
+                self._own[connected.id] = asked_at
                 continue
-            session = self._get(id)
+            session = self._get(connected.id)
             if session.server != answer.server:
                 if session.server:
                     session.left = (*session.left[-MOST_MOVES:], (session.server, asked_at))
                 else:
-                    self._homes.setdefault(id >> 56, Counter())[answer.server] += 1
+                    self._homes.setdefault(connected.id >> 56, Counter())[answer.server] += 1
                 session.server = answer.server
-                session.address = sys.intern(address.rpartition("/")[2].strip("[]"))
-            elif session.listed is not None and received > session.received:
+                session.address = sys.intern(connected.address)
+            elif session.listed is not None and connected.received > session.received:
                 session.heard = session.listed
             session.first = session.first or asked_at
-            session.timeout = session.timeout or timeout
-            session.listed, session.received, session.closed = asked_at, received, None
-        # A server that stops while it answers a four-letter word lists only some.
-        is_complete = answer.way is Transport.ADMIN or answer.body.endswith(b"\n\n")
-        for session in list(self.by_id.values()) if is_complete else ():
+            session.timeout = session.timeout or connected.timeout_ms
+            session.listed, session.received, session.closed = asked_at, connected.received, None
+
+        if not is_complete_list(answer):
+            return
+        for session in list(self.by_id.values()):
             if session.server == answer.server and session.closed is None and session.listed != asked_at:
                 session.closed = asked_at
 
@@ -268,7 +258,7 @@ class KnownSessions:
         A client that's alive moves this time on with every ping. So a session that has gone although its time had moved
         lately was closed, and the others have expired.
         """
-        due, at, before, last = dict(_deadlines(answer)), answer.at, self._dump, self._due
+        due, at, before, last = parse_expiry_times(answer), answer.at, self._dump, self._due
         if not due:
             return  # it's no leader, or a new one that isn't ready
         if before is not None and answer.way is not before.way:  # AdminServer and four-letter words show other clocks
@@ -356,14 +346,3 @@ class KnownSessions:
 
     def _get(self, id: int) -> Session:
         return self.by_id.get(id) or self.by_id.setdefault(id, Session(id))
-
-
-def _deadlines(answer: CommandAnswer) -> Iterable[tuple[int, int]]:
-    """Yield each session with the time (ms) when it would expire, by some clock of the leader."""
-    if answer.way is Transport.ADMIN:
-        for time, ids in mapping(json_of(answer).get("expiry_time_to_session_ids")).items():
-            yield from ((id & UNSIGNED_64, int(time)) for id in ids)
-    else:
-        for hours, minutes, seconds, ids in _EXPIRING.findall(answer.body.decode(errors="replace")):
-            when = 1000 * (3600 * int(hours) + 60 * int(minutes) + int(seconds))
-            yield from ((int(id, 16), when) for id in ids.split())

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 import struct
 import time
 from dataclasses import dataclass
@@ -20,6 +19,7 @@ from kazoo.protocol.serialization import CloseInstance, Connect, ReplyHeader
 
 from zkdash.common.log import get_logger
 from zkdash.zookeeper.admin import CommandError, four_letter
+from zkdash.zookeeper.admin.stats import version_in
 from zkdash.zookeeper.frames import Frames
 from zkdash.zookeeper.protocol import AddWatch, GetAllChildrenNumber, MultiRead, WatchMode
 
@@ -42,7 +42,6 @@ TRY_SESSION_MS = 4000
 WORDS = ("srvr", "mntr")
 TRIED: tuple[Any, ...] = (MultiRead(()), GetAllChildrenNumber("/"), AddWatch("/", WatchMode.PERSISTENT))
 """The requests to try, in the order of the attributes of Features."""
-VERSION = re.compile(r"^(?:Zookeeper version: |zk_version\t)(\d+)\.(\d+)(?:\.(\d+))?", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,14 +54,6 @@ class Features:
 
 
 NONE = Features(False, False, False)
-
-
-def version_in(answer: str) -> tuple[int, int, int] | None:
-    """Return the version from an answer to srvr or mntr. None if there is none: the server isn't serving, doesn't allow
-    the command, or isn't Apache ZooKeeper.
-    """
-    match = VERSION.search(answer)
-    return (int(match[1]), int(match[2]), int(match[3] or 0)) if match else None
 
 
 class FeatureFinder:

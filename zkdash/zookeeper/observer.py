@@ -13,13 +13,13 @@ from __future__ import annotations
 
 import asyncio
 import random
-import re
 import ssl
 import struct
 from collections.abc import AsyncGenerator, Collection, Iterator
 from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
+import re2
 from kazoo.exceptions import AuthFailedError, KazooException
 
 from zkdash.config.clusters import tls_context
@@ -50,7 +50,7 @@ PROTOCOL_VERSION = 0x10000
 NO_EPOCH = struct.pack(">i", -1)
 COUNTER = (1 << 32) - 1
 """The mask for the lower half of a zxid, which counts a leader's transactions. The upper half is the leader's epoch."""
-_SERVER = re.compile(r"^server\.(\d+)=(?:\[([^]]+)\]|([^:;|\s]+)):(\d+)", re.MULTILINE)
+_SERVER = re2.compile(r"(?m)^server\.(\d{1,19})=(?:\[([^]\n]+)\]|([^:;|\s]+)):(\d{1,5})\b")
 _ABOUT = struct.Struct(">qiq")
 """The observer's id, the protocol version, and the version of the configuration that it knows."""
 _PACKET = struct.Struct(">iqi")

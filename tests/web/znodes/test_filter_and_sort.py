@@ -11,7 +11,7 @@ from kazoo.client import KazooClient
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.znode_pages import ROOT, links, page
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.zookeeper.features import version_in
+from zkdash.zookeeper.admin.stats import version_in
 
 NAMES = re.compile(r'<th scope="row"[^>]*><a[^>]*>([^<]*)</a>')
 

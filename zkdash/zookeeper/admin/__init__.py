@@ -1,7 +1,8 @@
 """Admin commands: which ones zkdash may send, their answers, and the reasons for failures. Pure.
 
-`commands.py` sends them to AdminServer or as four-letter words. `stats.py` parses a server's status and metrics, and
-`answers.py` its lists of connections, sessions and watches.
+`commands.py` sends them to AdminServer or as four-letter words. `stats.py` parses a server's status and metrics,
+`answers.py` its lists of connections, ephemeral znodes and watches, and `sessions.py` what it says about sessions.
+Nothing here uses Python's `re`, which can take minutes for a few kB while no other thread runs.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ ZooKeeperServerConf; ClickHouse Keeper's KeeperTCPHandler.dumpStats.
 
 from __future__ import annotations
 
-import re
+import io
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -22,7 +22,9 @@ MAX_LINE_BYTES = 4096
 _MAX_NUMBER_DIGITS = 20
 MAX_MOMENT_MS = 253_402_300_799_999
 """The end of the year 9999."""
-_LIMIT = re.compile(rb"^maxClientCnxns=(\d{1,9})\s*$", re.MULTILINE)
+MAX_ADDRESS_CHARS = 200
+_MAX_HEX_DIGITS = 16
+_HEX_DIGITS = b"0123456789abcdef"
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,13 +75,14 @@ def all_ephemerals(answer: CommandAnswer) -> Iterator[tuple[int, str]]:
     """Parse an answer to `dump`. Yield the unsigned session id and the path of each ephemeral znode."""
     if answer.way is Transport.WORD:
         for head, lines in _paragraphs(answer.body.partition(EPHEMERALS)[2]):
-            session = _hex(head.strip().removesuffix(b":"))
+            session = parse_hex(head.strip().removesuffix(b":"))
             if session is not None:
                 yield from ((session, line.decode(errors="replace")) for line in lines)
         return
     for key, paths in mapping(json_of(answer).get("session_id_to_ephemeral_paths")).items():
-        if re.fullmatch(r"-?[0-9]{1,20}", key):
-            yield from ((int(key) & UNSIGNED_64, path) for path in _list(paths) if isinstance(path, str))
+        session = parse_integer(key)
+        if session is not None:
+            yield from ((session & UNSIGNED_64, path) for path in _list(paths) if isinstance(path, str))
 
 
 def watchers(answer: CommandAnswer, path: str) -> tuple[int, ...]:
@@ -97,7 +100,7 @@ def _watches(answer: CommandAnswer) -> Iterator[tuple[str, int]]:
     if answer.way is Transport.WORD:
         for head, lines in _paragraphs(answer.body):
             path = head.decode(errors="replace")
-            yield from ((path, session) for line in lines if (session := _hex(line.strip())) is not None)
+            yield from ((path, session) for line in lines if (session := parse_hex(line.strip())) is not None)
         return
     for path, sessions in mapping(json_of(answer).get("path_to_session_ids")).items():
         yield from ((path, session & UNSIGNED_64) for session in _list(sessions) if is_whole(session))
@@ -106,13 +109,15 @@ def _watches(answer: CommandAnswer) -> Iterator[tuple[str, int]]:
 def _paragraphs(body: bytes) -> Iterator[tuple[bytes, list[bytes]]]:
     """Yield each heading with the indented lines below it, without their tab."""
     head, lines = b"", list[bytes]()
-    for line in body.split(b"\n")[:-1]:  # skip the last line if it's incomplete, because it may contain half a path
+    for line in io.BytesIO(body):
+        if not line.endswith(b"\n"):
+            break  # it may contain half a path
         if line.startswith(b"\t"):
-            lines.append(line[1:])
+            lines.append(line[1:-1])
             continue
         if lines:
             yield head, lines
-        head, lines = line, []
+        head, lines = line[:-1], []
     if lines:
         yield head, lines
 
@@ -122,16 +127,16 @@ def _connections_of_text(body: bytes, mark: bytes) -> Iterator[ClientConnection]
 
     ClickHouse Keeper's lines have neither the slash nor the [1].
     """
-    for line in body.split(b"\n"):
+    for line in io.BytesIO(body):
         if mark not in line or len(line) > MAX_LINE_BYTES:
             continue
         client, _, rest = line.decode(errors="replace").strip().partition("(")
         fields = dict(part.split("=", 1) for part in rest.removesuffix(")").split(",") if "=" in part)
-        session = _hex(fields.get("sid", "").encode(errors="replace"))
+        session = parse_hex(fields.get("sid", "").encode(errors="replace"))
         if session:
             yield ClientConnection(
                 session=session,
-                client=_client(re.sub(r"\[[0-9a-f]+\]$", "", client)),
+                client=_client(_remove_interest_flags(client)),
                 since=_moment(fields.get("est")),
                 session_timeout_ms=_number(fields.get("to")),
                 last_operation=_operation(fields.get("lop")),
@@ -139,7 +144,7 @@ def _connections_of_text(body: bytes, mark: bytes) -> Iterator[ClientConnection]
                 received=_number(fields.get("recved")),
                 sent=_number(fields.get("sent")),
                 last_latency_ms=_number(fields.get("llat")),
-                last_zxid=_hex(fields.get("lzxid", "").encode(errors="replace")),
+                last_zxid=parse_hex(fields.get("lzxid", "").encode(errors="replace")),
             )
 
 
@@ -182,7 +187,12 @@ def _list(value: object) -> list[Any]:
 
 def _client(text: str) -> str:
     """Remove the host name from an address in Java's format: "host/10.0.0.1:4711" becomes "10.0.0.1:4711"."""
-    return text.rpartition("/")[2][:200]
+    return text.rpartition("/")[2][:MAX_ADDRESS_CHARS]
+
+
+def _remove_interest_flags(client: str) -> str:
+    """Remove the state of the socket: "10.0.0.1:4711[1]" becomes "10.0.0.1:4711"."""
+    return client.rpartition("[")[0] if client.endswith("]") else client
 
 
 def _operation(value: object) -> str:
@@ -207,13 +217,29 @@ def is_whole(value: object) -> TypeGuard[int]:
     return isinstance(value, int) and not isinstance(value, bool)
 
 
-def _hex(text: bytes) -> int | None:
-    return int(text, 16) if re.fullmatch(rb"0x[0-9a-f]{1,16}", text) else None
+def parse_integer(text: str) -> int | None:
+    """Parse a decimal number of up to 20 digits, which may be negative; None if it's invalid."""
+    digits = text.removeprefix("-")
+    if len(digits) > _MAX_NUMBER_DIGITS or not digits.isascii() or not digits.isdigit():
+        return None
+    return int(text)
+
+
+def parse_hex(text: bytes) -> int | None:
+    """Parse a number of up to 64 bits such as b"0x1f"; None if it's invalid."""
+    digits = text[2:]
+    if not text.startswith(b"0x") or not 0 < len(digits) <= _MAX_HEX_DIGITS or digits.strip(_HEX_DIGITS):
+        return None
+    return int(digits, 16)
 
 
 def max_client_connections(answer: CommandAnswer) -> int | None:
     """Return a server's limit of connections per client address: 0 means no limit, None means unknown."""
     if answer.way is Transport.ADMIN:
         return _number(json_of(answer).get("max_client_cnxns"))
-    match = _LIMIT.search(answer.body)
-    return int(match[1]) if match else None
+
+    for line in io.BytesIO(answer.body):
+        name, _, value = line.partition(b"=")
+        if name == b"maxClientCnxns":
+            return _number(value.strip().decode(errors="replace"))
+    return None

@@ -9,9 +9,10 @@ from __future__ import annotations
 import asyncio
 import calendar
 import contextlib
-import re
 import ssl
 import time
+
+import re2
 
 from zkdash.zookeeper.handshake import answer_to, client_hello
 
@@ -19,7 +20,7 @@ ANSWER_S = 2.0
 _IMPOSSIBLE = b"\x16\x03\x01\xff\xff"
 _HANDSHAKE, _ALERT, _CERTIFICATE = 22, 21, 11
 """Types of records, and of messages in a handshake (RFC 5246)."""
-_TIMES = re.compile(rb"\x17\x0d(\d{12})Z|\x18\x0f(\d{14})Z")
+_TIMES = re2.compile(rb"\x17\x0d(\d{12})Z|\x18\x0f(\d{14})Z")
 """UTCTime and GeneralizedTime in DER. The second time in a certificate is its expiry."""
 
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 import functools
 import heapq
 import math
-import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+import re2
+
 from zkdash.zookeeper.admin import PathLoad
-from zkdash.zookeeper.admin.answers import MAX_LINE_BYTES, is_whole
+from zkdash.zookeeper.admin.answers import MAX_LINE_BYTES, is_whole, parse_hex, parse_integer
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
 MAX_METRICS = 2000
@@ -29,9 +30,10 @@ _USED = ("zk_cnt_", "zk_sum_", "zk_read_", "zk_write_")  # averages since the se
 MAX_PATHS = 1000
 """The maximum number of top-level znodes per server whose load is kept: those with the most requests."""
 # How servers with Prometheus as their metrics provider report the heap: until 3.9, and from 3.10 on.
-_HEAP = re.compile(r'jvm_memory_(?:bytes_(used|max)|(used|max)_bytes)\{area="heap"\}')
-_VERSION = re.compile(r"\s*v?(\d{1,6}(?:\.\d{1,6}){1,3}(?:-(?:alpha|beta|rc)[\w.-]{0,8})?)", re.ASCII)
-_NAME = re.compile(rf"[A-Za-z0-9_.:-]{{1,{MAX_NAME}}}", re.ASCII)
+_HEAP = re2.compile(r'jvm_memory_(?:bytes_(used|max)|(used|max)_bytes)\{area="heap"\}')
+_VERSION = re2.compile(r"\s*v?(\d{1,6}(?:\.\d{1,6}){1,3}(?:-(?:alpha|beta|rc)[\w.-]{0,8})?)")
+_NAME = re2.compile(rf"[A-Za-z0-9_.:-]{{1,{MAX_NAME}}}")
+_ZOOKEEPER_VERSION = re2.compile(r"(?m)^(?:Zookeeper version: |zk_version\t)(\d{1,6})\.(\d{1,6})(?:\.(\d{1,6}))?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,8 +154,16 @@ _OF_STATS = {"num_alive_client_connections": "num_alive_connections"}
 
 def version_of(text: object) -> str:
     """Return "3.8.4" for "3.8.4-9316c2a7…, built on 2024-02-12 22:16 UTC"; "" if there is no version."""
-    match = _VERSION.match(text) if isinstance(text, str) else None
+    match = _VERSION.match(text[:_LONGEST_LINE]) if isinstance(text, str) else None
     return match[1] if match else ""
+
+
+def version_in(answer: str) -> tuple[int, int, int] | None:
+    """Return the version from an answer to srvr or mntr. None if there is none: the server isn't serving, doesn't allow
+    the command, or isn't Apache ZooKeeper.
+    """
+    match = _ZOOKEEPER_VERSION.search(answer)
+    return (int(match[1]), int(match[2]), int(match[3] or 0)) if match else None
 
 
 def _of_monitor(
@@ -239,4 +249,7 @@ def _decimal(text: str) -> float | None:
 
 def _zxid(text: str) -> int | None:
     """Parse a hexadecimal number, or ClickHouse Keeper's decimal one."""
-    return int(text, 0) if re.fullmatch(r"0x[0-9a-f]{1,16}|[1-9][0-9]{0,18}|0", text) else None
+    if text.startswith("0x"):
+        return parse_hex(text.encode())
+    zxid = parse_integer(text)
+    return zxid if zxid is not None and 0 <= zxid <= UNSIGNED_64 else None

@@ -1,0 +1,154 @@
+"""Parse what `cons`, `dump` and `mntr` say about sessions. Pure.
+
+These answers arrive every few seconds, so only the fields that are needed are read. The time is linear in their size.
+
+Sources: ZooKeeper's ServerCnxn.dumpConnectionInfo, ExpiryQueue.dump and Commands; ClickHouse Keeper's
+KeeperTCPHandler.dumpStats.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from zkdash.zookeeper.admin import CommandAnswer, Transport
+from zkdash.zookeeper.admin.answers import (
+    MAX_ADDRESS_CHARS,
+    MAX_LINE_BYTES,
+    connections,
+    is_whole,
+    json_of,
+    mapping,
+    parse_integer,
+)
+from zkdash.zookeeper.protocol import UNSIGNED_64
+
+EXPIRED = "stale_sessions_expired"
+"""The leader's counter of the sessions that have expired, since ZooKeeper 3.6."""
+MAX_SESSIONS = 500_000
+"""A `dump` with more sessions is invalid. A real one with so many is too large to be received."""
+MAX_TIMEOUT_MS = (1 << 31) - 1
+_MAX_ID_LINE_BYTES = len(b"\t0x0123456789abcdef\n")
+_MAX_COUNTER_BYTES = 40
+_END_OF_SESSIONS = b"ephemeral nodes dump:\n"
+
+
+@dataclass(slots=True)  # a frozen one takes four times as long to create
+class ConnectedSession:
+    """A session in a server's list of connections. `address` has no port. `received` counts the client's packets."""
+
+    id: int
+    address: str
+    received: int
+    timeout_ms: int
+
+
+def parse_connected_sessions(answer: CommandAnswer) -> Iterator[ConnectedSession]:
+    """Parse an answer to `cons`, several times as fast as `connections`. Invalid entries are skipped."""
+    if answer.way is Transport.WORD:
+        yield from filter(None, map(_parse_connection_line, io.BytesIO(answer.body)))
+        return
+
+    for connection in connections(answer):
+        yield ConnectedSession(
+            id=connection.session,
+            address=connection.client.rpartition(":")[0].strip("[]"),
+            received=connection.received or 0,
+            timeout_ms=min(connection.session_timeout_ms or 0, MAX_TIMEOUT_MS),
+        )
+
+
+def _parse_connection_line(line: bytes) -> ConnectedSession | None:
+    """Parse " /10.0.0.7:45946[1](queued=0,recved=4,sent=3,sid=0x1,lop=PING,est=17,to=6000,…)"."""
+    if len(line) > MAX_LINE_BYTES or not line.endswith(b"\n"):
+        return None
+
+    start, _, counters = line.partition(b"recved=")
+    try:
+        received, _, session, _, _, timeout = counters.split(b",", 6)[:6]
+        session_id = int(session.removeprefix(b"sid="), 16)
+        timeout_ms = int(timeout.removeprefix(b"to=").removesuffix(b")\n"))
+        packets = int(received)
+    except ValueError:
+        return None
+    if not 0 < session_id <= UNSIGNED_64 or not 0 <= timeout_ms <= MAX_TIMEOUT_MS:
+        return None
+
+    address = start.rpartition(b":")[0].rpartition(b"/")[2].strip(b" []")
+    return ConnectedSession(session_id, address[:MAX_ADDRESS_CHARS].decode("ascii", "replace"), packets, timeout_ms)
+
+
+def is_complete_list(answer: CommandAnswer) -> bool:
+    """Return whether an answer to `cons` is whole. A server that stops while it answers a word lists only some."""
+    return answer.way is Transport.ADMIN or answer.body.endswith(b"\n\n")
+
+
+def parse_expiry_times(answer: CommandAnswer) -> dict[int, int]:
+    """Parse an answer to `dump`. Return when each session would expire (ms), by some clock of the leader.
+
+    The result is empty if the server isn't the leader, and also if a part of the list is invalid: the sessions in that
+    part would seem to have ended.
+    """
+    try:
+        if answer.way is Transport.ADMIN:
+            return _parse_expiry_json(answer)
+        return _parse_expiry_text(answer.body)
+    except ValueError:
+        return {}
+
+
+def _parse_expiry_json(answer: CommandAnswer) -> dict[int, int]:
+    expiry_times = {}
+    for key, session_ids in mapping(json_of(answer).get("expiry_time_to_session_ids")).items():
+        expires_at = parse_integer(key)
+        if expires_at is None or not isinstance(session_ids, list) or not all(map(is_whole, session_ids)):
+            raise ValueError("not a time with its sessions")
+        if len(expiry_times) + len(session_ids) > MAX_SESSIONS:
+            raise ValueError("too many sessions")
+
+        for session_id in session_ids:
+            expiry_times[session_id & UNSIGNED_64] = expires_at
+    return expiry_times
+
+
+def _parse_expiry_text(body: bytes) -> dict[int, int]:
+    """Parse headings such as "2 expire at Sun Nov 22 18:04:10 UTC 2026:", each followed by lines with an id."""
+    expiry_times: dict[int, int] = {}
+    expires_at = None
+    for line in io.BytesIO(body):
+        if line.startswith(b"\t0x"):
+            if expires_at is None or len(line) > _MAX_ID_LINE_BYTES or len(expiry_times) >= MAX_SESSIONS:
+                raise ValueError("a session without a time, an invalid id, or too many sessions")
+            expiry_times[int(line, 16)] = expires_at
+        elif line == _END_OF_SESSIONS:
+            break
+        else:
+            expires_at = _parse_time_of_day(line)
+    return expiry_times
+
+
+def _parse_time_of_day(heading: bytes) -> int | None:
+    """Return the time of day (ms) in a heading of sessions; None for other lines. Raises ValueError."""
+    _, mark, date = heading[:MAX_LINE_BYTES].partition(b" expire at ")
+    if not mark:
+        return None
+
+    _weekday, _month, _day, time_of_day, _ = date.split(maxsplit=4)
+    hours, minutes, seconds = map(int, time_of_day.split(b":"))
+    if not (0 <= hours < 24 and 0 <= minutes < 60 and 0 <= seconds <= 60):
+        raise ValueError("not a time of day")
+    return 1000 * (3600 * hours + 60 * minutes + seconds)
+
+
+def parse_expired_count(answer: CommandAnswer) -> int | None:
+    """Parse an answer to `mntr`, which may have megabytes, for the counter EXPIRED alone; None if it's missing."""
+    name = f'"{EXPIRED}"' if answer.way is Transport.ADMIN else f"\nzk_{EXPIRED}\t"
+    start = answer.body.find(name.encode())
+    if start < 0:
+        return None
+
+    start += len(name)
+    text = answer.body[start : start + _MAX_COUNTER_BYTES].decode("ascii", "replace").lstrip(" :")
+    number = text.partition("\n")[0].partition(",")[0].rstrip(" \r}")
+    return parse_integer(number.removesuffix(".0"))  # the metrics provider for Prometheus writes fractions

@@ -1,12 +1,17 @@
 """Run functions that handle data of others in processes with limits of CPU time, memory and output.
 
-If such a function does something wrong, only its result is missing: its process ends, and starts again for the next
-one. Processes start when they are first needed, and end with zkdash.
+If such a function does something wrong, only its result is missing. Processes start when they are first needed, and
+end with zkdash.
+
+The size of data doesn't tell how long it takes. So each function first gets a short time, and if that isn't enough, it
+starts again in the queue of slow ones. Slow functions can't take all processes, so quick ones never wait for them.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import enum
 import os
 import pickle
 import resource
@@ -14,37 +19,164 @@ import signal
 import socket
 import subprocess
 import sys
+import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from multiprocessing.connection import Connection
 from queue import LifoQueue
+from threading import Semaphore
+from types import FrameType
 from typing import Any, TypeVar, cast
 
-from zkdash.common.log import get_logger
+from zkdash.common.log import RepeatedWarning, get_logger
 
 L = get_logger(__name__)
 T = TypeVar("T")
-PROCESSES = 2
+PROCESSES = 4
+SLOW_PROCESSES = 2
+"""How many of the processes may run slow functions at the same time."""
 SECONDS = 8
 """The limit of CPU time for each function."""
+QUICK_S = 0.25
+"""The CPU time after which a function counts as slow."""
 MEMORY_BYTES = 768 << 20
 RESULT_BYTES = 64 << 20
+_QUICK_KILL_S = 1.0
+"""The CPU time after which a quick attempt costs its process, because code in C can't be interrupted."""
 _WAIT_S = 30.0
 """The limit of elapsed time, because a process may have to wait for a CPU."""
-_THREADS = ThreadPoolExecutor(PROCESSES, thread_name_prefix="worker")
+_OUT_OF_MEMORY = 12
+_CRASHES = {_OUT_OF_MEMORY, -signal.SIGSEGV, -signal.SIGABRT, -signal.SIGFPE, -signal.SIGILL}
+"""The exit statuses that a function causes itself. Others, such as SIGKILL, come from outside."""
+_QUICK_THREADS = ThreadPoolExecutor(PROCESSES - SLOW_PROCESSES, thread_name_prefix="worker-quick")
+_SLOW_THREADS = ThreadPoolExecutor(SLOW_PROCESSES, thread_name_prefix="worker-slow")
+_THREADS = ThreadPoolExecutor(2, thread_name_prefix="worker")
+_SLOW_SLOTS = Semaphore(SLOW_PROCESSES)
+_unavailable = RepeatedWarning(L, "A process that decodes data failed twice. Check the machine's memory and load.")
 
 
 class Failed(Exception):
     """A function raised an exception, or exceeded a limit."""
 
 
+class Unavailable(Failed):
+    """No process could finish a function just now. This says nothing about its arguments, so don't cache it."""
+
+
+class _OutOfTime(Failed):
+    """A function has used up its CPU time."""
+
+
+class _Crashed(Exception):
+    """A process ran out of memory, or crashed."""
+
+
+def run_limited(function: Callable[..., T], *arguments: object) -> T:
+    """Run a function of a module in a limited process, and return its result. This blocks.
+
+    The function may run more than once. Raises Failed, or its subclass Unavailable.
+    """
+    with contextlib.suppress(_OutOfTime):
+        return cast(T, _run(_Call(function, arguments, is_quick=True)))
+    return cast(T, _run_slow(_Call(function, arguments, is_quick=False)))
+
+
+async def run_limited_async(function: Callable[..., T], *arguments: object) -> T:
+    """Like `run_limited`. While a slow function waits for its turn, it holds no thread that quick ones need."""
+    loop = asyncio.get_running_loop()
+    with contextlib.suppress(_OutOfTime):
+        return cast(T, await loop.run_in_executor(_QUICK_THREADS, _run, _Call(function, arguments, is_quick=True)))
+    return cast(T, await loop.run_in_executor(_SLOW_THREADS, _run_slow, _Call(function, arguments, is_quick=False)))
+
+
+async def on_worker_thread(work: Callable[..., T], *arguments: object) -> T:
+    """Run `work`, which calls `run_limited`, on a thread that no other work waits for."""
+    return await asyncio.get_running_loop().run_in_executor(_THREADS, work, *arguments)
+
+
+@dataclass(frozen=True, slots=True)
+class _Call:
+    function: Callable[..., Any]
+    arguments: tuple[object, ...]
+    is_quick: bool
+
+
+class _Outcome(enum.IntEnum):
+    """The first item of a process's reply. The second one is the result, or the name of an exception."""
+
+    RETURNED = enum.auto()
+    RAISED = enum.auto()
+    TOO_LARGE = enum.auto()
+    INTERRUPTED = enum.auto()
+
+
+def _run_slow(call: _Call) -> Any:
+    with _SLOW_SLOTS:
+        return _run(call)
+
+
+def _run(call: _Call) -> Any:
+    """Run a call in a free process. If that ends, the call may not be the reason, so a new one tries again."""
+    worker = _FREE.get()
+    try:
+        with contextlib.suppress(Unavailable, _Crashed):
+            return worker.run(call)
+        return worker.run(call)
+    except _Crashed:
+        raise Failed from None
+    except Unavailable as error:
+        _unavailable(why=str(error))
+        raise
+    finally:
+        _FREE.put(worker)
+
+
 class _Worker:
-    """A process that runs one function at a time."""
+    """Runs one function at a time in a process, and starts a new process if the last one has ended."""
+
+    def __init__(self) -> None:
+        self._process: _Process | None = None
+
+    def run(self, call: _Call) -> Any:
+        """Return the function's result. Raises Failed and _Crashed."""
+        try:
+            self._process = self._process or _Process()
+            outcome, result = self._process.exchange(call)
+        except (EOFError, OSError) as error:
+            raise self._end_process(error) from None
+
+        if outcome == _Outcome.INTERRUPTED:
+            raise _OutOfTime
+        if outcome == _Outcome.RAISED:
+            L.error("Data couldn't be decoded.", struct_data={"function": call.function.__qualname__, "error": result})
+        if outcome != _Outcome.RETURNED:
+            raise Failed
+        return result
+
+    def _end_process(self, error: Exception) -> Exception:
+        """End a process that hasn't replied, and return the exception that says why."""
+        if self._process is None:
+            return Unavailable(f"it couldn't be started: {error}")
+
+        status = self._process.end()
+        self._process = None
+        if status == -signal.SIGPROF:
+            return _OutOfTime()
+        if status in _CRASHES:
+            return _Crashed()
+        if isinstance(error, TimeoutError):
+            return Unavailable(f"it didn't reply within {_WAIT_S:.0f} s")
+        return Unavailable(f"it ended with status {status}")
+
+
+class _Process:
+    """A process that runs `main`."""
 
     def __init__(self) -> None:
         ours, theirs = socket.socketpair()
-        with theirs:
-            self._process = subprocess.Popen(  # noqa: S603 - this file
+        with ours, theirs:
+            self._popen = subprocess.Popen(  # noqa: S603 - this file
                 [sys.executable, "-P", "-B", "-m", __name__],
                 stdin=theirs.fileno(),
                 stdout=subprocess.DEVNULL,
@@ -52,53 +184,59 @@ class _Worker:
                 env={"PYTHONPATH": os.pathsep.join(sys.path), "PYTHONUTF8": "1"},
                 start_new_session=True,
             )
-        self._connection = Connection(ours.detach())
+            self._connection = Connection(ours.detach())
 
-    def run(self, function: Callable[..., Any], arguments: tuple[object, ...]) -> tuple[Any, str]:
-        """Return the function's result, or the name of the exception that it raised.
-
-        Raises EOFError or OSError if it has exceeded a limit.
-        """
-        self._connection.send((function, arguments))
+    def exchange(self, call: _Call) -> Any:
+        """Send a call, and return the reply. Raises EOFError and OSError."""
+        self._connection.send((call.function, call.arguments, call.is_quick))
         if not self._connection.poll(_WAIT_S):
-            raise EOFError
-        result: tuple[Any, str] = pickle.loads(self._connection.recv_bytes(RESULT_BYTES))  # noqa: S301 - from main()
-        return result
+            raise TimeoutError
+        return pickle.loads(self._connection.recv_bytes(RESULT_BYTES))  # noqa: S301 - from main()
 
-    def end(self) -> None:
+    def end(self) -> int:
+        """End the process, and return its exit status."""
+        self._popen.kill()
         self._connection.close()
-        self._process.kill()
-        self._process.wait()
+        return self._popen.wait()
 
 
-_FREE: LifoQueue[_Worker | None] = LifoQueue()
-"""The processes that have nothing to do; None for one that hasn't been started."""
+_FREE: LifoQueue[_Worker] = LifoQueue()
+"""The workers that have nothing to do. The last one is used first, so that few processes start."""
 for _ in range(PROCESSES):
-    _FREE.put(None)
+    _FREE.put(_Worker())
 
 
-def run_limited(function: Callable[..., T], *arguments: object) -> T:
-    """Run a function of a module in a limited process, and return its result. This blocks. Raises Failed."""
-    worker = _FREE.get()
-    try:
-        worker = worker or _Worker()
-        result, trouble = worker.run(function, arguments)
-    except (EOFError, OSError):
-        if worker is not None:
-            worker.end()
-            worker = None
-        raise Failed from None
-    finally:
-        _FREE.put(worker)
-    if trouble:
-        L.error("Data couldn't be decoded.", struct_data={"function": function.__qualname__, "error": trouble})
-        raise Failed
-    return cast(T, result)
+# In the process
 
 
-async def on_worker_thread(work: Callable[..., T], *arguments: object) -> T:
-    """Run `work`, which calls `run_limited`, on a thread that no other work waits for."""
-    return await asyncio.get_running_loop().run_in_executor(_THREADS, work, *arguments)
+class _Interrupted(BaseException):
+    """Stops a function. It's no Exception, because decoders catch those."""
+
+
+class _QuickTimer:
+    """Interrupts a function after QUICK_S. The process stays, because starting another one takes longer."""
+
+    def __init__(self) -> None:
+        self.has_fired = False
+        self._is_running = False
+
+    def run(self, function: Callable[..., Any], arguments: tuple[object, ...]) -> Any:
+        signal.signal(signal.SIGVTALRM, self._interrupt)
+        self._is_running = True
+        signal.setitimer(signal.ITIMER_VIRTUAL, QUICK_S, QUICK_S)
+        try:
+            return function(*arguments)
+        finally:
+            self._is_running = False
+            signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+
+    def _interrupt(self, _signal: int, frame: FrameType | None) -> None:
+        # A package that is half imported would break later functions.
+        is_importing = any("importlib" in caller.f_code.co_filename for caller, _ in traceback.walk_stack(frame))
+        if self._is_running and not is_importing:
+            self._is_running = False
+            self.has_fired = True
+            raise _Interrupted
 
 
 def main() -> None:
@@ -107,19 +245,42 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     connection = Connection(os.dup(0))
-    while True:
-        try:
-            function, arguments = connection.recv()
-        except EOFError:
-            return
-        signal.setitimer(signal.ITIMER_PROF, SECONDS)  # RLIMIT_CPU can't be moved on: its clock differs from Python's
-        try:
-            answer = function(*arguments), ""
-        except MemoryError:
-            return
-        except Exception as error:
-            answer = None, type(error).__name__
-        connection.send(answer)
+    try:
+        while True:
+            connection.send_bytes(_reply_to(_Call(*connection.recv())))
+    except EOFError:
+        return
+    except MemoryError:
+        os._exit(_OUT_OF_MEMORY)
+
+
+def _reply_to(call: _Call) -> bytes:
+    # This signal ends the process. RLIMIT_CPU can't be moved on: its clock differs from Python's.
+    signal.setitimer(signal.ITIMER_PROF, _QUICK_KILL_S if call.is_quick else SECONDS)
+    outcome, result = _execute(call)
+    reply = pickle.dumps((outcome.value, result))
+    signal.setitimer(signal.ITIMER_PROF, 0)
+
+    if len(reply) > RESULT_BYTES:
+        return pickle.dumps((_Outcome.TOO_LARGE.value, None))
+    return reply
+
+
+def _execute(call: _Call) -> tuple[_Outcome, Any]:
+    timer = _QuickTimer()
+    try:
+        result = timer.run(call.function, call.arguments) if call.is_quick else call.function(*call.arguments)
+        outcome = _Outcome.RETURNED
+    except MemoryError:
+        raise
+    except (Exception, _Interrupted) as error:
+        result = type(error).__name__
+        outcome = _Outcome.RAISED
+
+    # A library may have turned the interruption into an error of its own, and so into a wrong result.
+    if timer.has_fired:
+        return _Outcome.INTERRUPTED, None
+    return outcome, result
 
 
 if __name__ == "__main__":

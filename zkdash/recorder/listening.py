@@ -26,7 +26,6 @@ from zkdash.store import znode_changes
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import Row, storable
 from zkdash.store.schema import Connection
-from zkdash.znodes.masking.cache import on_masking_thread
 from zkdash.zookeeper import ClusterUnavailable, paths
 from zkdash.zookeeper.crawl import CrawlStopped
 from zkdash.zookeeper.observer import (
@@ -321,7 +320,7 @@ class ListeningRecorder(Recorder):
         if not changes and idle:
             return
         clients = await self.writers.clients({change.session for change, _ in changes if change.session is not None})
-        rows = await on_masking_thread(masked_rows, changes, self.rules())
+        rows = await masked_rows(changes, self.rules())
         for row, (change, _) in zip(rows, changes, strict=True):
             row["client"] = storable(clients.get(change.session or 0, ""))
         await self._write(rows, position)

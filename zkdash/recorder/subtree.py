@@ -34,6 +34,7 @@ from zkdash.recorder.changes import (
 from zkdash.recorder.frequent import FrequentChanges
 from zkdash.store import Store, znode_changes
 from zkdash.store.errors import StoreUnavailable
+from zkdash.znodes.masking import NOT_CHECKED, masked_by
 from zkdash.znodes.masking.cache import VALUES, on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
@@ -379,7 +380,7 @@ class SubtreeRecorder(Recorder):
         zxids = [0 if change.operation is Operation.SEEN else change.zxid or 0 for change, _ in changes]
         writers = await self.writers.find({*zxids} - {0})
         clients = await self.writers.clients({change.session for change, _ in changes if change.session is not None})
-        rows = await on_masking_thread(masked_rows, changes, self.rules())
+        rows = await masked_rows(changes, self.rules())
         for row, zxid, (change, _) in zip(rows, zxids, changes, strict=True):
             row["client"] = clients.get(change.session or 0, "")
             if (writer := writers.get(zxid)) is not None:
@@ -440,22 +441,36 @@ def deleted(
     return [(missed_change(cluster, path, Step(Operation.DELETE), since, at), None) for path in sorted(gone)]
 
 
-def masked_rows(changes: Sequence[ChangeWithData], rules: MaskingRules) -> list[dict[str, Any]]:
+async def masked_rows(changes: Sequence[ChangeWithData], rules: MaskingRules) -> list[dict[str, Any]]:
     """Return the changes as rows, with secrets masked in their values."""
-    rows = []
+    by_index = await on_masking_thread(_find_values_to_mask, changes, rules)
+    masked_values = await VALUES.mask_all(list(by_index.values()), rules)
+    return await on_masking_thread(_to_rows, changes, dict(zip(by_index, masked_values, strict=True)))
+
+
+def _find_values_to_mask(changes: Sequence[ChangeWithData], rules: MaskingRules) -> dict[int, tuple[str, bytes]]:
+    """Return the paths and values that may contain secrets, by the index of their change."""
+    by_index = {}
     for start in range(0, len(changes), MASKED_TOGETHER):
-        some = changes[start : start + MASKED_TOGETHER]
-        # An ACL has no secrets.
-        written = ((change.path, now) for change, now in some if change.operation is not Operation.ACL)
-        any_in = rules.any_in([(path, now.value) for path, now in written if now is not None])
-        for change, now in some:
-            row = row_of(change)
-            if now is not None:
-                value = now.value
-                if value is not None and any_in and change.operation is not Operation.ACL:
-                    value = VALUES.mask(value, change.path, rules)
+        written = {}
+        for index, (change, now) in enumerate(changes[start : start + MASKED_TOGETHER], start):
+            if now is not None and now.value and change.operation is not Operation.ACL:  # an ACL has no secrets
+                written[index] = change.path, now.value
+        if rules.any_in(list(written.values())):
+            by_index |= written
+    return by_index
+
+
+def _to_rows(changes: Sequence[ChangeWithData], masked_by_index: dict[int, bytes]) -> list[dict[str, Any]]:
+    """Return the rows. A value that couldn't be checked is stored as unknown, not as one that was all secret."""
+    rows = []
+    for index, (change, now) in enumerate(changes):
+        row = row_of(change)
+        if now is not None:
+            value = masked_by_index.get(index, now.value)
+            if NOT_CHECKED not in masked_by(value):
                 row |= columns_of(value)
-            rows.append(row)
+        rows.append(row)
     return rows
 
 

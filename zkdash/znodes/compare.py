@@ -12,7 +12,7 @@ from typing import Any
 from kazoo.exceptions import NoNodeError
 
 from zkdash.common.paths import is_within, relative
-from zkdash.common.worker import Failed, on_worker_thread, run_limited
+from zkdash.common.worker import Failed, Unavailable, run_limited_async
 from zkdash.znodes import stat
 from zkdash.znodes.diff import Diff, diff
 from zkdash.znodes.jobs import Job, Phase, ReadSubtree, ResultFile, in_words
@@ -249,7 +249,9 @@ class CompareJob(Job):
         changes: dict[str, Any] = {}
         if left.value != right.value:
             try:
-                difference = await on_worker_thread(run_limited, diff, left.value, right.value, self._rules.fields)
+                difference = await run_limited_async(diff, left.value, right.value, self._rules.fields)
+            except Unavailable:
+                difference = Diff("large", note="zkdash couldn't compare the lines just now. Compare again.")
             except Failed:
                 difference = Diff("large", note="Too complex to compare line by line.")
             if difference is not None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import enum
 import re
@@ -11,7 +12,7 @@ from itertools import islice, pairwise
 from typing import Literal
 
 from zkdash.common.invisible import UNSEEN, pieces
-from zkdash.common.worker import Failed, on_worker_thread, run_limited
+from zkdash.common.worker import Failed, Unavailable, run_limited, run_limited_async
 from zkdash.znodes.formats import (
     ROW_BYTES,
     Body,
@@ -39,6 +40,7 @@ UNMARKED, MARKED, HIT, CURRENT = "", "unseen", "found", "found found--current"
 QUICK_BYTES = 16 * 1024
 """Plain ASCII of less than this size is prepared at once, and all other data in a process with limits."""
 UNDECODED = "Decoding it takes too much time or memory, so it's shown as stored."
+NOT_DECODED_NOW = "zkdash couldn't decode it just now, so it's shown as stored. Reload the page to try again."
 COPIED_BYTES = 1024 * 1024
 View = enum.StrEnum("View", {view.upper(): view for view in (*(format.view for format in FORMATS), STORED)})  # type: ignore[misc] # made from the registry
 View.__doc__ = "How data is read, as the URL spells it."
@@ -298,19 +300,18 @@ async def show_async(data: bytes | None, view: str | None, place: TextPosition, 
     """
     if data is None or _is_quick(data):
         return show(data, view, place, charset)
-    return await on_worker_thread(_show_limited, data, view, place, charset)
+
+    try:
+        shown, content = await run_limited_async(_decoded, data, view, charset)
+    except Failed as error:
+        only = Representation(HEX.view, HEX.title, HEX.noun, Guess(Confidence.CERTAIN))
+        shown = DataView(HEX.noun, len(data), readings=(only,), view=HEX.view)
+        content = Dump(data, NOT_DECODED_NOW if isinstance(error, Unavailable) else UNDECODED)
+    return await asyncio.to_thread(_at, place, shown, content)
 
 
 def _is_quick(data: bytes) -> bool:
     return len(data) < QUICK_BYTES and data.isascii() and is_plain(data)
-
-
-def _show_limited(data: bytes, view: str | None, place: TextPosition, charset: str) -> DataView:
-    try:
-        return _at(place, *run_limited(_decoded, data, view, charset))
-    except Failed:
-        only = Representation(HEX.view, HEX.title, HEX.noun, Guess(Confidence.CERTAIN))
-        return _at(place, DataView(HEX.noun, len(data), readings=(only,), view=HEX.view), Dump(data, UNDECODED))
 
 
 def show(data: bytes | None, view: str | None, place: TextPosition, charset: str = "") -> DataView:

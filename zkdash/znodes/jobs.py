@@ -275,7 +275,7 @@ class ReadSubtree:
 @dataclass(slots=True)
 class Part(ReadSubtree):
     """A crawl of one cluster that can be continued. `rest` is what remains to be read, and `packed` what has been read
-    but not decompressed yet. `unopened` counts values that weren't decompressed because of OPENED_BYTES.
+    but not decompressed yet. `unopened` counts values that weren't decompressed: beyond OPENED_BYTES, or it failed.
     """
 
     disconnected: bool = False

@@ -317,7 +317,7 @@ class ClusterReader:
             return value
         if len(value) < IN_A_THREAD_BYTES and not self._rules.worth_a_look(value):
             return mask(value, path, self._rules)
-        return await on_masking_thread(VALUES.mask, value, path, self._rules)
+        return await VALUES.mask(value, path, self._rules)
 
     async def mask_all(self, values: Iterable[tuple[str, bytes | None]]) -> list[bytes | None]:
         """Return the values of many znodes, given as (path, value), with their secrets masked."""
@@ -329,12 +329,17 @@ class ClusterReader:
             may_be_secret = rules.any_in(rows)
         else:
             may_be_secret = await on_masking_thread(rules.any_in, rows)
-        return await on_masking_thread(self._mask_rows, rows, rules) if may_be_secret else stored
+        if not may_be_secret:
+            return stored
 
-    def _mask_rows(self, rows: Sequence[tuple[str, bytes | None]], rules: MaskingRules) -> list[bytes | None]:
-        secret = {at: (path, value) for at, (path, value) in enumerate(rows) if value and self.masks(path)}
-        masked = dict(zip(secret, VALUES.mask_all(list(secret.values()), rules), strict=True))
-        return [masked.get(at, value) for at, (_, value) in enumerate(rows)]
+        by_index = await on_masking_thread(self._select_rows_to_mask, rows)
+        masked_values = await VALUES.mask_all(list(by_index.values()), rules)
+        for index, masked in zip(by_index, masked_values, strict=True):
+            stored[index] = masked
+        return stored
+
+    def _select_rows_to_mask(self, rows: Sequence[tuple[str, bytes | None]]) -> dict[int, tuple[str, bytes]]:
+        return {index: (path, value) for index, (path, value) in enumerate(rows) if value and self.masks(path)}
 
     # Hiding
 

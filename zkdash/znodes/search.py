@@ -162,13 +162,10 @@ class Matcher:
 
     def inside(self, value: bytes, stat: ZnodeStat) -> tuple[dict[str, Any] | None, int]:
         """Like `rest`, but for decompressed data (within the usual limits). Also returns how many bytes were
-        decompressed. This may take about 10 ms.
+        decompressed. This may take about 10 ms. Raises Failed.
         """
         facts = self.stat(stat)
-        try:
-            opened, content, _ = run_limited(open_packings, value)
-        except Failed:
-            return None, 0
+        opened, content, _ = run_limited(open_packings, value)
         size = sum(step.size for step in opened)
         span = self._data(content) if opened and self._data is not None else None
         if facts is None or span is None:
@@ -256,7 +253,11 @@ class SearchJob(CrawlJob):
                 part.packed.clear()
                 return
             hit, value, stat = part.packed[0]
-            facts, size = await asyncio.to_thread(self._matcher.inside, value, stat)
+            try:
+                facts, size = await asyncio.to_thread(self._matcher.inside, value, stat)
+            except Failed:
+                facts, size = None, 0
+                part.unopened += 1  # it may contain a match
             del part.packed[0]
             self.opened_bytes += size
             if facts is not None:

@@ -14,6 +14,7 @@ import lz4.frame
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
+from tests.support.limited import get_killed
 from tests.support.site import running_site
 from zkdash.web.api.crawls import end_of
 from zkdash.web.core.rendering import fragment
@@ -116,6 +117,17 @@ def test_searching_a_decompression_bomb_stops_at_the_limit() -> None:
     assert size == 4 * 1024 * 1024
     assert excerpt["excerpt"]["match"] == "needle"
     assert Matcher(parse_search({"data": "haystack"}).search, 0).inside(bomb, stat(dataLength=100))[0] is None
+
+
+async def test_value_that_could_not_be_unpacked_counts_as_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(search, "open_packings", get_killed)
+    container: Any = SimpleNamespace(name="prod", label="prod", config=None)
+    job = SearchJob(parse_search({"data": "needle"}).search, (container,))
+    value = gzip.compress(b"needle" * 20)
+
+    await job.take(job.parts[0], Batch(["/a"], [0], [value], [stat(dataLength=len(value))], (), jobs.NOTHING))
+    assert (job.parts[0].hits, job.parts[0].unopened) == (0, 1)
+    job.close()
 
 
 async def test_total_unpacked_size_of_a_search_is_limited(

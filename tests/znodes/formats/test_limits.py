@@ -51,14 +51,14 @@ def test_nested_and_referenced_data_is_shown_and_masked_within_limits(data: byte
     run_limited(mask, data, "/a", RULES)
 
 
-def test_decompressed_data_in_a_text_is_limited_for_the_whole_value() -> None:
+async def test_decompressed_data_in_a_text_is_limited_for_the_whole_value() -> None:
     line = b"x: " + base64.b64encode(gzip.compress(b"password " + bytes(4 << 20), mtime=0)) + b"\n"
     began = time.process_time()
     shown = mask(line * 20, "/a", RULES)
     assert masked_by(shown) == (TOO_MUCH,)
     assert time.process_time() - began < 2, "measured 0.2 s; with a limit for each line, 14 s"
     small = b"x: " + base64.b64encode(gzip.compress(b"password=hunter2", mtime=0)) + b"\n"
-    assert b"H4sI" not in MaskedValues().mask(small * 20, "/a", RULES), "each line is still checked"
+    assert b"H4sI" not in await MaskedValues().mask(small * 20, "/a", RULES), "each line is still checked"
 
 
 def fail(*_: object) -> None:
@@ -76,7 +76,7 @@ async def test_data_that_exceeds_the_limits_is_shown_as_stored_and_masked_as_a_w
     assert (shown.view, shown.note, len(shown.readings)) == ("hex", UNDECODED, 1)
     assert as_text(value, None).startswith("00000000  ff 20 70")
     assert opened(value) == value
-    assert masked_by(MaskedValues().mask(value, "/a", RULES)) == (TOO_MUCH,)
+    assert masked_by(await MaskedValues().mask(value, "/a", RULES)) == (TOO_MUCH,)
 
 
 @pytest.mark.slow

@@ -3,16 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import signal
 import threading
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
 from tests.support.deadlines import patience_s
+from tests.support.limited import get_killed, mask_slowly
+from tests.support.until import until
+from zkdash.common.worker import PROCESSES, SLOW_PROCESSES, run_limited_async
 from zkdash.config.web import MaskingConfig
-from zkdash.znodes.masking import mask
+from zkdash.recorder.changes import Change, Operation
+from zkdash.recorder.subtree import masked_rows
+from zkdash.znodes.data_view import NOT_DECODED_NOW, TextPosition, show_async
+from zkdash.znodes.masking import HIDDEN, NOT_CHECKED, mask, masked_by
 from zkdash.znodes.masking.cache import KEPT_FROM_BYTES, THREADS, MaskedValues, on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules
+from zkdash.zookeeper.observer import WriteKind, ZnodeWrite
 
 RULES = MaskingRules(MaskingConfig())
 OFF = MaskingRules(MaskingConfig(enabled=False))
@@ -27,32 +37,32 @@ class Counted:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.asked: list[bytes] = []
-        monkeypatch.setattr("zkdash.znodes.masking.cache.run_limited", self)
+        monkeypatch.setattr("zkdash.znodes.masking.cache.run_limited_async", self)
 
-    def __call__(self, mask: Callable[..., bytes], value: bytes, path: str, rules: MaskingRules) -> bytes:
+    async def __call__(self, mask: Callable[..., bytes], value: bytes, path: str, rules: MaskingRules) -> bytes:
         self.asked.append(value)
         return mask(value, path, rules)
 
 
-def test_value_is_masked_once_for_equal_rules(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_value_is_masked_once_for_equal_rules(monkeypatch: pytest.MonkeyPatch) -> None:
     counted, values = Counted(monkeypatch), MaskedValues()
-    first = values.mask(value(), "/a", RULES)
+    first = await values.mask(value(), "/a", RULES)
     assert first == mask(value(), "/a", RULES)
-    assert values.mask(value(), "/b", MaskingRules(MaskingConfig())) is first
+    assert await values.mask(value(), "/b", MaskingRules(MaskingConfig())) is first
     plain = value().replace(b"password", b"host")
-    assert values.mask(plain, "/a", RULES) is values.mask(plain, "/a", RULES) is plain
+    assert await values.mask(plain, "/a", RULES) is await values.mask(plain, "/a", RULES) is plain
     assert len(counted.asked) == 1
-    assert values.mask(value(), "/a", OFF) == value()
-    assert values.mask(value(), "/private_key", RULES) == mask(b"x", "/private_key", RULES)
+    assert await values.mask(value(), "/a", OFF) == value()
+    assert await values.mask(value(), "/private_key", RULES) == mask(b"x", "/private_key", RULES)
 
 
-def test_least_recently_used_value_is_evicted_first(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_least_recently_used_value_is_evicted_first(monkeypatch: pytest.MonkeyPatch) -> None:
     counted, values = Counted(monkeypatch), MaskedValues(3 * len(value()))
     for one in "abacad":
-        values.mask(value(one), "/a", RULES)
+        await values.mask(value(one), "/a", RULES)
     assert [each[9:10] for each in counted.asked] == [b"a", b"b", b"c", b"d"]
-    values.mask(value("a"), "/a", RULES)
-    values.mask(value("b"), "/a", RULES)
+    await values.mask(value("a"), "/a", RULES)
+    await values.mask(value("b"), "/a", RULES)
     assert [each[9:10] for each in counted.asked[4:]] == [b"b"]
 
 
@@ -65,3 +75,68 @@ async def test_masking_does_not_delay_other_work() -> None:
     finally:
         go.set()
         await asyncio.gather(*masking)
+
+
+async def test_value_that_many_look_at_is_masked_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    counted, values = Counted(monkeypatch), MaskedValues()
+    results = await asyncio.gather(*(values.mask(value(), "/a", RULES) for _ in range(10)))
+    assert set(results) == {mask(value(), "/a", RULES)}
+    assert len(counted.asked) == 1
+
+
+async def test_quick_values_do_not_wait_for_expensive_ones(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr("zkdash.znodes.masking.cache.mask", mask_slowly)
+    values = MaskedValues()
+    gate = tmp_path / "gate"
+    gate.mkdir()
+    small_values = [b"\xff password=%d" % number for number in range(PROCESSES)]
+    expensive = [asyncio.create_task(values.mask(small, str(gate), RULES)) for small in small_values]
+
+    try:
+        await until(lambda: len(list(gate.iterdir())) >= SLOW_PROCESSES)
+        async with asyncio.timeout(patience_s()):
+            for quick in (b"password=x", b"\xff password=x", value()):
+                assert await values.mask(quick, "/a", RULES) == mask(quick, "/a", RULES)
+            assert (await show_async(b"\xc3\xa4", None, TextPosition())).sheet
+        assert not any(task.done() for task in expensive)
+    finally:
+        gate.rename(tmp_path / "open")
+        await asyncio.gather(*expensive)
+
+
+async def test_many_values_take_turns_with_other_callers(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.znodes.masking.cache.SLICE_S", 0)
+    values = MaskedValues()
+    rows = [("/a", b"password=x")] * 500
+    many = [asyncio.create_task(values.mask_all(rows, RULES)) for _ in range(THREADS)]
+    await asyncio.create_task(values.mask(b"password=y", "/a", RULES))
+    assert not any(task.done() for task in many)
+    assert [len(masked) for masked in await asyncio.gather(*many)] == [len(rows)] * THREADS
+
+
+async def test_value_is_masked_as_usual_after_a_process_has_ended() -> None:
+    os.kill(await run_limited_async(os.getpid), signal.SIGKILL)
+    assert await MaskedValues().mask(value(), "/a", RULES) == mask(value(), "/a", RULES)
+
+
+@pytest.mark.parametrize("number", [1, 2])
+async def test_passing_failure_is_not_cached(number: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    values = MaskedValues()
+    rows = [("/a", f"ä=1\npassword={index}".encode()) for index in range(number)]
+    with monkeypatch.context() as patch:
+        patch.setattr("zkdash.znodes.masking.cache.mask", get_killed)
+        patch.setattr("zkdash.znodes.masking.cache._mask_rows", get_killed)
+        hidden = await values.mask_all(rows, RULES)
+
+    assert [(masked, masked_by(masked)) for masked in hidden] == [(HIDDEN, (NOT_CHECKED,))] * number
+    assert await values.mask_all(rows, RULES) == [mask(stored, path, RULES) for path, stored in rows]
+
+
+async def test_passing_failure_is_neither_recorded_nor_shown_as_a_fact(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.znodes.masking.cache.mask", get_killed)
+    monkeypatch.setattr("zkdash.znodes.data_view._decoded", get_killed)
+    write = ZnodeWrite(WriteKind.CREATE, "/a", value=value("recorded"))
+
+    (row,) = await masked_rows([(Change("prod", "/a", Operation.CREATE, 1), write)], RULES)
+    assert (row["value"], row["size"]) == (None, None)
+    assert (await show_async(b"\xff", None, TextPosition())).note == NOT_DECODED_NOW

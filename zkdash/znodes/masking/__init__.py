@@ -26,6 +26,7 @@ from zkdash.znodes.masking.xml import mask_xml
 HIDDEN = MARK.encode()
 UNSURE = "compressed data that can't be checked"
 TOO_MUCH = "more possible secrets than zkdash can check"
+NOT_CHECKED = "a check for secrets that failed just now (try again)"
 WORK_MAX = 20_000
 """The maximum number of names, texts and hidden lines to check in one value. Checking this many takes up to 1 s."""
 BLANK = "\ufeff \t\r\n"

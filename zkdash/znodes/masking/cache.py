@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import time
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from threading import Lock
 from typing import TypeVar
 
-from zkdash.common.worker import Failed, run_limited
-from zkdash.znodes.masking import HIDDEN, TOO_MUCH, MaskedValue, mask, mask_within
+from zkdash.common.worker import Failed, Unavailable, run_limited_async
+from zkdash.znodes.masking import HIDDEN, NOT_CHECKED, TOO_MUCH, MaskedValue, mask, mask_within
 from zkdash.znodes.masking.fields import TooMuchWork, Work
 from zkdash.znodes.masking.rules import MaskingRules
 
@@ -24,18 +26,34 @@ KEPT_FROM_BYTES = 4096
 QUICK = 1000
 """How many names and texts are checked in such a text without the limits of a process. This takes up to 50 ms."""
 KEPT_BYTES = 16 * 1024 * 1024
+SLICE_S = 0.02
+"""After this time, a caller with many values lets the next caller have the thread."""
+BATCH_VALUES = 50
+"""How many short values go to a process together. So many ordinary ones are still quick."""
 _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="masking")
 
 
 async def on_masking_thread(work: Callable[..., T], *arguments: object) -> T:
-    """Run `work` on a thread reserved for masking, so that it doesn't delay sign-ins and page rendering."""
+    """Run `work` on a thread reserved for masking, so that it doesn't delay sign-ins and page rendering.
+
+    Everybody's masking needs these threads, so `work` must be quick, and must not wait for a limited process.
+    """
     return await asyncio.get_running_loop().run_in_executor(_POOL, work, *arguments)
+
+
+@dataclass(frozen=True, slots=True)
+class _Unmasked:
+    """A value that needs a limited process, with its key in the cache."""
+
+    path: str
+    value: bytes
+    key: Hashable
 
 
 class MaskedValues:
     """A cache of masked values. They are found by their content, so it doesn't matter where and when they were read.
 
-    Keeps the most recently used values, up to `bytes_max` bytes. Thread-safe.
+    Keeps the most recently used values, up to `bytes_max` bytes.
     """
 
     def __init__(self, bytes_max: int = KEPT_BYTES) -> None:
@@ -44,32 +62,39 @@ class MaskedValues:
         self._kept: OrderedDict[Hashable, bytes | None] = OrderedDict()
         """None for a value without secrets."""
         self._lock = Lock()
+        self._running: dict[Hashable, asyncio.Task[bytes]] = {}
+        """The values that are being masked, so that everybody who looks at one waits for the same result."""
 
-    def mask(self, value: bytes, path: str, rules: MaskingRules) -> bytes:
-        """Like the function `mask`, in a limited process unless it's certainly quick. Data that exceeds the limits is
-        hidden.
+    async def mask(self, value: bytes, path: str, rules: MaskingRules) -> bytes:
+        """Like the function `mask`, in a limited process unless it's certainly quick.
+
+        A value is hidden completely if it exceeds the limits, and for this time only if no process is available.
         """
-        return self.mask_all([(path, value)], rules)[0]
+        (masked,) = await self.mask_all([(path, value)], rules)
+        return masked
 
-    def mask_all(self, rows: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes]:
-        """Mask many values, given as (path, value). Those that may take long go to the limited process together."""
-        masked = [self._masked_quickly(path, value, rules) for path, value in rows]
-        slow = {at: rows[at] for at, value in enumerate(masked) if value is None}
-        together = [at for at, (_, value) in slow.items() if len(value) < KEPT_FROM_BYTES]
-        if len(together) > 1:
-            with contextlib.suppress(Failed):  # one of them exceeds the limits: mask them one by one
-                values = run_limited(_mask_rows, [slow[at] for at in together], rules)
-                for at, value in zip(together, values, strict=True):
-                    masked[at] = self._keep(*slow.pop(at), rules, value)
-        for at, (path, value) in slow.items():
-            try:
-                masked[at] = self._keep(path, value, rules, run_limited(mask, value, path, rules))
-            except Failed:
-                masked[at] = self._keep(path, value, rules, MaskedValue(HIDDEN, [TOO_MUCH]))
-        return [value or b"" for value in masked]
+    async def mask_all(self, rows: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes]:
+        """Mask many values, given as (path, value)."""
+        results: list[bytes | _Unmasked] = []
+        while len(results) < len(rows):
+            results += await on_masking_thread(self._mask_slice, rows[len(results) :], rules)
 
-    def _masked_quickly(self, path: str, value: bytes, rules: MaskingRules) -> bytes | None:
-        """Return a masked value if it's known or certainly quick to mask, else None."""
+        unmasked = [result for result in results if isinstance(result, _Unmasked)]
+        by_key = await self._mask_in_processes(unmasked, rules)
+        return [by_key[result.key] if isinstance(result, _Unmasked) else result for result in results]
+
+    def _mask_slice(self, rows: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes | _Unmasked]:
+        """Mask as many of the first values as SLICE_S allows, at least one."""
+        deadline = time.monotonic() + SLICE_S
+        results = []
+        for path, value in rows:
+            results.append(self._mask_quickly(path, value, rules))
+            if time.monotonic() > deadline:
+                break
+        return results
+
+    def _mask_quickly(self, path: str, value: bytes, rules: MaskingRules) -> bytes | _Unmasked:
+        """Mask a value if it's cached or certainly quick."""
         if not value or not rules.config.enabled or isinstance(value, MaskedValue):
             return value
         if not rules.depend_on(path) and not rules.worth_a_look(value):
@@ -77,28 +102,71 @@ class MaskedValues:
         if len(value) < KEPT_FROM_BYTES and value.isascii():
             with contextlib.suppress(TooMuchWork):
                 return mask_within(Work(QUICK, len(value)), value, path, rules)
-        key = _key(path, value, rules)
-        with self._lock:
-            if key not in self._kept:
-                return None
-            self._kept.move_to_end(key)
-            return self._kept[key] or value
 
-    def _keep(self, path: str, value: bytes, rules: MaskingRules, masked: bytes) -> bytes:
-        """Remember a masked value, and return it, or the value itself if it has no secrets."""
-        key = _key(path, value, rules)
+        key = rules, path if rules.depend_on(path) else "", hashlib.sha256(value).digest()
+        unmasked = _Unmasked(path, value, key)
+        return self._look_up(unmasked) or unmasked
+
+    async def _mask_in_processes(self, rows: Sequence[_Unmasked], rules: MaskingRules) -> dict[Hashable, bytes]:
+        """Return the masked values by key. Short ones go to a process together, because each call takes a while."""
+        by_key: dict[Hashable, bytes] = {}
+        short = [row for row in rows if len(row.value) < KEPT_FROM_BYTES]
+        if len(short) > 1:
+            for start in range(0, len(short), BATCH_VALUES):
+                by_key |= await self._mask_batch(short[start : start + BATCH_VALUES], rules)
+
+        for row in rows:
+            if row.key not in by_key:
+                by_key[row.key] = self._look_up(row) or await self._mask_once(row, rules)
+        return by_key
+
+    async def _mask_batch(self, rows: Sequence[_Unmasked], rules: MaskingRules) -> dict[Hashable, bytes]:
+        """Return the masked values by key; nothing if one of them exceeds the limits."""
+        try:
+            values = await run_limited_async(_mask_rows, [(row.path, row.value) for row in rows], rules)
+        except Unavailable:
+            return {row.key: MaskedValue(HIDDEN, [NOT_CHECKED]) for row in rows}
+        except Failed:
+            return {}
+        return {row.key: self._keep(row, masked) for row, masked in zip(rows, values, strict=True)}
+
+    async def _mask_once(self, row: _Unmasked, rules: MaskingRules) -> bytes:
+        """Mask a value, or wait for the caller that does. If a caller is cancelled, the result is still cached."""
+        key = asyncio.get_running_loop(), row.key
+        task = self._running.get(key)
+        if task is None:
+            task = self._running[key] = asyncio.create_task(self._mask_alone(row, rules))
+            task.add_done_callback(lambda _: self._running.pop(key))
+
+        masked = await asyncio.shield(task)
+        return masked if isinstance(masked, MaskedValue) else row.value
+
+    async def _mask_alone(self, row: _Unmasked, rules: MaskingRules) -> bytes:
+        try:
+            masked = await run_limited_async(mask, row.value, row.path, rules)
+        except Unavailable:
+            return MaskedValue(HIDDEN, [NOT_CHECKED])
+        except Failed:
+            masked = MaskedValue(HIDDEN, [TOO_MUCH])
+        return self._keep(row, masked)
+
+    def _look_up(self, row: _Unmasked) -> bytes | None:
         with self._lock:
-            if key not in self._kept:
-                self._kept[key] = masked if isinstance(masked, MaskedValue) else None
-                self._bytes += len(self._kept[key] or b"")
+            if row.key not in self._kept:
+                return None
+            self._kept.move_to_end(row.key)
+            return self._kept[row.key] or row.value
+
+    def _keep(self, row: _Unmasked, masked: bytes) -> bytes:
+        """Remember a masked value, and return it, or the value itself if it has no secrets."""
+        with self._lock:
+            if row.key not in self._kept:
+                self._kept[row.key] = masked if isinstance(masked, MaskedValue) else None
+                self._bytes += len(self._kept[row.key] or b"")
             while self._bytes > self._bytes_max or len(self._kept) > self._bytes_max // KEPT_FROM_BYTES:
                 _, gone = self._kept.popitem(last=False)
                 self._bytes -= len(gone or b"")
-        return masked if isinstance(masked, MaskedValue) else value
-
-
-def _key(path: str, value: bytes, rules: MaskingRules) -> Hashable:
-    return rules, path if rules.depend_on(path) else "", hashlib.sha256(value).digest()
+        return masked if isinstance(masked, MaskedValue) else row.value
 
 
 def _mask_rows(rows: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes]:

@@ -450,7 +450,7 @@ async def masked_rows(changes: Sequence[ChangeWithData], rules: MaskingRules) ->
 
 def _find_values_to_mask(changes: Sequence[ChangeWithData], rules: MaskingRules) -> dict[int, tuple[str, bytes]]:
     """Return the paths and values that may contain secrets, by the index of their change."""
-    by_index = {}
+    by_index: dict[int, tuple[str, bytes]] = {}
     for start in range(0, len(changes), MASKED_TOGETHER):
         written = {}
         for index, (change, now) in enumerate(changes[start : start + MASKED_TOGETHER], start):

@@ -99,7 +99,7 @@ def parse_expiry_times(answer: CommandAnswer) -> dict[int, int]:
 
 
 def _parse_expiry_json(answer: CommandAnswer) -> dict[int, int]:
-    expiry_times = {}
+    expiry_times: dict[int, int] = {}
     for key, session_ids in mapping(json_of(answer).get("expiry_time_to_session_ids")).items():
         expires_at = parse_integer(key)
         if expires_at is None or not isinstance(session_ids, list) or not all(map(is_whole, session_ids)):

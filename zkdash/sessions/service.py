@@ -387,3 +387,4 @@ class SessionService(FiringRules):
 
     async def _on_housekeeping(self, _message: str) -> None:
         await prune(self._store, self._log.now() - self.App.config.store.keep_events_days * DAY_MS, losses.prune)
+        await losses.prune_to_size(self._store)

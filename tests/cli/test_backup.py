@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sqlite3
 import stat
 from contextlib import closing
@@ -136,3 +137,84 @@ def test_other_files_are_no_backups(url: str, tmp_path: Path, text: bytes, capsy
 def test_postgresql_has_its_own_tools(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["backup", str(tmp_path / "copy"), "--store", "postgresql://db/zkdash"]) == 1
     assert "use pg_dump and pg_restore" in capsys.readouterr().err
+
+
+def write_foreign_database(path: Path) -> None:
+    with closing(sqlite3.connect(path)) as connection, connection:
+        connection.execute("CREATE TABLE alembic_version (version_num)")
+        connection.execute("INSERT INTO alembic_version VALUES ('0001')")
+        connection.execute("CREATE TABLE orders (id)")
+
+
+def test_database_of_another_program_is_neither_restored_nor_replaced_nor_backed_up(url: str, tmp_path: Path) -> None:
+    foreign, own = tmp_path / "shop.sqlite", file_of(url)
+    write_foreign_database(foreign)
+    before = foreign.read_bytes(), own.read_bytes()
+
+    assert main(["restore", str(foreign), "--store", url]) == 1
+    assert main(["restore", str(own), "--store", f"sqlite:///{foreign}"]) == 1
+    assert main(["backup", str(foreign), "--store", url]) == 1
+    assert main(["backup", str(own), "--store", f"sqlite:///{foreign}"]) == 1
+    assert (foreign.read_bytes(), own.read_bytes()) == before
+
+
+def test_every_replaced_database_is_kept(url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    path, copy = file_of(url), tmp_path / "copy"
+    path.chmod(0o600)
+    assert main(["backup", str(copy), "--store", url]) == 0
+
+    for at in (1, 2):
+        add_run(path, at)
+        assert main(["restore", str(copy), "--store", url]) == 0
+
+    kept = Path(f"{path}.replaced")
+    assert (runs(kept), runs(Path(f"{kept}-2")), runs(path)) == ([1], [2], [])
+    assert stat.S_IMODE(kept.stat().st_mode) == 0o600
+    assert f"kept as {kept}." in capsys.readouterr().out
+
+
+def test_database_of_another_owner_is_restored_in_place(
+    url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> None:
+        raise PermissionError
+
+    path, copy = file_of(url), tmp_path / "copy"
+    assert main(["backup", str(copy), "--store", url]) == 0
+    add_run(path, 1)
+    monkeypatch.setattr("os.chown", refuse)
+
+    assert main(["restore", str(copy), "--store", url]) == 0
+    assert (runs(Path(f"{path}.replaced")), runs(path)) == ([1], [])
+
+
+def test_backup_replaces_only_backups_and_empty_files(
+    url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    target = tmp_path / "zkdash.conf"
+    target.write_text("[zookeeper]\n")
+    assert main(["backup", str(target), "--store", url]) == 1
+    assert "exists and is not a backup of zkdash" in capsys.readouterr().err
+    assert target.read_text() == "[zookeeper]\n"
+
+    target.write_text("")
+    assert main(["backup", str(target), "--store", url]) == 0
+    add_run(file_of(url), 1)
+    assert main(["backup", str(target), "--store", url]) == 0
+    assert runs(target) == [1]
+
+
+async def test_backup_replaces_no_part_of_a_database_in_use(url: str, tmp_path: Path) -> None:
+    path, copy, pipe = file_of(url), tmp_path / "copy", tmp_path / "pipe"
+    assert main(["backup", str(copy), "--store", url]) == 0
+    os.mkfifo(pipe)
+    store = Store(url)
+    await store.open()
+    try:
+        add_run(path, 1)
+        for target in (path, f"{path}-wal", f"{path}-journal", pipe):
+            assert main(["backup", str(target), "--store", url]) == 1
+        assert main(["backup", str(path), "--store", f"sqlite:///{copy}"]) == 1
+        assert runs(path) == [1]
+    finally:
+        await store.close()

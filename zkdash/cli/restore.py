@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import argparse
+from collections import Counter
+from collections.abc import Iterable
 from pathlib import Path
 
 from zkdash.cli.backup import add_store
 from zkdash.cli.program import Parser, load, loader, say
+from zkdash.common.invisible import visible
+from zkdash.common.words import count
 from zkdash.store.backup import database_file, restore
+from zkdash.store.revocations import Credential, RestoredAccess
 
 
 def parser() -> Parser:
@@ -19,6 +24,30 @@ def parser() -> Parser:
 
 def run(options: argparse.Namespace) -> int:
     database = database_file(load(loader(options)).store.url)
-    restore(options.file, database)
-    say(f"Restored {database} from {options.file}. Start zkdash now.")
+    report = restore(options.file, database)
+
+    say(f"Restored {database} from {options.file}.")
+    if report.kept_as is not None:
+        say(f"The replaced database is kept as {report.kept_as}. Delete it when you no longer need it.")
+    _report_access(report.access)
+    say("Start zkdash now.")
     return 0
+
+
+def _report_access(access: RestoredAccess) -> None:
+    if access.revoked:
+        say(f"Revoked or ended after the backup, and still so: {_count_by_kind(access.revoked)}.")
+    if not access.unverified:
+        return
+
+    say("These work again, even if they were revoked after the backup, because no replaced database could tell:")
+    for credential in access.unverified:
+        name = f' "{visible(credential.name)}"' if credential.name else ""
+        owner = f" of {visible(credential.owner)}" if credential.owner else ""
+        say(f"  {credential.kind}{name}{owner}")
+    say("Revoke those that shouldn't work: tokens and sessions on /account/everybody, and share links on /shares.")
+
+
+def _count_by_kind(credentials: Iterable[Credential]) -> str:
+    by_kind = Counter(credential.kind for credential in credentials)
+    return ", ".join(count(number, kind) for kind, number in by_kind.items())

@@ -2,18 +2,34 @@
 
 from __future__ import annotations
 
+import itertools
+import shutil
 import sqlite3
 import tempfile
 from contextlib import closing, suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from zkdash.common import StartError
 from zkdash.common.files import take_owner
 from zkdash.store import async_url
+from zkdash.store.revocations import RestoredAccess, keep_revocations
 from zkdash.store.schema import HEAD
 
 OTHER_TOOLS = "zkdash only backs up and restores SQLite. For PostgreSQL, use pg_dump and pg_restore"
 BUSY_S = 5.0
+OWN_TABLES = {"alembic_version", "runs", "events", "incidents", "deliveries", "sessions", "tokens", "shares"}
+"""Every release has these tables, so they tell a database of zkdash from that of another program."""
+SIDE_FILES = ("-wal", "-shm", "-journal")
+"""The suffixes of the files that SQLite keeps beside a database."""
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreReport:
+    """What a restore has done. `kept_as` is the file with the replaced database; None if there was none."""
+
+    kept_as: Path | None
+    access: RestoredAccess
 
 
 def database_file(url: str) -> Path:
@@ -28,40 +44,146 @@ def back_up(database: Path, target: Path) -> None:
     """Write a consistent copy, also while zkdash runs. `target` is replaced when it's complete. Raises StartError."""
     if not database.is_file():
         raise StartError(f"there is no database yet: {database}")
-    if target.resolve() == database:
-        raise StartError(f"{target} is the database itself: choose another file")
-    if not target.resolve().parent.is_dir():
-        raise StartError(f"there is no folder {target.resolve().parent}")
+
     try:
+        _check_target(target, database)
         with tempfile.TemporaryDirectory(dir=target.resolve().parent, prefix=f".{target.name}.") as folder:
             copy = Path(folder, "copy")
             copy.touch(mode=0o600)
             _copy(database, copy)
+            if not _is_backup(copy):
+                raise StartError(f"{database} is not a database of zkdash: check [store] url")
             copy.replace(target.resolve())
     except (OSError, sqlite3.Error) as error:
         raise StartError(f"can't back up {database} to {target}: {error}") from error
 
 
-def restore(backup: Path, database: Path) -> None:
-    """Replace the database's content, but not its owner and mode. Raises StartError, also if zkdash runs."""
+def _check_target(target: Path, database: Path) -> None:
+    """Raise StartError unless the target of a backup is new, empty, or an older backup."""
+    file = target.resolve()
+    if file == database:
+        raise StartError(f"{target} is the database itself: choose another file")
+    if file in _list_side_files(database):
+        raise StartError(f"{target} is a part of the database: choose another file")
+    if not file.parent.is_dir():
+        raise StartError(f"there is no folder {file.parent}")
+    if not target.exists():
+        return
+
+    if not target.is_file():
+        raise StartError(f"{target} is not a file: choose a file, or - for standard output")
+    if file.stat().st_size and not _is_backup(file):
+        raise StartError(f"{target} exists and is not a backup of zkdash: choose another file, or remove it first")
+    if any(side_file.exists() for side_file in _list_side_files(file)):
+        raise StartError(f"{target} is a database that is in use, or wasn't closed: choose another file")
+
+
+def restore(backup: Path, database: Path) -> RestoreReport:
+    """Replace the database's content, but not its owner and mode, and keep what it has revoked.
+
+    The replaced database stays under another name. Raises StartError, also if zkdash runs.
+    """
     if backup.resolve() == database:
         raise StartError(f"{backup} is the database itself: choose the file of a backup")
     _check(backup)
-    database.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+
     try:
-        if not _is_free(database):
-            raise StartError(f"{database} is in use: stop zkdash, and restore the backup again")
-        if not database.exists():
-            for name in ("wal", "shm", "journal"):
-                database.with_name(f"{database.name}-{name}").unlink(missing_ok=True)  # they belong to another database
-            with tempfile.TemporaryDirectory(dir=database.parent, prefix=f".{database.name}.") as folder:
-                new = Path(folder, "new")
-                new.touch(mode=0o600)
-                take_owner(new, database, 0o600)
-                new.rename(database)
-        _copy(backup, database, _mode(backup))
+        database.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=database.parent, prefix=f".{database.name}.") as folder:
+            return _restore_through(Path(folder, "new"), backup, database)
     except (OSError, sqlite3.Error) as error:
         raise StartError(f"can't restore {database}: {error}") from error
+
+
+def _restore_through(new: Path, backup: Path, database: Path) -> RestoreReport:
+    """Prepare the new database in another file, so that nothing is lost if this fails half-way."""
+    is_readable = _check_replaceable(database)
+    new.touch(mode=0o600)
+    _copy(backup, new, _mode(backup))
+
+    with closing(_connect(new, "rw")) as restored, restored:
+        if is_readable:
+            _check_replaceable(database)  # zkdash may have started while the backup was copied
+            with closing(_connect(database, "ro")) as replaced:
+                access = keep_revocations(restored, replaced)
+        else:
+            access = keep_revocations(restored, None)
+
+    kept_as = None
+    if database.exists():
+        kept_as = _find_unused_name(database, "replaced" if is_readable else "damaged")
+    _replace(database, new=new, kept_as=kept_as)
+    return RestoreReport(kept_as, access)
+
+
+def _check_replaceable(database: Path) -> bool:
+    """Return whether the database exists and can be opened. Raises StartError if it's in use, or not zkdash's."""
+    if not database.exists():
+        return False
+
+    try:
+        with closing(_connect(database, "rw")) as connection:
+            tables = _list_tables(connection)
+            if tables - {"alembic_version"} and not tables >= OWN_TABLES:
+                raise StartError(f"{database} is not a database of zkdash: check [store] url, or move that file away")
+            connection.execute("PRAGMA journal_mode = WAL")
+            connection.execute("PRAGMA journal_mode = DELETE")  # fails as long as others have it open
+    except sqlite3.OperationalError as error:
+        if "locked" in str(error):
+            raise StartError(f"{database} is in use: stop zkdash, and restore the backup again") from None
+        raise
+    except sqlite3.DatabaseError:
+        return False
+    return True
+
+
+def _find_unused_name(database: Path, suffix: str) -> Path:
+    """Return NAME.SUFFIX, or NAME.SUFFIX-2 and so on, so that a second restore keeps what the first has kept."""
+    file = database.with_name(f"{database.name}.{suffix}")
+    numbers = itertools.count(2)
+    while file.exists():
+        file = database.with_name(f"{database.name}.{suffix}-{next(numbers)}")
+    return file
+
+
+def _replace(database: Path, *, new: Path, kept_as: Path | None) -> None:
+    """Put the new file in the place of the database, which moves to `kept_as` if it exists."""
+    if kept_as is None:
+        take_owner(new, database, 0o600)
+        for side_file in _list_side_files(database):
+            side_file.unlink(missing_ok=True)  # they belong to another database
+        new.rename(database)
+        return
+
+    for side_file, kept_side_file in zip(_list_side_files(database), _list_side_files(kept_as), strict=True):
+        if side_file.exists():
+            shutil.move(side_file, kept_side_file)
+    try:
+        take_owner(new, database, 0o600)
+        database.rename(kept_as)
+    except OSError:  # somebody else's file, or a mounted one
+        kept_as.touch(mode=0o600)
+        shutil.copyfile(database, kept_as)
+        shutil.copyfile(new, database)
+    else:
+        new.rename(database)
+
+
+def _list_side_files(database: Path) -> list[Path]:
+    return [database.with_name(database.name + suffix) for suffix in SIDE_FILES]
+
+
+def _list_tables(connection: sqlite3.Connection) -> set[str]:
+    return {name for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
+
+
+def _is_backup(file: Path) -> bool:
+    """Return whether a file has zkdash's tables. This changes nothing in it or beside it."""
+    try:
+        with closing(_connect(file, "ro&immutable=1")) as connection:
+            return _list_tables(connection) >= OWN_TABLES
+    except sqlite3.Error:
+        return False
 
 
 def _mode(backup: Path) -> str:
@@ -88,6 +210,8 @@ def _check(backup: Path) -> None:
         raise StartError(f"there is no backup {backup}")
     try:
         with closing(_connect(backup, _mode(backup))) as connection:
+            if not _list_tables(connection) >= OWN_TABLES:
+                raise StartError(f"{backup} is not a backup of zkdash: it doesn't have zkdash's tables")
             (result,) = connection.execute("PRAGMA quick_check(1)").fetchone()
             (version,) = connection.execute("SELECT version_num FROM alembic_version").fetchone()
             oldest = version
@@ -99,20 +223,3 @@ def _check(backup: Path) -> None:
         raise StartError(f"{backup} is damaged: {result}")
     if min(version, oldest) > HEAD:
         raise StartError(f"{backup} was written by a newer zkdash: install that version to restore it")
-
-
-def _is_free(database: Path) -> bool:
-    """Return whether no program has the database open. A damaged one is renamed, so that a new one can be created."""
-    if not database.exists():
-        return True
-    try:
-        with closing(_connect(database, "rw")) as connection:
-            connection.execute("PRAGMA journal_mode = WAL")
-            connection.execute("PRAGMA journal_mode = DELETE")  # fails as long as others have it open
-    except sqlite3.OperationalError as error:
-        if "locked" in str(error):
-            return False
-        raise
-    except sqlite3.DatabaseError:
-        database.rename(database.with_name(f"{database.name}.damaged"))
-    return True

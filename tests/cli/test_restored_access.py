@@ -1,0 +1,172 @@
+"""What was revoked after a backup stays revoked when it's restored."""
+
+# ruff: noqa: S608 - the statements only contain constants of this file
+
+from __future__ import annotations
+
+import lzma
+import shutil
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.cli.test_backup import add_run, file_of
+from tests.support.stores import sqlite_store
+from zkdash.cli.program import main
+
+FUTURE = 1 << 50
+RELEASED_STORES = sorted(Path(__file__).parents[1].glob("data/releases/*/store.sqlite.xz"))
+COME_BACK = "These work again"
+
+
+@pytest.fixture
+def database(tmp_path: Path) -> Path:
+    path = file_of(sqlite_store(tmp_path))
+    add_run(path, 1)
+    return path
+
+
+def execute(path: Path, statement: str) -> list[Any]:
+    with closing(sqlite3.connect(path)) as connection, connection:
+        return connection.execute(statement).fetchall()
+
+
+def add_credentials(path: Path, name: str, at: int = 5) -> None:
+    """Add a token, a session and a share link of Ada, as a process that is alive at a time."""
+    execute(
+        path,
+        "INSERT INTO tokens (id, key, name, who, groups, via, role, clusters, created_at, ends_at, used_from) "
+        f"VALUES ('{name}', '{name}', '{name}', 'ada', '[\"admins\"]', 'oidc', 'admin', '[]', {at}, {FUTURE}, '')",
+    )
+    execute(
+        path,
+        "INSERT INTO sessions (id, key, who, groups, via, stamp, address, agent, created_at, seen_at, ends_at) "
+        f"VALUES ('{name}', '{name}', 'ada', '[\"admins\"]', 'oidc', '', '', '', {at}, {at}, {FUTURE})",
+    )
+    execute(
+        path,
+        "INSERT INTO shares (token_hash, title, address, made_at, made_by, via, groups, expires_at, password_hash, "
+        "fixed, clusters, content, revoked_by, opened) "
+        f"VALUES ('{name}', '{name}', '/', {at}, 'ada', 'oidc', '[\"admins\"]', {FUTURE}, '', 1, '[]', 'page', '', 0)",
+    )
+    execute(path, f"UPDATE runs SET alive_at = {at} WHERE id = (SELECT max(id) FROM runs)")
+
+
+def revoke(path: Path, name: str) -> None:
+    execute(path, f"DELETE FROM tokens WHERE id = '{name}'")
+    execute(path, f"DELETE FROM sessions WHERE id = '{name}'")
+    execute(path, f"UPDATE shares SET revoked_at = 9, revoked_by = 'bob', content = '' WHERE title = '{name}'")
+
+
+def find_valid(path: Path) -> list[str]:
+    query = "SELECT id FROM tokens UNION ALL SELECT id FROM sessions UNION ALL SELECT title FROM shares WHERE "
+    return sorted(name for (name,) in execute(path, query + "revoked_at IS NULL"))
+
+
+def back_up(database: Path, name: str = "backup") -> Path:
+    backup = database.with_name(name)
+    assert main(["backup", str(backup), "--store", f"sqlite:///{database}"]) == 0
+    return backup
+
+
+def restore(backup: Path, database: Path) -> None:
+    assert main(["restore", str(backup), "--store", f"sqlite:///{database}"]) == 0
+
+
+@pytest.mark.parametrize("runs_are_pruned", [False, True])
+def test_revocations_and_lost_groups_are_kept(
+    database: Path, runs_are_pruned: bool, capsys: pytest.CaptureFixture[str]
+) -> None:
+    add_credentials(database, "leaked")
+    add_credentials(database, "valid")
+    backup = back_up(database)
+    before = backup.read_bytes()
+    revoke(database, "leaked")
+    for table in ("tokens", "sessions", "shares"):
+        execute(database, f"UPDATE {table} SET groups = '[]'")
+    add_run(database, 20)
+    if runs_are_pruned:
+        execute(database, "DELETE FROM runs WHERE id = 1")
+
+    for _ in range(2):  # the second time, the first restore is what knows
+        restore(backup, database)
+        assert find_valid(database) == ["valid"] * 3
+        output = capsys.readouterr().out
+        assert "1 token, 1 session, 1 share link" in output
+        assert COME_BACK not in output
+
+    assert execute(database, "SELECT revoked_by, content FROM shares ORDER BY id") == [("bob", ""), ("", "page")]
+    for table in ("tokens", "sessions", "shares"):
+        assert execute(database, f"SELECT DISTINCT groups FROM {table}") == [("[]",)]
+    assert backup.read_bytes() == before
+
+
+@pytest.mark.parametrize("replaced", ["missing", "empty", "damaged", "new", "new and started"])
+def test_what_works_again_is_listed_if_the_replaced_database_cannot_tell(
+    database: Path, replaced: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    add_credentials(database, "deploy")
+    backup = back_up(database)
+    (tmp_path / "other").mkdir()
+    target = file_of(sqlite_store(tmp_path / "other"))
+    if replaced == "missing":
+        target.unlink()
+    elif replaced == "empty":
+        target.write_bytes(b"")
+    elif replaced == "damaged":
+        target.write_bytes(b"no database" * 1000)
+    elif replaced == "new and started":
+        add_run(target, 20)
+        add_credentials(target, "other", at=30)
+
+    restore(backup, target)
+    assert find_valid(target) == ["deploy"] * 3
+    listed = capsys.readouterr().out.partition(COME_BACK)[2]
+    assert '\n  token "deploy" of ada\n  session of ada\n  share link "deploy" of ada\n' in listed
+
+
+def test_damaged_table_costs_only_its_own_revocations(database: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    add_credentials(database, "leaked")
+    backup = back_up(database)
+    revoke(database, "leaked")
+    ((page, page_size),) = execute(
+        database, "SELECT rootpage, page_size FROM sqlite_master, pragma_page_size WHERE name = 'tokens'"
+    )
+    with database.open("r+b") as file:
+        file.seek((page - 1) * page_size)
+        file.write(b"\xff" * page_size)
+
+    restore(backup, database)
+    assert find_valid(database) == ["leaked"]
+    assert 'token "leaked" of ada' in capsys.readouterr().out.partition(COME_BACK)[2]
+
+
+def test_undoing_a_restore_brings_back_newer_credentials_but_not_those_revoked_since(database: Path) -> None:
+    add_credentials(database, "old")
+    backup = back_up(database)
+    add_credentials(database, "new", at=10)
+    restore(backup, database)
+    add_run(database, 20)
+    revoke(database, "old")
+
+    restore(Path(f"{database}.replaced"), database)
+    assert find_valid(database) == ["new"] * 3
+
+
+@pytest.mark.parametrize("released", RELEASED_STORES, ids=lambda path: path.parent.name)
+def test_backup_of_a_release_is_restored_with_later_revocations(released: Path, tmp_path: Path) -> None:
+    backup = tmp_path / "backup"
+    backup.write_bytes(lzma.decompress(released.read_bytes()))
+    database = Path(shutil.copy(backup, tmp_path / "zkdash.sqlite"))
+    assert execute(database, "SELECT id FROM tokens")
+    execute(database, "DELETE FROM tokens")
+    execute(database, "UPDATE shares SET revoked_at = 9")
+    sessions = execute(database, "SELECT * FROM sessions")
+
+    restore(backup, database)
+    assert execute(database, "SELECT id FROM tokens UNION SELECT id FROM shares WHERE revoked_at IS NULL") == []
+    assert execute(database, "SELECT * FROM sessions") == sessions
+    back_up(database)  # the release's backup may be replaced

@@ -1,0 +1,149 @@
+"""Carry revocations from an SQLite database over to the backup that replaces it.
+
+A revoked share link is marked as such. A revoked token or an ended session is deleted, so its absence only proves
+something if the replaced database once had it. A new database on another machine never had any of them.
+
+The queries work on the tables of every release, because a backup is only migrated when zkdash starts.
+"""
+
+# ruff: noqa: S608 - only names of tables and columns from this file are put into the queries
+
+from __future__ import annotations
+
+import sqlite3
+import sys
+from dataclasses import dataclass, field
+
+from zkdash.common.clock import now_ms
+
+ALWAYS = sys.maxsize
+NEVER = -1
+_GROWING_TABLES = ("runs", "audit", "shares")
+"""Their ids are never reused, so a database whose last id is lower than the backup's doesn't continue the backup."""
+
+
+@dataclass(frozen=True, slots=True)
+class Credential:
+    """A "token", a "session" or a "share link". Sessions have no name."""
+
+    kind: str
+    name: str
+    owner: str
+
+
+@dataclass(slots=True)
+class RestoredAccess:
+    """The credentials that are valid in a backup, but stay `revoked`, or work although they're `unverified`."""
+
+    revoked: list[Credential] = field(default_factory=list)
+    unverified: list[Credential] = field(default_factory=list)
+
+
+def keep_revocations(restored: sqlite3.Connection, replaced: sqlite3.Connection | None) -> RestoredAccess:
+    """Revoke in `restored` what `replaced` has revoked, and take over its groups of people. The caller commits.
+
+    `replaced` may be damaged, or None if it can't be opened. Raises sqlite3.Error about `restored`.
+    """
+    restored.row_factory = sqlite3.Row
+    if replaced is not None:
+        replaced.row_factory = sqlite3.Row
+
+    carrier = _Carrier(restored, replaced)
+    carrier.remove_ended("tokens", kind="token")
+    carrier.remove_ended("sessions", kind="session")
+    carrier.revoke_shares()
+    return carrier.access
+
+
+class _Carrier:
+    """Compares the credentials of both databases, table by table, so that a damaged table costs only itself."""
+
+    def __init__(self, restored: sqlite3.Connection, replaced: sqlite3.Connection | None) -> None:
+        self.access = RestoredAccess()
+        self._restored = restored
+        self._replaced = replaced
+        self._now = now_ms()
+        self._shared_until = self._find_end_of_shared_history()
+
+    def remove_ended(self, table: str, kind: str) -> None:
+        """Delete the tokens or sessions that the replaced database once had, and no longer has."""
+        later_rows = self._read_replaced(f"SELECT key, groups FROM {table}")
+        groups_by_key = {row["key"]: row["groups"] for row in later_rows or ()}
+
+        for row in map(dict, self._restored.execute(f"SELECT * FROM {table} ORDER BY who, created_at").fetchall()):
+            if row["key"] in groups_by_key:
+                groups = groups_by_key[row["key"]]
+                self._restored.execute(f"UPDATE {table} SET groups = ? WHERE id = ?", (groups, row["id"]))
+                continue
+
+            has_ended = later_rows is not None and row["created_at"] <= self._shared_until
+            if has_ended:
+                self._restored.execute(f"DELETE FROM {table} WHERE id = ?", (row["id"],))
+            if row["ends_at"] > self._now:
+                credentials = self.access.revoked if has_ended else self.access.unverified
+                credentials.append(Credential(kind, row.get("name", ""), row["who"]))
+
+    def revoke_shares(self) -> None:
+        """Revoke the share links that the replaced database has revoked, and delete their snapshots as it did."""
+        columns = "id, token_hash, title, made_by, groups, expires_at, revoked_at, revoked_by, content = '' AS is_empty"
+        later_rows = self._read_replaced(f"SELECT {columns} FROM shares")
+        later_by_hash = {row["token_hash"]: row for row in later_rows or ()}
+
+        for row in self._restored.execute(f"SELECT {columns} FROM shares ORDER BY id").fetchall():
+            later = later_by_hash.get(row["token_hash"])
+            if later is not None:
+                self._update_share(row["id"], later)
+            if row["revoked_at"] is not None or row["expires_at"] <= self._now:
+                continue
+
+            credential = Credential("share link", row["title"], row["made_by"])
+            if later is None:
+                self.access.unverified.append(credential)
+            elif later["revoked_at"] is not None:
+                self.access.revoked.append(credential)
+
+    def _update_share(self, share_id: int, later: sqlite3.Row) -> None:
+        self._restored.execute("UPDATE shares SET groups = ? WHERE id = ?", (later["groups"], share_id))
+        if later["revoked_at"] is None:
+            return
+
+        revocation = later["revoked_at"], later["revoked_by"], share_id
+        self._restored.execute("UPDATE shares SET revoked_at = ?, revoked_by = ? WHERE id = ?", revocation)
+        if later["is_empty"]:
+            self._restored.execute("UPDATE shares SET content = '' WHERE id = ?", (share_id,))
+
+    def _find_end_of_shared_history(self) -> int:
+        """Return the time (UTC ms) up to which the replaced database has seen everything that the backup has."""
+        runs_query = "SELECT id, started_at, alive_at FROM runs ORDER BY id"
+        later_runs = self._read_replaced(runs_query)
+        if later_runs is None:
+            return ALWAYS  # it's damaged, and revoking too much is the harmless mistake
+
+        later_by_id = {run["id"]: run for run in later_runs}
+        shared_until = NEVER
+        has_diverged = self._has_lower_ids()
+        for run in self._restored.execute(runs_query):
+            later = later_by_id.get(run["id"])
+            if later is None:
+                continue  # it was pruned, or the ids are lower
+            if later["started_at"] != run["started_at"]:
+                return shared_until
+            shared_until = later["alive_at"]
+            has_diverged = has_diverged or later["alive_at"] < run["alive_at"]
+        return shared_until if has_diverged else ALWAYS
+
+    def _has_lower_ids(self) -> bool:
+        """Return whether the backup has assigned ids that the replaced database hasn't reached."""
+        query = "SELECT name, seq FROM sqlite_sequence"
+        last_ids = {row["name"]: row["seq"] for row in self._restored.execute(query)}
+        later_ids = {row["name"]: row["seq"] for row in self._read_replaced(query) or ()}
+        return any(later_ids.get(table, 0) < last_ids.get(table, 0) for table in _GROWING_TABLES)
+
+    def _read_replaced(self, query: str) -> list[sqlite3.Row] | None:
+        """Return the rows of a query on the replaced database; None if they can't be read."""
+        if self._replaced is None:
+            return None
+        try:
+            return self._replaced.execute(query).fetchall()
+        except sqlite3.Error:
+            return None

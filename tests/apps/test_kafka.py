@@ -13,7 +13,7 @@ from tests.support.replay import Captured, tree
 from zkdash.apps.model import Rule
 from zkdash.apps.systems.kafka import Kafka, Topic
 from zkdash.common.clock import now_ms
-from zkdash.config.web import MaskingConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.zookeeper.states import Severity

@@ -19,7 +19,7 @@ OPTIONS = [
     pytest.param(option, id=f"{name}.{option.key}")
     for name, section in (*SECTIONS.items(), *notifier_types().items())
     for option in section.options
-    if option.default and option.reads_as in (Form.WORD, Form.LIST, Form.NAMES)
+    if option.default and option.reads_as in (Form.WORD, Form.LIST, Form.PATH, Form.NAMES)
 ]
 ROUTE = "[zookeeper:prod]\nservers = h\nlabel = Orders\n[zookeeper:test]\nservers = g\n[alert:ops]\nurl = http://h\n"
 
@@ -40,7 +40,10 @@ def without(warnings: tuple[str, ...]) -> list[str]:
 )
 def test_comments_and_quotes_never_change_a_value(option: Option, written: str) -> None:
     text, advice = cleaned(written.format(option.default), option.reads_as)
-    assert (option.parse(text), advice) == (option.parse(option.default), "")
+    expected = option.parse(option.default)
+    if option.key == "fields" and written == "{} #why":
+        expected += ("#why",)  # it may be a name, so it's masked
+    assert (option.parse(text), advice) == (expected, "")
 
 
 @pytest.mark.parametrize(
@@ -76,9 +79,8 @@ paths = {written}
 [web]
 hosts = {written}
 """)
-    assert (
-        config.access.grants[0].users == config.masking.fields == config.masking.paths == config.web.hosts == ("a", "b")
-    )
+    assert config.access.grants[0].users == config.masking.fields == config.web.hosts == ("a", "b")
+    assert config.masking.paths == (("a b", "a", "b") if written == "a b" else ("a", "b"))
 
 
 @pytest.mark.parametrize("written", ["/a, /b", "/a; /b", "/a /b", "/a,/b", "/a\n  /b", "/a ; /b", '"/a", "/b"'])
@@ -105,7 +107,7 @@ def test_groups_may_have_names_of_several_words(configured: Configured, written:
     text = "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n[grant:x]\ngroups = {}\n"
     config = configured(text.format(written))
     assert config.access.grants[0].groups == groups
-    assert ("put a name that has one into quotes" in "".join(config.warnings)) == (written == "Domain Admins")
+    assert ("or groups = `Domain Admins`" in "".join(config.warnings)) == (written == "Domain Admins")
 
 
 @pytest.mark.parametrize(
@@ -117,8 +119,8 @@ def test_groups_may_have_names_of_several_words(configured: Configured, written:
         ("[ada]", ("ada",)),
         ("[a-c]", ("[a-c]",)),
         ("ada // bob left the team", ("ada",)),
-        ("Ada Lovelace, bob", ("Ada", "Lovelace", "bob")),
-        ("CN=ada,OU=ops", ("CN=ada", "OU=ops")),
+        ("Ada Lovelace, bob", ("Ada", "Lovelace", "bob", "Ada Lovelace")),
+        ("CN=ada,OU=ops", ("CN=ada", "OU=ops", "CN=ada,OU=ops")),
     ],
 )
 def test_users_of_a_proxy_may_have_any_name(configured: Configured, written: str, users: tuple[str, ...]) -> None:
@@ -126,15 +128,15 @@ def test_users_of_a_proxy_may_have_any_name(configured: Configured, written: str
     config = configured(text.format(written))
     assert (config.access.grants[0].users, config.access.grants[0].role) == (users, "none")
     assert config.access.normalize("Zoe\u0308") == config.access.normalize("Zo\xeb")
-    assert ("put a name that has one into quotes" in "".join(config.warnings)) == (users[0] in ("Ada", "CN=ada"))
+    assert ("can be read in two ways" in "".join(config.warnings)) == (users[0] in ("Ada", "CN=ada"))
 
 
 def test_denied_paths_deny_what_was_meant_or_are_mentioned(configured: Configured) -> None:
     text = "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n[grant:x]\nusers = *\nrole = none\npaths = {}\n"
     config = configured(text.format("secrets,keys"))
-    assert (config.access.grants[0].paths, config.warnings) == (("/secrets", "/keys"), ())
+    assert config.access.grants[0].paths == ("/secrets,keys", "/secrets", "/keys")
     for written in ("/secrets,keys", "/secrets and /keys", "/secrets|/keys", "prod:/secrets"):
-        assert "is a single path" in configured(text.format(written)).warnings[0]
+        assert "or begin each path with /" in configured(text.format(written)).warnings[0]
     assert "(empty) matches no cluster" in configured(text.format("/x\nclusters =")).warnings[0]
     assert "is a single path" in configured("[rule:x]\npath = /a, /b\n").warnings[0]
     (warning,) = configured('[rule:x]\npath = /a\nwhen = data matches "^x$"\n').warnings
@@ -145,8 +147,8 @@ def test_masking_takes_folders_and_alternatives(configured: Configured) -> None:
     text = "[masking]\npaths = /secrets/, /cards\nfields = pin|cvv\nexpressions =\n  - a\\d\n  - b\n"
     masking = configured(text).masking
     assert masking.paths == ("/secrets", "/cards", "/secrets/*")
-    assert (masking.fields, masking.expressions) == (("pin", "cvv"), (r"a\d", "b"))
-    assert configured("[masking]\nfields = *pin*: cvv= .*card.*\n").masking.fields == ("*pin*", "cvv", "*card*")
+    assert (masking.fields, masking.expressions) == (("pin|cvv", "pin", "cvv"), (r"a\d", "b"))
+    assert configured("[masking]\nfields = *pin*: cvv= .*card.*\n").masking.fields[3:] == ("*pin*", "cvv", "*card*")
 
 
 def test_labels_for_alertmanager_may_have_commas_between_them_and_quotes(configured: Configured) -> None:
@@ -182,7 +184,9 @@ def test_comment_after_a_user_is_nobody(configured: Configured) -> None:
     assert configured(text.format(" # bob left the team")).access.grants[0].users == ("ada",)
     assert configured(text.format(" ; bob left the team")).access.grants[0].users == ("ada",)
     assert configured(text.format(" ; b*")).access.grants[0].users == ("ada", "b*")
-    assert '"bob" may be a comment or another item' in configured.error(text.format(" ; bob"))
+    config = configured(text.format(" ; bob"))
+    assert config.access.grants[0].users == ("ada",)
+    assert "write users = ada, bob or users = ada" in config.warnings[0]
 
 
 def test_free_text_keeps_its_signs_and_check_mentions_them(configured: Configured) -> None:
@@ -244,16 +248,22 @@ def test_sign_in_the_expression_of_a_rule_is_no_comment(configured: Configured) 
     assert "the text after # belongs to the value" in config.warnings[0]
 
 
+def test_rule_that_does_not_exist_is_an_error_in_an_alert(configured: Configured) -> None:
+    error = configured.error(ROUTE + "on = critcal\n")
+    assert "critcal matches no rule: did you mean critical?" in error
+
+
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("written", "labels", "said"),
     [
-        ("[alert:x]\nurl = http://h\nlabel = Ordres\n", "Ordres matches no label: did you mean Orders?"),
-        ("[alert:x]\nurl = http://h\nlabel = Orders, tset\n", "tset matches no label: did you mean test?"),
-        ("[alert:x]\nurl = http://h\non = critcal\n", "critcal matches no rule: did you mean critical?"),
+        ("Ordres", ("Ordres",), "Ordres matches no label: did you mean Orders?"),
+        ("Orders, tset", ("Orders", "tset", "Orders, tset"), "tset matches no label: did you mean test?"),
     ],
 )
-def test_name_that_matches_nothing_is_an_error_in_an_alert(configured: Configured, text: str, said: str) -> None:
-    assert said in configured.error(ROUTE + text)
+def test_route_may_name_a_label_that_no_cluster_has_yet(configured, written, labels, said) -> None:
+    config = configured(f"{ROUTE}label = {written}\n")
+    assert config.alerts[0].labels == labels
+    assert said in config.warnings[0]
 
 
 def test_route_accepts_severities_and_several_labels(configured: Configured) -> None:
@@ -432,6 +442,17 @@ def test_copies_that_editors_leave_are_not_included(configured: Configured) -> N
         configured.file("[store]\nkeep_events = 8\n", f"conf.d/{name}")
     assert configured("[general]\ninclude = conf.d/*\n").store.keep_events_days == 7
     assert configured("[general]\ninclude = conf.d/a.conf~\n").store.keep_events_days == 8
+
+
+def test_file_that_may_be_a_copy_is_never_skipped_silently(configured: Configured) -> None:
+    for name in ("zk.corp.example", "prod.old", "a", "a.example", "b.conf.example"):
+        configured.file(f"[zookeeper:{name}]\nservers = h\n", f"conf.d/{name}")
+    config = configured("[general]\ninclude = conf.d/*\n")
+
+    assert [cluster.name for cluster in config.clusters] == ["a", "zk.corp.example"]
+    skipped, read = config.warnings
+    assert "prod.old may be a copy, and it's skipped" in skipped
+    assert "zk.corp.example may be a copy, and it's read" in read
 
 
 def test_folder_to_which_everybody_can_add_files_is_refused(configured: Configured) -> None:

@@ -139,6 +139,7 @@ def test_check_lists_clusters_without_secrets(tmp_path: Path) -> None:
 Read: {tmp_path}/zkdash.conf
 Pages: http://0.0.0.0:0 (a free port), http://[::1]:80 (without sign-in: anyone may look)
   Visitors can't silence or acknowledge alerts. To allow that: {SILENCING}
+Masking hides the usual secrets
 Store: postgresql://(hidden)@db:5432/zkdash
   events are kept 400 days, deliveries 90
 Alert ops: webhook to https://hooks.example.com/(hidden), signed on CRITICAL, LOST, RECOVERED, clusters *

@@ -14,7 +14,7 @@ from tests.fuzz.session import hear
 from tests.support.config import ENVIRON
 from zkdash.config import load
 from zkdash.config.ini import ConfigError, ConfigProblem
-from zkdash.config.web import MaskingConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.ensemble.facts import facts_of
 from zkdash.sessions.known import KnownSessions
 from zkdash.znodes.formats.registry import body, detect

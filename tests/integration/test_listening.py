@@ -29,8 +29,8 @@ from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.common.clock import now_ms
 from zkdash.config.clusters import ClusterConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.config.values import servers as connection_string
-from zkdash.config.web import MaskingConfig
 from zkdash.demo import free_port
 from zkdash.recorder import listening
 from zkdash.recorder.listening import ListeningRecorder

@@ -11,7 +11,7 @@ from kazoo.protocol.states import ZnodeStat
 
 from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions
 from zkdash.config.clusters import ClusterConfig
-from zkdash.config.web import MaskingConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.znodes.reader import UNSEEN, ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 

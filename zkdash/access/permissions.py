@@ -17,7 +17,8 @@ WILD = frozenset("*?[")
 class Grant:
     """Gives users and groups a role on clusters (all of these are patterns), at and below some paths.
 
-    A grant without a role denies access, whatever other grants allow.
+    A grant without a role denies access, whatever other grants allow. `unlikely_paths` are those of its `paths` that
+    only an older version read from the configuration, such as "/secrets # why".
     """
 
     name: str
@@ -27,6 +28,7 @@ class Grant:
     clusters: tuple[str, ...] = ("*",)
     paths: tuple[str, ...] = ("/",)
     unmask: bool = False
+    unlikely_paths: frozenset[str] = frozenset()
 
     def is_for(self, user: str, groups: Collection[str]) -> bool:
         """Return whether the grant applies to somebody with this name and these groups."""
@@ -90,12 +92,14 @@ def covers(permissions: Permissions, scope: Scope, clusters: Collection[str] = (
 def sees_no_less(now: Permissions, then: Permissions, clusters: Collection[str]) -> bool:
     """Return whether every znode of these clusters that is visible with `then` is also visible with `now`.
 
-    Only the paths in grants need to be checked, because visibility can only change there.
+    Only the paths in grants need to be checked, because visibility can only change there. Unlikely ones don't
+    count, or a new comment in the configuration would end every snapshot.
     """
+    unlikely = {path for grant in now.grants for path in grant.unlikely_paths}
     return all(
         now.sees(cluster, path)
         for cluster in clusters
-        for path in {*then.paths(cluster), *now.paths(cluster)}
+        for path in then.paths(cluster) | (now.paths(cluster) - unlikely)
         if then.sees(cluster, path)
     )
 

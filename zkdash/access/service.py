@@ -33,6 +33,7 @@ from zkdash.common.log import get_logger
 from zkdash.common.tasks import Service, Work
 from zkdash.config import Config
 from zkdash.config.access import AccessConfig, GrantConfig, Network
+from zkdash.config.lists import add_unlikely
 from zkdash.store import Store
 from zkdash.store.access import change_groups, revoke_share, valid_shares
 from zkdash.store.errors import StoreUnavailable
@@ -210,8 +211,17 @@ class AccessService(Service):
 
     def _grant(self, config: GrantConfig) -> Grant:
         role = Role[config.role.upper()] if config.role != "none" else None
-        users, groups = (tuple(map(self.config.normalize, names)) for names in (config.users, config.groups))
-        return Grant(config.name, role, users, groups, config.clusters, config.paths, config.unmask)
+        covered = add_unlikely(config, config.unlikely)
+        return Grant(
+            name=config.name,
+            role=role,
+            users=tuple(map(self.config.normalize, covered.users)),
+            groups=tuple(map(self.config.normalize, covered.groups)),
+            clusters=covered.clusters,
+            paths=covered.paths,
+            unmask=config.unmask,
+            unlikely_paths=frozenset(covered.paths) - frozenset(config.paths),
+        )
 
     def permissions(self, user: str, groups: tuple[str, ...] = ()) -> Permissions:
         """Return somebody's current permissions."""

@@ -15,7 +15,7 @@ from zkdash.access.passwords import hashed
 from zkdash.access.permissions import NO_PERMISSIONS, Grant, Permissions, Person, Role, sees_no_less
 from zkdash.access.sessions import digest, new_secret
 from zkdash.common.clock import now_ms
-from zkdash.config.web import MaskingConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.store import Store, access, schema
 from zkdash.store.queries import change, get, insert_one
 from zkdash.store.rows import Row, of_row

@@ -10,10 +10,12 @@ from collections.abc import Iterator
 from zkdash.cli.program import FAILED, Parser, load, loader, say
 from zkdash.cli.run import parser as run_parser
 from zkdash.config import Config
-from zkdash.config.access import ALLOW_SILENCING
+from zkdash.config.access import ALLOW_SILENCING, GrantConfig
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.clusters import ClusterConfig
+from zkdash.config.grammar import write_list
 from zkdash.config.ini import printable
+from zkdash.config.masking import MaskingConfig
 from zkdash.config.store import shown_url
 from zkdash.zookeeper.addresses import server_name
 
@@ -53,6 +55,9 @@ def _lines(config: Config) -> Iterator[str]:
     yield f"Pages: {', '.join(map(_address, config.web.listen))}{_openness(config)}"
     if config.access.sign_in == "none" and config.web.anonymous_role != "operator":
         yield f"  Visitors can't silence or acknowledge alerts. To allow that: {ALLOW_SILENCING}"
+    for grant in config.access.grants:
+        yield from _describe_grant(grant)
+    yield from _describe_masks(config.masking)
     yield f"Store: {shown_url(config.store.url)}"
     yield f"  events are kept {config.store.keep_events_days} days, deliveries {config.store.keep_deliveries_days}"
     for alert in config.alerts:
@@ -68,6 +73,38 @@ def _lines(config: Config) -> Iterator[str]:
         yield from (f"  {line}" for line in _cluster(cluster))
 
 
+def _describe_grant(grant: GrantConfig) -> Iterator[str]:
+    if grant.role == "none":
+        yield f"Grant {grant.name} denies access"
+    elif grant.unmask:
+        yield f"Grant {grant.name} gives the role {grant.role}, with masked values"
+    else:
+        yield f"Grant {grant.name} gives the role {grant.role}"
+    yield from _describe_lists(users=grant.users, groups=grant.groups, clusters=grant.clusters)
+    yield f"  paths {write_list(grant.paths, are_patterns=False)}"
+
+
+def _describe_masks(masking: MaskingConfig) -> Iterator[str]:
+    if not masking.enabled:
+        yield "Masking is off"
+        return
+
+    if masking.fields == MaskingConfig().fields:
+        yield "Masking hides the usual secrets"
+    else:
+        yield "Masking hides your fields instead of the usual ones"
+        yield from _describe_lists(fields=masking.fields)
+    yield from _describe_lists(json_paths=masking.json_paths, paths=masking.paths)
+    for expression in masking.expressions:
+        yield f"  expression {expression}"
+
+
+def _describe_lists(**lists: tuple[str, ...]) -> Iterator[str]:
+    for key, items in lists.items():
+        if items:
+            yield f"  {key} {write_list(items)}"
+
+
 def _cluster(cluster: ClusterConfig) -> Iterator[str]:
     yield f"servers {', '.join(server_name(*server) for server in cluster.servers)}"
     yield f"path {cluster.path}, session timeout {cluster.session_timeout_s:g} s"
@@ -75,6 +112,8 @@ def _cluster(cluster: ClusterConfig) -> Iterator[str]:
     verified = " (servers are not verified)" if cluster.tls and not cluster.tls.verify else ""
     tls = f"TLS {'yes' if cluster.tls else 'no'}{verified}"
     yield f"{tls}, auth {'yes' if cluster.auth else 'no'}, SASL {'yes' if cluster.sasl else 'no'}"
+    if cluster.record:
+        yield f"records {write_list(cluster.record)}"
     if cluster.observer is not None and cluster.record:
         yield "Changes also has values that ACLs protect, for everybody who may see their znodes in zkdash"
 

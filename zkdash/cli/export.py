@@ -23,7 +23,7 @@ from zkdash.common.invisible import visible
 from zkdash.config import Config
 from zkdash.config.alerts import moment
 from zkdash.config.clusters import ClusterConfig
-from zkdash.config.web import MaskingConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.recorder.restore import only_counted, past_znodes
 from zkdash.recorder.service import RecordedChanges
 from zkdash.store import Store

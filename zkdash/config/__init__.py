@@ -23,11 +23,12 @@ from zkdash.config.clusters import ClusterConfig, add_arguments, cluster_configs
 from zkdash.config.discovery import Answers, look_up, with_servers
 from zkdash.config.ini import ConfigError, ConfigProblem, Document, Includes, SourceLocation, file_states, read
 from zkdash.config.kubernetes import ASK_S, Kubernetes, add_listed, kubernetes_config
+from zkdash.config.masking import MaskingConfig, masking_config
 from zkdash.config.options import read_section
 from zkdash.config.rules import RulesConfig, ZnodeRuleConfig, defaults, rules_config, znode_rule_configs
 from zkdash.config.sections import SECTIONS, check_names, check_references, exists, forms
 from zkdash.config.store import ReplicasConfig, StoreConfig, state_folder, store_config
-from zkdash.config.web import MaskingConfig, SharingConfig, WebConfig, sharing_config, web_config
+from zkdash.config.web import SharingConfig, WebConfig, sharing_config, web_config
 
 L = get_logger(__name__)
 POLL_S = 2.0
@@ -41,7 +42,8 @@ class Config:
     """The whole configuration.
 
     `files` are all files that were read, including `includes`. `warnings` are lines about accepted values that
-    should be written differently. `asab` are asab's own options as (section, key, value); see asab.hand_over().
+    should be written differently; `warning_places` only name their files, lines and options, for people who may not see
+    all paths. `asab` are asab's own options as (section, key, value); see asab.hand_over().
     `kubernetes` has the clusters that Kubernetes lists now; `clusters` has those that it listed when this was read.
     """
 
@@ -61,6 +63,7 @@ class Config:
     files: tuple[Path, ...] = ()
     includes: Includes = field(default_factory=dict)
     warnings: tuple[str, ...] = ()
+    warning_places: tuple[str, ...] = field(default=(), compare=False)
     asab: tuple[tuple[str, str, str], ...] = field(default=(), repr=False)
 
 
@@ -98,7 +101,7 @@ def load(
         store=store_config(document, environ),
         access=access_config(document, names),
         sharing=sharing_config(document),
-        masking=read_section(document, "masking", MaskingConfig),
+        masking=masking_config(document),
         alerts=alert_configs(document),
         alerting=read_section(document, "alerts", AlertingConfig),
         silences=silence_configs(document),
@@ -109,6 +112,7 @@ def load(
         files=tuple(document.files),
         includes=document.includes,
         warnings=tuple(dict.fromkeys(map(str, document.warnings))),
+        warning_places=tuple(dict.fromkeys(warning.where for warning in document.warnings)),
         asab=asab_options(document),
     )
     if document.errors:

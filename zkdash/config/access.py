@@ -17,10 +17,13 @@ from typing import TypeAlias
 from urllib.parse import urlsplit
 
 from zkdash.common.files import write_file
-from zkdash.config import values
+from zkdash.config import released, values
 from zkdash.config.cleaning import Form
+from zkdash.config.grammar import Item
 from zkdash.config.ini import ConfigProblem, Document, file_text
+from zkdash.config.lists import Unlikely, find_unlikely, read_restriction, warn_of_unclear_grant
 from zkdash.config.options import SectionReader, combined, option, options_of, path
+from zkdash.config.readings import ListType, NameList, PathList, begins_path, read_granted
 from zkdash.config.values import matching, yes_no
 
 Network: TypeAlias = IPv4Network | IPv6Network
@@ -28,6 +31,8 @@ PREFIX = "grant:"
 DAY_S = 86_400.0
 HASH = re.compile(r"\$argon2id\$v=\d+\$m=\d{1,7},t=\d{1,3},p=\d{1,3}\$[A-Za-z0-9+/]{8,}\$[A-Za-z0-9+/]{16,}")
 NAME = re.compile(r"[^\s:,*?\[\]]{1,100}")
+_COMMENT_OF_USER = re.compile(r"(?<!\S)#(?!\w).*|(?:^|(?<=[^\s,]))\s*(?<!\S)#.*")
+"""A comment in the users file. After a comma, #name is a group, which a grant may deny something to."""
 ALLOW_SILENCING = "set [web] without_sign_in = anyone may look and silence alerts"
 TOO_OPEN = stat.S_IRWXG & ~stat.S_IRGRP | stat.S_IRWXO
 
@@ -59,14 +64,28 @@ def _scopes(text: str) -> str:
     return " ".join(dict.fromkeys(["openid", *values.words(text)]))
 
 
-def _paths(text: str) -> tuple[str, ...]:
-    """Parse a list of znodes' paths."""
-    lines = [path for item in values.items(text, "/") for path in ([item] if "/" in item else values.words(item))]
-    for line in lines:
+def _name(item: Item) -> str:
+    return unicodedata.normalize("NFC", item.text)  # as AccessConfig.normalize compares names
+
+
+def _path(item: Item) -> str:
+    if re.search(r"[*?]", item.text) and not item.is_verbatim:
         # Otherwise a grant that denies access could silently match no znode.
-        if re.search(r"[*?]", line):
-            raise ValueError("write a path without * and ?: it includes everything below it")
-    paths = tuple(dict.fromkeys(map(values.znode_path, lines)))
+        raise ValueError("write a path without * and ?: it includes everything below it")
+    if item.is_bare and item.text.startswith(("#", ";")):
+        raise ValueError("write a path such as /a/b")
+    return values.znode_path(item.text)
+
+
+LISTS: dict[str, ListType] = {
+    "users": NameList(_name),
+    "groups": NameList(_name, has_spaces=True),
+    "paths": PathList(_path, begins_path, released.split_paths_as_1_1),
+}
+
+
+def _paths(text: str) -> tuple[str, ...]:
+    paths = read_granted(LISTS["paths"], text)
     if not paths:
         raise ValueError("write at least one path, such as /")
     return paths
@@ -82,20 +101,22 @@ class GrantConfig:
 
     name: str
     _: KW_ONLY
-    users: tuple[str, ...] = option("users", "", values.patterns, form=Form.NAMES)
+    users: tuple[str, ...] = option("users", "", partial(read_granted, LISTS["users"]), form=Form.NAMES)
     """Names of users, or patterns with * and ?, separated by commas. Put names with spaces in quotes.
     * is everybody."""
-    groups: tuple[str, ...] = option("groups", "", values.patterns, form=Form.NAMES)
+    groups: tuple[str, ...] = option("groups", "", partial(read_granted, LISTS["groups"]), form=Form.NAMES)
     """Groups of users, or patterns, separated by commas. Put names with spaces in quotes."""
     role: str = option("role", "viewer", lambda text: _role(text.lower()))
     """viewer: may look. operator: may also acknowledge, silence and share. admin: may also read the audit log and
     revoke sessions, tokens and links. none: denies access to everything that this grant covers."""
     clusters: tuple[str, ...] = option("clusters", "*", values.patterns)
     """Clusters: names or patterns, separated by commas."""
-    paths: tuple[str, ...] = option("paths", "/", _paths)
-    """Only these znodes and their subtrees: paths, separated by commas or on lines of their own."""
+    paths: tuple[str, ...] = option("paths", "/", _paths, form=Form.NAMES)
+    """Only these znodes and their subtrees: paths, separated by commas or on lines of their own. Put a path with a
+    comma, a space or a # between backticks."""
     unmask: bool = option("unmask", "no", yes_no)
     """Allow them to see masked values: yes or no."""
+    unlikely: Unlikely = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,13 +268,27 @@ def _grant(document: Document, section: str) -> GrantConfig:
     grant = GrantConfig(reader.name(PREFIX), **reader.fields(GrantConfig))
     if reader.is_valid and not grant.users and not grant.groups:
         reader.error("", "set users, groups, or both; * means everybody who is signed in")
-    for key, signs in (("users", "[,;].*"), ("groups", "")):
-        written = re.sub('"[^"]*"', ",", reader.text(key).replace("\n", ","))
-        if re.search(rf"[^\s,;] +[^\s,;].*{signs}|\w=[^,]*,\s*\w+=", written):
-            document.warning(section, key, f"spaces and commas separate {key}: put a name that has one into quotes")
     if grant.unmask and grant.role == "none":
         reader.error("unmask", "a grant that denies can't show secrets")
+    if grant.role == "none":
+        return _read_denial(reader, grant)
+
+    for key, list_type in LISTS.items():
+        warn_of_unclear_grant(reader, key, list_type)
     return grant
+
+
+def _read_denial(reader: SectionReader, grant: GrantConfig) -> GrantConfig:
+    """Return a grant that denies whatever its lines can mean."""
+    covered = {key: read_restriction(reader, key, list_type, "denied") for key, list_type in LISTS.items()}
+    unlikely = find_unlikely(reader, LISTS | {"clusters": NameList(_name)}, covered | {"clusters": grant.clusters})
+    return replace(
+        grant,
+        users=covered["users"],
+        groups=covered["groups"],
+        paths=covered["paths"] or grant.paths,
+        unlikely=unlikely,
+    )
 
 
 def read_users(path: Path) -> tuple[User, ...]:
@@ -277,7 +312,7 @@ def _bare(text: str) -> str:
 def _parsed(text: str) -> tuple[User, ...]:
     users: dict[str, User] = {}
     for number, line in enumerate(text.splitlines(), 1):
-        if not (written := re.sub(r"(?<!\S)#.*", "", line).strip()):
+        if not (written := _COMMENT_OF_USER.sub("", line).strip()):
             continue
         name, hashed, groups = map(_bare, f"{written}::".split(":", 2))
         groups = groups.replace(";", ",").rstrip(":")

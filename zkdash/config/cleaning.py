@@ -1,4 +1,4 @@
-"""Read values as their writers meant them: without comments and quotes, and with any usual separator."""
+"""Remove comments and quotes from values. Paths, names and patterns have their own rules, in grammar.py. Pure."""
 
 from __future__ import annotations
 
@@ -7,79 +7,134 @@ import re
 import unicodedata
 from collections.abc import Callable, Mapping
 
+from zkdash.config import grammar
+
 
 class Form(enum.Enum):
-    """What a value can contain, which decides what comments and quotes in it mean.
-
-    Only TEXT and EXACT can contain " #", " ;" and quotes. Quotes around a whole TEXT are removed, and a comment after
-    them; EXACT keeps them. The items of NAMES can contain spaces, and commas if they are names in LDAP, if they are in
-    quotes.
-    """
+    """What a value can contain, which decides what comments and quotes in it mean."""
 
     WORD = enum.auto()
+    """A number, a duration, a keyword: it can't contain " #", " ;" or quotes."""
     LIST = enum.auto()
+    """Several of these, such as addresses or names of clusters."""
+    SERVERS = enum.auto()
+    """A LIST that may end in a path."""
+    PATH = enum.auto()
+    """The path of one znode."""
     NAMES = enum.auto()
+    """Paths, names or patterns. Only comments are removed here: their parser splits them with grammar.py."""
+    PAIRS = enum.auto()
+    """The same for items such as NAME=TEXT or TYPE:PATH, to which a doubtful comment belongs."""
     TEXT = enum.auto()
+    """Free text. Only quotes around all of it are removed, and a comment after them."""
+    EXPRESSION = enum.auto()
+    """Regular expressions, which keep every character."""
     EXACT = enum.auto()
+    """A secret. It keeps every character, unless it's a URL or a signing key, which can't contain spaces or quotes."""
 
+
+Forms = Callable[[str, Mapping[str, str | None]], Mapping[str, Form]]
+"""Returns the forms of a section's options, by key, from the section's name and its unread values."""
 
 COMMENT_STAYS = "the text after {} belongs to the value: a comment needs a line of its own"
 QUOTES_STAY = "the quotes belong to the value: remove them unless that's what you want"
 AMBIGUOUS = '"{}" may be a comment or another item: write # before a comment, and a comma before an item'
 SEVERAL = "the text after the comma or semicolon belongs to the value: others need a line of their own"
 DOLLARS = "$$ stands for a single $ here: write $$$$ for two"
+
 _QUOTED = r"""(?<![^\s,;])(?:"[^"\n]*"|'[^'\n]*'|[“„][^“”\n]*[“”]|[‘‚][^‘’\n]*[‘’])(?![^\s,;])"""
-_WHOLE = re.compile(r"""\A(["'“„‘‚])([^"'“”]*)["'“”‘’](?:\s+[#;].*)?\Z""")
-_QUOTED_PART = re.compile(r"""^(?:[\w-]+\s*[=:]\s*)?(?:(["'])[^"'\n]*\1|[“„‘‚].*[“”‘’])$""", re.MULTILINE)
+_ALL_IN_QUOTES = re.compile(r"""\A(["'“„‘‚])([^"'“”]*)["'“”‘’](?:\s+[#;].*)?\Z""")
+_PART_IN_QUOTES = re.compile(r"""^(?:[\w-]+\s*[=:]\s*)?(?:(["'])[^"'\n]*\1|[“„‘‚].*[“”‘’])$""", re.MULTILINE)
 _SEVERAL_PAIRS = re.compile(r"^[\w.-]+\s*[:=]\s*[^\s\"',;{}]+[,;]\s*[\w.-]+[:=](?!/)\S*", re.MULTILINE)
-_DASHES = re.compile(r"^\s*-\s+", re.MULTILINE)
-_NUMBER_SIGN = re.compile(rf"({_QUOTED})|(?<!\S)(?:#|//(?!\S)).*")
-_ANY_SIGN = re.compile(rf"({_QUOTED})|(?<!\S)[#;].*")
-_ITEM = re.compile(r"[*?/:.@$=\d]")
+_YAML_DASHES = re.compile(r"^\s*-\s+", re.MULTILINE)
+_COMMENT_OF_LIST = re.compile(rf"({_QUOTED})|(?<!\S)(?:#|//(?!\S)).*")
+_COMMENT_OF_WORD = re.compile(rf"({_QUOTED})|(?<!\S)[#;].*")
+_UNLIKE_PROSE = re.compile(r"[*?/:.@$=\d]")
 _TIMES = re.compile(r"\d:\d\d\s*[-–]")
-_WITHOUT_QUOTES = re.compile("[\"'“„]?(?:[a-z][a-z0-9+.-]*://|whsec_)", re.IGNORECASE)
-"""Secrets that can contain neither spaces nor quotes: URLs, and signing keys in base64."""
-_SPACES = str.maketrans({"\xa0": " ", "\u202f": " ", "\u3000": " ", "\u200b": None, "\ufeff": None})
-_SEPARATORS = str.maketrans({"，": ",", "、": ",", "；": ";", "：": ":"})
+_URL_OR_SIGNING_KEY = re.compile("[\"'“„]?(?:[a-z][a-z0-9+.-]*://|whsec_)", re.IGNORECASE)
+_PATH_AFTER_SERVERS = re.compile(r"(?<![/:<])/(?!/)[^\s\"'“”‘’]*")
+_PLAIN_SPACES = str.maketrans({"\xa0": " ", "\u202f": " ", "\u3000": " ", "\u200b": None, "\ufeff": None})
+_PLAIN_SEPARATORS = str.maketrans({"，": ",", "、": ",", "；": ";", "：": ":"})
 
 
 def cleaned(text: str, form: Form) -> tuple[str, str]:
     """Return a value without its comments and quotes, and advice if they belong to it. Raises ValueError if unclear."""
-    if form is Form.EXACT and text.startswith("\n") and "{{" not in text:
-        text = _DASHES.sub("", text)
-    if form is Form.EXACT and not _WITHOUT_QUOTES.match(text):
-        several = SEVERAL if _SEVERAL_PAIRS.search(text) else ""
-        return text, _advice(text) or several or (QUOTES_STAY if _QUOTED_PART.search(text) else "")
-    text = text.translate(_SPACES)
-    if form in (Form.TEXT, Form.NAMES):
-        text = unicodedata.normalize("NFC", text)  # macOS may separate letters and accents
-    if form is Form.TEXT:
-        text = "\n".join(_WHOLE.sub(r"\2", line) for line in text.split("\n"))
-        return text, _advice(text)
-    if form is Form.WORD:
-        return _WHOLE.sub(r"\2", _ANY_SIGN.sub(r"\1", text).strip()), ""
-    text = "\n".join(map(_items, _NUMBER_SIGN.sub(r"\1", text.translate(_SEPARATORS)).split("\n"))).strip()
-    if (inner := re.fullmatch(r"\[([^\[\]]*)\]", text)) and re.search(r"[\s,\"']|^[^:-]{3,}$", inner[1]):
-        text = inner[1]  # a list in the notation of YAML or JSON
-    return re.sub(_QUOTED, lambda quoted: _item(quoted[0][1:-1], form), _DASHES.sub("", text)), ""
+    match form:
+        case Form.WORD:
+            return _clean_word(text), ""
+        case Form.LIST:
+            return clean_list(text), ""
+        case Form.SERVERS:
+            return _clean_servers(text), ""
+        case Form.PATH:
+            path = grammar.read_single_item(text)
+            return path.text, _advise_on_path(path)
+        case Form.NAMES:
+            return grammar.remove_comments(text), ""
+        case Form.PAIRS:
+            text = grammar.remove_comments(text)
+            return text, _advise_on_pairs(text)
+        case Form.TEXT:
+            text = _clean_text(text)
+            return text, _advise_on_comment(text)
+        case Form.EXPRESSION:
+            text = _remove_yaml_dashes(text)
+            return text, _advise_on_exact_value(text)
+        case Form.EXACT:
+            text = _remove_yaml_dashes(text)
+            if _URL_OR_SIGNING_KEY.match(text):
+                return clean_list(text), ""
+            return text, _advise_on_exact_value(text)
 
 
-def _advice(text: str) -> str:
-    sign = re.search(r"\s([#;])|^([#;])\s", text)
-    return COMMENT_STAYS.format(sign[1] or sign[2]) if sign else ""
+def _clean_word(text: str) -> str:
+    text = _COMMENT_OF_WORD.sub(r"\1", text.translate(_PLAIN_SPACES)).strip()
+    return _ALL_IN_QUOTES.sub(r"\2", text)
 
 
-def _item(text: str, form: Form) -> str:
-    """Return what is in quotes. Around each of the NAMES, quotes stay."""
+def _clean_text(text: str) -> str:
+    text = unicodedata.normalize("NFC", text.translate(_PLAIN_SPACES))  # macOS may separate letters and accents
+    return "\n".join(_ALL_IN_QUOTES.sub(r"\2", line) for line in text.split("\n"))
+
+
+def _clean_servers(text: str) -> str:
+    """Clean a list of servers, but keep the characters of the path after them."""
+    servers = clean_list(text)
+    written = _PATH_AFTER_SERVERS.search(text)
+    if written is None or re.search(r"[:：]\d+/", written[0]):  # the path may be repeated after each server
+        return servers
+    return servers.replace(written[0].translate(_PLAIN_SEPARATORS), written[0])
+
+
+def clean_list(text: str, *, keeps_names: bool = False) -> str:
+    """Return a list with plain separators and without comments. With `keeps_names`, quotes stay around each name.
+
+    Raises ValueError if a semicolon may begin either a comment or an item.
+    """
+    text = text.translate(_PLAIN_SPACES).translate(_PLAIN_SEPARATORS)
+    lines = _COMMENT_OF_LIST.sub(r"\1", text).split("\n")
+    text = "\n".join(map(_remove_comment_after_semicolon, lines)).strip()
+
+    in_brackets = re.fullmatch(r"\[([^\[\]]*)\]", text)
+    if in_brackets and re.search(r"[\s,\"']|^[^:-]{3,}$", in_brackets[1]):  # YAML or JSON, but not [::1]
+        text = in_brackets[1]
+    text = _YAML_DASHES.sub("", text)
+
+    if keeps_names:
+        return re.sub(_QUOTED, lambda quoted: _quote_each_name(quoted[0][1:-1]), text)
+    return re.sub(_QUOTED, lambda quoted: quoted[0][1:-1], text)
+
+
+def _quote_each_name(text: str) -> str:
     names = [text] if "=" in text else re.split(r"\s*[,;]\s*", text)
-    return ", ".join(f'"{name}"' for name in names) if form is Form.NAMES else text
+    return ", ".join(f'"{name}"' for name in names)
 
 
-def _items(line: str) -> str:
-    """Return a line without the comment after " ;", which may also separate items."""
+def _remove_comment_after_semicolon(line: str) -> str:
     kept, *parts = re.split(r"(?<!\S);", line)
     for part in filter(str.strip, parts):
-        if all(map(_ITEM.search, re.split(r"[\s,;]+", part.strip(" ,;")))) or _TIMES.search(part):
+        words = re.split(r"[\s,;]+", part.strip(" ,;"))
+        if all(map(_UNLIKE_PROSE.search, words)) or _TIMES.search(part):
             kept += f";{part}"
         elif re.search(r"[^\s,;]\s+[^\s,;]", part):
             break
@@ -88,5 +143,39 @@ def _items(line: str) -> str:
     return kept
 
 
-Forms = Callable[[str, Mapping[str, str | None]], Mapping[str, Form]]
-"""Returns the forms of a section's options, by key, from the section's name and its unread values."""
+def _remove_yaml_dashes(text: str) -> str:
+    is_template = "{{" in text
+    if text.startswith("\n") and not is_template:
+        return _YAML_DASHES.sub("", text)
+    return text
+
+
+def _advise_on_path(path: grammar.Item) -> str:
+    if not path.is_bare or not re.search(r"[\s,;|]|:/", path.text):
+        return ""
+    advice = f"all of this is a single path. To be clear, write {grammar.write_item(path.text)}"
+    if grammar.split_comment(path.text).doubtful:
+        advice += ", or put a space after the sign that begins a comment"
+    return advice
+
+
+def _advise_on_pairs(text: str) -> str:
+    doubts = [line.doubtful.strip() for line in grammar.split_lines(text) if line.doubtful]
+    if not doubts:
+        return ""
+    return f'"{doubts[0]}" is read as a part of the value: put the item between backticks, or begin a comment with "# "'
+
+
+def _advise_on_comment(text: str) -> str:
+    sign = re.search(r"\s([#;])|^([#;])\s", text)
+    return COMMENT_STAYS.format(sign[1] or sign[2]) if sign else ""
+
+
+def _advise_on_exact_value(text: str) -> str:
+    if advice := _advise_on_comment(text):
+        return advice
+    if _SEVERAL_PAIRS.search(text):
+        return SEVERAL
+    if _PART_IN_QUOTES.search(text):
+        return QUOTES_STAY
+    return ""

@@ -13,10 +13,12 @@ from functools import cache, partial
 from pathlib import Path
 
 from zkdash.common.paths import is_within
-from zkdash.config import values
+from zkdash.config import grammar, values
 from zkdash.config.cleaning import Form
+from zkdash.config.grammar import Item
 from zkdash.config.ini import ConfigProblem, Document, SourceLocation, shown
 from zkdash.config.options import Option, SectionReader, combined, option, options_of, readable_file
+from zkdash.config.readings import PathList, begins_path, read_granted
 from zkdash.config.values import yes_no
 
 DEFAULTS = "zookeeper"
@@ -59,25 +61,43 @@ def _interval(text: str, longest_s: float) -> float:
 
 
 def _applications(text: str) -> tuple[tuple[str, str], ...] | None:
-    """Parse lines of TYPE:PATH; None for off."""
-    if text.strip().lower() in {"off", "no"}:
+    """Parse a list of TYPE:PATH; None for off."""
+    items = [item.text for line in grammar.split_lines(text) for item in grammar.split_paths(line.text, _begins_type)]
+    if grammar.remove_doubtful_comments(" ".join(items)).lower() in {"off", "no"}:
         return None
+
     applications = []
-    for line in values.items(text, r"\w[\w-]*:"):
-        name, colon, path = line.partition(":")
-        if name not in application_names() or not colon:
+    for item in items:
+        name, path = _split_type(item)
+        if name not in application_names() or path is None:
             raise ValueError(f"write off, or TYPE:PATH, where TYPE is one of {', '.join(application_names())}")
         applications.append((name, values.znode_path(path.strip())))
     return tuple(applications)
 
 
+def _begins_type(_before: str, _separator: str, part: str) -> bool:
+    return re.match(r"[\w-]+[:：]", part, re.ASCII) is not None
+
+
+def _split_type(item: str) -> tuple[str, str | None]:
+    name, *path = re.split("[:：]", item, maxsplit=1)
+    return name, path[0] if path else None
+
+
 def _subtrees(text: str) -> tuple[str, ...]:
     """Parse a list of paths. Paths below other listed paths are dropped."""
-    paths = values.items(text, "/")
-    if any(not path.startswith("/") or re.search(r"\s", path) for path in paths):
-        raise ValueError("write paths of znodes, separated by spaces: /config /brokers")
-    unique = sorted({values.znode_path(path) for path in paths})
-    return tuple(path for path in unique if not any(is_within(path, other) for other in unique if other != path))
+    paths = sorted(read_granted(_SUBTREES, text))
+    return tuple(path for path in paths if not any(is_within(path, other) for other in paths if other != path))
+
+
+def _subtree(item: Item) -> str:
+    has_space = re.search(r"\s", item.text) is not None
+    if not item.text.startswith("/") or (has_space and item.is_bare):
+        raise ValueError("write paths of znodes, such as /config /brokers; put a path with a space between backticks")
+    return values.znode_path(item.text)
+
+
+_SUBTREES = PathList(_subtree, begins_path)
 
 
 def _quorum_ports(text: str) -> tuple[tuple[str, int], ...] | None:
@@ -158,7 +178,7 @@ class ClusterConfig:
             "Servers and path in one: zookeeper://h1:2181,h2:2181/path, or zookeeper:///path for the servers "
             "below, or zookeeper:./path for the servers and a path under that of [zookeeper]. It overrides "
             "servers and path.",
-            unset=None, form=Form.LIST,
+            unset=None, form=Form.SERVERS,
         ),
         Option(
             "servers", "", values.servers,
@@ -166,12 +186,12 @@ class ClusterConfig:
             "default port is 2181. Put IPv6 addresses in brackets. Or the name of DNS records of type SRV, such as "
             "_zookeeper._tcp.example.com. While none of them can be reached, zkdash reads from other members that the "
             "ensemble lists, unless probe = no.",
-            unset=None, form=Form.LIST,
+            unset=None, form=Form.SERVERS,
         ),
         default=(),
     )
     # fmt: on
-    path: str = option("path", "/", values.znode_path)
+    path: str = option("path", "/", values.znode_path, form=Form.PATH)
     """zkdash shows only the subtree of this znode. It never creates the znode."""
     label: str = combined(Option("label", "", values.one_line), default="")
     """A label for the cluster, shown beside its name. Clusters don't inherit it."""
@@ -208,12 +228,12 @@ class ClusterConfig:
     commit_every_s: float = option("commit_every", "1m", partial(_interval, longest_s=HOUR_S))
     """How often to check that a quorum writes to disk, by opening and closing a session, which are two transactions:
     500ms to 1h, or off."""
-    applications: tuple[tuple[str, str], ...] | None = option("app", "", _applications)
+    applications: tuple[tuple[str, str], ...] | None = option("app", "", _applications, form=Form.PAIRS)
     """zkdash finds Kafka, locks and other applications in the tree by the names of their znodes. Where it doesn't, name
     them, one per line: kafka:/prod/kafka. off: look for none."""
     applications_every_s: float = option("app_every", "1m", partial(values.seconds, low=10, high=HOUR_S))
     """How often applications are read while nobody looks at them, 10s to 1h."""
-    record: tuple[str, ...] = option("record", "", _subtrees)
+    record: tuple[str, ...] = option("record", "", _subtrees, form=Form.NAMES)
     """Record who changes which znode, with the values before and after: the subtrees to record, separated by spaces,
     such as /config /brokers, or / for all. Empty: off. See docs/recorder.md."""
     observer: tuple[tuple[str, int], ...] | None = option("observer", "no", _quorum_ports, form=Form.LIST)

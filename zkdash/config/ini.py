@@ -12,11 +12,12 @@ import glob
 import os
 import re
 import stat
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from zkdash.config.cleaning import DOLLARS, Form, Forms, cleaned
+from zkdash.config.grammar import remove_doubtful_comments
 
 MAX_FILE_BYTES = 1 << 20
 _SECTION = re.compile(r"\[\s*([^\]]+?)\s*(?:\]\s*(?:[#;].*)?|$)")
@@ -24,10 +25,10 @@ _OPTION = re.compile(r"([^=:]+?)\s*[=:]\s*(.*)")
 _VARIABLE = re.compile(r"\$(?:(\$)|([A-Za-z_]\w*)|\{([^}]*)\}?)", re.ASCII)
 _NESTED = 10
 """How deeply references to other values may be nested."""
-_COPY = re.compile(
-    r"([~#]|\.(bak|old|orig|tmp|save|swp|disabled|example|sample|dist|rpm(save|new|orig)|(dpkg|ucf)-(old|new|dist)))$"
-)
-"""The ends of names of files that people, editors and package managers set aside. Patterns don't match them."""
+_LEFT_BY_EDITOR = re.compile(r"(?:[~#]|\.swp|\.rpm(?:save|new|orig)|\.(?:dpkg|ucf)-(?:old|new|dist))$")
+_SET_ASIDE = (".bak", ".old", ".orig", ".tmp", ".save", ".disabled", ".example", ".sample", ".dist")
+"""The ends of names that people give to copies. A file that is named after a host may end in .example, too."""
+_CONFIGURATION_SUFFIXES = (".conf", ".cfg", ".ini")
 LONGEST_SHOWN = 80
 HIDDEN = "(hidden)"
 JOINER = "\u200d"
@@ -50,11 +51,12 @@ class Document:
     """The content of the files. None stands for an invalid value, whose error is already in `errors`.
 
     `warnings` are about accepted values that should be written differently. `secrets` are values from the
-    environment and from [passwords], which other values may contain.
+    environment and from [passwords], which other values may contain. `written` has lists with their comments.
     """
 
     values: dict[str, dict[str, str | None]] = field(default_factory=dict)
     places: dict[tuple[str, str], SourceLocation] = field(default_factory=dict)
+    written: dict[tuple[str, str], str] = field(default_factory=dict)
     files: list[Path] = field(default_factory=list)
     includes: dict[tuple[Path, str], tuple[FileState, ...]] = field(default_factory=dict)
     errors: list[ConfigProblem] = field(default_factory=list)
@@ -143,6 +145,10 @@ def read(files: Iterable[Path], environ: Mapping[str, str], forms: Forms = lambd
     known = {section: forms(section, own) for section, own in document.values.items()}
     for section, own in document.values.items():
         for key in own:
+            if known[section].get(key) in (Form.LIST, Form.PATH, Form.NAMES, Form.PAIRS):
+                _keep_written(document, variables, section, key)
+    for section, own in document.values.items():
+        for key in own:
             _clean(document, section, key, known[section])
     document.values = {
         section: {
@@ -156,6 +162,14 @@ def read(files: Iterable[Path], environ: Mapping[str, str], forms: Forms = lambd
     return document
 
 
+def _keep_written(document: Document, variables: _Variables, section: str, key: str) -> None:
+    """Keep a list as it's written. If a variable in it isn't set, what may be a comment is one."""
+    try:
+        document.written[section, key] = variables.expand(section, key)
+    except KeyError:
+        document.values[section][key] = remove_doubtful_comments(document.values[section][key] or "")
+
+
 def _clean(document: Document, section: str, key: str, forms: Mapping[str, Form]) -> None:
     """Remove comments and quotes from a value. Note an error or a warning if it's unclear what the writer meant."""
     own, form = document.values[section], forms.get(key, Form.EXACT)
@@ -164,8 +178,9 @@ def _clean(document: Document, section: str, key: str, forms: Mapping[str, Form]
     inner = next((name for name in keys if name in forms), "")
     slip = f"{inner} is indented, so it continues the value of {key}: remove the spaces before it"
     is_slip = inner != "" and first != "" and "=" not in first
+    is_exact = form in (Form.EXACT, Form.EXPRESSION)
     try:
-        if is_slip and form is not Form.EXACT:
+        if is_slip and not is_exact:
             raise ValueError(slip)
         own[key], advice = cleaned(own[key] or "", form)
     except ValueError as error:
@@ -179,8 +194,10 @@ def _clean(document: Document, section: str, key: str, forms: Mapping[str, Form]
 def _value(document: Document, variables: _Variables, section: str, key: str, form: Form | None) -> str | None:
     """Return the expanded value, without the quotes that env files leave around the values of variables."""
     value, written = variables.value(section, key), document.values[section][key] or ""
-    if form is Form.EXACT and "$$" in written:
+    if form in (Form.EXACT, Form.EXPRESSION) and "$$" in written:
         document.warning(section, key, DOLLARS, secret=True)
+    if form is Form.PATH and "$$" in written:
+        return value  # its backticks are gone already
     with contextlib.suppress(ValueError):
         if form and value and "$" in written:
             return cleaned(value, form)[0]
@@ -293,6 +310,8 @@ def _read_includes(document: Document, variables: _Variables, includes: str, fol
         if not document.includes[folder, pattern]:
             advice = "no file matches this yet: it's looked up beside this file, then in the working directory"
             document.warnings.append(ConfigProblem("general", "include", shown(pattern), advice, place))
+        for advice in _advise_on_doubtful_copies(folder, pattern):
+            document.warnings.append(ConfigProblem("general", "include", shown(pattern), advice, place))
         for path in _matching(folder, pattern):
             if glob.has_magic(pattern) and path.parent.stat().st_mode & stat.S_IWOTH:
                 trouble = f"everybody on this machine can add files to this folder: chmod o-w {path.parent}"
@@ -319,10 +338,53 @@ def _file_state(path: Path) -> FileState:
 def _matching(folder: Path, pattern: str) -> list[Path]:
     """Return the files that match a pattern, next to the including file or else in the working directory."""
     for base in (glob.escape(str(folder)), ""):
-        files = glob.glob(os.path.join(base, pattern))  # noqa: PTH118, PTH207 - patterns may be absolute
-        if files := [file for file in files if _COPY.search(pattern) or not _COPY.search(file)]:
-            return [Path(path) for path in sorted(files)]
+        if files := [file for file in _glob(base, pattern) if not _is_skipped(file, pattern)]:
+            return files
     return [] if glob.has_magic(pattern) else [folder / pattern]
+
+
+def _glob(base: str, pattern: str) -> list[Path]:
+    files = glob.glob(os.path.join(base, pattern))  # noqa: PTH118, PTH207 - patterns may be absolute
+    return [Path(file) for file in sorted(files)]
+
+
+def _is_skipped(file: Path, pattern: str) -> bool:
+    if _asks_for_copies(pattern):
+        return False
+    if _may_be_copy(file):
+        return file.suffix != ".example"
+    return _is_copy(file)
+
+
+def _asks_for_copies(pattern: str) -> bool:
+    return pattern.endswith(_SET_ASIDE) or _LEFT_BY_EDITOR.search(pattern) is not None
+
+
+def _is_copy(file: Path) -> bool:
+    """Return whether a file is certainly a copy: a.conf~, a.conf.old, or a.old beside a."""
+    if _LEFT_BY_EDITOR.search(file.name):
+        return True
+    if file.suffix not in _SET_ASIDE:
+        return False
+    original = file.with_suffix("")
+    return original.suffix in _CONFIGURATION_SUFFIXES or os.path.lexists(original)
+
+
+def _may_be_copy(file: Path) -> bool:
+    """Return whether only the end of a file's name speaks for a copy, as in zk.corp.example."""
+    return file.suffix in _SET_ASIDE and not _is_copy(file)
+
+
+def _advise_on_doubtful_copies(folder: Path, pattern: str) -> Iterator[str]:
+    if _asks_for_copies(pattern):
+        return
+    files = _glob(glob.escape(str(folder)), pattern) or _glob("", pattern)
+    for file in filter(_may_be_copy, files):
+        result = "it's skipped" if _is_skipped(file, pattern) else "it's read"
+        yield (
+            f"{file.name} may be a copy, and {result}. To be clear, call it {file.name}.conf to have it read, or"
+            f" {file.stem}.conf{file.suffix} to have it skipped"
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -346,8 +408,17 @@ class ConfigProblem:
     allowed: str
     place: SourceLocation
 
+    @property
+    def option(self) -> str:
+        return " ".join(filter(None, (f"[{self.section}]" if self.section else "", self.key)))
+
+    @property
+    def where(self) -> str:
+        """The file, the line and the option, without any part of the value."""
+        return printable(f"{self.place}: {self.option}")
+
     def __str__(self) -> str:
-        option = " ".join(filter(None, (f"[{self.section}]" if self.section else "", self.key)))
+        option = self.option
         if self.value is not None:
             option += f" = {self.value}"
         return printable(": ".join(filter(None, (str(self.place), option, self.allowed))))

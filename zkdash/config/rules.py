@@ -11,7 +11,7 @@ import re2
 
 from zkdash.common.files import read_table
 from zkdash.config import values
-from zkdash.config.cleaning import QUOTES_STAY
+from zkdash.config.cleaning import QUOTES_STAY, Form
 from zkdash.config.ini import Document
 from zkdash.config.options import Option, SectionReader, option, options_of
 
@@ -186,7 +186,7 @@ class ZnodeRuleConfig:
     """A `[rule:NAME]` section. `clusters` are patterns as in AlertConfig; in `path`, each name may be a pattern."""
 
     name: str
-    path: str = option("path", "", values.znode_path)
+    path: str = option("path", "", values.znode_path, form=Form.PATH)
     """The znode, or a pattern in which * and ? stand for parts of a name. Required."""
     condition: ZnodeCondition = option("when", "missing", condition_of)
     """missing, exists, changed (in the last 5 minutes), znodes < 2 (fewer than that match the path), children < 2,

@@ -15,12 +15,11 @@ from zkdash.config.cleaning import Form
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.ini import Document
 from zkdash.config.kubernetes import KubernetesConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.config.options import Option, keys_of, options_of
 from zkdash.config.rules import RULES, RULES_TABLE, ZNODE_RULE, ZnodeRuleConfig
 from zkdash.config.store import ReplicasConfig, StoreConfig
-from zkdash.config.web import MaskingConfig, SharingConfig, StatusConfig, WebConfig
-
-SINGLE = '"{}" is a single path: in a list of several, each begins with /'
+from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +89,11 @@ def forms(section: str, own: Mapping[str, str | None]) -> dict[str, Form]:
     if section == "passwords" or not exists(section):
         return dict.fromkeys(own, Form.EXACT)
     known = dict.fromkeys(_keys(section, own), Form.WORD) | {each.key: each.reads_as for each in _options(section, own)}
-    return known | ({"when": Form.TEXT} if "data matches" in (own.get("when") or "") else {})  # a regular expression
+    condition = own.get("when") or ""
+    if "data matches" in condition:
+        is_in_quotes = not condition.startswith("data")
+        known["when"] = Form.TEXT if is_in_quotes else Form.EXPRESSION
+    return known
 
 
 def _options(section: str, own: Mapping[str, str | None]) -> tuple[Option, ...]:
@@ -104,10 +107,10 @@ def _options(section: str, own: Mapping[str, str | None]) -> tuple[Option, ...]:
 
 
 def check_references(document: Document, clusters: Iterable[str]) -> None:
-    """Add an error for each name of a cluster, rule or label in [alert:NAME] that matches nothing.
+    """Add an error for each name of a cluster or rule in [alert:NAME] that matches nothing.
 
-    Elsewhere that's a warning, because the cluster may have been removed, or be added later. [grant:NAME] has its own
-    warnings. `clusters` are the names of all configured clusters.
+    Elsewhere, and for labels, that's a warning, because the cluster may have been removed, or be added later.
+    [grant:NAME] has its own warnings. `clusters` are the names of all configured clusters.
     """
     rules = [*RULES, *alerts.STATE_RULES, ZNODE_RULE]
     known = {
@@ -118,10 +121,6 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
     named = {section: own for section, own in document.values.items() if kind(section) == "zookeeper"}
     labels = [own.get("label") or section.rpartition(":")[2] for section, own in named.items()]
     for section, own in document.values.items():
-        if kind(section) in ("zookeeper", "grant:NAME", "rule:NAME", "masking"):
-            paths = [own["path"] or ""] if "path" in own else values.items(own.get("paths") or "", r"[/*]")
-            for path in filter(re.compile(r"/.*[\s,;|]|:/").search, paths):
-                document.warning(section, "path" if "path" in own else "paths", SINGLE.format(path))
         if kind(section) not in ("alert:NAME", "silence:NAME", "status:NAME", "rule:NAME"):
             continue
         unmatched = [
@@ -131,7 +130,7 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
             if key != "on" or word.islower()
         ]
         if not document.has("kubernetes", "labels"):
-            unmatched.append(("label", _check_labels(own, labels)))
+            _check_labels(document, section, labels)
         for key, trouble in unmatched:
             if trouble and kind(section) == "alert:NAME":
                 document.error(section, key, trouble)
@@ -139,12 +138,18 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
                 document.warning(section, key, trouble)
 
 
-def _check_labels(own: dict[str, str | None], labels: list[str]) -> str:
-    """Return an error for an unknown label. A line may list several, unless it's itself a label."""
-    text = own.get("label") or ""
-    if values.unmatched(filter(None, text.split("\n")), labels, "label"):
-        own["label"] = text = re.sub(r"[\s\"']*[,;\n][\s\"']*", "\n", text)
-    return values.unmatched(filter(None, text.split("\n")), labels, "label")
+def _check_labels(document: Document, section: str, labels: list[str]) -> None:
+    """Warn of a label that no cluster has. A line may list several, unless it's itself a label."""
+    own = document.values[section]
+    lines = [line for line in (own.get("label") or "").split("\n") if line]
+    if not values.unmatched(lines, labels, "label"):
+        return
+
+    parts = [part for line in lines for part in re.split(r"[\s\"']*[,;][\s\"']*", line) if part]
+    if trouble := values.unmatched(parts, labels, "label"):
+        document.warning(section, "label", trouble)
+        parts += lines  # a cluster that comes later may have the whole line as its label
+    own["label"] = "\n".join(parts)
 
 
 def _keys(section: str, own: Mapping[str, str | None]) -> frozenset[str]:

@@ -120,12 +120,6 @@ def words(text: str) -> list[str]:
     return [word for word in re.split(r"[,;\s]+", text) if word]
 
 
-def items(text: str, start: str) -> list[str]:
-    """Split a list whose items may contain spaces. `start` is an expression for the first character of each."""
-    separator = rf"[,;]\s+|[,;\s]+(?={start}|$)"
-    return [item for line in text.split("\n") for item in re.split(separator, line.strip()) if item]
-
-
 _REFUSED_IN_PATHS = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\U0010ffff]")
 
 
@@ -375,9 +369,8 @@ def admin_urls(text: str) -> tuple[str, ...]:
 
 
 def patterns(text: str) -> tuple[str, ...]:
-    """Parse a list of shell patterns, which may contain spaces if they are in quotes, and remove duplicates."""
-    matches = re.findall(r'"([^"]+)"|([^\s,;]+)', one_line(re.sub(r"\s+", " ", text)))
-    return tuple(dict.fromkeys(quoted or plain for quoted, plain in matches))
+    """Parse a list of shell patterns for names without spaces, such as those of clusters, and remove duplicates."""
+    return tuple(dict.fromkeys(map(one_line, words(text))))
 
 
 def unmatched(patterns: Iterable[str], names: Sequence[str], kind: str) -> str:

@@ -1,4 +1,4 @@
-"""[web], [sharing], [status:NAME] and [masking]."""
+"""[web], [sharing] and [status:NAME]."""
 
 from __future__ import annotations
 
@@ -8,24 +8,14 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import re2
-
-from zkdash.common.files import read_table
 from zkdash.config import values
-from zkdash.config.cleaning import Form
 from zkdash.config.ini import Document
 from zkdash.config.options import SectionReader, option, options_of, path, read_section
-from zkdash.config.values import lines, matching, yes_no
+from zkdash.config.values import yes_no
 
 ANONYMOUS_ROLES = {"": "operator", "anyone may look": "viewer", "anyone may look and silence alerts": "operator"}
 """The role of visitors if sign-in is off, by the value of without_sign_in. "" requires that all are local."""
 STATUS_PREFIX = "status:"
-_json_path = matching(
-    r"""\$(?:\.\.?(?:\*|[^.\[\]\s*"']+)|\[(?:\*|\d+|"[^"]*"|'[^']*')\])+""",
-    "write JSON paths such as $.database.user, $..pin or $.users[*].name",
-)
-_LONGEST_PATH = 1000
-
 _connections = partial(values.whole_number, low=10, high=1_000_000, what="how many connections")
 _lifetime = partial(values.seconds, low=60, high=400 * 86_400)
 
@@ -159,64 +149,3 @@ def _status(document: Document, section: str) -> StatusConfig:
     if reader.is_valid and not page.clusters:
         reader.error("", "set the clusters that it shows: clusters")
     return replace(page, title=page.title or page.name)
-
-
-def _fields(text: str) -> tuple[str, ...]:
-    """Parse patterns of fields. .*name.* and name: mean *name* and name, because no field matches them as they are."""
-    written = (pattern.lower().rstrip(":=") for pattern in values.patterns(text.replace("|", ",")))
-    return tuple(dict.fromkeys(each.replace(".*", "*") if each.startswith(".*") else each for each in written if each))
-
-
-def _json_paths(text: str) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(map(_json_path, values.items(text, r"\$"))))
-
-
-def _masked_paths(text: str) -> tuple[str, ...]:
-    """Parse paths and names. A path may contain spaces and commas that no other path or pattern follows."""
-    words = [word for item in values.items(text, r"[/*]") for word in ([item] if "/" in item else values.words(item))]
-    folders = [f"{word}*" for word in words if word.endswith("/") and word.strip("/")]
-    return tuple(dict.fromkeys(map(_masked_path, [*(word.rstrip("/") or "/" for word in words), *folders])))
-
-
-def _masked_path(text: str) -> str:
-    if ("/" in text and not text.startswith("/")) or len(text) > _LONGEST_PATH:
-        raise ValueError("write paths such as /secrets/*, beginning with /, or names of znodes such as *api_key*")
-    return text
-
-
-def _expression(text: str) -> str:
-    options = re2.Options()
-    options.log_errors = False
-    try:
-        pattern = re2.compile(text, options)
-    except re2.error as error:
-        reason = error.args[0] if error.args else b""
-        words = reason.decode() if isinstance(reason, bytes) else reason
-        raise ValueError(f"not a valid RE2 expression: {words}") from None
-    if pattern.search("") is not None:
-        raise ValueError("an expression must not match the empty string")
-    return text
-
-
-@dataclass(frozen=True, slots=True)
-class MaskingConfig:
-    """Settings for masking secrets in the data of znodes."""
-
-    enabled: bool = option("enabled", "yes", yes_no)
-    """Hide secrets in the data of znodes: yes or no."""
-    fields: tuple[str, ...] = option("fields", ", ".join(read_table(__file__, "masking.toml")["fields"]), _fields)
-    """Fields whose values are hidden in JSON, YAML, XML, properties and other text: patterns with * and ?, separated by
-    commas, ignoring case. camelCase and kebab-case are treated as snake_case, a.b.c also matches c, and plurals match,
-    too. Fields that match a pattern after ! stay readable. Your list replaces this one."""
-    json_paths: tuple[str, ...] = option("json_paths", "", _json_paths)
-    """JSON paths whose values are hidden, one per line: $.database.user, $..pin, $.users[*].name."""
-    paths: tuple[str, ...] = option("paths", "", _masked_paths)
-    """Znodes whose whole data is hidden, one per line: paths or patterns such as /secrets/*, or names without a slash
-    such as *api_key*, which match every znode of that name and everything below it. Znodes called *private_key* and the
-    key stores of YARN, HBase, Hadoop, Hive, Storm and Kerberos are always hidden."""
-    expressions: tuple[str, ...] = option("expressions", "", lines(_expression), form=Form.EXACT)
-    """More regular expressions (RE2) for secrets, one per line; if an expression has a group, only the first group is
-    hidden. Private keys, well-known access tokens, and passwords in URLs and SQL are always hidden."""
-    unmask_without_sign_in: bool = option("unmask_without_sign_in", "no", yes_no)
-    """If nobody signs in, let everybody see masked values on request: yes or no. Otherwise use a grant with unmask =
-    yes."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 
 from zkdash.config.clusters import ClusterConfig
+from zkdash.config.grammar import write_item
 from zkdash.ensemble.probe import LATE
 from zkdash.ensemble.prober import EnsembleProber
 from zkdash.ensemble.samples import Sample
@@ -121,7 +122,7 @@ def section(config: ClusterConfig, label: str = "") -> str:
     """Return the cluster's section for a configuration file."""
     lines = [f"[zookeeper:{config.name}]", f"servers = {', '.join(server_name(*server) for server in config.servers)}"]
     if config.path != "/":
-        lines.append(f"path = {config.path}")
+        lines.append(f"path = {write_item(config.path)}")
     if label:
         lines.append(f"label = {label}")
     return "\n".join(lines) + "\n"

@@ -464,7 +464,7 @@ class ReplicaService:
 
 def fingerprint(config: Config) -> str:
     """Return a short hash of the settings that must be the same in all replicas."""
-    own = {"web", "store", "files", "includes", "warnings", "asab", "replicas", "kubernetes"}
+    own = {"web", "store", "files", "includes", "warnings", "warning_places", "asab", "replicas", "kubernetes"}
     # Leave out servers from DNS, because replicas may see a change there at different times.
     config = replace(
         config, clusters=tuple(replace(cluster, servers=()) if cluster.srv else cluster for cluster in config.clusters)

@@ -8,10 +8,12 @@ from __future__ import annotations
 import contextlib
 import enum
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any
 
 import re2
+
+from zkdash.common.globs import glob_body
 
 MAX_CHARS = 1000
 MAX_MEMORY_BYTES = 4 * 1024 * 1024
@@ -92,18 +94,6 @@ def of_data(text: str, how: MatchMode, *, case: bool = False) -> Callable[[bytes
 def glob_to_regex(text: str) -> str:
     """Return the regular expression that matches the same whole names as a glob."""
     return f"(?s)\\A{glob_body(text, {'*': '.*', '?': '.'})}\\z"
-
-
-def glob_body(text: str, wild: Mapping[str, str]) -> str:
-    """Convert a glob to a regular expression. `wild` has the expressions for * and ?, and maybe other characters."""
-    parts = re.findall(r"\[(?:![\s\S]|[^!])[^\]]*\]|[\s\S]", text)
-    return "".join(wild.get(part) or (_set(part[1:-1]) if len(part) > 1 else re2.escape(part)) for part in parts)
-
-
-def _set(characters: str) -> str:
-    """Convert a glob's character set, such as a-z or !a-z, to a regular expression."""
-    escaped = re.sub(r"([^0-9A-Za-z-])", r"\\\1", characters.removeprefix("!"))
-    return f"[^{escaped}]" if characters.startswith("!") else f"[{escaped}]"
 
 
 def _check(text: str) -> None:

@@ -29,7 +29,7 @@ from zkdash.zookeeper.members import members_of
 
 if TYPE_CHECKING:
     from zkdash.config.clusters import ClusterConfig
-    from zkdash.config.web import MaskingConfig
+    from zkdash.config.masking import MaskingConfig
     from zkdash.zookeeper.admin import Members
     from zkdash.zookeeper.container import ClusterContainer
     from zkdash.zookeeper.states import ClusterStatus, Observation, WriteStatus

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from tests.fuzz.targets import TOKENS, tokens
 from zkdash.common.worker import run_limited
-from zkdash.config.web import MaskingConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.znodes import data_view
 from zkdash.znodes.data_view import UNDECODED, TextPosition, as_text, opened, show_async
 from zkdash.znodes.formats import Lines

@@ -15,7 +15,7 @@ from tests.support.deadlines import patience_s
 from tests.support.limited import get_killed, mask_slowly
 from tests.support.until import until
 from zkdash.common.worker import PROCESSES, SLOW_PROCESSES, run_limited_async
-from zkdash.config.web import MaskingConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.recorder.changes import Change, Operation
 from zkdash.recorder.subtree import masked_rows
 from zkdash.znodes.data_view import NOT_DECODED_NOW, TextPosition, show_async

@@ -35,7 +35,7 @@ from hypothesis import strategies as some
 from tests.support.certificates import self_signed
 from tests.support.config import Configured
 from tests.support.systems import SECRETS, YARN_KEY, znodes_of_systems
-from zkdash.config.web import MaskingConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.znodes import masking
 from zkdash.znodes.masking import TOO_MUCH, mask, masked_by
 from zkdash.znodes.masking.fields import MARK

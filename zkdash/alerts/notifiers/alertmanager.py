@@ -14,8 +14,9 @@ from zkdash.alerts.deliveries import Delivery, DeliveryKind
 from zkdash.alerts.notifiers import Message, Secrets, SendResult, headline, lines, shown_url
 from zkdash.alerts.notifiers.http import HttpOptions, read_connection
 from zkdash.common.clock import iso
-from zkdash.config import values
+from zkdash.config import grammar, values
 from zkdash.config.alerts import STATE_RULES, NotifierType
+from zkdash.config.cleaning import Form
 from zkdash.config.options import SectionReader, combined, option, options_of
 from zkdash.zookeeper.states import Severity
 
@@ -35,10 +36,19 @@ def _urls(text: str) -> tuple[str, ...]:
 
 
 def _labels(text: str) -> tuple[tuple[str, str], ...]:
-    labels = values.named(re.sub(r"[,;\s](?=\s*\w+\s*=|\s*$)", "\n", text))
+    labels = values.named("\n".join(_split_labels(text)))
     if own := [name for name, _ in labels if name in _OWN_LABELS]:
         raise ValueError(f"the label {own[0]} is set by zkdash itself")
     return tuple((name, re.sub(r"""^(["'])(.*)\1$""", r"\2", value)) for name, value in labels if value)
+
+
+def _split_labels(text: str) -> Iterator[str]:
+    for line in grammar.split_lines(text):
+        for item in grammar.split_items(line.text, lambda _before, _separator, part: bool(re.match(r"\w+=", part))):
+            if item.is_verbatim:
+                yield item.text
+            else:
+                yield from re.split(r"[,;，；\s]+(?=\w+\s*=)", item.text)
 
 
 _OWN_LABELS = ("alertname", "cluster", "rule", "server", "severity", "service")
@@ -58,7 +68,7 @@ class AlertmanagerSettings:
     urls: tuple[str, ...] = option("url", "", _urls, secret=True, from_file=True, unset=None)
     """The URL, such as http://alertmanager:9093. List every Alertmanager of a cluster, separated by commas.
     Required."""
-    labels: tuple[tuple[str, str], ...] = option("labels", "", _labels)
+    labels: tuple[tuple[str, str], ...] = option("labels", "", _labels, form=Form.PAIRS)
     """Labels for each alert: name=value, separated by commas or on lines of their own."""
     hold_s: float = option("hold", "10m", partial(values.seconds, low=10, high=86_400))
     """How long an alert stays active without a refresh, 10s to 24h. zkdash refreshes open incidents five times in this

@@ -16,6 +16,7 @@ from zkdash.apps.reading import ApplicationReader
 from zkdash.apps.znode_rules import NO_TYPE, place_of, znode_readings
 from zkdash.common.clock import now_ms
 from zkdash.config import values
+from zkdash.config.grammar import write_item
 from zkdash.config.rules import ZnodeRuleConfig, condition_of
 from zkdash.ensemble.rules import RuleReading
 from zkdash.web.components.applications import url_of, visible_applications, visible_status
@@ -163,4 +164,4 @@ async def _readings_of_rule(cluster: ClusterReader, rule: ZnodeRuleConfig) -> li
 def _lines_of_rule(cluster: str, typed: dict[str, str]) -> str:
     """Return the rule as a section of the configuration file."""
     name = next((part for part in reversed(typed["path"].split("/")) if part.isalnum()), "znodes")
-    return f"[rule:{name}]\npath = {typed['path']}\nwhen = {typed['when']}\nclusters = {cluster}\n"
+    return f"[rule:{name}]\npath = {write_item(typed['path'])}\nwhen = {typed['when']}\nclusters = {cluster}\n"

@@ -53,8 +53,9 @@ async def keys(request: web.Request) -> web.Response:
 
 
 async def about(request: web.Request) -> web.Response:
-    """GET /about. Host names are only shown to people who see everything."""
+    """GET /about. Host names, and warnings, which quote paths, are only shown to people who see everything."""
     dashboard, every = request.app[ZKDASH], level_of(request).sees_everything
+    person = current_person(request)
     return render(
         request,
         "help/about.html",
@@ -62,6 +63,7 @@ async def about(request: web.Request) -> web.Response:
         python_version=platform.python_version(),
         store=dashboard.store.where if every else "",
         warnings=dashboard.config.warnings if every else (),
+        warning_places=dashboard.config.warning_places if person and person.is_admin else (),
         replicas=dashboard.replicas.present if every else (),
         recorder=dashboard.replicas.recorder,
         own=dashboard.replicas.id,

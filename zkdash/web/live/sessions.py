@@ -11,7 +11,7 @@ from aiohttp import web
 
 from zkdash.access.permissions import Person
 from zkdash.common.tasks import Wakeup, Work, later
-from zkdash.config.web import MaskingConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.permissions import current_person
 from zkdash.web.live.viewers import send_away

@@ -10,7 +10,9 @@ from typing import Any
 
 import re2
 
-from zkdash.config.web import MaskingConfig
+from zkdash.common.globs import glob_body
+from zkdash.config.lists import add_unlikely
+from zkdash.config.masking import MaskingConfig
 from zkdash.znodes.formats.binary_json import BINARY_JSON
 from zkdash.znodes.formats.registry import may_be_packed
 from zkdash.znodes.masking.commands import COMMANDS_HINT
@@ -32,7 +34,7 @@ from zkdash.znodes.masking.shapes import (
     searchable,
 )
 from zkdash.znodes.masking.sql import SQL_HINT
-from zkdash.znodes.patterns import compile_re2, glob_body
+from zkdash.znodes.patterns import compile_re2
 
 ESCAPES = r"\\[ux][0-9A-Fa-f]{2}|&#|\\\r?\n"
 """Escapes and continued lines, which may be within a secret field's name."""
@@ -57,6 +59,7 @@ class MaskingRules:
     def __init__(self, config: MaskingConfig) -> None:
         self.config = config
         self._hash = hash(config)
+        config = add_unlikely(config, config.unlikely)
         configured = [SecretShape(regex, ("",), regex) for regex in config.expressions]
         self._shapes = [(shape, compile_re2(shape.expression)) for shape in (*SHAPES, *configured)]
         stems = sorted({stem_of(pattern) for pattern in config.fields if not pattern.startswith("!")})

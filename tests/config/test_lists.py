@@ -1,0 +1,254 @@
+"""Paths, names and patterns are read as they are written, and a line with two readings does no harm."""
+
+from __future__ import annotations
+
+import json
+import lzma
+import re
+import unicodedata
+from collections import defaultdict
+
+import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+
+from tests.release import record_lists
+from tests.release.record import RELEASES
+from tests.support.config import Configured
+from zkdash.access.permissions import Grant, Permissions, Role, sees_no_less
+from zkdash.access.sharing import digest_of
+from zkdash.cli.check import describe
+from zkdash.config import ini, values
+from zkdash.config.access import access_config, read_users
+from zkdash.config.grammar import write_item, write_list
+from zkdash.config.lists import add_unlikely
+from zkdash.config.masking import masking_config
+from zkdash.config.sections import forms
+from zkdash.znodes.masking.rules import MaskingRules
+
+ACCESS = "[zookeeper:prod]\nservers = h\n[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n"
+GRANT = ACCESS + "[grant:x]\nusers = *\n"
+DENIAL = GRANT + "role = none\n"
+
+SIGNS = st.sampled_from(" ,;#/`'\"$*[]-=:|\\“”，、；：\xa0\u200b")
+TRAPS = st.sampled_from([", ", " #", " # ", " ; ", ", /", "``", "$a", "a", "b"])
+LETTERS = st.characters(exclude_categories=["Cc", "Cs"])
+TEXTS = st.lists(SIGNS | TRAPS | LETTERS, min_size=1, max_size=8).map("".join)
+PATHS = TEXTS.map("/{}".format).filter(lambda path: not values.path_error(path))
+NAMES = TEXTS.map(lambda name: unicodedata.normalize("NFC", name))
+SAME_FOLDER = settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow], deadline=None)
+
+
+@pytest.fixture
+def configured(tmp_path):
+    return Configured(tmp_path)
+
+
+@SAME_FOLDER
+@given(
+    paths=st.lists(PATHS, min_size=1, max_size=3, unique=True),
+    names=st.lists(NAMES, min_size=1, max_size=3, unique=True),
+    role=st.sampled_from(["viewer", "none"]),
+)
+def test_any_path_and_any_name_can_be_written_exactly(configured, paths, names, role):
+    config = configured(
+        f"{ACCESS}[grant:x]\nrole = {role}\npaths = {write_list(paths, are_patterns=False)}  # why\n"
+        f"users = {write_list(names)}\ngroups = {write_list(names)}\n"
+        f"[zookeeper:other]\nservers = h\npath = {write_item(paths[0])}\nrecord = {write_item(paths[0])}\n"
+        f"[rule:x]\npath = {write_item(paths[0])}  # why\n"
+    )
+
+    (grant,) = config.access.grants
+    assert (grant.paths, grant.users, grant.groups) == (tuple(paths), tuple(names), tuple(names))
+    assert config.clusters[1].path == config.znode_rules[0].path == paths[0]
+    assert config.clusters[1].record == (paths[0],)
+    assert config.warnings == ()
+
+
+@SAME_FOLDER
+@given(st.lists(PATHS | TEXTS.filter(lambda name: "/" not in name), min_size=1, max_size=3))
+def test_any_masked_path_can_be_written_exactly(configured, paths):
+    patterns = tuple(dict.fromkeys(path.replace("[", "[[]") for path in paths))
+    config = configured(f"[masking]\npaths = {write_list(patterns)}\n")
+    assert (config.masking.paths, config.warnings) == (patterns, ())
+
+
+@pytest.mark.parametrize(
+    ("written", "granted", "denied"),
+    [
+        ("/tenants/Acme, Inc", ["/tenants/Acme, Inc"], ["/tenants/Acme, Inc", "/tenants/Acme", "/Inc"]),
+        ('"/tenants/Acme, Inc"', ["/tenants/Acme, Inc"], ["/tenants/Acme, Inc", "/tenants/Acme", "/Inc"]),
+        ("/配置：生产", ["/配置：生产"], ["/配置：生产", "/配置:生产"]),
+        ("/tenants/Acme #2", ["/tenants/Acme #2"], ["/tenants/Acme #2", "/tenants/Acme"]),
+        ("/tenants/Acme ; Inc", ["/tenants/Acme ; Inc"], ["/tenants/Acme ; Inc", "/tenants/Acme"]),
+        ('/t/The "Best" Inc', ['/t/The "Best" Inc'], ['/t/The "Best" Inc', "/t/The Best Inc"]),
+        ("/a #2\n  /b #why?", ["/a #2", "/b"], ["/a #2", "/a", "/b"]),
+    ],
+)
+def test_grant_gives_only_what_is_written_and_denial_covers_both_readings(configured, written, granted, denied):
+    assert list(configured(f"{GRANT}paths = {written}\n").access.grants[0].paths) == granted
+
+    config = configured(f"{DENIAL}paths = {written}\n")
+    assert list(config.access.grants[0].paths) == denied
+    assert "zkdash.conf:9: [grant:x] paths = " in config.warnings[0]
+
+
+@pytest.mark.parametrize(
+    "written",
+    ["/a, /b", '"/a, /b"', "$BARE", "$QUOTED", '"$QUOTED"', "/a, /b # why", "/a, /b  #$WHY", '"/a", "/b" #why'],
+)
+@pytest.mark.parametrize("section", [GRANT, DENIAL, "[masking]\n"])
+def test_ordinary_list_is_two_paths_without_a_warning(configured, section, written):
+    config = configured(f"{section}paths = {written}\n", {"BARE": "/a, /b", "QUOTED": '"/a, /b"'})
+    paths = config.access.grants[0].paths if config.access.grants else config.masking.paths
+    assert (paths, config.warnings) == (("/a", "/b"), ())
+
+
+@pytest.mark.parametrize(
+    ("written", "granted", "denied"),
+    [
+        ("contractors, #extern", ("contractors", "#extern"), ("contractors", "#extern")),
+        ("ops #not admins", ("ops", "#not"), ("ops", "#not", "admins")),
+        ("ops ; admins", ("ops",), ("ops", "admins")),
+        ("ops  # not admins", ("ops",), ("ops",)),
+    ],
+)
+def test_words_of_what_may_be_a_comment_are_denied_but_never_granted(configured, written, granted, denied):
+    assert configured(f"{GRANT}groups = {written}\n").access.grants[0].groups == granted
+    assert configured(f"{DENIAL}groups = {written}\n").access.grants[0].groups == denied
+
+
+@pytest.mark.parametrize(
+    ("section", "line"),
+    [
+        (GRANT, "paths = /tenants/Acme, Inc"),
+        (GRANT, "groups = Domain Admins"),
+        (DENIAL, "paths = /tenants/Acme #2"),
+        (DENIAL, 'paths = "/配置：生产"'),
+        (DENIAL, "groups = contractors, #extern"),
+        ("[masking]\n", "paths = *api key*"),
+        ("[masking]\n", "paths = /secrets, cvv"),
+        ("[masking]\n", "fields = pin|cvv"),
+    ],
+)
+def test_each_spelling_that_a_warning_offers_is_clear(configured, section, line):
+    (warning,) = configured(f"{section}{line}\n").warnings
+    spellings = warning.partition("To be clear, write ")[2].split(" or ")
+
+    assert len(spellings) == 2
+    for spelling in spellings:
+        assert configured(f"{section}{spelling}\n").warnings == ()
+
+
+def test_check_prints_what_grants_denials_and_masks_cover(configured):
+    text = f"{DENIAL}paths = /tenants/Acme #2\n[grant:ops]\ngroups = 'Domain Admins'\nrole = admin\n"
+    printed = describe(configured(f"{text}[masking]\npaths = /cards/*  # why\nexpressions = a\\d\n"))
+
+    assert (
+        "Grant x denies access\n  users *\n  clusters *\n  paths `/tenants/Acme #2`, /tenants/Acme\n"
+        "Grant ops gives the role admin\n  groups `Domain Admins`\n  clusters *\n  paths /\n"
+        "Masking hides the usual secrets\n  paths /cards/*\n  expression a\\d\n"
+    ) in printed
+
+
+@pytest.mark.parametrize("path", ["/配置：生产", "/北京、上海", "/a，b"])
+def test_no_option_translates_the_characters_of_a_path(configured, path):
+    config = configured(
+        f"[zookeeper:a]\nservers = zk1：2181，zk2{path}\nrecord = {path}\napp = kafka:{path}\n"
+        f"[zookeeper:b]\nz_path = zookeeper://zk1{path}\n[zookeeper:c]\nservers = h\npath = {path}\n"
+    )
+
+    assert [cluster.path for cluster in config.clusters] == [path] * 3
+    assert (config.clusters[0].record, config.clusters[0].applications) == ((path,), (("kafka", path),))
+
+
+def test_cluster_is_not_widened_to_the_path_before_a_number_sign(configured):
+    config = configured("[zookeeper]\nservers = h\npath = /tenants/Acme #2\n")
+    assert config.clusters[0].path == "/tenants/Acme #2"
+    assert "write `/tenants/Acme #2`, or put a space after the sign" in config.warnings[0]
+
+
+def test_label_for_alertmanager_keeps_its_number_sign(configured):
+    text = "[alert:a]\ntype = alertmanager\nurl = http://h\nlabels = {}\n"
+    for written, has_warning in (("summary=see #ops", True), ("`summary=see #ops`  # why", False)):
+        config = configured(text.format(written))
+        assert config.alerts[0].settings.labels == (("summary", "see #ops"),)
+        assert bool(config.warnings) == has_warning
+
+
+def test_expression_may_begin_like_a_url(configured):
+    expression = 'https://hooks\\.example\\.com/([^ ;"]+)'
+    assert configured(f"[masking]\nexpressions = {expression}\n").masking.expressions == (expression,)
+
+
+def test_field_stays_readable_only_if_that_is_certain(configured):
+    fields = configured("[masking]\nfields = *key, !row_key #not !api_key\n").masking.fields
+    assert [field for field in fields if field.startswith("!")] == ["!row_key"]
+
+
+def test_pattern_that_cannot_be_compiled_is_an_error_but_not_in_a_comment(configured):
+    assert "enclose a set of characters" in configured.error("[masking]\npaths = /[z-a]\n")
+    MaskingRules(configured("[masking]\npaths = /a  # not [z-a]\n").masking)
+
+
+def test_set_of_characters_may_have_any_letters(configured):
+    rules = MaskingRules(configured("[masking]\npaths = /[生产]/key\n").masking)
+    assert rules.of_path("/生/key") == "path /[生产]/key"
+
+
+def test_group_in_the_users_file_may_begin_with_a_number_sign(configured):
+    hashed = "$argon2id$v=19$m=8,t=1,p=1$" + "a" * 8 + "$" + "a" * 16
+    path = configured.file(f"#old\nada:{hashed}:ops, #extern  # why\nbob:{hashed}:ops #why\n", "users")
+    path.chmod(0o600)
+    assert [user.groups for user in read_users(path)] == [("ops", "#extern"), ("ops",)]
+
+
+def read_released_lists(kind):
+    """Return all that any release read from each value."""
+    items = defaultdict(set)
+    for version in record_lists.COMMITS:
+        recorded = json.loads(lzma.decompress((RELEASES / version / "lists.json.xz").read_bytes()))
+        for value, read in recorded[kind].items():
+            items[value].update(read)
+    return items
+
+
+def is_accident(kind, item, value):
+    """Return whether an old version took a piece of the notation for an item."""
+    if kind == "masked expressions":
+        is_built_in = item not in value and "https" not in item  # 0.1 listed its own beside those that are written
+        return is_built_in or item.startswith("- ")  # without YAML's dash, it masks more
+    if kind == "masked paths":
+        return item.endswith("/")  # no znode's path does
+    if kind in ("denied paths", "masked json_paths"):
+        return False
+
+    is_sign = item in ("-", "#", ";")
+    has_quote_or_bracket = '"' in item or item.count("[") != item.count("]")
+    comment = re.search(r"  # why$| ; Domain Admins", value)
+    return is_sign or has_quote_or_bracket or (comment is not None and item in value[comment.start() :])
+
+
+@pytest.mark.parametrize("kind", record_lists.SECTIONS)
+def test_what_a_release_denied_or_masked_stays_so(tmp_path, kind):
+    effect, key = kind.split()
+    lost = []
+    for value, items in read_released_lists(kind).items():
+        document = ini.read([record_lists.write_configuration(kind, value, tmp_path)], {}, forms)
+        read = access_config(document, ()).grants[0] if effect == "denied" else masking_config(document)
+        covered = getattr(add_unlikely(read, read.unlikely), key)
+
+        assert document.errors == [], value
+        lost += [(item, value) for item in items if item not in covered and not is_accident(kind, item, value)]
+    assert lost == []
+
+
+def test_comment_after_a_denial_or_a_mask_ends_no_snapshot(configured):
+    """The hash is that of version 1.1, which stored it with each snapshot."""
+    masking = configured("[masking]\npaths = /a  # why\n").masking
+    assert digest_of(masking) == "6fd5e323ddb0b70b61a51d6b97d7b938251f6495ad68395debdb2cb7a05945b1"
+
+    everything = Grant("all", Role.VIEWER)
+    then = Permissions(frozenset({everything, Grant("x", None, paths=("/a",))}))
+    commented = Grant("x", None, paths=("/a", "/a # why"), unlikely_paths=frozenset({"/a # why"}))
+    assert sees_no_less(Permissions(frozenset({everything, commented})), then, ["prod"])

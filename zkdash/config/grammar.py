@@ -1,0 +1,212 @@
+"""The grammar of paths, names and patterns: comments, quotes and separators. Pure.
+
+It never changes a character inside an item. docs/configuration.md has the same rules for people.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass
+
+_SEPARATOR = r"\s,;，、；\u200b\ufeff"
+"""What may stand between items, for use in a character class."""
+_VERBATIM = r"`(?:[^`\n]|``)++`"
+_QUOTED = r"""""[^"\n]+""|"[^"\n]*"|'[^'\n]*'|[“„][^“”\n]*[“”]|[‘‚][^‘’\n]*[‘’]"""
+_ENCLOSED = rf"(?<![^{_SEPARATOR}\[])(?:(?P<verbatim>{_VERBATIM})|(?P<quoted>{_QUOTED}))(?![^{_SEPARATOR}\]])"
+_ENCLOSED_OR_SIGN = re.compile(rf"{_ENCLOSED}|(?<!\S)(?P<sign>#|;|//(?!\S))")
+_PART = re.compile(rf"{_ENCLOSED}|[^{_SEPARATOR}]+")
+_YAML_DASH = re.compile(r"^\s*-\s+")
+_BRACKETS = re.compile(r"\[(?P<items>[^\[\]]*)\](?:\s+#[^\n]*)?")
+_UNLIKE_PROSE = re.compile(r"[*?/:.@$=\d]")
+_PLAIN_ITEM = re.compile(r"(?!//|\.\*)(?:\$(?=[.\[])|[\w/.@*?!+\\])[\w/.@*?!+\\\[\]-]*")
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """A line without its comment. It may end in a `doubtful` part, which can be a comment or more text: "/a #2"."""
+
+    certain: str
+    doubtful: str = ""
+
+    @property
+    def text(self) -> str:
+        return (self.certain + self.doubtful).strip()
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """An item of a list, or a part of one. `text` is without the quotes or backticks around it."""
+
+    text: str
+    is_quoted: bool = False
+    is_verbatim: bool = False
+
+    @property
+    def is_bare(self) -> bool:
+        return not self.is_quoted and not self.is_verbatim
+
+
+BeginsItem = Callable[[str, str, str], bool]
+"""Decides whether a part begins a new item, from the item before it, the separator between them, and the part."""
+
+
+def split_comment(line: str) -> Line:
+    """Remove the comment from a line, and find the part that may be one."""
+    end = len(line)
+    doubts = []
+    end_of_quotes = None
+    for match in _ENCLOSED_OR_SIGN.finditer(line):
+        if not match["sign"]:
+            end_of_quotes = match.end()
+            continue
+        before, after = line[: match.start()], line[match.end() :]
+        if match["sign"] == ";" and _continues_list(after):
+            continue
+        follows_quotes = match["sign"] == "#" and len(before.rstrip()) == end_of_quotes
+        if follows_quotes or _is_comment(before, match["sign"], after):
+            end = match.start()
+            break
+        doubts.append(match.start())
+
+    first_doubt = min(doubts, default=end)
+    return Line(line[:first_doubt], line[first_doubt:end])
+
+
+def _continues_list(after_semicolon: str) -> bool:
+    words = re.findall(r"[^\s,;]+", _until_next_sign(after_semicolon))
+    return all(_UNLIKE_PROSE.search(word) for word in words)
+
+
+def _is_comment(before: str, sign: str, after: str) -> bool:
+    if sign == ";":
+        has_several_words = re.search(r"[^\s,;]\s+[^\s,;]", _until_next_sign(after))
+        return has_several_words is not None
+    if not after or after[0].isspace():
+        return True
+    is_set_apart = before.endswith(("  ", "\t", "/ "))
+    return is_set_apart and not before.rstrip().endswith(",")
+
+
+def _until_next_sign(text: str) -> str:
+    return re.split(r"\s[#;]", text, maxsplit=1)[0]
+
+
+def remove_comments(text: str) -> str:
+    """Return a value without what is certainly a comment."""
+    return "\n".join(split_comment(line).text for line in text.split("\n"))
+
+
+def remove_doubtful_comments(text: str) -> str:
+    """Return a value without anything that may be a comment."""
+    return "\n".join(split_comment(line).certain.strip() for line in text.split("\n"))
+
+
+def split_lines(text: str) -> list[Line]:
+    """Split a list into its lines, without comments, and without the dashes and brackets of YAML and JSON."""
+    text = remove_comments(text).strip()
+    brackets = _BRACKETS.fullmatch(text)
+    if brackets and not _is_character_class(brackets["items"]):
+        text = brackets["items"]
+
+    lines = (split_comment(_YAML_DASH.sub("", line)) for line in text.split("\n"))
+    return [line for line in lines if line.text]
+
+
+def _is_character_class(text: str) -> bool:
+    """Return whether what stands in brackets is a pattern, as in [ab] and [a-f], and not a list."""
+    if re.search(r"[\s,\"']", text):
+        return False
+    return len(text) < 3 or "-" in text or ":" in text
+
+
+def split_items(text: str, begins_item: BeginsItem) -> list[Item]:
+    """Split a line at its separators. A part that doesn't begin an item belongs to the one before, as it's written."""
+    items: list[Item] = []
+    start = end = 0
+    for match in _PART.finditer(text):
+        part = _to_item(match)
+        separator = text[end : match.start()]
+        can_continue = items and items[-1].is_bare and not (part.is_verbatim and "," in separator)
+        if can_continue and not begins_item(items[-1].text, separator, part.text):
+            items[-1] = Item(text[start : match.end()])
+        else:
+            items.append(part)
+            start = match.start()
+        end = match.end()
+    return items
+
+
+def _to_item(match: re.Match[str]) -> Item:
+    if match["verbatim"]:
+        return Item(match[0][1:-1].replace("``", "`"), is_verbatim=True)
+    if not match["quoted"]:
+        return Item(match[0])
+
+    text = match[0][1:-1]
+    if re.fullmatch(_QUOTED, text):  # "$NAME", with more quotes from an env file
+        text = text[1:-1]
+    return Item(text, is_quoted=True)
+
+
+def split_paths(text: str, begins_path: BeginsItem) -> Iterator[Item]:
+    """Split a line into paths. Quotes may contain several, as env files write lists."""
+    for item in split_items(text, begins_path):
+        if not item.is_quoted:
+            yield item
+            continue
+        for inner in split_items(item.text, begins_path):
+            yield Item(inner.text, is_quoted=True)
+
+
+def split_names(text: str) -> Iterator[Item]:
+    """Split a line into names. In quotes, a name may contain spaces; a name of LDAP, which has a =, also commas."""
+    for item in split_items(text, begins_always):
+        if not item.is_quoted or "=" in item.text:
+            yield item
+            continue
+        for name in re.split(r"\s*[,;，、；]\s*", item.text):
+            if name:
+                yield Item(name, is_quoted=True)
+
+
+def begins_always(_before: str, _separator: str, _part: str) -> bool:
+    return True
+
+
+def read_single_item(text: str) -> Item:
+    """Read a value that is no list, so that only quotes or backticks around all of it mean something."""
+    line = split_comment(text)
+    enclosed = re.fullmatch(_ENCLOSED, line.certain.strip())
+    if enclosed:
+        return _to_item(enclosed)
+    return Item(line.text.strip("\u200b\ufeff"))
+
+
+def remove_verbatim(text: str) -> str:
+    """Return a line without its items in backticks."""
+    return re.sub(_ENCLOSED, lambda match: "\n" if match["verbatim"] else match[0], text)
+
+
+def write_item(text: str) -> str:
+    """Return how to write a path, a name or a pattern in a configuration file, so that it's read back exactly."""
+    return text if _PLAIN_ITEM.fullmatch(text) else _write_verbatim(text)
+
+
+def write_list(items: Collection[str], *, are_patterns: bool = True) -> str:
+    """Return how to write a list, so that it's read back exactly."""
+    has_paths = any("/" in item for item in items)
+    written = []
+    for item in items:
+        would_continue_path = has_paths and not item.startswith(("/", "*", "$"))
+        looks_like_pattern = not are_patterns and ("*" in item or "?" in item)
+        if would_continue_path or looks_like_pattern:
+            written.append(_write_verbatim(item))
+        else:
+            written.append(write_item(item))
+    return ", ".join(written)
+
+
+def _write_verbatim(text: str) -> str:
+    escaped = text.replace("`", "``").replace("$", "$$")
+    return f"`{escaped}`"

@@ -1,0 +1,68 @@
+"""Read the lists of grants, denials and masks from their sections, and warn of lines that aren't clear."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import TypeAlias, TypeVar
+
+from zkdash.config.options import SectionReader
+from zkdash.config.readings import Items, ListType, Readings, read_lines, unique
+
+Unlikely: TypeAlias = tuple[tuple[str, Items], ...]
+"""Further items of a denial or a mask, by option: what an ordinary line meant to an older version.
+
+They are covered, but `zkdash check` doesn't show them. Nearly always, nothing has such a name: "/secrets # why".
+"""
+Settings = TypeVar("Settings")
+
+
+def warn_of_unclear_grant(reader: SectionReader, key: str, list_type: ListType) -> None:
+    """Warn of each line that gives less than its writer may have meant."""
+    for line in _read_lines(reader, key, list_type):
+        if line.is_doubtful:
+            _warn(reader, key, list_type, line, f"it's read as {list_type.write(line.granted) or 'nothing'}")
+
+
+def read_restriction(reader: SectionReader, key: str, list_type: ListType, effect: str) -> Items:
+    """Return all that a denial or a mask may mean, and warn of each unclear line. `effect` is "denied" or "masked"."""
+    lines = _read_lines(reader, key, list_type)
+    for line in lines:
+        if len(line.possible) > 1:
+            _warn(reader, key, list_type, line, f"all of these are {effect}: {list_type.write(line.covered)}")
+        elif line.is_doubtful:
+            _warn(reader, key, list_type, line, f"it's read as {list_type.write(line.covered)}")
+    return unique(item for line in lines for item in line.covered)
+
+
+def find_unlikely(reader: SectionReader, list_types: Mapping[str, ListType], covered: Mapping[str, Items]) -> Unlikely:
+    """Return what older versions read from these options, except what is `covered` anyway."""
+    unlikely = []
+    for key, list_type in list_types.items():
+        written = reader.document.written.get((reader.section, key), "")
+        items = tuple(item for item in list_type.find_unlikely(written) if item not in covered[key])
+        if items:
+            unlikely.append((key, items))
+    return tuple(unlikely)
+
+
+def add_unlikely(settings: Settings, unlikely: Unlikely) -> Settings:
+    """Return a denial or a mask with all that it covers."""
+    widened = {key: (*getattr(settings, key), *items) for key, items in unlikely}
+    return replace(settings, **widened)  # type: ignore[type-var]
+
+
+def _read_lines(reader: SectionReader, key: str, list_type: ListType) -> list[Readings]:
+    if key in reader.invalid:
+        return []
+    return read_lines(list_type, reader.text(key))
+
+
+def _warn(reader: SectionReader, key: str, list_type: ListType, line: Readings, result: str) -> None:
+    spellings = [f"{key} = {list_type.write(reading)}" for reading in line.possible if reading]
+    advice = f"this can be read in two ways, and {result}. To be clear, write {' or '.join(spellings)}"
+    if len(spellings) < len(line.possible):
+        advice += ", or put a space after the sign that begins a comment"
+    elif len(spellings) == 1:
+        advice += ", or begin each path with /"
+    reader.document.warning(reader.section, key, advice)

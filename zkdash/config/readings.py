@@ -1,0 +1,212 @@
+"""The ways in which a list of paths, names or patterns can be read, and which of them is harmless. Pure.
+
+What gives access takes the reading that gives nothing that nobody wrote. What denies or masks takes all of them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from zkdash.config import grammar, released
+from zkdash.config.grammar import BeginsItem, Item, Line
+
+Items: TypeAlias = tuple[str, ...]
+_MAY_END_A_PATH = re.compile(r"""/.*[\s|]|:/|[,;，、；]|^["'`“„‘‚]""")
+
+
+@dataclass(frozen=True, slots=True)
+class Readings:
+    """What a line can mean. `granted` is for whatever gives access. `possible` has each way to read it.
+
+    `is_doubtful` is whether the grammar itself leaves a doubt. Otherwise, further readings are those of version 1.1.
+    """
+
+    granted: Items
+    possible: tuple[Items, ...]
+    is_doubtful: bool
+
+    @property
+    def covered(self) -> Items:
+        """What a denial or a mask covers."""
+        return unique(item for reading in self.possible for item in reading)
+
+
+@dataclass(frozen=True, slots=True)
+class PathList:
+    """A list whose items may contain spaces and commas. `parse` checks an item, or raises ValueError."""
+
+    parse: Callable[[Item], str]
+    begins_item: BeginsItem
+    split_as_1_1: Callable[[str], list[str]] | None = None
+    are_patterns: bool = False
+
+    def write(self, items: Items) -> str:
+        return grammar.write_list(items, are_patterns=self.are_patterns)
+
+    def read_line(self, line: Line) -> Readings:
+        """Raises ValueError if no reading is valid."""
+        whole = list(grammar.split_paths(line.text, self.begins_item))
+        without_comment = list(grammar.split_paths(line.certain, self.begins_item))
+        readings: list[list[Item] | None] = [whole, without_comment]
+        if self.split_as_1_1:
+            readings.append(_read_as_1_1(self.split_as_1_1, line))
+        possible = _parse_readings(self.parse, readings)
+
+        bare = [item.text for item in whole if item.is_bare]
+        is_whole_valid = _is_valid(self.parse, whole)
+        is_doubtful = is_whole_valid and bool(line.doubtful or any(map(_MAY_END_A_PATH.search, bare)))
+        return Readings(possible[0], possible, is_doubtful)
+
+    def find_unlikely(self, written: str) -> Items:
+        """Return what older versions covered: each whole line, even with an ordinary comment."""
+        paths = released.split_lines_as_1_0(written)
+        if self.split_as_1_1:
+            paths += _split_as_1_1(self.split_as_1_1, written)
+        return _parse_valid(self.parse, paths)
+
+
+@dataclass(frozen=True, slots=True)
+class NameList:
+    """A list whose items are separated by spaces, too. `has_spaces` is whether such names often contain one."""
+
+    parse: Callable[[Item], str]
+    split_as_1_1: Callable[[str], list[str]] = released.split_names_as_1_1
+    has_spaces: bool = False
+
+    def write(self, items: Items) -> str:
+        return grammar.write_list(items)
+
+    def read_line(self, line: Line) -> Readings:
+        """Raises ValueError if no reading is valid."""
+        whole = list(grammar.split_names(line.text))
+        without_comment = list(grammar.split_names(line.certain))
+        readings = [whole, without_comment]
+        if self._may_have_long_names(line.certain):
+            readings.append(_join_long_names(line.certain))
+        is_doubtful = len(_parse_readings(self.parse, readings)) > 1
+        possible = _parse_readings(self.parse, [*readings, _read_as_1_1(self.split_as_1_1, line)])
+
+        # The words of a comment are nobody's names, but its first one can't be mistaken: #extern.
+        signed = [item for item in grammar.split_names(line.doubtful) if re.match(r"#\w", item.text)]
+        granted = unique(map(self.parse, [*without_comment, *signed]))
+        return Readings(granted, possible, is_doubtful)
+
+    def _may_have_long_names(self, text: str) -> bool:
+        """Without a comma, "ada bob" is an ordinary list. Whoever uses quotes knows what they are for."""
+        return (self.has_spaces or "," in text) and _is_all_bare(text)
+
+    def find_unlikely(self, written: str) -> Items:
+        """Return the names that older versions covered, such as "a;b", and those with spaces or commas.
+
+        Before 1.1, each word of a comment was a name, too. These are left out: "# asked by ada" must not lock her out.
+        """
+        names = [name for name in released.split_names_as_1_0(written) if name.startswith("#")]
+        names += released.split_names_as_1_0(grammar.remove_comments(written))
+        names = [name for name in names if _is_whole_name(name)]
+        names += _split_as_1_1(self.split_as_1_1, written)
+        for line in grammar.split_lines(written):
+            names += [item.text for item in _join_long_names(line.text)]
+        return _parse_valid(self.parse, names)
+
+
+ListType: TypeAlias = PathList | NameList
+
+
+def read_lines(list_type: ListType, text: str) -> list[Readings]:
+    """Return the readings of each line. Raises ValueError with the allowed values."""
+    return [list_type.read_line(line) for line in grammar.split_lines(text)]
+
+
+def read_granted(list_type: ListType, text: str) -> Items:
+    """Parse a list for something that gives access."""
+    return unique(item for line in read_lines(list_type, text) for item in line.granted)
+
+
+def read_covered(list_type: ListType, text: str) -> Items:
+    """Parse a list for something that denies or masks."""
+    return unique(item for line in read_lines(list_type, text) for item in line.covered)
+
+
+def begins_path(_before: str, _separator: str, part: str) -> bool:
+    return part.startswith("/")
+
+
+def unique(items: Iterable[str]) -> Items:
+    return tuple(dict.fromkeys(items))
+
+
+def _read_as_1_1(split: Callable[[str], list[str]], line: Line) -> list[Item] | None:
+    """Return None if that version refused the line. What is in backticks has only one reading."""
+    texts = _split_as_1_1(split, line.text)
+    if not texts:
+        return None
+    verbatim = [item for item in grammar.split_items(line.text, grammar.begins_always) if item.is_verbatim]
+    return [*map(Item, texts), *verbatim]
+
+
+def _split_as_1_1(split: Callable[[str], list[str]], text: str) -> list[str]:
+    text = grammar.remove_verbatim(text).replace('""', '"')  # "$NAME", with more quotes from an env file
+    try:
+        return split(text)
+    except ValueError:
+        return []
+
+
+def _parse_readings(parse: Callable[[Item], str], readings: Iterable[list[Item] | None]) -> tuple[Items, ...]:
+    """Return the valid readings that differ in more than their order. Raises the first error if there is none."""
+    valid: dict[frozenset[str], Items] = {}
+    errors = []
+    for reading in readings:
+        if reading is None:
+            continue
+        try:
+            items = unique(map(parse, reading))
+        except ValueError as error:
+            errors.append(error)
+        else:
+            valid.setdefault(frozenset(items), items)
+
+    if not valid:
+        raise errors[0]
+    return tuple(valid.values())
+
+
+def _is_valid(parse: Callable[[Item], str], items: list[Item]) -> bool:
+    try:
+        _parse_readings(parse, [items])
+    except ValueError:
+        return False
+    return True
+
+
+def _parse_valid(parse: Callable[[Item], str], texts: Iterable[str]) -> Items:
+    items = []
+    for text in texts:
+        with contextlib.suppress(ValueError):
+            items.append(parse(Item(text, is_verbatim=True)))
+    return unique(items)
+
+
+def _join_long_names(text: str) -> list[Item]:
+    """Split only at commas and semicolons, and leave a name of LDAP and what is in quotes whole."""
+
+    def begins_name(before: str, separator: str, part: str) -> bool:
+        continues_ldap_name = "=" in before and "=" in part and "," in separator
+        return bool(separator.strip()) and not continues_ldap_name
+
+    return grammar.split_items(text, begins_name if _is_all_bare(text) else grammar.begins_always)
+
+
+def _is_all_bare(text: str) -> bool:
+    return all(item.is_bare for item in grammar.split_items(text, grammar.begins_always))
+
+
+def _is_whole_name(word: str) -> bool:
+    """Return False for a piece of what is in quotes or brackets, and for a sign alone."""
+    has_quotes = re.search(r"""^\[?["'`“„‘‚]|["'`“”‘’]\]?$""", word) is not None
+    has_one_bracket = word.count("[") != word.count("]")
+    return not has_quotes and not has_one_bracket and re.search(r"\w", word) is not None

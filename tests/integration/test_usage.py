@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
+import json
+from pathlib import Path
+
+import pytest
 from kazoo.security import make_digest_acl
 
 from tests.conftest import Tree
+from tests.support.ensembles import serving
 from tests.support.html import Page
+from tests.support.people import grant, may
+from tests.support.watching import looking_at
 from tests.support.zkdash_process import ZkDashProcess
+from zkdash.access.permissions import Role
 
 
 def test_usage_counts_a_subtree(shared_dash: ZkDashProcess, tree: Tree) -> None:
@@ -41,3 +49,31 @@ def test_usage_page_can_be_navigated_without_javascript(shared_dash: ZkDashProce
 def test_usage_of_a_missing_znode_is_reported(shared_dash: ZkDashProcess, tree: Tree) -> None:
     usage = shared_dash.api("/clusters/prod/usage", path=f"{tree.root}/nope")
     assert (usage["end"]["phase"], usage["end"]["trouble"]) == ("failed", "The starting znode doesn't exist.")
+
+
+async def test_count_of_a_limited_visitor_keeps_forecasts_about_what_they_cannot_see(
+    tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("zkdash.znodes.usage.MANY_CHILDREN", 4)
+    monkeypatch.setattr("zkdash.ensemble.forecast.MAX_BUFFER", 10)
+    for parent in ("/hidden/queue", "/partly/queue", "/public/queue"):
+        for number in range(4):
+            tree.make(f"{parent}/{number}")
+    everything = may(grant())
+    limited = may(grant(Role.VIEWER, "/public", "/partly"), grant(None, "/partly/queue/0"))
+
+    async with looking_at(tmp_path, tree) as site:
+        site.bus.ensemble.told(serving("zk1:2181", cluster="prod"))
+
+        async def list_crowded() -> set[str]:
+            site.bus.access.person = everything
+            forecasts = json.loads(await site.text("/api/v1/forecasts"))["forecasts"]
+            return {forecast["path"] for forecast in forecasts if forecast["check"] == "list"}
+
+        await site.text("/api/v1/clusters/prod/usage")
+        assert await list_crowded() == {"/hidden/queue", "/partly/queue", "/public/queue"}
+
+        tree.client.delete(f"{tree.root}/public/queue/0")
+        site.bus.access.person = limited
+        await site.text("/api/v1/clusters/prod/usage")
+        assert await list_crowded() == {"/hidden/queue", "/partly/queue"}

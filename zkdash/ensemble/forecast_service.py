@@ -13,6 +13,7 @@ from zkdash.common.log import get_logger
 from zkdash.common.spans import HOUR_MS
 from zkdash.common.tasks import Service, TimedCache, Work, rest_after
 from zkdash.ensemble.forecast import METRICS, WEEK_H, WEEKS, Forecast, History, forecasts, obstacle
+from zkdash.ensemble.notifications import may_send_names
 from zkdash.ensemble.releases import Releases
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.store.errors import StoreUnavailable
@@ -63,10 +64,16 @@ class ForecastService(Service):
     def heard(self) -> Iterable[tuple[str, Callable[..., object]]]:
         return (("Usage.counted!", self._on_counted),)
 
-    def _on_counted(self, _message: str, cluster: str, root: str, crowded: Iterable[CrowdedParent]) -> None:
-        """Remember the largest parents below `root`, and those elsewhere."""
-        known = [parent for parent in self._crowded.get(cluster, ()) if not is_within(parent.path, root)]
-        self._crowded[cluster] = (*known, *crowded)
+    def _on_counted(
+        self, _message: str, cluster: str, root: str, crowded: Iterable[CrowdedParent], is_seen: Callable[[str], bool]
+    ) -> None:
+        """Remember the largest parents below `root`, as far as the count has seen all their children, and the rest."""
+
+        def is_counted(parent: CrowdedParent) -> bool:
+            return is_within(parent.path, root) and is_seen(parent.path)
+
+        others = [parent for parent in self._crowded.get(cluster, ()) if not is_counted(parent)]
+        self._crowded[cluster] = (*others, *filter(is_counted, crowded))
         self._made.pop(cluster, None)
 
     def background(self) -> Iterable[Work]:
@@ -147,5 +154,5 @@ class ForecastService(Service):
         history, certificates = await self._history(name), self._certificates.get(name, {})
         made = forecasts(view, history, self._releases, limit, now, certificates, self._crowded.get(name, ()))
         self._made[name] = now, made
-        named = not self.App.config.access.limits_paths(name)
+        named = may_send_names(self.App.config.access, [name])
         self.App.PubSub.publish("Forecast.made!", name, [each for each in made if named or not each.path])

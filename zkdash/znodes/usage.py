@@ -9,6 +9,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import partial
 
 from kazoo.protocol.states import ZnodeStat
 
@@ -49,7 +50,13 @@ class UsageJob(CrawlJob):
         await super().work()
         for part in self.parts if self.phase is Phase.DONE else ():
             bus = part.cluster._cluster.App.PubSub
-            bus.publish("Usage.counted!", part.cluster.name, self.root, tuple(self.usage.crowded.values()))
+            crowded = tuple(self.usage.crowded.values())
+            bus.publish("Usage.counted!", part.cluster.name, self.root, crowded, partial(_sees_children, part.cluster))
+
+
+def _sees_children(cluster: ClusterReader, path: str) -> bool:
+    """Return whether the person who counts sees a znode and all of its children."""
+    return cluster.may_see(path) and not cluster.hides_a_child(path)
 
 
 @dataclass(slots=True)

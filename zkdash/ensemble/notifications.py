@@ -1,0 +1,30 @@
+"""What notifications may name. zkdash can't know who reads them, and can't take them back."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from fnmatch import fnmatchcase
+
+from zkdash.config.access import AccessConfig
+
+
+def may_send_names(access: AccessConfig, clusters: Collection[str]) -> bool:
+    """Return whether notifications may name znodes and clients of these clusters.
+
+    They may if everybody who sees any part of one of the clusters sees all of them completely.
+    """
+    names = set(clusters)
+    if any(access.limits_paths(name) for name in names):
+        return False
+    if len(names) == 1:
+        return True
+
+    for grant in access.grants:
+        covered = {name for name in names if _matches(name, grant.clusters)}
+        if covered and covered != names:
+            return False
+    return True
+
+
+def _matches(cluster: str, patterns: Collection[str]) -> bool:
+    return any(fnmatchcase(cluster, pattern) for pattern in patterns)

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.ensemble.history.rollups import Series
 from zkdash.ensemble.samples import CHARTED, Sample, ServerRole
 from zkdash.ensemble.slowness import ADVICE, CALM, IDLE, RATES, Activity, activity, explain
@@ -61,7 +62,7 @@ def test_cause_and_culprit_are_named(case: list[Any]) -> None:
         return
     assert causes[0].cause == cause, causes
     for name in who.split():
-        assert name in causes[0].sentence()
+        assert name in to_full_text(causes[0].to_phrases())
     assert causes[0].advice
 
 
@@ -69,7 +70,7 @@ def test_one_slow_disk_delays_nobody() -> None:
     case = next(case for case in CASES if case[0] == "slow disk, follower")
     (disk,) = explain(activities(*case[4:]), usual(*case[3]))
     assert not disk.felt
-    assert "no client waits for it, because a majority is faster" in disk.sentence()
+    assert "no client waits for it, because a majority is faster" in to_full_text(disk.to_phrases())
 
 
 def test_writes_under_load_do_not_wait_for_one_slow_disk() -> None:
@@ -78,25 +79,26 @@ def test_writes_under_load_do_not_wait_for_one_slow_disk() -> None:
     acks = now["zk3"].rate("cnt_quorum_ack_latency")
     (disk,) = explain(now | {"zk3": changed(now["zk3"], sum_quorum_ack_latency=38 * acks)}, usual(*case[3]))
     assert not disk.felt
-    assert "it isn't known whether clients wait for it" in disk.sentence()
+    assert "it isn't known whether clients wait for it" in to_full_text(disk.to_phrases())
 
 
 def test_names_can_be_left_out() -> None:
     case = next(case for case in CASES if case[0] == "reads of one client")
     cause = explain(activities(*case[4:]), usual(*case[3]))[0]
-    hidden = cause.sentence(client=False, path=False)
+    hidden = Sentence(cause.to_phrases(), "prod").to_text(lambda _clusters, _path: False)
     assert cause.client not in hidden
     assert cause.path not in hidden
     assert hidden.startswith("a client sends ")
     assert re.search(
         rf"reads per second, most of them below {cause.path}, to \w+, which usually gets \d+ requests per second$",
-        cause.sentence(),
+        to_full_text(cause.to_phrases()),
     )
     assert re.search(r"reads per second to \w+, which usually gets", hidden)
     now = activities(*case[4:])
     busy = next(server for server in now if now[server].clients.get(cause.client, 0) > 1000)
     counted = replace(now[busy], clients={cause.client: 1e6})
-    assert "1,000,000" not in explain(now | {busy: counted}, usual(*case[3]))[0].sentence(), "it has sent more before"
+    cause = explain(now | {busy: counted}, usual(*case[3]))[0]
+    assert "1,000,000" not in to_full_text(cause.to_phrases()), "it has sent more before"
 
 
 def test_without_a_history_no_load_is_unusual() -> None:
@@ -182,8 +184,8 @@ def test_few_writes_do_not_disprove_pauses() -> None:
     few["zk2"] = changed(late, cnt_updatelatency=40.0)
     (cause,) = explain(few, before)
     assert (cause.cause, cause.servers) == ("pauses", ("zk2",))
-    assert "zk2 answers late again and again, by up to 155 ms" in cause.sentence()
-    assert "or the network between it and zkdash" in cause.sentence(), "no other server has waited"
+    assert "zk2 answers late again and again, by up to 155 ms" in to_full_text(cause.to_phrases())
+    assert "or the network between it and zkdash" in to_full_text(cause.to_phrases()), "no other server has waited"
     assert explain(few | {"zk2": replace(few["zk2"], probes=[7.0] * 10 + [80.0, 90.0])}, before) == (), (
         "two late answers"
     )
@@ -264,7 +266,7 @@ def test_reads_after_notifications_are_caused_by_watches() -> None:
     load = changed(now["zk2"], packets_received=2045, cnt_readlatency=2020, **fired)
     (cause,) = explain(now | {"zk2": load}, before)
     assert cause.cause == "watches"
-    assert "zk2 notifies watchers 1,900 times per second, 190 for each change" in cause.sentence()
+    assert "zk2 notifies watchers 1,900 times per second, 190 for each change" in to_full_text(cause.to_phrases())
     few = changed(load, sum_node_children_watch_count=200)
     assert [cause.cause for cause in explain(now | {"zk2": few}, before)] == ["reads"]
 
@@ -301,7 +303,7 @@ def test_servers_that_do_not_count_reads_get_requests() -> None:
     """Such as those before 3.6, and ClickHouse Keeper."""
     busy, before = Activity({"packets_received": 2000.0}), Activity({"packets_received": 30.0})
     (load,) = explain({"zk1": busy}, {"zk1": before})
-    assert load.sentence() == "zk1 gets 2,000 requests per second instead of 30"
+    assert to_full_text(load.to_phrases()) == "zk1 gets 2,000 requests per second instead of 30"
 
 
 def test_job_that_runs_every_night_is_usual() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
@@ -11,6 +12,8 @@ from functools import lru_cache
 from zkdash.common.paths import is_within
 
 WILD = frozenset("*?[")
+_ADDRESS = re.compile(r"\d\.\d{1,3}\.\d{1,3}\.\d|[\da-f]::|::[\da-f]|(?::[\da-f]{1,4}){7}", re.IGNORECASE)
+"""A part of an IPv4 or IPv6 address."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,6 +231,13 @@ class Permissions:
         target = quota_target(path)
         return target is None or self.sees_whole(cluster, target)
 
+    def sees_in_all(self, clusters: Iterable[str], path: str = "/") -> bool:
+        """Return whether the person may see a whole subtree in each of these clusters.
+
+        Seeing clients takes this for the root of all clusters on the same servers, because they may use any of them.
+        """
+        return all(self.sees_whole(cluster, path) for cluster in clusters)
+
     def denied(self, cluster: str) -> set[str]:
         """Return the paths in a cluster to which access is denied."""
         denying = (grant for grant in self.grants if grant.role is None and grant.covers_cluster(cluster))
@@ -383,7 +393,7 @@ class ZnodePermissions:
 
     def sees_clients(self) -> bool:
         """Return whether clients and sessions are visible, which requires access to all clusters that they may use."""
-        return all(map(self.level.sees_whole, (self.cluster, *self.together)))
+        return self.level.sees_in_all((self.cluster, *self.together))
 
     def sees(self, path: str) -> bool:
         """Return whether the content of this znode is visible."""
@@ -428,14 +438,27 @@ def may_silence(permissions: Permissions, clusters: Collection[str]) -> str:
     )
 
 
-def may_read_silence(permissions: Permissions, clusters: Collection[str], text: str) -> bool:
-    """Return whether somebody may read a silence's text, given the patterns of its clusters (none: all clusters).
+def may_read_text(permissions: Permissions, clusters: Collection[str], text: str) -> bool:
+    """Return whether somebody may read what a person wrote about the clusters with these patterns (none: all).
 
-    A text with a / may name a znode. People with denied paths may only read it if they see all of these clusters.
+    If it may name a znode, people with denied paths may only read it if they see all of these clusters.
     """
-    if "/" in text and any(grant.role is None for grant in permissions.grants):
+    has_denials = any(grant.role is None for grant in permissions.grants)
+    if has_denials and ("/" in text or names_denied_znode(permissions, text)):
         return bool(clusters) and all(not WILD & set(name) and permissions.sees_whole(name) for name in clusters)
     return all(permissions.has_role(pattern, Role.VIEWER) for pattern in clusters or ["*"])
+
+
+def names_denied_znode(permissions: Permissions, text: str) -> bool:
+    """Return whether a text contains the name of a znode that a grant denies, in any cluster."""
+    paths = (path for grant in permissions.grants if grant.role is None for path in grant.paths)
+    names = {path.rpartition("/")[2] for path in paths} - {""}
+    return any(re.search(rf"(?<![a-z]){re.escape(name)}(?![a-z])", text, re.IGNORECASE) for name in names)
+
+
+def has_address(text: str) -> bool:
+    """Return whether a text seems to contain an IP address, which may be a client's."""
+    return _ADDRESS.search(text) is not None
 
 
 def _has_within(grant: Grant, pattern: str) -> bool:

@@ -58,6 +58,7 @@ class Condition:
     reason: str
     changes: tuple[int, ...] = ()
     look_at: int | None = None
+    reason_phrases: str = ""
 
     @property
     def key(self) -> Key:
@@ -71,7 +72,7 @@ class Incident:
     `subject` is the affected server ("host:port"), empty for the whole cluster. `firing` is whether the condition was
     true when last observed. It's only False for an open incident while it's flapping. `resolved_event_id` is None if
     no event resolved it; `resolved_why` then gives the reason. `all_paths`: all clusters on the same ensemble were
-    lost together.
+    lost together. `reason_phrases` and `resolved_why_phrases` are those of the events that gave these texts.
     """
 
     id: int
@@ -93,6 +94,8 @@ class Incident:
     resolved_event_id: int | None = None
     resolved_why: str = ""
     all_paths: bool = False
+    reason_phrases: str = ""
+    resolved_why_phrases: str = ""
 
     @property
     def key(self) -> Key:
@@ -272,11 +275,12 @@ class Tracker:
         old, incident = self.conditions.get(key), self._incident(key)
         if old and old.present:
             if incident:
-                news = event.reason if incident.rule == finding.rule and event.rule else incident.reason
+                if incident.rule == finding.rule and event.rule and event.reason:
+                    incident = replace(incident, reason=event.reason, reason_phrases=event.reason_phrases)
                 if finding.severity.rank < incident.severity.rank:
                     incident = self._raised(incident, finding.severity)
                     self._keep(replace(old, severity=finding.severity, changes=(), look_at=None))
-                self._touch(replace(incident, last_seen_at=event.at, reason=news or incident.reason))
+                self._touch(replace(incident, last_seen_at=event.at))
             return
         # What flapped was less severe, so it doesn't mute this.
         changes = () if old is None or finding.severity.rank < old.severity.rank else old.changes
@@ -288,6 +292,7 @@ class Tracker:
             severity=finding.severity,
             cause=event.cause,
             reason=event.reason,
+            reason_phrases=event.reason_phrases,
             changes=changes,
         )
         if finding.waits and self._for_ms:
@@ -348,6 +353,7 @@ class Tracker:
                 severity=condition.severity,
                 cause=condition.cause,
                 reason=condition.reason,
+                reason_phrases=condition.reason_phrases,
                 opened_at=condition.since,
                 opened_event_id=condition.event_id,
                 last_seen_at=at,
@@ -357,7 +363,13 @@ class Tracker:
         if rises := condition.severity.rank < incident.severity.rank:
             incident = self._raised(incident, condition.severity)
         if rises or not incident.firing:
-            incident = replace(incident, cause=condition.cause, reason=condition.reason, firing=True)
+            incident = replace(
+                incident,
+                cause=condition.cause,
+                reason=condition.reason,
+                reason_phrases=condition.reason_phrases,
+                firing=True,
+            )
         incident = replace(incident, last_seen_at=at)
         if flaps or incident.flapping_since is not None:
             incident = replace(incident, flapping_since=incident.flapping_since or at)
@@ -426,7 +438,7 @@ class Tracker:
             self._touch(incident)
         else:
             self._keep(condition)
-            self._resolve(incident, event.at, event.id, finding.why)
+            self._resolve(replace(incident, resolved_why_phrases=event.reason_phrases), event.at, event.id, finding.why)
 
     def _calmed(self, condition: Condition, incident: Incident, at: int) -> None:
         self._keep(condition)

@@ -14,9 +14,11 @@ from zkdash.apps.model import Rule
 from zkdash.apps.service import CHANGED
 from zkdash.common.clock import duration, iso
 from zkdash.common.log import get_logger
+from zkdash.common.sentences import Phrase, to_phrases
 from zkdash.common.tasks import Work
 from zkdash.common.words import count, listed
 from zkdash.config.rules import RuleConfig
+from zkdash.ensemble.notifications import may_send_names
 from zkdash.ensemble.rule_service import FiringRules, RuleLog
 from zkdash.ensemble.rules import Key, RuleReading, RuleState
 from zkdash.znodes.walk import DENIED
@@ -53,7 +55,7 @@ def application_readings(
 ) -> dict[Key, DataReading]:
     """Return the readings of all active rules for a cluster's applications at `now` (UTC ms).
 
-    If `named` is False, the readings contain no names or paths from the applications.
+    If `named` is False, their subjects contain no paths.
     """
     readings: dict[Key, DataReading] = {}
     for rule in Rule:
@@ -63,7 +65,7 @@ def application_readings(
         by_subject: dict[str, list[DataReading]] = defaultdict(list)
         for status in known.statuses:
             subject = subject_of(status.application, named=named)
-            by_subject[subject].append(_reading(status, rule, config, now, named=named))
+            by_subject[subject].append(_reading(status, rule, config, now))
         readings |= {(str(rule), subject): worst_of(of_subject) for subject, of_subject in by_subject.items()}
     return readings
 
@@ -101,7 +103,7 @@ def _shortens(short: Key, long: Key) -> bool:
     return not short[1] or long[1].startswith(f"{short[1]} ")
 
 
-def _reading(status: ApplicationStatus, rule: Rule, config: RuleConfig, now: int, *, named: bool) -> DataReading:
+def _reading(status: ApplicationStatus, rule: Rule, config: RuleConfig, now: int) -> DataReading:
     title, at = status.application.type.title, status.at
     if status.model is None or status.outdated:
         return DataReading(None, at=at)
@@ -113,12 +115,11 @@ def _reading(status: ApplicationStatus, rule: Rule, config: RuleConfig, now: int
     if not worded:
         if any(_exceeded(config, now - timed.earliest) for timed in lasting):
             return DataReading(None, at=at)  # zkdash hasn't watched for long enough to know
-        saw = f"{title}: {status.summary_at(now)}" if named else f"{title} has recovered"
+        saw = Phrase(f"{title}: {status.summary_at(now)}", f"{title} has recovered", path="/")
         return DataReading(False, saw=saw, at=at)
     severity, text = min(worded, key=lambda item: item[0].rank)
-    saw = f"{title}: {text}" if named else f"{title} has {count(len(worded), 'problem')}"
-    if named and len(worded) > 1:
-        saw += f". {count(len(worded) - 1, 'more problem')}"
+    more = f". {count(len(worded) - 1, 'more problem')}" if len(worded) > 1 else ""
+    saw = Phrase(f"{title}: {text}{more}", f"{title} has {count(len(worded), 'problem')}", path="/")
     since = min((problem.since for problem in problems if problem.since), default=0)
     return DataReading(True, severity, saw, next="the application's page", at=at, since=since)
 
@@ -175,8 +176,8 @@ class ContentRules(FiringRules):
         """When the data was last read in which a condition was false (UTC ms)."""
 
     def _named(self, cluster: str) -> bool:
-        """Return whether events may name znodes: only if everybody who sees the events may also see all znodes."""
-        return not self.App.config.access.limits_paths(cluster)
+        """Return whether the subjects of incidents contain paths. They identify incidents at receivers, too."""
+        return may_send_names(self.App.config.access, [cluster])
 
     def background(self) -> Iterable[Work]:
         return (self._work,)
@@ -267,15 +268,8 @@ class ApplicationRules(ContentRules):
             seen[status.application.key] = status
             if before is None or not (changes := happened(status, before)):
                 continue
-            what = f"{kind.title}: {'; '.join(changes)}" if named else f"{kind.title} has changed"
+            what = Phrase(f"{kind.title}: {'; '.join(changes)}", f"{kind.title} has changed", path="/")
             when = f", at some time after {iso(before.at)}" if before.outdated else ""
-            self._log.record(
-                Observation(
-                    cluster,
-                    self._log.now(),
-                    EventKind.APPLICATION,
-                    Cause.APPLICATION,
-                    subject=subject_of(status.application, named=named),
-                    reason=f"{what}{when}",
-                )
-            )
+            subject = subject_of(status.application, named=named)
+            changed = Observation(cluster, self._log.now(), EventKind.APPLICATION, Cause.APPLICATION, subject=subject)
+            self._record(changed, to_phrases(what, when))

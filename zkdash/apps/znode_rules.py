@@ -14,11 +14,12 @@ from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.reading import Follower
 from zkdash.apps.rules import ContentRules, worst_of
 from zkdash.common.clock import duration
+from zkdash.common.sentences import Phrase, to_full_text, to_phrases
 from zkdash.common.words import count
 from zkdash.config.rules import ZNODE_RULE, RuleConfig, ZnodeCondition, ZnodeRuleConfig
 from zkdash.ensemble.rule_service import RuleLog
 from zkdash.ensemble.rules import Key, RuleReading, RuleTransition
-from zkdash.zookeeper.states import Observation, Severity
+from zkdash.zookeeper.states import Severity
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
@@ -166,12 +167,7 @@ class ZnodeRules(ContentRules):
     def _in_log(self, rule: str, subject: str) -> Key:
         return ZNODE_RULE, f"{rule} {subject}".rstrip()
 
-    def _observation(self, cluster: str, change: RuleTransition, now: int) -> Observation:
-        rule, subject = self._in_log(change.rule, change.subject)
+    def _record_change(self, cluster: str, change: RuleTransition, now: int) -> None:
         word = "is firing" if change.firing else "has resolved"
-        return replace(
-            change.observation(cluster, now),
-            rule=rule,
-            subject=subject,
-            reason=change.reason if self._named(cluster) else f"The rule {change.rule} {word}.",
-        )
+        reason = Phrase(to_full_text(to_phrases(change.reason)), f"The rule {change.rule} {word}.", path="/")
+        super()._record_change(cluster, replace(change, reason=reason), now)

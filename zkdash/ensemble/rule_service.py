@@ -8,8 +8,10 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from zkdash.common.clock import ClockWatch, now_ms
+from zkdash.common.sentences import Sentence, Text, to_phrases
 from zkdash.common.tasks import Service
 from zkdash.config.rules import APPLICATION_RULES, RULES, SESSION_RULES, ZONES_RULE, RuleConfig, RulesConfig
+from zkdash.ensemble.notifications import may_send_names
 from zkdash.ensemble.rules import (
     COUNTED,
     Key,
@@ -114,11 +116,24 @@ class FiringRules(Service, ABC):
             self._pending[cluster] = soon
             self._log.expect(cluster, type(self).__name__, soon)
         for change in changes:
-            self._log.record(self._observation(cluster, change, now))
+            self._record_change(cluster, change, now)
 
-    def _observation(self, cluster: str, change: RuleTransition, now: int) -> Observation:
-        """Return the observation to record for a change."""
-        return change.observation(cluster, now)
+    def _record_change(self, cluster: str, change: RuleTransition, now: int) -> None:
+        """Record that a rule fires or resolves."""
+        rule, subject = self._in_log(change.rule, change.subject)
+        cause = Cause.FIRING if change.firing else Cause.RESOLVED
+        observation = Observation(
+            cluster, now, EventKind.RULE, cause, rule=rule, subject=subject, severity=change.severity
+        )
+        self._record(observation, change.reason)
+
+    def _record(self, observation: Observation, reason: Text) -> None:
+        """Record an observation with its reason: worded for notifications, and as phrases for people who read it."""
+        sentence = Sentence(to_phrases(reason), observation.cluster)
+        if any(phrase.is_shared for phrase in sentence.phrases):
+            sentence = replace(sentence, together=tuple(self.App.clusters.together(observation.cluster)))
+        text = sentence.to_text(lambda clusters, _path: may_send_names(self.App.config.access, clusters))
+        self._log.record(replace(observation, reason=text, reason_phrases=sentence.to_json()))
 
 
 class RuleService(FiringRules):
@@ -142,7 +157,7 @@ class RuleService(FiringRules):
         self._latest = latest
         self._together = together
         self._counters: dict[str, Counters] = {}
-        self._slow: dict[str, Mapping[str, tuple[str, str]] | None] = {}
+        self._slow: dict[str, Mapping[str, tuple[Text, str]] | None] = {}
         """Why the servers of each cluster are slow, and what to check next; None if unknown."""
         self._forecasts: dict[str, Sequence[Forecast]] = {}
         self._calm: dict[str, tuple[Verdict, bool]] = {}
@@ -214,7 +229,7 @@ class RuleService(FiringRules):
         else:
             self._calm[cluster] = status
 
-    def _on_explained(self, _message: str, cluster: str, causes: Mapping[str, tuple[str, str]] | None) -> None:
+    def _on_explained(self, _message: str, cluster: str, causes: Mapping[str, tuple[Text, str]] | None) -> None:
         self._slow[cluster] = causes
 
     def _on_forecast(self, _message: str, cluster: str, forecasts: Sequence[Forecast]) -> None:
@@ -234,5 +249,5 @@ class RuleService(FiringRules):
                 if state.firing is not None:
                     reason = f"It is now reported for {judged_as}, which is the same ensemble."
                     change = RuleTransition(rule, subject, False, state.firing, reason)
-                    self._log.record(change.observation(cluster, self._log.now()))
+                    self._record_change(cluster, change, self._log.now())
             self._held[cluster] = {}

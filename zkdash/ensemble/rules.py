@@ -11,13 +11,14 @@ from dataclasses import dataclass, replace
 
 from zkdash.common.clock import duration, iso
 from zkdash.common.files import read_table
+from zkdash.common.sentences import Phrase, Text, to_phrases
 from zkdash.common.spans import DAY_MS, MINUTE_MS
 from zkdash.common.words import count, size_in_words
 from zkdash.config.rules import RULES, RuleConfig
 from zkdash.ensemble.forecast import Forecast
 from zkdash.ensemble.samples import Counters, MemberType, Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
-from zkdash.zookeeper.states import SWITCHED_OFF, Cause, CheckStatus, EventKind, Observation, Severity
+from zkdash.zookeeper.states import SWITCHED_OFF, CheckStatus, Severity
 
 WINDOW_MS = 5 * MINUTE_MS
 FRESH_MS = 120_000
@@ -30,16 +31,16 @@ class RuleReading:
 
     `saw` describes what was observed, or the normal state if the condition is false. `limit` is the limit, and `next`
     says what to check next. A reading that isn't `sure` starts the rule's delay, but only a sure one makes it fire.
-    `cause` is why it's true, if that's known.
+    `cause` is why it's true, if that's known. In `saw` and `cause`, whatever names znodes or clients is a `Phrase`.
     """
 
     true: bool | None
     severity: Severity = Severity.WARNING
-    saw: str = ""
+    saw: Text = ""
     limit: str = ""
     next: str = ""
     sure: bool = True
-    cause: str = ""
+    cause: Text = ""
 
 
 _UNKNOWN = RuleReading(None)
@@ -94,7 +95,7 @@ def readings(
     counters: Counters,
     rules: Mapping[str, RuleConfig | None],
     now: int,
-    slow: Mapping[str, tuple[str, str]] | None = None,
+    slow: Mapping[str, tuple[Text, str]] | None = None,
     forecasts: Sequence[Forecast] | None = None,
 ) -> dict[Key, RuleReading]:
     """Return the reading of every active rule at `now` (UTC ms).
@@ -205,8 +206,9 @@ def _quorum_at_risk(verdict: Verdict) -> RuleReading:
 def _breaks_soon(forecasts: Sequence[Forecast] | None, config: RuleConfig | None, now: int) -> RuleReading:
     if forecasts is None or config is None:
         return _UNKNOWN
-    dated = ((forecast.at, forecast.text) for forecast in forecasts if forecast.at is not None and forecast.dated)
-    at, text = min(dated, default=(None, ""))
+    dated = [forecast for forecast in forecasts if forecast.dated]
+    upcoming = ((forecast.at, forecast.text, forecast.path) for forecast in dated if forecast.at is not None)
+    at, text, path = min(upcoming, default=(None, "", ""))
     days = math.inf if at is None else (at - now) / DAY_MS
     is_critical = config.critical is not None and days < config.critical
     limit = config.critical if is_critical or config.warning is None else config.warning
@@ -216,7 +218,7 @@ def _breaks_soon(forecasts: Sequence[Forecast] | None, config: RuleConfig | None
     return RuleReading(
         True,
         Severity.CRITICAL if is_critical else Severity.WARNING,
-        f"{when}: {text.partition('. ')[0].rstrip('.')}",
+        Phrase(f"{when}: {text.partition('. ')[0].rstrip('.')}", f"{when}: Something breaks", path),
         _amount(limit, "day"),
         "“What breaks next”, which says what prevents it",
     )
@@ -445,20 +447,7 @@ class RuleTransition:
     subject: str
     firing: bool
     severity: Severity
-    reason: str
-
-    def observation(self, cluster: str, at: int) -> Observation:
-        """Return the observation for the log of events. `at` is UTC ms."""
-        return Observation(
-            cluster=cluster,
-            at=at,
-            kind=EventKind.RULE,
-            cause=Cause.FIRING if self.firing else Cause.RESOLVED,
-            reason=self.reason,
-            rule=self.rule,
-            subject=self.subject,
-            severity=self.severity,
-        )
+    reason: Text
 
 
 def step(
@@ -517,7 +506,7 @@ def _step(
     if not reading.true:
         if held is None or held.firing is None:
             return None, None
-        reason = f"{reading.saw} (resolved after {duration(now - held.since)})."
+        reason = to_phrases(reading.saw, f" (resolved after {duration(now - held.since)}).")
         return None, RuleTransition(*key, False, held.firing, reason)
     if held is None or (held.firing is None and now - held.seen > STALE_MS):
         held = RuleState(now, now)
@@ -530,12 +519,16 @@ def _step(
     return replace(held, firing=reading.severity), RuleTransition(*key, True, reading.severity, reason)
 
 
-def _reason(reading: RuleReading, since: int, for_s: float) -> str:
+def _reason(reading: RuleReading, since: int, for_s: float) -> tuple[Phrase, ...]:
     """Describe why a rule fires: the value, the limit, the start time and what to check next."""
     lasting = f", for {duration(for_s * 1000)}" if for_s else ""
-    sentence = f"{reading.saw}{f' (limit {reading.limit}{lasting})' if reading.limit else ''}, since {iso(since)}."
-    sentence += f" The cause: {reading.cause}." if reading.cause else ""
-    return f"{sentence} Look at {reading.next}." if reading.next else sentence
+    limit = f" (limit {reading.limit}{lasting})" if reading.limit else ""
+    texts: list[Text] = [reading.saw, f"{limit}, since {iso(since)}."]
+    if reading.cause:
+        texts += [" The cause: ", reading.cause, "."]
+    if reading.next:
+        texts.append(f" Look at {reading.next}.")
+    return to_phrases(*texts)
 
 
 def _gone(key: Key, rules: Mapping[str, RuleConfig | None], servers: Collection[str]) -> str:

@@ -7,11 +7,13 @@ its pauses, as they begin when it reads a request: only late answers to zkdash's
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from statistics import median
 
 from zkdash.common.files import read_table
+from zkdash.common.sentences import Phrase, to_phrases
 from zkdash.common.words import count, listed
 from zkdash.ensemble.samples import Sample, ServerRole, metric
 from zkdash.zookeeper.admin import PathLoad
@@ -41,6 +43,7 @@ ADVICE: Mapping[str, str] = read_table(__file__, "slowness.toml")
 """What to check next, by cause."""
 BY_CLIENTS = frozenset({"reads", "writes", "replies", "throttling"})
 """The causes behind which there may be a single client."""
+_FIELD = re.compile(r"(\{client\}|\{below\})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,10 +130,14 @@ class Slowness:
     below: str = ""
     everywhere: bool = False
 
-    def sentence(self, *, client: bool = True, path: bool = True) -> str:
-        """Return the cause in words, with the client's address and the path only if they may be shown."""
-        text = self.text.replace("{client}", self.client if self.client and client else "a client")
-        return text.replace("{below}", self.below.replace("{path}", self.path) if self.path and path else "")
+    def to_phrases(self, *, with_path: bool = True) -> tuple[Phrase, ...]:
+        """Return the cause in words. The path is one of the servers, so it means nothing to a cluster with a chroot."""
+        fields: dict[str, str | Phrase] = {"{client}": "a client", "{below}": ""}
+        if self.client:
+            fields["{client}"] = Phrase.about_clients(self.client, instead="a client")
+        if self.path and with_path:
+            fields["{below}"] = Phrase(self.below.replace("{path}", self.path), path=self.path, is_shared=True)
+        return to_phrases(*(fields.get(part, part) for part in _FIELD.split(self.text)))
 
     @property
     def advice(self) -> str:

@@ -54,8 +54,8 @@ class _Watched:
 class SlownessService(Service):
     """Keeps the causes of slowness of each ensemble, and publishes "Slowness.explained!" (cluster, causes).
 
-    The causes are {server: (the clearest cause, advice)}, only for servers that it slows down; "" is the whole cluster,
-    if clients feel it. They are None until there are enough samples.
+    The causes are {server: (the phrases of the clearest cause, advice)}, only for servers that it slows down; "" is
+    the whole cluster, if clients feel it. They are None until there are enough samples.
 
     Servers are only asked for their connections while one of them has an unusual load.
     """
@@ -120,12 +120,10 @@ class SlownessService(Service):
             watched.causes = await self._causes(cluster, watched)
         except Exception:
             L.exception("The causes of slowness could not be found.", struct_data={"cluster": cluster})
-        clusters = [(name, self.App.clusters.get(name)) for name in self.App.clusters.together(cluster)]
-        # Everybody who may see the cluster can read the incidents of its rules.
-        names = not any(self.App.config.access.limits_paths(name) for name, _ in clusters)
-        path = names and all(container is not None and container.config.path == "/" for _, container in clusters)
+        containers = map(self.App.clusters.get, self.App.clusters.together(cluster))
+        with_path = all(container is not None and container.config.path == "/" for container in containers)
         clearest = {
-            server: (cause.sentence(client=names, path=path), cause.advice)
+            server: (cause.to_phrases(with_path=with_path), cause.advice)
             for cause in reversed(watched.causes)
             for server in (*(watched.full if cause.everywhere else cause.servers), *([""] if cause.felt else []))
         }

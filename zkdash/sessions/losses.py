@@ -12,6 +12,8 @@ from zkdash.sessions.verdict import Facts, Kind, Verdict, explain, returned
 from zkdash.store import Store, losses
 from zkdash.store.rows import of_row, storable
 
+SESSIONS_SUBJECT = "sessions"
+"""The subject of events about lost sessions."""
 MOST_SESSIONS, MOST_PATHS = 1000, 20
 """How many sessions of a loss are stored, and how many paths of each."""
 

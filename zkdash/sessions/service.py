@@ -14,6 +14,7 @@ import orjson
 
 from zkdash.common.clock import duration
 from zkdash.common.log import get_logger
+from zkdash.common.sentences import Phrase, Text, to_phrases
 from zkdash.common.spans import DAY_MS, MINUTE_MS
 from zkdash.common.tasks import add_task, cancel
 from zkdash.common.words import count
@@ -22,7 +23,7 @@ from zkdash.ensemble.rule_service import FiringRules, RuleLog
 from zkdash.ensemble.rules import Key, RuleReading
 from zkdash.ensemble.samples import ServerRole
 from zkdash.sessions.known import EXPIRED, KEPT_MS, KnownSessions
-from zkdash.sessions.losses import MOST_SESSIONS, rows_of
+from zkdash.sessions.losses import MOST_SESSIONS, SESSIONS_SUBJECT, rows_of
 from zkdash.sessions.verdict import BACK_MS, Kind
 from zkdash.store import Store, losses, prune
 from zkdash.store.errors import StoreUnavailable
@@ -104,6 +105,12 @@ def _timed_rows_of(*known: Any) -> tuple[list[tuple[dict[str, Any], set[int]]], 
     """Explain all losses like `rows_of`, and also return the CPU time (s) that it took."""
     began = time.thread_time()
     return rows_of(*known), time.thread_time() - began
+
+
+def _describe_loss(row: dict[str, Any], reasons: int = 0) -> Phrase:
+    """Return what happened, with so many reasons. People who may not see clients only read how many were hit."""
+    text = ". ".join([row["sentence"], *orjson.loads(row["evidence"])[:reasons]])
+    return Phrase.about_clients(text, instead=f"{count(row['number'], 'session')} expired")
 
 
 class SessionService(FiringRules):
@@ -317,7 +324,7 @@ class SessionService(FiringRules):
         for loss_id in gone & open_again.keys():
             if stored[loss_id]["announced"]:
                 text = f"{count(open_again[loss_id], 'session')} that seemed lost didn't expire"
-                self._record(followed.container.name, stored[loss_id]["last"], text)
+                self._record_loss(followed.container.name, stored[loss_id]["last"], text)
         followed.ends = {id: at for id, at in followed.ends.items() if id not in before or id in loss_of}
         followed.loss_of = loss_of
         followed.final = (followed.final | final) & {*loss_of.values()}
@@ -334,21 +341,14 @@ class SessionService(FiringRules):
             patience = BACK_MS if row["kind"] == Kind.UNKNOWN else SETTLED_MS
             is_settled = now - row["last"] >= patience or now - row["first"] >= LASTING_MS + patience
             if is_settled and row["announced"] != row["kind"]:
-                sentence = self._sentence(cluster, row, reasons=1)
-                self._record(cluster, row["last"], f"Correction: {sentence}" if row["announced"] else sentence)
+                correction = "Correction: " if row["announced"] else ""
+                self._record_loss(cluster, row["last"], to_phrases(correction, _describe_loss(row, reasons=1)))
                 await self._store.write(losses.put, loss_id, {"announced": row["kind"]})
                 row["announced"] = row["kind"]
 
-    def _record(self, cluster: str, at: int, text: str) -> None:
-        what = EventKind.APPLICATION, Cause.APPLICATION
-        self._log.record(Observation(cluster, at, *what, subject="sessions", reason=text))
-
-    def _sentence(self, cluster: str, row: dict[str, Any], reasons: int = 0) -> str:
-        """Return what happened, without names if there may be people who see the cluster, but not its clients."""
-        together, access = self.App.clusters.together(cluster), self.App.config.access
-        if access.grants and (len(together) > 1 or access.limits_paths(cluster)):
-            return f"{count(row['number'], 'session')} expired"
-        return ". ".join([row["sentence"], *orjson.loads(row["evidence"])[:reasons]])
+    def _record_loss(self, cluster: str, at: int, text: Text) -> None:
+        observation = Observation(cluster, at, EventKind.APPLICATION, Cause.APPLICATION, subject=SESSIONS_SUBJECT)
+        self._record(observation, text)
 
     # Rules
 
@@ -366,9 +366,11 @@ class SessionService(FiringRules):
         }
         ends = followed.ends = {id: at for id, at in followed.ends.items() if at >= now - WINDOW_MS}
         newest = max((followed.stored or {}).values(), key=lambda row: int(row["last"]), default=None)
-        lost = f"{count(len(ends), 'client')} lost {'its session' if len(ends) == 1 else 'their sessions'} in 5 minutes"
+        sessions = "its session" if len(ends) == 1 else "their sessions"
+        summary = f"{count(len(ends), 'client')} lost {sessions} in 5 minutes"
+        lost: Text = summary
         if newest and ends:  # its sentence says how many clients it cost their sessions
-            lost = ". ".join([self._sentence(cluster, newest), *([lost] if newest["number"] != len(ends) else [])])
+            lost = to_phrases(_describe_loss(newest), f". {summary}" if newest["number"] != len(ends) else "")
         longest = max(silent, key=lambda id: silent[id], default=0)
         waits = f"{len(silent):,} {'client has' if len(silent) == 1 else 'clients have'} been silent"
         if (session := known.by_id.get(longest)) is not None:

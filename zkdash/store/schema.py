@@ -34,6 +34,11 @@ def _columns(kind: type[sa.types.TypeEngine[Any]], *names: str, nullable: bool =
     return [Column(name, kind, nullable=nullable) for name in names]
 
 
+def _phrases(name: str) -> Column[str]:
+    """Declare a column with a `Sentence` as JSON. It's empty in rows of earlier versions, and for changes of state."""
+    return Column(name, Text, nullable=False, server_default="")
+
+
 audit = _numbered(
     "audit",
     Column("at", BigInteger, nullable=False, index=True),
@@ -157,6 +162,7 @@ events = _numbered(
     Column("rule", Text, nullable=False),  # the rule that fires or resolves; like the subject, empty for other events
     Column("subject", Text, nullable=False),
     Column("severity", Text),
+    _phrases("reason_phrases"),
     sa.UniqueConstraint("run_id", "seq"),
     Index(None, "cluster", "at", "id"),
     Index(None, "cluster", "id"),
@@ -175,6 +181,8 @@ incidents = _numbered(
     Column("resolved_event_id", _Id, ForeignKey("events.id"), index=True),
     Column("resolved_why", Text, nullable=False),
     Column("all_paths", Boolean, nullable=False, server_default=sa.false()),
+    _phrases("reason_phrases"),
+    _phrases("resolved_why_phrases"),
 )
 # Whether each rule fires for each subject, with the data for its delay and for detecting flapping.
 conditions = Table(
@@ -189,6 +197,7 @@ conditions = Table(
     *_columns(Text, "severity", "cause", "reason"),
     Column("changes", Text, nullable=False),  # its recent changes: JSON
     Column("look_at", BigInteger, index=True),  # when to check whether it has lasted, or been stable, for long enough
+    _phrases("reason_phrases"),
 )
 # The state of each route's notifications about an incident.
 notifications = _numbered(

@@ -37,6 +37,7 @@ def row_of(observation: Observation, run_id: int, seq: int) -> dict[str, Any]:
     """
     row = words(observation)
     texts = {name: storable(row[name][:_LONGEST_TEXT]) for name in ("server", "reason", "rule", "subject") if row[name]}
+    texts["reason_phrases"] = storable(observation.reason_phrases)
     return {**row, **texts, "run_id": run_id, "seq": seq, "session_id": signed(observation.session_id)}
 
 

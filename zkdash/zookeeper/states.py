@@ -127,6 +127,9 @@ class Observation:
     For a rule, `rule` is its name, `subject` the affected server ("host:port", empty for the whole cluster), and
     `reason` contains the value, the limit, the start time, and what to check next. For an application, `subject` is its
     type and path. When zkdash starts watching a cluster, `subject` lists the configured servers.
+
+    The `reason` of a rule or an application is worded for receivers of notifications. People read it as it's worded for
+    them from `reason_phrases`, a `Sentence` as JSON.
     """
 
     cluster: str
@@ -142,6 +145,7 @@ class Observation:
     rule: str = ""
     subject: str = ""
     severity: Severity | None = None
+    reason_phrases: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 
 from tests.support.alerting import route
+from tests.support.people import grant, may
 from tests.support.site import running_site
 from tests.web.components.test_incident_marks import incident
+from zkdash.access.permissions import Role
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.alerts.deliveries import DeliveryState, Notification, NotificationState
@@ -17,8 +19,8 @@ from zkdash.alerts.incidents import LOST, SUSPENDED
 from zkdash.alerts.queries import DeliveryProgress
 from zkdash.alerts.silences import Matchers, Silence, SilenceSource
 from zkdash.common.clock import now_ms
-from zkdash.config.access import AccessConfig, GrantConfig
-from zkdash.web.components.notified import Attention, NotificationLine, attention, notification_line
+from zkdash.web.components.notified import Attention, NotificationLine, attention, notification_line, word_attention
+from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import environment
 from zkdash.zookeeper.states import Severity
 
@@ -92,12 +94,13 @@ async def test_what_people_write_does_not_show_hidden_znodes(tmp_path: Path, lim
     text = "moving /secrets/db"
     noted = replace(CRITICAL, acknowledged_at=1, acknowledged_by="Ada", acknowledged_note=text)
     silence = Silence(1, Matchers(("a",)), 0, now_ms() + 60_000, "", text, "Ada", SilenceSource.PAGE, 0)
-    grants = (GrantConfig("some", role="viewer", users=("bob",), paths=("/apps",)),) if limited else ()
+    reader = may(grant(Role.VIEWER, "/apps" if limited else "/"))
     macros = (
         '{% from "components/attention.html" import on_it, silenced %}{{ on_it(one.acknowledged) }}{{ silenced(one) }}'
     )
-    async with running_site(tmp_path, "a", access=AccessConfig(grants=grants)) as site:
+    async with running_site(tmp_path, "a") as site:
         site.bus.alerts.current = lambda _: ClusterAlerts((IncidentGroup((noted,)),), silence=silence)
-        shown = environment().from_string(macros).render(one=attention(site.bus, "a", now_ms()))
+        alerts = word_attention(attention(site.bus, "a", now_ms()), Reader(site.bus, reader.permissions))
+        shown = environment().from_string(macros).render(one=alerts)
     assert shown.count(text) == (0 if limited else 2)
     assert shown.count("data-not-shared>") == (0 if limited else 2)  # nor in shared links

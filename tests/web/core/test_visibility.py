@@ -32,7 +32,7 @@ from zkdash.access.permissions import (
     RequiredRole,
     Role,
     decide,
-    may_read_silence,
+    may_read_text,
     may_silence,
 )
 from zkdash.access.service import AccessService
@@ -410,7 +410,7 @@ NO_PATH = Grant("no", None, users=("*",), paths=("/secrets",))
 def test_text_of_a_silence_requires_permission_for_everything_it_may_name(
     permissions: Permissions, clusters: tuple[str, ...], text: str, allowed: bool
 ) -> None:
-    assert may_read_silence(permissions, clusters, text) is allowed
+    assert may_read_text(permissions, clusters, text) is allowed
 
 
 async def listened(site: Site, who: str, *pages: str) -> Any:

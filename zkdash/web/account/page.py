@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from aiohttp import web
@@ -16,6 +17,7 @@ from zkdash.web.core.forms import read_form, text_field
 from zkdash.web.core.page_address import is_page
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query
+from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import at
 from zkdash.web.core.visibility import visible_to
@@ -40,9 +42,12 @@ async def locale(request: web.Request) -> web.Response:
 async def everybody(request: web.Request) -> web.Response:
     """GET /account/everybody"""
     person, access = owner(request), request.app[ZKDASH].access
-    return render(
-        request, "account/everybody.html", person=person, sessions=access.sessions.of(), tokens=access.tokens.of()
-    )
+    reader = visible_to(request).reader
+    tokens = [
+        token if reader.may_read_name(token.name) else replace(token, name=NO_PERMISSION)
+        for token in access.tokens.of()
+    ]
+    return render(request, "account/everybody.html", person=person, sessions=access.sessions.of(), tokens=tokens)
 
 
 def _page(request: web.Request, person: Person, **more: Any) -> web.Response:

@@ -245,7 +245,7 @@ async def page(
         problems=problems or {},
         name=forms.remembered_name(request),
         statuses=statuses_of(request, incident.cluster),
-        notes=(await request.app[ZKDASH].alerts.public_notes([incident.id]))[incident.id],
+        notes=await alerts.public_notes(incident),
         others=[other for other in group.incidents if other.id != incident.id],
         outage=incident.opened_event_id if incident.rule in STATE_RULES else group.outage_event_id,
         why=explain_incident(incident),

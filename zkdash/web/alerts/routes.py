@@ -22,7 +22,7 @@ from zkdash.web.core.permissions import require_operator_somewhere, require_pers
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_route
-from zkdash.web.core.visibility import Visible, visible_to, without_names
+from zkdash.web.core.visibility import Visible, visible_to
 
 RECENT = 10
 """The maximum number of deliveries on a route's page, newest first."""
@@ -162,7 +162,7 @@ async def look(seen: Visible, tuning: RouteTrial, one_at_a_time: asyncio.Lock) -
         messages = await messages_to(tuning.route)
         configured = len(await messages_to(tuning.configured)) if tuning.differs else None
     shown = [
-        message._replace(incidents=tuple(without_names(one, seen.level) for one in message.incidents))
+        message._replace(incidents=tuple(map(seen.reader.word_incident, message.incidents)))
         for message in messages[: -MOST_SHOWN - 1 : -1]
     ]
     return Preview(

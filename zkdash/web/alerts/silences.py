@@ -141,8 +141,8 @@ async def end(request: web.Request) -> web.Response:
     may_end(person, silence)
 
     async def do(by: str) -> str:
-        await request.app[ZKDASH].alerts.end_silence(silence.id, by)
-        await audit_silence(request, "silence-end", silence, by)
+        ended = await request.app[ZKDASH].alerts.end_silence(silence.id, by)
+        await audit_silence(request, "silence-end", ended, by)
         return url_for_silence(silence.id)
 
     return await submit_action(request, do, "ended")

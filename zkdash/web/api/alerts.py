@@ -525,8 +525,8 @@ async def end_silence(request: web.Request) -> SilenceDetails:
     silence = await silences.find(request)
     silences.may_end(require_person(request), silence)
     by = _actor(request, {"by": Query(request).text("by")})
-    await _do("id", request.app[ZKDASH].alerts.end_silence(silence.id, by))
-    await silences.audit_silence(request, "silence-end", silence, by)
+    ended = await _do("id", request.app[ZKDASH].alerts.end_silence(silence.id, by))
+    await silences.audit_silence(request, "silence-end", ended, by)
     return await _silence(request, await silences.find(request))
 
 

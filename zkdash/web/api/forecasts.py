@@ -87,4 +87,5 @@ async def explain_slowness(request: web.Request) -> Causes:
     """Say why a cluster is slow."""
     cluster = cluster_of(request)
     causes = request.app[SLOWNESS].causes(cluster.name)
-    return Causes(causes=[SlownessJson.of(cause, text=in_words(cause, cluster)) for cause in causes])
+    reader = visible_to(request).reader
+    return Causes(causes=[SlownessJson.of(cause, text=in_words(cause, cluster, reader)) for cause in causes])

@@ -14,9 +14,10 @@ from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.clusters.servers import element_id
 from zkdash.web.components import lanes
 from zkdash.web.components.lanes import LaneSpan, lane_of, swimlane
-from zkdash.web.core import Dashboard, words
+from zkdash.web.core import words
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_event, url_for_server
+from zkdash.web.core.visibility import Visible
 from zkdash.znodes.reader import ClusterFacts
 from zkdash.zookeeper.states import explain
 
@@ -41,7 +42,7 @@ class ChartMark:
 
 
 async def draw(
-    dashboard: Dashboard, container: ClusterFacts, servers: Sequence[str], since: int, until: int, live: int
+    visible: Visible, container: ClusterFacts, servers: Sequence[str], since: int, until: int, live: int
 ) -> dict[str, Any]:
     """Return the template variables for _chart_events.html. Raises StoreUnavailable.
 
@@ -49,10 +50,10 @@ async def draw(
     watch the cluster.
     """
     name = container.name
-    recorded = await dashboard.events.lanes([name], since, until)
+    recorded = await visible.events.lanes([name], since, until)
     since = lanes.starts_at(recorded.values(), since, until) if live else since
-    events = await dashboard.events.find(clusters=[name], since=since, until=until, limit=MARKS)
-    changes = await dashboard.server_states.between(name, since, until)
+    events = await visible.events.find(clusters=[name], since=since, until=until, limit=MARKS)
+    changes = await visible.whole.server_states.between(name, since, until)
     return draw_recorded(container, servers, recorded[name], events, changes, since, until, live)
 
 
@@ -119,7 +120,7 @@ def marks(
 
 
 def _words_of(event: Event) -> str:
-    """Describe an event without details of applications, because all users get the same marks."""
+    """Describe an event, without the details of applications."""
     if event.rule in APPLICATION_RULES:
         return f"{words.rule_words(event.rule).capitalize()}: {words.of_event(event)}"
     return explain(event.cause, event.reason)

@@ -19,7 +19,7 @@ from zkdash.web.core.formatting import value_in_words
 from zkdash.web.core.rendering import render
 from zkdash.web.core.time_range import RANGE_WORDS
 from zkdash.web.core.urls import at, with_query
-from zkdash.web.core.visibility import cluster_of
+from zkdash.web.core.visibility import cluster_of, visible_to
 
 ROWS = 600
 """The maximum number of rows in a table, newest first."""
@@ -55,7 +55,7 @@ async def index(request: web.Request) -> web.Response:
     since, until = view.time.since(now), view.time.until(now)
     context: dict[str, Any] = {"drawn": None, "tables": []}
     if not problems and servers:
-        context["drawn"] = await draw(dashboard, container, shown, since, until, view.time.live)
+        context["drawn"] = await draw(visible_to(request), container, shown, since, until, view.time.live)
         since = context["drawn"]["since"]
         if view.form == "tables":
             numbers = await chart_data.read_series(dashboard.history, container.name, shown, view.charts, since, until)

@@ -58,7 +58,7 @@ async def show_cluster(request: web.Request) -> web.Response:
         await views.read_latencies(container.name)
         watched = await availability_by_window(visible.events, container, now)
         time = TimelineQuery(range=range_of(container, alerts, watched["24h"].known_ms, now))
-        drawn = await chart_marks.draw(dashboard, container, servers, time.since(now), now, live=time.live)
+        drawn = await chart_marks.draw(visible_to(request), container, servers, time.since(now), now, live=time.live)
         changes = await visible.whole.server_states.between(container.name, now - LOOK_BACK_MS, now)
         outage = await views.read_outage(container, watched["30d"].outages, changes)
         return worth_showing(watched), time, drawn, await draw_sequence(visible, container.name, changes), outage
@@ -74,7 +74,7 @@ async def show_cluster(request: web.Request) -> web.Response:
         request,
         "clusters/page.html",
         cluster=container,
-        verdict=views.verdict(container, outage),
+        verdict=views.verdict(visible, container, outage),
         drawn=drawn,
         sequence=newest,
         display_state=display_state(status.state, status.cause),
@@ -104,7 +104,7 @@ async def draw_verdict(request: web.Request, container: ClusterReader, others: I
         changes = await visible.whole.server_states.between(container.name, now - LOOK_BACK_MS, now)
         return await views.read_outage(container, outages, changes)
 
-    return views.verdict(container, await if_readable(request.app[ZKDASH], read()), others)
+    return views.verdict(visible, container, await if_readable(request.app[ZKDASH], read()), others)
 
 
 def range_of(container: ClusterReader, alerts: ClusterAlerts, watched_ms: int, now: int) -> str:
@@ -166,7 +166,7 @@ async def show_server(request: web.Request) -> web.Response:
         full_at=full.at if full is not None else None,
         view=charted,
         range_words=RANGE_WORDS[SERVER_RANGE],
-        drawn=await chart_marks.draw(dashboard, container, [server.name], since, now, live=charted.time.live),
+        drawn=await chart_marks.draw(visible_to(request), container, [server.name], since, now, live=charted.time.live),
         history_trouble=dashboard.history.trouble,
     )
 

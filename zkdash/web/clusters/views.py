@@ -21,11 +21,12 @@ from zkdash.timeline.events import WINDOWS_MS, Outage
 from zkdash.web.clusters import servers
 from zkdash.web.components.applications import trouble_of, url_of, with_problems
 from zkdash.web.components.cluster_state import cluster_state, connection_advice, sentence_of, since_of, situation
-from zkdash.web.components.notified import Attention, attention
+from zkdash.web.components.notified import Attention, attention, word_attention
 from zkdash.web.components.outage import OutageContext, progress_of, read_impact, recovered_lately
 from zkdash.web.components.sparkline import BUCKETS, Sparkline, sparkline
 from zkdash.web.core import Dashboard, SitePart, words
 from zkdash.web.core.rendering import fragment
+from zkdash.web.core.visibility import Visible
 from zkdash.znodes.reader import ClusterFacts
 
 SAME_START_MS = 5_000
@@ -100,7 +101,11 @@ class ClusterViews(SitePart):
         return tuple(types[name].title for name in logged if name in types)
 
     def verdict(
-        self, container: ClusterFacts, context: OutageContext | None = None, others: Iterable[ClusterFacts] = ()
+        self,
+        visible: Visible,
+        container: ClusterFacts,
+        context: OutageContext | None = None,
+        others: Iterable[ClusterFacts] = (),
     ) -> Markup:
         """Render a cluster's state, what it means for clients, who was notified, and the possible actions.
 
@@ -108,7 +113,7 @@ class ClusterViews(SitePart):
         """
         status, view, now = container.status, self.view(container.name), now_ms()
         summary = situation(status, view)
-        noticed = attention(self._dashboard, container.name, now)
+        noticed = word_attention(attention(self._dashboard, container.name, now), visible.reader)
         group = noticed.group
         recovered = context.recovered if context and summary.display_state != "lost" else None
         outage = recovered.event_id if recovered else group.outage_event_id if group else None
@@ -143,7 +148,7 @@ class ClusterViews(SitePart):
             context=context or OutageContext(progress_of(view, (), since)),
             recovered=recovered,
             first=first_step(view, rule_advice, container.config.servers[0]),
-            names_applications=not any(map(self._dashboard.config.access.limits_paths, affected)),
+            names_applications=visible.level.sees_in_all(affected),
             names=affected,
             story=f"/timeline/events/{outage}/story" if outage else "",
         )

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from zkdash.access.permissions import NO_PERMISSIONS
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Delivery, DeliveryState, Notification, NotificationState
@@ -16,7 +15,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.words import count, listed
 from zkdash.config.alerts import AlertConfig
 from zkdash.web.core import Dashboard
-from zkdash.web.core.visibility import without_names
+from zkdash.web.core.reader import Reader
 from zkdash.web.core.words import TEXTS, rule_words
 from zkdash.znodes.reader import ClusterFacts
 from zkdash.zookeeper.states import Severity
@@ -197,20 +196,12 @@ class Attention:
 
 
 def attention(dashboard: Dashboard, cluster: str, now: int) -> Attention:
-    """Return a cluster's alerts, limited to what all users with access to some of its znodes can see.
-
-    Informational incidents are left out.
-    """
+    """Return a cluster's alerts, without informational incidents. Pages show them after `word_attention`."""
     alerts, routes = dashboard.alerts.current(cluster), dashboard.config.alerts
     whole, partly = alerts.silence, None if alerts.silence else next(iter(alerts.partly), None)
     silence = whole or partly
     until = silence.until(now) if silence else None
     groups = tuple(group for group in alerts.groups if group.first.severity is not Severity.INFO)
-    if dashboard.config.access.limits_paths(cluster):
-        groups = tuple(IncidentGroup(tuple(map(_for_everybody, group.incidents))) for group in groups)
-        whole, partly = (
-            silence and replace(silence, reason=_without_znodes(silence.reason)) for silence in (whole, partly)
-        )
     if not groups:
         return Attention(silence=whole, silenced_until=until, partly=partly, worsens=alerts.worsens)
     notified: dict[int, list[Notification]] = {}
@@ -227,14 +218,18 @@ def attention(dashboard: Dashboard, cluster: str, now: int) -> Attention:
     )
 
 
-def _for_everybody(incident: Incident) -> Incident:
-    note = _without_znodes(incident.acknowledged_note)
-    return replace(without_names(incident, NO_PERMISSIONS), acknowledged_note=note)
+def word_attention(alerts: Attention, reader: Reader) -> Attention:
+    """Return a cluster's alerts without what the reader may not see."""
+    groups = tuple(IncidentGroup(tuple(map(reader.word_incident, group.incidents))) for group in alerts.groups)
+    silence = _without_hidden_reason(alerts.silence, reader)
+    partly = _without_hidden_reason(alerts.partly, reader)
+    return replace(alerts, groups=groups, silence=silence, partly=partly)
 
 
-def _without_znodes(text: str) -> str:
-    """Return what a person wrote, unless it has a /: then it may name a znode that others have no permission to see."""
-    return "" if "/" in text else text
+def _without_hidden_reason(silence: Silence | None, reader: Reader) -> Silence | None:
+    if silence is None or reader.may_read_text(silence.reason, silence.matchers.clusters):
+        return silence
+    return replace(silence, reason="")
 
 
 def _next(

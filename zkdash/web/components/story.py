@@ -15,7 +15,7 @@ from zkdash.timeline.story_report import HIT_MS, StoryReport
 from zkdash.web.components.losses import read_losses
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.query import find_by_id
-from zkdash.web.core.visibility import Visible, visible_to, without_names
+from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.zookeeper.states import State
 
 AFTER_MS = 30_000
@@ -36,10 +36,10 @@ async def story_of(request: web.Request) -> StoryReport:
     report = await story_report.explain(request.app[ZKDASH], event, visible.clusters.names(), now_ms())
     if report is None:
         raise web.HTTPNotFound(text="This event isn't part of an outage.")
-    rules = tuple(without_names(rule, visible.level) for rule in report.evidence.rules)
+    rules = tuple(map(visible.reader.word_event, report.evidence.rules))
     report = replace(report, evidence=replace(report.evidence, rules=rules))
     cluster = visible.clusters.get(event.cluster)
-    if cluster is None or not cluster.config.probe or not visible.sees_clients(event.cluster):
+    if cluster is None or not cluster.config.probe or not cluster.may_see_clients():
         return report
     during = {"since": report.evidence.start, "until": report.evidence.until + AFTER_MS}
     return replace(report, losses=tuple(await read_losses(request, cluster, MOST_LOSSES, **during)))

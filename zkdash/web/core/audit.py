@@ -13,7 +13,8 @@ from zkdash.access.permissions import ZnodePermissions
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.page_address import shows
 from zkdash.web.core.permissions import current_person, require_person
-from zkdash.web.core.visibility import NO_PERMISSION, level_of
+from zkdash.web.core.reader import NO_PERMISSION, Reader
+from zkdash.web.core.visibility import level_of
 
 LONGEST = 300
 """The maximum number of characters of a text in the log."""
@@ -39,13 +40,19 @@ async def visible_entry(request: web.Request, entry: AuditEntry) -> AuditEntry:
     permissions = require_person(request).permissions
     if permissions.sees_everything:
         return entry
+    reader = Reader(request.app[ZKDASH], permissions)
     address = entry.details.get("of")
     if address is not None:
         is_visible = len(address) < LONGEST and await shows(request, address, permissions)
-    elif entry.what.startswith("/"):
+    elif entry.cluster and entry.what.startswith("/"):
         is_visible = len(entry.what) < LONGEST and permissions.passes(entry.cluster, entry.what)
+    elif entry.action.startswith("silence-"):  # it contains the reason
+        is_visible = reader.may_read_text(entry.what)
     else:
         is_visible = not entry.action.startswith("share-")  # entries of earlier versions don't say what was shared
+    if not entry.cluster and not reader.may_read_name(entry.what):
+        is_visible = False  # people choose the names of links, views and tokens
+
     if is_visible:
         return entry
     details = entry.details if address is None else entry.details | {"of": NO_PERMISSION}

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
-from typing import Any, TypeVar
+from typing import Any
 
 from aiohttp import web
 
-from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions, may_read_silence
+from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions
 from zkdash.access.sharing import digest_of
 from zkdash.alerts.causes import IncidentGroup, group_of
 from zkdash.alerts.current import ExpectedNotification
-from zkdash.alerts.deliveries import WEEKLY_TITLE, Attempt, Delivery, Notification
+from zkdash.alerts.deliveries import WEEKLY_TITLE, Attempt, Delivery, DeliveryKind, Notification
 from zkdash.alerts.incidents import ClusterNames, Incident
-from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
+from zkdash.alerts.queries import DeliveryProgress, PublicNote, SilencedIncident
 from zkdash.alerts.silences import Silence
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.rules import APPLICATION_RULES
@@ -24,14 +24,10 @@ from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
 from zkdash.web.core.permissions import cluster_not_found, current_person, permissions_of
+from zkdash.web.core.reader import UNNAMED, Reader
 from zkdash.znodes.reader import ClusterFacts, ClusterReader
-from zkdash.zookeeper.states import Cause
 
-Reported = TypeVar("Reported", "Event", "Incident")
 NOT_REACHED = "the receiver could not be reached"
-UNNAMED = "Only people with access to the whole cluster can see the details."
-NO_PERMISSION = "(no permission)"
-"""Shown instead of a text that may mention something the user has no permission to see."""
 UNMASKING = Grant("", Role.VIEWER, unmask=True)
 """The permission that [masking] unmask_without_sign_in grants."""
 
@@ -74,25 +70,13 @@ class VisibleClusters:
         return ClusterReader(container, permissions, self._masking)
 
 
-def without_names(reported: Reported, level: Permissions) -> Reported:
-    """Remove paths and application names from an event or incident if the user can see only some of the znodes.
-
-    While a grant is limited to paths, zkdash doesn't record such names, but older records may contain them.
-    """
-    name, _, path = reported.subject.partition(" ")
-    about_application = reported.rule in APPLICATION_RULES or reported.cause is Cause.APPLICATION
-    if not path or not about_application or level.sees_whole(reported.cluster):
-        return reported
-    return replace(reported, subject=name, reason=UNNAMED)
-
-
 class VisibleEvents:
     """The events of visible clusters. Every coroutine raises StoreUnavailable."""
 
     def __init__(self, dashboard: Dashboard, clusters: VisibleClusters, level: Permissions) -> None:
         self._all = dashboard.events
         self._clusters = clusters
-        self._level = level
+        self._reader = Reader(dashboard, level)
         self._every = level.sees_every_cluster
 
     def within(self, asked: Collection[str] | None = None) -> Collection[str] | None:
@@ -104,7 +88,9 @@ class VisibleEvents:
     async def get(self, event_id: int) -> Event | None:
         """Return an event without hidden names, or None if there is none with this id in a visible cluster."""
         event = await self._all.get(event_id)
-        return without_names(event, self._level) if event is not None and self._clusters.sees(event.cluster) else None
+        if event is None or not self._clusters.sees(event.cluster):
+            return None
+        return self._reader.word_event(event)
 
     async def about(self, event_id: int) -> list[Event]:
         """Return the notices that belong to a transition, oldest first."""
@@ -113,7 +99,7 @@ class VisibleEvents:
     async def find(self, *, clusters: Collection[str] | None = None, **filters: Any) -> list[Event]:
         """Like `EventService.find`."""
         events = await self._all.find(clusters=self.within(clusters), **filters)
-        return [without_names(event, self._level) for event in events]
+        return [self._reader.word_event(event) for event in events]
 
     async def lanes(self, clusters: Collection[str], since: int, until: int) -> dict[str, tuple[LaneSegment, ...]]:
         """Like `EventService.lanes`, but a hidden cluster has no segments, as if it had never existed."""
@@ -131,16 +117,10 @@ class Visible:
     def __init__(self, dashboard: Dashboard, level: Permissions, *, unmask: bool = False) -> None:
         self.whole = dashboard
         self.level = level
+        self.reader = Reader(dashboard, level)
         self.clusters = VisibleClusters(dashboard, level, unmask=unmask)
         self.events = VisibleEvents(dashboard, self.clusters, level)
         self.alerts = VisibleAlerts(dashboard, self.clusters, level)
-
-    def sees_clients(self, cluster: str) -> bool:
-        """Return whether the user can see the clients and sessions of a cluster.
-
-        Clusters that are paths of the same ensemble share them, so this requires access to all of these clusters.
-        """
-        return all(map(self.level.sees_whole, self.whole.clusters.together(cluster)))
 
 
 def visible_to(request: web.Request, *, unmask: bool = False) -> Visible:
@@ -167,7 +147,7 @@ class VisibleAlerts:
         self._dashboard = dashboard
         self._alerts = dashboard.alerts
         self._clusters = clusters
-        self._level = level
+        self._reader = Reader(dashboard, level)
         self._every = level.sees_every_cluster
         self._everything = level.sees_everything
         self.names_of_clusters = dashboard.alerts.names
@@ -221,7 +201,7 @@ class VisibleAlerts:
     async def page(self, wanted: IncidentFilter, limit: int, *, open_first: bool = False) -> list[Incident]:
         """Like `AlertQueries.incidents`."""
         incidents = await self._alerts.incidents(replace(wanted, within=self.within), limit, open_first=open_first)
-        return list(map(self._without_names, incidents))
+        return list(map(self._reader.word_incident, incidents))
 
     async def incident(self, incident_id: int) -> Incident | None:
         incident = await self._alerts.incident(incident_id)
@@ -233,17 +213,12 @@ class VisibleAlerts:
 
     def as_seen(self, incident: Incident) -> Incident | None:
         """Return the incident under the name of a cluster that the user can see, or None if there is none."""
-        if self._clusters.sees(incident.cluster):
-            return self._without_names(incident)
-        return next((replace(incident, cluster=name) for name in self.clusters_of(incident)), None)
-
-    def _without_names(self, incident: Incident) -> Incident:
-        seen = without_names(incident, self._level)
-        if seen is not incident:
-            seen = replace(seen, resolved_why="")
-        if "/" in (seen.acknowledged_note or "") and not self._level.sees_whole(seen.cluster):
-            seen = replace(seen, acknowledged_note="")  # it may name any znode
-        return seen
+        cluster = incident.cluster
+        if not self._clusters.sees(cluster):
+            cluster = next(iter(self.clusters_of(incident)), "")
+        if not cluster:
+            return None
+        return replace(self._reader.word_incident(incident), cluster=cluster)
 
     def known_at(self, incident: Incident) -> int | None:
         """Return the time (UTC ms) of the last data about an open application incident if its cluster isn't connected.
@@ -292,33 +267,39 @@ class VisibleAlerts:
             for id, mutes in by_incident.items()
         }
 
+    async def public_notes(self, incident: Incident) -> list[PublicNote]:
+        """Return the notes on an incident that the user may read, oldest first."""
+        notes = await self._alerts.public_notes([incident.id])
+        return [note for note in notes[incident.id] if self._reader.may_read_note(incident, note.text)]
+
     # Deliveries
 
     async def deliveries(self, wanted: DeliveryFilter, limit: int) -> list[Delivery]:
         """Return deliveries, newest first."""
         wanted = replace(wanted, within=self._bounds())
-        return [self._without_receiver(each) for each in await self._alerts.deliveries(wanted, limit)]
+        return [self._word_delivery(delivery) for delivery in await self._alerts.deliveries(wanted, limit)]
 
     async def delivery(self, delivery_id: str) -> Delivery | None:
         delivery = await self._alerts.delivery(delivery_id, self._bounds())
-        if delivery is None:
-            return None
-        if (WEEKLY_TITLE in delivery.payload and not self._everything) or await self._has_names(delivery_id):
-            delivery = replace(delivery, payload=UNNAMED)
-        return self._without_receiver(delivery)
+        return None if delivery is None else self._word_delivery(delivery)
 
-    async def _has_names(self, delivery_id: str) -> bool:
-        """Return whether a message contains names that the user has no permission to see."""
-        if all(grant.paths == ("/",) for grant in self._level.grants):
-            return False
-        incidents = [await self._alerts.incident(each) for each in await self.incidents_of(delivery_id)]
-        return any(incident is None or self._without_names(incident) is not incident for incident in incidents)
-
-    def _without_receiver(self, delivery: Delivery) -> Delivery:
-        """Remove a delivery's last error if it may contain the receiver's address."""
-        if self._everything or delivery.last_status is not None or not delivery.last_error:
+    def _word_delivery(self, delivery: Delivery) -> Delivery:
+        """Return a delivery without a message that may contain hidden names, and without the receiver's address."""
+        if self._everything:
             return delivery
-        return replace(delivery, last_error=NOT_REACHED if delivery.sent_at is None else "")
+        if not self._may_read_message(delivery):
+            delivery = replace(delivery, payload=UNNAMED)
+        if delivery.last_status is None and delivery.last_error:
+            delivery = replace(delivery, last_error=NOT_REACHED if delivery.sent_at is None else "")
+        return delivery
+
+    def _may_read_message(self, delivery: Delivery) -> bool:
+        """Return whether the user sees all that a message may name: it also quotes the events before its incidents."""
+        if delivery.kind is DeliveryKind.TEST:
+            return WEEKLY_TITLE not in delivery.payload
+        if delivery.cluster:
+            return self._reader.sees_clients(delivery.cluster)
+        return not self._every and all(map(self._reader.sees_clients, self._clusters.names()))
 
     async def incidents_of(self, delivery_id: str) -> list[int]:
         """Return the ids of the incidents in a delivery that the user can see."""
@@ -327,7 +308,7 @@ class VisibleAlerts:
     async def attempts(self, delivery_id: str) -> list[Attempt]:
         """Return the attempts to send a delivery, oldest first. Only users who can see everything get requests."""
         attempts = await self._alerts.attempts(delivery_id)
-        if self._everything and not await self._has_names(delivery_id):
+        if self._everything:
             return attempts
         return [
             replace(
@@ -343,7 +324,7 @@ class VisibleAlerts:
 
     async def silences(self) -> list[Silence]:
         """Return silences, newest first, including those that have ended."""
-        silences = [self._without_text(each) for each in await self._alerts.silences()]
+        silences = [self._reader.word_silence(silence) for silence in await self._alerts.silences()]
         if self._every:
             return silences
         labels = [container.label for container in self._clusters]
@@ -353,15 +334,6 @@ class VisibleAlerts:
             if _fitting(silence.matchers.clusters, self._clusters.names()) == silence.matchers.clusters
             and _fitting(silence.matchers.labels, labels) == silence.matchers.labels
         ]
-
-    def _without_text(self, silence: Silence) -> Silence:
-        """Hide the reason and subjects of a silence if they may mention something the user has no permission to see."""
-        matchers = silence.matchers
-        text = " ".join((silence.reason, *matchers.subjects))
-        if may_read_silence(self._level, matchers.clusters, text):
-            return silence
-        subjects = (NO_PERMISSION,) if matchers.subjects else ()
-        return replace(silence, reason=NO_PERMISSION, matchers=replace(matchers, subjects=subjects))
 
     async def silence(self, silence_id: int) -> Silence | None:
         """Return a silence."""

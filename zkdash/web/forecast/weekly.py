@@ -20,6 +20,7 @@ from zkdash.common.tasks import Work
 from zkdash.common.words import listed
 from zkdash.ensemble.forecast import Forecast
 from zkdash.ensemble.forecast_service import ForecastService, by_ensemble
+from zkdash.ensemble.notifications import may_send_names
 from zkdash.store import deliveries
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.schema import Connection
@@ -63,7 +64,7 @@ class WeeklyMessages(SitePart):
                     {name: made for name, made in known.items() if selects(route, alerts.names, name)},
                     alerts.names.together,
                 )
-                if not forecast.path or not config.access.limits_paths(names[0])
+                if not forecast.path or may_send_names(config.access, names)
             ]
             if not lines:
                 continue

@@ -19,9 +19,9 @@ from zkdash.timeline.events import Event, Outage, outages_of
 from zkdash.web.components.notified import AttentionCache
 from zkdash.web.core import STATE_MESSAGES, Dashboard, SitePart
 from zkdash.web.core.elements import live_part
+from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import at
-from zkdash.web.core.visibility import without_names
 from zkdash.web.core.words import DISPLAY_STATE_WORDS, DisplayState, of_event, summary, worst
 from zkdash.web.overview.cards import Cards, in_short, settings_of
 from zkdash.web.overview.groups import KEPT_LEVELS, Grouping, choices, grouped, guessed
@@ -172,7 +172,8 @@ class Board(SitePart):
         names = self._cards.names(level)
         seen = [event for event in self._events if event.cluster in names and event.cause is not Cause.STOPPED]
         latest = sorted(seen, key=lambda event: event.at, reverse=True)[:RECENT]
-        return Markup("\n").join(self._recent_row(without_names(event, level)) for event in latest)
+        reader = Reader(self._dashboard, level)
+        return Markup("\n").join(self._recent_row(reader.word_event(event)) for event in latest)
 
     def _recent_row(self, event: Event) -> Markup:
         card = self._cards.get(event.cluster)
@@ -282,7 +283,7 @@ class Board(SitePart):
 
     def _on_clusters(self, _message: str) -> None:
         containers = list(self._dashboard.clusters)
-        self.alerts.forget([each.name for each in containers])  # grants may have changed
+        self.alerts.forget([each.name for each in containers])
         self._cards.reset(containers)
         self._changed()
         for each in containers:

@@ -6,11 +6,11 @@ import enum
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, lru_cache
 
 from markupsafe import Markup
 
-from zkdash.access.permissions import Permissions
+from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.clock import now_ms
@@ -30,10 +30,11 @@ from zkdash.web.components.cluster_state import (
 from zkdash.web.components.labels import in_common
 from zkdash.web.components.lanes import SHORTEST_MS, lane_of, swimlane
 from zkdash.web.components.lost_at_once import NEARLY_ALL, lost_at_once
-from zkdash.web.components.notified import Attention, AttentionCache
+from zkdash.web.components.notified import Attention, AttentionCache, word_attention
 from zkdash.web.components.outage import Impact, read_impact
 from zkdash.web.core import Dashboard
 from zkdash.web.core.formatting import value_in_words
+from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.words import DISPLAY_STATE_WORDS, DisplayState, display_state
 from zkdash.web.overview.groups import KEPT_LEVELS, Grouping, stage_rank
@@ -73,8 +74,8 @@ class Card:
     since: int
     exact: bool
     part: Part
-    rows: dict[bool, Markup] = field(default_factory=dict)
-    """The row for users who can see the whole cluster (True), and the one without applications for others (False)."""
+    rows: dict[Permissions, Markup] = field(default_factory=dict)
+    """The row for each kind of reader. See `Cards._simplify`."""
     cells: dict[tuple[Grouping, bool], Markup] = field(default_factory=dict)
 
     @property
@@ -177,10 +178,20 @@ class Cards(dict[str, Card]):
         """Return whether nothing urgent has happened to the visible clusters."""
         return all(card.part in (Part.CAN_WAIT, Part.FINE) for card in self.seen(level))
 
-    def _row(self, card: Card, *, whole: bool) -> Markup:
-        if whole not in card.rows:
-            card.rows[whole] = self._draw(card, whole)
-        return card.rows[whole]
+    def _row(self, card: Card, level: Permissions) -> Markup:
+        permissions = self._simplify(card.container.name, level)
+        if permissions not in card.rows:
+            card.rows[permissions] = self._draw(card, permissions)
+        return card.rows[permissions]
+
+    def _simplify(self, name: str, level: Permissions) -> Permissions:
+        """Return permissions with which a cluster's row looks the same, so that most people share one rendering."""
+        together = {name, *self._dashboard.clusters.together(name)}
+        whole = frozenset(filter(self.names(level).get, together))
+        alerts = self._alerts.of(name)
+        if whole != together and (alerts.groups or alerts.is_silenced):
+            return level
+        return _permissions_for(whole)
 
     def cell(self, name: str, grouping: Grouping, level: Permissions) -> Markup:
         """Return a cluster's cell in a group, which leaves out the group's part of the label."""
@@ -199,14 +210,14 @@ class Cards(dict[str, Card]):
     def draw(self, name: str, level: Permissions) -> None:
         """Render a cluster's row, unless the cluster no longer exists."""
         if name in self.names(level):
-            self._row(self[name], whole=self.names(level)[name])
+            self._row(self[name], level)
 
     def undrawn(self, level: Permissions, *, is_large: bool) -> list[str]:
         """Return the clusters that need a row (see `rows`) and have none yet."""
         return [
             name
-            for name, whole in self.names(level).items()
-            if whole not in self[name].rows and not (is_large and self[name].part is Part.FINE)
+            for name in self.names(level)
+            if not (is_large and self[name].part is Part.FINE) and self._simplify(name, level) not in self[name].rows
         ]
 
     def _applications(self, card: Card, whole: bool) -> tuple[ApplicationStatus, ...]:
@@ -226,9 +237,11 @@ class Cards(dict[str, Card]):
         applications = " ".join(self._titles(card, whole))
         return f"{card.label} {card.container.name} {applications} {card.shown.word} :{counted_as}{silenced}".lower()
 
-    def _draw(self, card: Card, whole: bool) -> Markup:
+    def _draw(self, card: Card, level: Permissions) -> Markup:
         container, now = card.container, now_ms()
-        name, alerts = container.name, self._alerts.of(container.name)
+        name = container.name
+        whole = level.sees_whole(name)
+        alerts = word_attention(self._alerts.of(name), Reader(self._dashboard, level))
         since = card.since if card.exact else min(card.since, alerts.opened_at or card.since)
         if card.shown is not card.state:
             since = alerts.alert.began_at if alerts.alert else since
@@ -300,7 +313,7 @@ class Cards(dict[str, Card]):
             if group[1:]:
                 rendered.append((f"together-{name}", self._together(group, level)))
             else:
-                rendered.append((f"cluster-{name}", self._row(first, whole=self.names(level)[name])))
+                rendered.append((f"cluster-{name}", self._row(first, level)))
         return rendered
 
     def _together(self, group: Sequence[Card], level: Permissions) -> Markup:
@@ -318,11 +331,17 @@ class Cards(dict[str, Card]):
             since=min(card.since for card in group),
             sort=min(card.sort for card in group),
             find=" ".join(self._find(card, self.names(level)[card.container.name]) for card in group),
-            alerts=self._alerts.of((waiting or names)[0]),
+            alerts=word_attention(self._alerts.of((waiting or names)[0]), Reader(self._dashboard, level)),
             waiting=waiting or names,
             clients=sum(self.impacts[name].connections for name in names if name in self.impacts),
             lane=self._lane(group[0].container, now_ms()),
         )
+
+
+@lru_cache(maxsize=4096)
+def _permissions_for(clusters: frozenset[str]) -> Permissions:
+    """Return the permissions to see these clusters completely, and nothing else."""
+    return OPERATOR_OF_ALL.within(clusters)
 
 
 def _part(container: ClusterFacts, state: ClusterState, shown: ClusterState, alerts: Attention) -> Part:

@@ -19,9 +19,10 @@ from zkdash.web.core.forms import read_form, text_field
 from zkdash.web.core.page_address import shows
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query, number
+from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import absolute_url, at
-from zkdash.web.core.visibility import NO_PERMISSION
+from zkdash.web.core.visibility import visible_to
 from zkdash.web.sharing.pages import LONGEST_TITLE, NotShared, SharedPage, drawn, target_of, title_of
 from zkdash.web.sharing.viewer import LONGEST_PASSWORD, SHARING
 from zkdash.zookeeper import ClusterUnavailable
@@ -45,9 +46,12 @@ async def index(request: web.Request) -> web.Response:
     """GET /shares"""
     Query(request, ())
     person = require_person(request)
+    reader = visible_to(request).reader
     shares = []
     for each in await request.app[SHARING].book.all(None if person.is_admin else person.name):
         is_visible = await shows(request, each.address, person.permissions, typed_by_them=each.made_by == person.name)
+        if each.made_by != person.name and not reader.may_read_name(each.title):
+            is_visible = False
         # Users can revoke their links even if they may no longer see the title of the shared page.
         shares.append(each if is_visible else replace(each, title=NO_PERMISSION, address=""))
     return render(

@@ -240,7 +240,7 @@ async def _incidents(
             id=_public_id(min(outage.incidents, key=lambda each: each.id), recorded_for),
             label=labels[worst[0].cluster],
             words=incident_words(worst[0]),
-            server=worst[0].subject.rpartition(":")[0] if page.hostnames else "",
+            server=_find_host(worst[0]) if page.hostnames else "",
             opened_at=min(each.began_at for each in outage.incidents),
             resolved_at=_resolved_at(worst, parts),
             notes=tuple(sorted((note.at, note.text) for each in outage.incidents for note in notes[each.id])),
@@ -250,6 +250,11 @@ async def _incidents(
         for worst in [most_severe(outage.incidents)]
         for parts in [parts_of(worst, outages_of[worst[0].cluster], now)]
     )
+
+
+def _find_host(incident: Incident) -> str:
+    """Return the host of the server that an incident is about; "" if its subject is an application with its path."""
+    return "" if incident.rule in APPLICATION_RULES else incident.subject.rpartition(":")[0]
 
 
 def parts_of(incidents: Iterable[Incident], outages: Iterable[Outage], now: int) -> tuple[Outage, ...]:

@@ -14,6 +14,7 @@ from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query, number
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import at
+from zkdash.web.core.visibility import visible_to
 
 LONGEST_NAME = 80
 NO_VIEW = {"of": "", "name": "", "for": "", "pinned": ""}
@@ -34,9 +35,7 @@ async def page(request: web.Request, typed: dict[str, str], problems: dict[str, 
     """Return the list with a form to save a view."""
     person = require_person(request)
     views = await _saved_views(request).all(person.name)
-    visible = [
-        each for each in views if await shows(request, each.address, person.permissions, typed_by_them=bool(each.owner))
-    ]
+    visible = [view for view in views if await _is_visible(request, view)]
     return render(
         request,
         "sharing/views.html",
@@ -48,6 +47,19 @@ async def page(request: web.Request, typed: dict[str, str], problems: dict[str, 
         is_admin=person.is_admin,
         for_team=person.role >= Role.OPERATOR,
     )
+
+
+async def _is_visible(request: web.Request, view: SavedView) -> bool:
+    """Return whether the user may see all that a view's URL names, and its name if somebody else has chosen it."""
+    is_own = bool(view.owner)
+    if not await shows(request, view.address, require_person(request).permissions, typed_by_them=is_own):
+        return False
+    if is_own:
+        return True
+
+    address = await page_at(request, view.address)
+    clusters = [] if address is None else [cluster for cluster, _path in address.places()]
+    return visible_to(request).reader.may_read_name(view.name, clusters)
 
 
 async def save(request: web.Request) -> web.Response:

@@ -1,0 +1,81 @@
+"""Sentences that are worded for their reader, because parts of them name znodes or clients."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable
+from dataclasses import asdict, dataclass, replace
+from typing import TypeAlias
+
+MAX_PHRASE_CHARS = 2_000
+
+
+@dataclass(frozen=True, slots=True)
+class Phrase:
+    """A part of a sentence. With a `path`, its `text` is only for people who may see that znode and all below it.
+
+    Others read `instead`. If it `is_shared`, the servers reported it for all clusters on them, so the reader must see
+    the path in each of these.
+    """
+
+    text: str
+    instead: str = ""
+    path: str = ""
+    is_shared: bool = False
+
+    @classmethod
+    def about_clients(cls, text: str, instead: str) -> Phrase:
+        """Return a phrase that names clients. They may use any znode of any cluster on the same servers."""
+        return cls(text, instead, path="/", is_shared=True)
+
+
+Text: TypeAlias = str | Phrase | tuple[Phrase, ...]
+"""Some words. A plain string is for everybody who sees the cluster."""
+
+
+def to_phrases(*texts: Text) -> tuple[Phrase, ...]:
+    """Join texts."""
+    phrases: list[Phrase] = []
+    for text in texts:
+        if isinstance(text, Phrase):
+            phrases.append(text)
+        elif isinstance(text, tuple):
+            phrases.extend(text)
+        elif text:
+            phrases.append(Phrase(text))
+    return tuple(phrases)
+
+
+def to_full_text(phrases: Iterable[Phrase]) -> str:
+    """Return phrases as somebody reads them who may see everything."""
+    return "".join(phrase.text for phrase in phrases)
+
+
+@dataclass(frozen=True, slots=True)
+class Sentence:
+    """Phrases about a cluster. `together` are the clusters that were on the same servers at the time."""
+
+    phrases: tuple[Phrase, ...]
+    cluster: str
+    together: tuple[str, ...] = ()
+
+    def to_text(self, may_see: Callable[[tuple[str, ...], str], bool]) -> str:
+        """Word it for a reader. `may_see` returns whether they see all below a path in each of some clusters."""
+        words = []
+        for phrase in self.phrases:
+            clusters = (self.cluster, *self.together) if phrase.is_shared else (self.cluster,)
+            is_readable = not phrase.path or may_see(clusters, phrase.path)
+            words.append(phrase.text if is_readable else phrase.instead)
+        return "".join(words)
+
+    def to_json(self) -> str:
+        """Return it as it's stored."""
+        phrases = tuple(replace(phrase, text=phrase.text[:MAX_PHRASE_CHARS]) for phrase in self.phrases)
+        return json.dumps(asdict(replace(self, phrases=phrases)), ensure_ascii=False, separators=(",", ":"))
+
+    @classmethod
+    def from_json(cls, stored: str) -> Sentence:
+        """Return a sentence that `to_json` has written."""
+        fields = json.loads(stored)
+        phrases = tuple(Phrase(**phrase) for phrase in fields["phrases"])
+        return cls(phrases, fields["cluster"], tuple(fields["together"]))

@@ -1,0 +1,171 @@
+"""Word stored texts for the person who reads them, by the permissions that they have now.
+
+Every event, incident and text that somebody typed passes through a `Reader` before it's shown.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
+from itertools import product
+
+from zkdash.access.permissions import Permissions, has_address, may_read_text, names_denied_znode
+from zkdash.alerts.incidents import ClusterNames, Incident
+from zkdash.alerts.silences import Silence
+from zkdash.common.sentences import Sentence
+from zkdash.config.rules import APPLICATION_RULES, SESSION_RULES, ZNODE_RULE
+from zkdash.ensemble.rules import SLOW
+from zkdash.sessions.losses import SESSIONS_SUBJECT
+from zkdash.timeline.events import Event
+from zkdash.web.core import Dashboard
+from zkdash.zookeeper.states import Cause
+
+UNNAMED = "Only people with access to the whole cluster can see the details."
+NO_PERMISSION = "(no permission)"
+"""Shown instead of a text that may mention something the user has no permission to see."""
+_PATH = re.compile(r"(?<![\w/])/[^\s,;)]+")
+
+
+@dataclass(frozen=True, slots=True)
+class FixedSentence:
+    """Replaces a reason that an earlier version has stored without phrases, and that may contain names.
+
+    If it `is_shared`, they may be those of any cluster on the same servers.
+    """
+
+    text: str
+    is_shared: bool = False
+
+
+_SESSIONS_LOST = FixedSentence("Clients lost their sessions.", is_shared=True)
+_APPLICATION_CHANGED = FixedSentence("An application has changed.")
+_FIXED_BY_RULE = {
+    **dict.fromkeys(APPLICATION_RULES, FixedSentence("An application has a problem.")),
+    **dict.fromkeys(SESSION_RULES, FixedSentence("Clients have problems with their sessions.", is_shared=True)),
+    **dict.fromkeys(SLOW, FixedSentence("A server is slower or busier than usual.", is_shared=True)),
+    ZNODE_RULE: FixedSentence("A rule about znodes is firing."),
+    "breaks-soon": FixedSentence("Something will break soon.", is_shared=True),
+}
+
+
+class Reader:
+    """Somebody with these permissions."""
+
+    def __init__(self, dashboard: Dashboard, permissions: Permissions) -> None:
+        self._clusters = dashboard.clusters
+        self._permissions = permissions
+
+    def sees_clients(self, cluster: str) -> bool:
+        """Return whether they can see the clients and sessions of a cluster."""
+        return self._permissions.sees_in_all((cluster, *self._clusters.together(cluster)))
+
+    # What zkdash wrote
+
+    def word_event(self, event: Event) -> Event:
+        """Return an event of a visible cluster without what they may not see."""
+        if not event.reason_phrases and _find_fixed_sentence(event) is None:
+            return event
+        return replace(event, subject=self._word_subject(event), reason=self._word_reason(event), reason_phrases="")
+
+    def word_incident(self, incident: Incident) -> Incident:
+        """Return an incident of a visible cluster without what they may not see."""
+        resolved_why = incident.resolved_why
+        if incident.resolved_why_phrases:
+            resolved_why = self._word_phrases(incident.resolved_why_phrases)
+        elif self._find_replacement(incident) is not None:
+            resolved_why = ""
+
+        note = incident.acknowledged_note
+        if note and not self.may_read_note(incident, note):
+            note = ""
+
+        return replace(
+            incident,
+            subject=self._word_subject(incident),
+            reason=self._word_reason(incident),
+            reason_phrases="",
+            resolved_why=resolved_why,
+            resolved_why_phrases="",
+            acknowledged_note=note,
+        )
+
+    def word_sentence(self, sentence: Sentence) -> str:
+        """Return a sentence with the names that they may see."""
+        # A cluster that has been added since then may have been on these servers all along.
+        together = (*sentence.together, *self._clusters.together(sentence.cluster))
+        return replace(sentence, together=together).to_text(self._permissions.sees_in_all)
+
+    def _word_phrases(self, stored: str) -> str:
+        return self.word_sentence(Sentence.from_json(stored))
+
+    def _word_subject(self, record: Event | Incident) -> str:
+        """Return the subject. That of an application or a rule about znodes is a name, and may have a path."""
+        is_about_znodes = record.rule in APPLICATION_RULES or record.cause is Cause.APPLICATION
+        if is_about_znodes and not self._permissions.sees_whole(record.cluster):
+            return record.subject.partition(" ")[0]
+        return record.subject
+
+    def _word_reason(self, record: Event | Incident) -> str:
+        if record.reason_phrases:
+            return self._word_phrases(record.reason_phrases)
+        replacement = self._find_replacement(record)
+        if replacement is None:
+            return record.reason
+        if record.cause is Cause.RESOLVED:
+            return f"It has resolved. {UNNAMED}"
+        return f"{replacement.text} {UNNAMED}"
+
+    def _find_replacement(self, record: Event | Incident) -> FixedSentence | None:
+        """Return what they read in place of a text without phrases; None if they may read the text itself."""
+        fixed = _find_fixed_sentence(record)
+        if fixed is None:
+            return None
+        if fixed.is_shared:
+            return None if self.sees_clients(record.cluster) else fixed
+        return None if self._permissions.sees_whole(record.cluster) else fixed
+
+    # What people wrote
+
+    def word_silence(self, silence: Silence) -> Silence:
+        """Return a silence without its reason and subjects if they may mention something that is hidden."""
+        matchers = silence.matchers
+        if self.may_read_text(" ".join((silence.reason, *matchers.subjects)), matchers.clusters):
+            return silence
+        subjects = (NO_PERMISSION,) if matchers.subjects else ()
+        return replace(silence, reason=NO_PERMISSION, matchers=replace(matchers, subjects=subjects))
+
+    def may_read_note(self, incident: Incident, note: str) -> bool:
+        """Return whether they may read what somebody wrote about an incident."""
+        return self.may_read_text(note, ClusterNames(together=self._clusters.together).of(incident))
+
+    def may_read_text(self, text: str, patterns: Collection[str] = ()) -> bool:
+        """Return whether they may read what somebody wrote about the clusters with these patterns (none: all)."""
+        if self._permissions.sees_everything:
+            return True
+        if not may_read_text(self._permissions, patterns, text):
+            return False
+        if not has_address(text):
+            return True
+        return all(self.sees_clients(name) for name in self._clusters.names() if _matches(name, patterns))
+
+    def may_read_name(self, name: str, clusters: Collection[str] = ()) -> bool:
+        """Return whether they may read what somebody called a view, a link or a token for some clusters (none: all)."""
+        if self._permissions.sees_everything:
+            return True
+        if names_denied_znode(self._permissions, name):
+            return False
+        places = product(clusters or self._clusters.names(), _PATH.findall(name))
+        return all(self._permissions.passes(cluster, path) for cluster, path in places)
+
+
+def _find_fixed_sentence(record: Event | Incident) -> FixedSentence | None:
+    """Return the sentence for this kind of record; None if no version has ever written names into its reason."""
+    if record.cause is Cause.APPLICATION:
+        return _SESSIONS_LOST if record.subject == SESSIONS_SUBJECT else _APPLICATION_CHANGED
+    return _FIXED_BY_RULE.get(record.rule)
+
+
+def _matches(cluster: str, patterns: Collection[str]) -> bool:
+    return not patterns or any(fnmatchcase(cluster, pattern) for pattern in patterns)

@@ -6,19 +6,20 @@ tests/data/releases has a folder for each released version, which `python -m tes
 
 from __future__ import annotations
 
+import ast
 import json
 import lzma
 import re
 import sqlite3
 import tarfile
 import tomllib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
 from sqlalchemy import select
 
-from tests.release import promises
+from tests.release import awkward, promises
 from tests.release.record import RELEASES, ROOT, interface, values_of, versions
 from zkdash.config.ini import ConfigError
 from zkdash.store import Store
@@ -147,16 +148,34 @@ def test_options_keep_their_names_and_defaults(version: str) -> None:
 def test_configurations_mean_the_same(version: str, tmp_path: Path) -> None:
     with tarfile.open(RELEASES / version / "configurations.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")
-    check(version, "configuration", changed_values(tmp_path, json.loads(recorded(version, "values.json"))))
+
+    def read(name: str) -> dict[str, str]:
+        return values_of(tmp_path / "configurations" / name, tmp_path)
+
+    check(version, "configuration", changed_values(json.loads(recorded(version, "values.json")), read))
 
 
-def changed_values(folder: Path, values: dict[str, dict[str, str]]) -> Iterable[str]:
+def test_awkward_configurations_mean_the_same(version: str, tmp_path: Path) -> None:
+    def read(name: str) -> dict[str, str]:
+        return awkward.read_case(awkward.CASES[name], tmp_path / name)
+
+    check(version, "awkward", changed_values(json.loads(recorded(version, "awkward.json")), read))
+
+
+def changed_values(values: dict[str, dict[str, str]], read: Callable[[str], dict[str, str]]) -> Iterable[str]:
     for name, before in values.items():
         try:
-            now = values_of(folder / "configurations" / name, folder)
+            now = read(name)
         except ConfigError as error:
             yield f"{name} is refused: {error}"
             continue
         for field, value in before.items():
-            if now.get(field) != value:
+            if now.get(field) != value and not hides_more(field, value, now.get(field, "()")):
                 yield f"{name} {field}: {value} -> {now.get(field, 'no such field')}"
+
+
+def hides_more(field: str, before: str, now: str) -> bool:
+    """Return whether the denial of an awkward configuration, or a mask of paths, covers at least what it covered."""
+    if not re.fullmatch(r"\.access\.grants\[denial\]\.(paths|users|groups)|\.masking\.paths", field):
+        return False
+    return set(ast.literal_eval(before)) <= set(ast.literal_eval(now))

@@ -10,6 +10,7 @@ starts again in the queue of slow ones. Slow functions can't take all processes,
 from __future__ import annotations
 
 import asyncio
+import atexit
 import contextlib
 import enum
 import os
@@ -154,6 +155,11 @@ class _Worker:
             raise Failed
         return result
 
+    def stop(self) -> None:
+        if self._process is not None:
+            self._process.end()
+            self._process = None
+
     def _end_process(self, error: Exception) -> Exception:
         """End a process that hasn't replied, and return the exception that says why."""
         if self._process is None:
@@ -204,6 +210,12 @@ _FREE: LifoQueue[_Worker] = LifoQueue()
 """The workers that have nothing to do. The last one is used first, so that few processes start."""
 for _ in range(PROCESSES):
     _FREE.put(_Worker())
+
+
+@atexit.register
+def _stop_idle_workers() -> None:
+    for worker in list(_FREE.queue):
+        worker.stop()
 
 
 # In the process

@@ -1,0 +1,319 @@
+"""Nothing that was recorded before a denial shows what it denies: on no page, live message, stream or operation.
+
+The URLs come from the route table, the OpenAPI document, the lists of the API, and the links of the pages. So whatever
+is added to the site is covered without a change here. A new kind of event must be produced in support/markers.py.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import deque
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from functools import partial
+from html import unescape
+from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from aiohttp import ClientSession
+
+from tests.conftest import Tree
+from tests.integration.test_access_changes import Listener, browser, listening, share, site_of, sockets_of
+from tests.support.alerting import route
+from tests.support.deadlines import patience_s
+from tests.support.light_client import reading
+from tests.support.markers import ADDRESS, CLUSTER, HIDDEN, SERVER, Planter, is_marked
+from tests.support.receiver import receiver, status
+from tests.support.routes import ROUTES
+from tests.support.signed import OURS, by_password, user
+from tests.support.site import Site, running_site
+from tests.support.until import until
+from tests.support.watching import watched
+from zkdash.access.throttle import GuessThrottle
+from zkdash.alerts.causes import cause_of
+from zkdash.config.access import GrantConfig
+from zkdash.config.rules import RULES, ZNODE_RULE, ZnodeCondition, ZnodeRuleConfig
+from zkdash.config.web import SharingConfig, StatusConfig
+from zkdash.web.forecast.weekly import WEEKLY
+from zkdash.web.sharing import viewer
+from zkdash.web.sharing.pages import STILL_RUNS
+from zkdash.zookeeper.states import Cause, EventKind
+
+pytestmark = pytest.mark.zookeeper
+BEFORE = (GrantConfig("admins", role="admin", users=("root", "dana")),)
+AFTERWARDS = (
+    *BEFORE,
+    GrantConfig("denied", role="none", users=("dana",), paths=(HIDDEN,)),
+    GrantConfig("guest", role="operator", users=("guest",), clusters=(CLUSTER,), paths=("/public",)),
+    GrantConfig("neighbour", role="operator", users=("neighbour",), clusters=("team",)),
+)
+RESTRICTED = ("dana", "guest", "neighbour")
+VALUES = {"name": CLUSTER, "server": SERVER, "route": "ops", "app": "locks", "page": "house", "path": ""}
+"""Parameters of routes other than ids. Routes with any other one are only reached through links."""
+QUERIES = {
+    "/search": "name=&larger=0B",
+    "/compare": f"left={CLUSTER}:/&right={CLUSTER}:/public",
+    "/audit": "action=silence-create,share-create,view-save,token-create",
+    "/go": "q=/zq",
+    "/api/v1/events": "limit=500",
+    "/api/v1/incidents": "limit=500",
+}
+"""Parameters without which a page, or its counterpart in the API, shows less."""
+CROWDED = 3
+"""A znode with so many children gets a forecast."""
+STREAM = "/api/v1/events/stream?after=0"
+MUST_SHOW_MARKERS = {
+    "/", "/timeline", "/timeline/events/{id}", "/timeline/events/{id}/story", "/timeline/events/{id}/story.md",
+    "/alerts", "/alerts/history", "/alerts/incidents/{id}", "/alerts/deliveries/{id}",
+    "/alerts/silences/{id}", "/audit", "/account/everybody", "/shares", "/views", "/next", "/search", "/compare",
+    "/clusters/{name}", "/clusters/{name}/charts", "/clusters/{name}/servers/{server}", "/clusters/{name}/losses",
+    "/clusters/{name}/clients", "/clusters/{name}/usage", "/api/v1/audit", "/api/v1/events", "/api/v1/incidents",
+    "/api/v1/deliveries/{id}", "/api/v1/forecasts", "/api/v1/clusters/{name}/export",
+    "/api/v1/alert-routes/{route}/replay",
+}  # fmt: skip
+"""Somebody who may see everything finds markers at least here. Otherwise, finding none would prove nothing."""
+_PATTERNS = [(re.compile(re.sub(r"\{\w+\}", "[^/]+", re.sub(r"\{\w+:.*\}", ".*", r.path))), r.name) for r in ROUTES]
+
+
+@pytest.fixture(autouse=True)
+def marked_client(tree: Tree) -> Iterator[None]:
+    """Keep a client connected from the marked address."""
+    with reading(tree.server, tree.root, 5, ADDRESS):
+        yield
+
+
+@pytest.fixture
+async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+    """A site that only admins can see, with markers in a cluster and in the answers of a receiver."""
+    monkeypatch.setattr(viewer, "REFUSED_S", 0.0)
+    monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
+    monkeypatch.setattr("zkdash.znodes.usage.MANY_CHILDREN", CROWDED)
+    monkeypatch.setattr("zkdash.ensemble.forecast.MAX_BUFFER", 10)
+    tree.make("/public/notice", b"hello")
+    tree.make(f"{HIDDEN}/zqchild", b"zqdata")
+    for number in range(CROWDED):
+        tree.make(f"{HIDDEN}/zqchild/{number}")
+    access = replace(by_password(tmp_path, *map(user, ("root", *RESTRICTED))), grants=BEFORE)
+    rule = ZnodeRuleConfig("present", f"{HIDDEN}/*", ZnodeCondition("exists"))
+    statuses = (StatusConfig("house", ("*",), public=True, hostnames=True),)
+
+    async with AsyncExitStack() as stack:
+        there = await stack.enter_async_context(receiver())
+        there.otherwise = status(400, f"can't read {HIDDEN}")
+        ops = route(there, group_wait_s=0.0, on=frozenset({"*"}), weekly=True)
+        running = await stack.enter_async_context(running_site(tmp_path, access=access, routes=(ops,)))
+        running.bus.config = replace(running.bus.config, znode_rules=(rule,), sharing=SharingConfig(statuses=statuses))
+        await stack.enter_async_context(watched(running, CLUSTER, tree, record=("/",)))
+        yield running
+
+
+def find_route(url: str) -> str:
+    """Return the route of a URL, "" if there is none."""
+    path = urlsplit(url).path
+    return next((name for pattern, name in _PATTERNS if pattern.fullmatch(path)), "")
+
+
+def pick_one_of_each_route(urls: Iterable[str]) -> list[str]:
+    """Return the first URL of each route."""
+    by_route: dict[str, str] = {}
+    for url in urls:
+        by_route.setdefault(find_route(url), url)
+    return list(by_route.values())
+
+
+async def fetch(session: ClientSession, url: str) -> str:
+    """Return the headers and the body of a response, once its results are complete."""
+    async with asyncio.timeout(patience_s()):
+        while True:
+            async with session.get(url, allow_redirects=False) as response:
+                text = (await response.read()).decode(errors="replace")
+            assert response.status != 500, url
+            if STILL_RUNS not in text:
+                return f"{dict(response.headers)}\n{text}"
+
+
+async def fetch_all(session: ClientSession, urls: Iterable[str]) -> dict[str, str]:
+    return {url: await fetch(session, url) for url in urls}
+
+
+def find_marked(texts: Mapping[str, str]) -> list[str]:
+    return [url for url, text in texts.items() if is_marked(text)]
+
+
+async def list_ids(root: ClientSession, path: str) -> list[str]:
+    """Return the ids of records that a route with {id} can show, from their list in the API."""
+    kind = path.partition("/{id}")[0].rpartition("/")[2]
+    async with root.get(f"/api/v1/{kind}?{QUERIES.get(f'/api/v1/{kind}', '')}") as response:
+        records = (await response.json())[kind]
+
+    if kind not in ("events", "incidents"):
+        return [str(record["id"]) for record in records]
+
+    # Lists show them all. To save time, only one of each family gets its own pages.
+    chosen = {}
+    for record in records:
+        family = cause_of(record["rule"] or "") if is_marked(record["reason"]) else ""
+        is_released = str(record["subject"]).endswith("-old")
+        chosen[record.get("kind"), record["cause"], family, is_released] = str(record["id"])
+    return list(chosen.values())
+
+
+async def fill_in(root: ClientSession, path: str) -> list[str]:
+    """Return the URLs of a route."""
+    url = re.sub(r"\{(\w+)\}", lambda match: VALUES.get(match[1], match[0]), path)
+    if "{id}" in url:
+        return [url.replace("{id}", record_id) for record_id in await list_ids(root, path)]
+    if "{" in url:
+        return []
+    query = QUERIES.get(path) or QUERIES.get(path.removeprefix("/api/v1"))
+    return [f"{url}?{query}", url] if query else [url]
+
+
+async def list_operations(root: ClientSession) -> list[tuple[str, str]]:
+    """Return the method and the path of each operation in the OpenAPI document."""
+    async with root.get("/api/openapi.json") as response:
+        paths = (await response.json())["paths"]
+    return [(method.upper(), path) for path in paths for method in paths[path]]
+
+
+async def crawl(session: ClientSession, urls: Iterable[str]) -> dict[str, str]:
+    """Fetch these URLs, and follow each kind of link once: each route with each set of parameters."""
+
+    def to_kind(url: str) -> tuple[str, ...]:
+        return find_route(url), *sorted(parse_qs(urlsplit(url).query))
+
+    waiting = deque(urls)
+    kinds = {to_kind(url) for url in waiting}
+    texts = {}
+    while waiting:
+        url = waiting.popleft()
+        texts[url] = await fetch(session, url)
+        for link in map(unescape, re.findall(r'(?:href|hx-get|data-src)="(/[^"#]*)', texts[url])):
+            # A page repeats what its own URL says.
+            if to_kind(link) not in kinds and not is_marked(link) and not link.startswith("/static/"):
+                kinds.add(to_kind(link))
+                waiting.append(link)
+    return texts
+
+
+async def discover(root: ClientSession) -> dict[str, str]:
+    """Return all that somebody can read who may see everything, by URL."""
+    paths = [page.name for page in ROUTES if page.method == "GET"]
+    paths += [path for method, path in await list_operations(root) if method == "GET"]
+    urls = []
+    for path in dict.fromkeys(paths):
+        urls += await fill_in(root, path)
+    return await crawl(root, urls)
+
+
+async def write_free_text(site: Site, root: ClientSession) -> None:
+    """Let an admin name the hidden znode and the client wherever people can type something."""
+    texts = (f"moving {HIDDEN}/zqchild", f"blocking {ADDRESS}", f"the znode {HIDDEN[1:]} again")
+    incidents = [incident for incident in await site.bus.alerts.incidents() if incident.is_open]
+    for number, incident in enumerate(incidents):
+        await site.bus.alerts.acknowledge(incident.id, "root", texts[number % len(texts)])
+
+    for text in texts:
+        draft = {"matchers": {"clusters": [CLUSTER]}, "lasts": "1h", "reason": text}
+        async with root.post("/api/v1/silences", json=draft, headers=OURS) as response:
+            assert response.status == 201
+
+    # Notes are published on purpose, but status pages don't show this incident.
+    minor = next(incident for incident in incidents if incident.rule == "slow" and not incident.subject)
+    forms = {
+        f"/alerts/incidents/{minor.id}/note": {"text": texts[0]},
+        "/shares": {"of": "/timeline", "title": texts[0], "lasts": "7d", "kind": "live"},
+        "/views": {"of": "/timeline", "name": texts[0], "for": "team", "pinned": ""},
+        "/account/tokens": {"name": texts[0], "role": "viewer", "clusters": "", "lasts": "7"},
+    }
+    for url, form in forms.items():
+        async with root.post(url, data=form, headers=OURS) as response:
+            assert response.ok, url
+
+
+async def forecast_trouble(site: Site, root: ClientSession) -> None:
+    """Let a count find a hidden znode with too many children, and send the weekly message about it."""
+    await fetch(root, f"/api/v1/clusters/{CLUSTER}/usage")
+    await site_of(site)[WEEKLY].send()
+
+
+def deny(site: Site) -> None:
+    """Add the grants, and a cluster of another team on the same servers, as a reload does."""
+    access = replace(site.bus.config.access, grants=AFTERWARDS)
+    site.bus.config = replace(site.bus.config, access=access)
+    site.bus.access.reload(access)
+    site.bus.clusters.paths = [CLUSTER, "team"]
+    site.bus.PubSub.publish("Clusters.changed!")
+
+
+async def operate(root: ClientSession, session: ClientSession) -> dict[str, str]:
+    """Call each operation of the API that changes something. Returns the answers."""
+    answers = {}
+    for method, path in await list_operations(root):
+        if method == "GET":
+            continue
+        for url in (await fill_in(root, path))[:3]:
+            async with session.request(method, url, json={}, headers=OURS) as response:
+                assert response.status != 500, url
+                answers[f"{method} {url}"] = await response.text()
+    return answers
+
+
+def has_heard_event(listeners: Iterable[Listener], event_id: int) -> bool:
+    """Return whether an event has arrived both in the stream and on an open timeline."""
+    heard = "".join(listener.heard for listener in listeners)
+    return f'{{"id":{event_id},' in heard and f'id="event-{event_id}"' in heard
+
+
+@pytest.mark.slow
+async def test_nothing_shows_what_was_denied_after_it_was_recorded(site: Site, tree: Tree) -> None:
+    planter = Planter(site)
+    await planter.plant()
+    events = await site.bus.events.find(limit=1000)
+    assert {event.kind for event in events} == set(EventKind)
+    assert {event.cause for event in events} == set(Cause)
+    assert {event.rule for event in events} - {""} == {*RULES, ZNODE_RULE}
+
+    async with AsyncExitStack() as stack:
+        root, dana, stranger = [await stack.enter_async_context(browser(site, name)) for name in ("root", "dana", "")]
+        await forecast_trouble(site, root)
+        await until(lambda: any(sent and sent.tries for sent in site.bus.heard["Delivery.changed!"]), what="a refusal")
+        await write_free_text(site, root)
+
+        everything = await discover(root)
+        marked = find_marked(everything)
+        assert MUST_SHOW_MARKERS - {find_route(url) for url in marked} == set()
+        links_by_url = await share(dana, pick_one_of_each_route(marked))
+        links = [link for links_of_url in links_by_url.values() for link in links_of_url]
+        shared = await fetch_all(stranger, links)
+        assert len(find_marked(shared)) > len(links) / 2
+
+        await stack.enter_async_context(watched(site, "team", tree, "/public"))
+        deny(site)
+        visitors = {name: await stack.enter_async_context(browser(site, name)) for name in RESTRICTED}
+
+        urls = list(dict.fromkeys([*marked, *pick_one_of_each_route(everything)]))
+        for name, session in visitors.items():
+            own_urls = [url.replace(CLUSTER, "team") for url in urls] if name == "neighbour" else urls
+            assert find_marked(await fetch_all(session, own_urls)) == [], name
+        assert find_marked(await fetch_all(stranger, links)) == []
+        again = await fetch_all(root, pick_one_of_each_route(marked))
+        assert again.keys() - find_marked(again) == set(), "the denial changes nothing for others"
+
+        sockets = sockets_of(everything[url] for url in again) | {STREAM}
+        listeners = {name: await stack.enter_async_context(listening(visitors[name], sockets)) for name in visitors}
+        listeners["root"] = await stack.enter_async_context(listening(root, sockets))
+        listeners["stranger"] = await stack.enter_async_context(listening(stranger, sockets_of(shared.values())))
+        last_id = await planter.plant_again()
+        for name in ("root", "dana", "guest"):
+            await until(partial(has_heard_event, listeners[name].values(), last_id), what=f"news for {name}")
+        for name, by_url in listeners.items():
+            marked_sockets = find_marked({url: socket.heard for url, socket in by_url.items()})
+            assert bool(marked_sockets) is (name == "root"), (name, marked_sockets)
+
+        for name, session in visitors.items():
+            assert find_marked(await operate(root, session)) == [], name
+        assert find_marked(await operate(root, root))

@@ -20,9 +20,11 @@ from zkdash.access.sharing import digest_of
 from zkdash.cli.check import describe
 from zkdash.config import ini, values
 from zkdash.config.access import access_config, read_users
+from zkdash.config.cleaning import cleaned
 from zkdash.config.grammar import write_item, write_list
 from zkdash.config.lists import add_unlikely
 from zkdash.config.masking import masking_config
+from zkdash.config.options import Option, option
 from zkdash.config.sections import forms
 from zkdash.znodes.masking.rules import MaskingRules
 
@@ -252,3 +254,15 @@ def test_comment_after_a_denial_or_a_mask_ends_no_snapshot(configured):
     then = Permissions(frozenset({everything, Grant("x", None, paths=("/a",))}))
     commented = Grant("x", None, paths=("/a", "/a # why"), unlikely_paths=frozenset({"/a # why"}))
     assert sees_no_less(Permissions(frozenset({everything, commented})), then, ["prod"])
+
+
+@pytest.mark.parametrize(
+    ("written", "means"),
+    [("see #ops", "see #ops"), ("ops  # why", "ops"), ('"ops"', "ops"), ("运维：值班", "运维：值班")],
+)
+def test_options_of_other_peoples_notifiers_are_declared_and_read_as_in_1_0(written, means):
+    room = option("room", "", str, "The room.").metadata["option"]
+    required = Option("gateway", "", values.http_url, "Where to send.")
+
+    assert room.words == "The room."
+    assert cleaned(written, room.reads_as)[0] == cleaned(written, required.reads_as)[0] == means

@@ -125,15 +125,15 @@ class OidcConfig:
 
     issuer: str = option("issuer", "", _issuer)
     """With sign_in = oidc: the provider's issuer, such as https://sso.example.com/realms/ops."""
-    client_id: str = option("client_id", "", str)
+    client_id: str = option("client_id", "", str, form=Form.WORD)
     """The client ID of zkdash at the provider."""
     client_secret: str = option("client_secret", "", str, secret=True, from_file=True)
     """The client secret, if there is one."""
     scopes: str = option("scopes", "openid profile email", _scopes)
     """The requested scopes, separated by spaces."""
-    user_claim: str = option("user_claim", "preferred_username", str)
+    user_claim: str = option("user_claim", "preferred_username", str, form=Form.WORD)
     """The claim with the user's name, such as email or sub."""
-    groups_claim: str = option("groups_claim", "groups", str)
+    groups_claim: str = option("groups_claim", "groups", str, form=Form.WORD)
     """The claim with the user's groups."""
 
 

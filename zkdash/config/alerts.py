@@ -163,7 +163,7 @@ class AlertConfig:
     """Also send once a week what breaks next in the clusters of this route: yes or no."""
     escalate_after_s: float | None = option("escalate_after", "", _if_set(_seconds))
     """Also notify escalate_to if nobody has acknowledged the incident after this time, such as 15m."""
-    escalate_to: str = option("escalate_to", "", str)
+    escalate_to: str = option("escalate_to", "", str, form=Form.WORD)
     """NAME of another [alert:NAME]. Its own filters don't apply to escalated incidents."""
     hours: Windows | None = option("active", "", _if_set(windows), form=Form.LIST)
     """Active hours, such as Mon-Fri 08:00-18:00 Europe/Prague, several separated by ; incidents that are still open

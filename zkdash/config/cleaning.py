@@ -19,6 +19,8 @@ class Form(enum.Enum):
     """Several of these, such as addresses or names of clusters."""
     SERVERS = enum.auto()
     """A LIST that may end in a path."""
+    NAME = enum.auto()
+    """One name that zkdash knows nothing about, as in the options of other people's notifiers."""
     PATH = enum.auto()
     """The path of one znode."""
     NAMES = enum.auto()
@@ -66,6 +68,9 @@ def cleaned(text: str, form: Form) -> tuple[str, str]:
             return clean_list(text), ""
         case Form.SERVERS:
             return _clean_servers(text), ""
+        case Form.NAME:
+            names = [grammar.read_single_item(line).text for line in text.split("\n")]
+            return "\n".join(names), _advise_on_doubtful_comment(text)
         case Form.PATH:
             path = grammar.read_single_item(text)
             return path.text, _advise_on_path(path)
@@ -73,7 +78,7 @@ def cleaned(text: str, form: Form) -> tuple[str, str]:
             return grammar.remove_comments(text), ""
         case Form.PAIRS:
             text = grammar.remove_comments(text)
-            return text, _advise_on_pairs(text)
+            return text, _advise_on_doubtful_comment(text)
         case Form.TEXT:
             text = _clean_text(text)
             return text, _advise_on_comment(text)
@@ -159,7 +164,7 @@ def _advise_on_path(path: grammar.Item) -> str:
     return advice
 
 
-def _advise_on_pairs(text: str) -> str:
+def _advise_on_doubtful_comment(text: str) -> str:
     doubts = [line.doubtful.strip() for line in grammar.split_lines(text) if line.doubtful]
     if not doubts:
         return ""

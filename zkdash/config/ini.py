@@ -196,7 +196,7 @@ def _value(document: Document, variables: _Variables, section: str, key: str, fo
     value, written = variables.value(section, key), document.values[section][key] or ""
     if form in (Form.EXACT, Form.EXPRESSION) and "$$" in written:
         document.warning(section, key, DOLLARS, secret=True)
-    if form is Form.PATH and "$$" in written:
+    if form in (Form.NAME, Form.PATH) and "$$" in written:
         return value  # its backticks are gone already
     with contextlib.suppress(ValueError):
         if form and value and "$" in written:

@@ -48,7 +48,13 @@ class Option:
             return self.form or Form.EXACT
         if self.parse is values.one_line:
             return Form.TEXT
-        return Form.LIST if isinstance(self.value, (tuple, frozenset)) else Form.WORD
+        if self.parse is str:
+            return Form.NAME
+        try:
+            default = self.value
+        except ValueError:  # a required option, whose empty default is no value
+            return Form.NAME
+        return Form.LIST if isinstance(default, (tuple, frozenset)) else Form.WORD
 
     @property
     def value(self) -> Any:
@@ -56,9 +62,9 @@ class Option:
         return self.parse(self.default) if self.unset is ... else self.unset
 
 
-def option(key: str, default: str, parse: Callable[[str], Any], **more: Any) -> Any:
+def option(key: str, default: str, parse: Callable[[str], Any], words: str = "", **more: Any) -> Any:
     """Declare an option as a field of a dataclass; see Option. The text below the field is its description."""
-    declared = Option(key, default, parse, **more)
+    declared = Option(key, default, parse, words, **more)
     metadata = {"option": declared, "options": (declared,)}
     return dataclasses.field(default=declared.value, repr=not declared.secret, metadata=metadata)
 

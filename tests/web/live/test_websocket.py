@@ -36,6 +36,11 @@ def states(text: str) -> dict[str, str]:
     return dict(re.findall(r'<article [^>]*id="cluster-([^"]+)"\s+data-state="([A-Z]+)"', text))
 
 
+async def test_frame_takes_pinned_clusters_by_their_released_name(tmp_path: Path) -> None:
+    async with running_site(tmp_path, *"abcdefghijklm") as site:
+        assert await site.text("/frame?own=m") == await site.text("/frame?pinned=m") != await site.text("/frame")
+
+
 async def test_a_viewer_gets_the_present_state_first_and_then_every_change(site: Site) -> None:
     async with await site.listen("/") as viewer:
         assert states(await message(viewer)) == {"a": "CONNECTED", "b": "CONNECTED"}

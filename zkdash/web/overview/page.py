@@ -93,8 +93,9 @@ async def frame(request: web.Request) -> web.Response:
     """GET /frame?pinned=&recent=&awaited=: what changes in the frame of a page.
 
     `pinned` and `recent` are the clusters in its sidebar, and `awaited` is the one that an error page waits for.
+    `own` is the released name of `pinned`.
     """
-    pinned = tuple(dict.fromkeys(request.query.getall("pinned", [])))
+    pinned = tuple(dict.fromkeys(request.query.getall("pinned", []) + request.query.getall("own", [])))
     recent = tuple(name for name in dict.fromkeys(request.query.getall("recent", [])) if name not in pinned)
     awaited = visible_to(request).clusters.get(request.query.get("awaited", ""))
     return render(request, "overview/frame.html", own=(pinned, recent), awaited=awaited)

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from zkdash.ensemble.facts import ServerConfig, diverged, drift, facts_of, outdated_voters
+from zkdash.ensemble.facts import ServerConfig, diverged, drift, facts_of, outdated_voters, settings_of_conf
 from zkdash.zookeeper.admin import Command, PathLoad
 from zkdash.zookeeper.admin.stats import (
     MAX_METRICS,
@@ -252,6 +252,7 @@ def test_only_numbers_of_a_server_configuration_are_kept() -> None:
     facts = facts_of({Command.CONF: configuration, Command.VOTING_VIEW: orjson.loads(orjson.dumps(view))})
     assert (facts.number, facts.settings, facts.digests) == (3, {"tick_time": "2000", "voters": "2, 10"}, {})
     assert facts.voters == {}
+    assert settings_of_conf(b"initLimit=10\ntickTime=" + b"9" * 5000) == {"init_limit": "10"}
 
 
 @pytest.mark.parametrize(

@@ -17,6 +17,8 @@ SETTINGS = (
 """The settings that are compared between servers. All are numbers, because other values may be sensitive."""
 _OF_CONF = dict(zip((b"tickTime", b"initLimit", b"syncLimit", b"maxClientCnxns"), SETTINGS, strict=False))
 """Settings in the answer to `conf`. AdminServer doesn't report the limits."""
+_MAX_DIGITS = 10
+"""The settings are Java's ints."""
 VOTERS = "voters"
 MAX_DIGESTS = 64
 MAX_VOTERS = 64
@@ -72,7 +74,8 @@ def facts_of(answers: Mapping[Command, Mapping[str, Any]], zxid: int | None = No
 def settings_of_conf(answer: bytes) -> dict[str, str]:
     """Return the settings in an answer to the four-letter word `conf`, under AdminServer's names."""
     pairs = (line.partition(b"=") for line in answer.splitlines())
-    return {_OF_CONF[key]: value.decode() for key, _, value in pairs if key in _OF_CONF and value.isdigit()}
+    numbers = {key: value for key, _, value in pairs if value.isdigit() and len(value) <= _MAX_DIGITS}
+    return {_OF_CONF[key]: value.decode() for key, value in numbers.items() if key in _OF_CONF}
 
 
 def _since_snapshot(snapshot: object, zxid: int | None) -> int | None:

@@ -10,7 +10,6 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Any
 from urllib.parse import quote, urlsplit
 
@@ -24,7 +23,7 @@ from zkdash.alerts.notifiers import SIGNATURE, Message, Secrets, SendResult, sho
 from zkdash.alerts.notifiers.apprise import notifier_for, service_of
 from zkdash.alerts.notifiers.http import HttpOptions, read_connection
 from zkdash.alerts.notifiers.rendering import rendered
-from zkdash.common.worker import SECONDS, Failed, on_worker_thread, run_limited
+from zkdash.common.worker import SECONDS, Failed, Unavailable, run_limited_async
 from zkdash.config import values
 from zkdash.config.alerts import AlertConfig, NotifierType
 from zkdash.config.options import SectionReader, combined, option, options_of
@@ -148,7 +147,9 @@ async def render(template: str, message: Message) -> str:
     """Render a template in a separate process, so that it can't harm zkdash. Raises TemplateTrouble."""
     values = {**message, "title": message["data"].get("title", ""), "text": message["data"].get("text", "")}
     try:
-        answer = await on_worker_thread(partial(run_limited, rendered), template, values)
+        answer = await run_limited_async(rendered, template, values)
+    except Unavailable:
+        raise TemplateTrouble("the process that renders it failed") from None
     except Failed:
         raise TemplateTrouble(f"it wasn't rendered within {SECONDS} s") from None
     if answer.trouble:

@@ -92,7 +92,7 @@ class SearchResult(Fields):
     phase: done: everything was searched. failed and stopped: matches may be missing.
     trouble: Why it failed; empty if it didn't fail.
     results: The number of matches.
-    unopened: The number of compressed values that weren't decompressed, because a search decompresses at most 2 GiB.
+    unopened: The number of compressed values that were skipped: decompressing failed, or the search had reached 2 GiB.
     clusters: How the search ended in each cluster.
     """
 

@@ -99,7 +99,10 @@ async def _clients(holders: Holders, cluster: ClusterReader) -> Mapping[str, Cli
     if not cluster.may_see_clients():
         return {}
     answers = await holders.everywhere(cluster, await holders.members(cluster), Command.CONS)
-    listed = [client for answer in answers if isinstance(answer, CommandAnswer) for client in connections(answer)]
+    listed: list[ClientConnection] = []
+    for answer in answers:
+        if isinstance(answer, CommandAnswer):
+            listed += await asyncio.to_thread(connections, answer)
     return {hex_id(client.session): client for client in sorted(listed, key=lambda client: client.since or 0)}
 
 

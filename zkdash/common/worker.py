@@ -92,7 +92,7 @@ async def run_limited_async(function: Callable[..., T], *arguments: object) -> T
 
 
 async def on_worker_thread(work: Callable[..., T], *arguments: object) -> T:
-    """Run `work`, which calls `run_limited`, on a thread that no other work waits for. For notifiers written for 1.1."""
+    """Run `work`, which calls `run_limited`, on a thread of its own. Notifiers written for 1.1 use this."""
     return await asyncio.get_running_loop().run_in_executor(_THREADS, work, *arguments)
 
 

@@ -142,6 +142,12 @@ def test_each_spelling_that_a_warning_offers_is_clear(configured, section, line)
         assert configured(f"{section}{spelling}\n").warnings == ()
 
 
+@pytest.mark.parametrize("written", ['"ZK prod admins"', "`ZK prod admins`", "`ZK prod admins`  # asked by `ada` prod"])
+def test_denial_of_a_long_name_does_not_deny_its_words(configured, written):
+    (denial,) = configured(f"{DENIAL}groups = {written}\n").access.grants
+    assert add_unlikely(denial, denial.unlikely).groups == ("ZK prod admins",)
+
+
 def test_check_prints_what_grants_denials_and_masks_cover(configured):
     text = f"{DENIAL}paths = /tenants/Acme #2\n[grant:ops]\ngroups = 'Domain Admins'\nrole = admin\n"
     printed = describe(configured(f"{text}[masking]\npaths = /cards/*  # why\nexpressions = a\\d\n"))
@@ -211,11 +217,11 @@ def read_released_lists(kind):
     for version in record_lists.COMMITS:
         recorded = json.loads(lzma.decompress((RELEASES / version / "lists.json.xz").read_bytes()))
         for value, read in recorded[kind].items():
-            items[value].update(read)
+            items[value].update(item for item in read if not is_accident(version, kind, item, value))
     return items
 
 
-def is_accident(kind, item, value):
+def is_accident(version, kind, item, value):
     """Return whether an old version took a piece of the notation for an item."""
     if kind == "masked expressions":
         is_built_in = item not in value and "https" not in item  # 0.1 listed its own beside those that are written
@@ -226,9 +232,10 @@ def is_accident(kind, item, value):
         return False
 
     is_sign = item in ("-", "#", ";")
-    has_quote_or_bracket = '"' in item or item.count("[") != item.count("]")
+    is_word_in_quotes = version != "1.1.0" and value.startswith('"')
+    has_one_bracket = item.count("[") != item.count("]")
     comment = re.search(r"  # why$| ; Domain Admins", value)
-    return is_sign or has_quote_or_bracket or (comment is not None and item in value[comment.start() :])
+    return is_sign or is_word_in_quotes or has_one_bracket or (comment is not None and item in value[comment.start() :])
 
 
 @pytest.mark.parametrize("kind", record_lists.SECTIONS)
@@ -241,7 +248,7 @@ def test_what_a_release_denied_or_masked_stays_so(tmp_path, kind):
         covered = getattr(add_unlikely(read, read.unlikely), key)
 
         assert document.errors == [], value
-        lost += [(item, value) for item in items if item not in covered and not is_accident(kind, item, value)]
+        lost += [(item, value) for item in items if item not in covered]
     assert lost == []
 
 

@@ -51,7 +51,7 @@ def test_awkward_names_are_denied_and_masked(tree, zkdash):
     groups = ["#extern", "Domain Guests", "staff"]
     assert [group for group in groups if can_read("eve", "/shops/Acme", group)] == ["staff"]
 
-    advice = "write paths = `/tenants/Acme, Inc` or paths = /tenants/Acme, /Inc"
+    advice = "replace it with `/tenants/Acme, Inc` or /tenants/Acme, /Inc"
     assert advice in site.log
     assert advice in site.get("/about", X_Forwarded_User="ada").text
     about_for_bob = site.get("/about", X_Forwarded_User="bob").text

@@ -183,9 +183,14 @@ def read_single_item(text: str) -> Item:
     return Item(line.text.strip("\u200b\ufeff"))
 
 
+def remove_enclosed(text: str) -> str:
+    """Return a list without its items in quotes or backticks."""
+    return re.sub(_ENCLOSED, " ", text)
+
+
 def remove_verbatim(text: str) -> str:
-    """Return a line without its items in backticks."""
-    return re.sub(_ENCLOSED, lambda match: "\n" if match["verbatim"] else match[0], text)
+    """Return a list without its items in backticks."""
+    return re.sub(_ENCLOSED, lambda match: ", " if match["verbatim"] else match[0], text)
 
 
 def write_item(text: str) -> str:

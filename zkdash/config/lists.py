@@ -59,8 +59,14 @@ def _read_lines(reader: SectionReader, key: str, list_type: ListType) -> list[Re
 
 
 def _warn(reader: SectionReader, key: str, list_type: ListType, line: Readings, result: str) -> None:
-    spellings = [f"{key} = {list_type.write(reading)}" for reading in line.possible if reading]
-    advice = f"this can be read in two ways, and {result}. To be clear, write {' or '.join(spellings)}"
+    spellings = [list_type.write(reading) for reading in line.possible if reading]
+    if "\n" in reader.text(key):
+        advice = f'the line "{line.text}" can be read in two ways, and {result}. To be clear, replace it with '
+    else:
+        advice = f"this can be read in two ways, and {result}. To be clear, write "
+        spellings = [f"{key} = {spelling}" for spelling in spellings]
+    advice += " or ".join(spellings)
+
     if len(spellings) < len(line.possible):
         advice += ", or put a space after the sign that begins a comment"
     elif len(spellings) == 1:

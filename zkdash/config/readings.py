@@ -25,6 +25,7 @@ class Readings:
     `is_doubtful` is whether the grammar itself leaves a doubt. Otherwise, further readings are those of version 1.1.
     """
 
+    text: str
     granted: Items
     possible: tuple[Items, ...]
     is_doubtful: bool
@@ -59,7 +60,7 @@ class PathList:
         bare = [item.text for item in whole if item.is_bare]
         is_whole_valid = _is_valid(self.parse, whole)
         is_doubtful = is_whole_valid and bool(line.doubtful or any(map(_MAY_END_A_PATH.search, bare)))
-        return Readings(possible[0], possible, is_doubtful)
+        return Readings(line.text, granted=possible[0], possible=possible, is_doubtful=is_doubtful)
 
     def find_unlikely(self, written: str) -> Items:
         """Return what older versions covered: each whole line, even with an ordinary comment."""
@@ -90,10 +91,10 @@ class NameList:
         is_doubtful = len(_parse_readings(self.parse, readings)) > 1
         possible = _parse_readings(self.parse, [*readings, _read_as_1_1(self.split_as_1_1, line)])
 
-        # The words of a comment are nobody's names, but its first one can't be mistaken: #extern.
+        # What may be a comment gives nobody access, except for a word such as #extern, which names nobody else.
         signed = [item for item in grammar.split_names(line.doubtful) if re.match(r"#\w", item.text)]
         granted = unique(map(self.parse, [*without_comment, *signed]))
-        return Readings(granted, possible, is_doubtful)
+        return Readings(line.text, granted=granted, possible=possible, is_doubtful=is_doubtful)
 
     def _may_have_long_names(self, text: str) -> bool:
         """Without a comma, "ada bob" is an ordinary list. Whoever uses quotes knows what they are for."""
@@ -102,10 +103,12 @@ class NameList:
     def find_unlikely(self, written: str) -> Items:
         """Return the names that older versions covered, such as "a;b", and those with spaces or commas.
 
-        Before 1.1, each word of a comment was a name, too. These are left out: "# asked by ada" must not lock her out.
+        Before 1.1, each word of a comment or in quotes was a name, too. These are left out: "# asked by ada" must not
+        lock her out.
         """
-        names = [name for name in released.split_names_as_1_0(written) if name.startswith("#")]
-        names += released.split_names_as_1_0(grammar.remove_comments(written))
+        bare = grammar.remove_enclosed(written)
+        names = [name for name in released.split_names_as_1_0(bare) if name.startswith("#")]
+        names += released.split_names_as_1_0(grammar.remove_comments(bare))
         names = [name for name in names if _is_whole_name(name)]
         names += _split_as_1_1(self.split_as_1_1, written)
         for line in grammar.split_lines(written):

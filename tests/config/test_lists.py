@@ -84,6 +84,9 @@ def test_any_masked_path_can_be_written_exactly(configured, paths):
         ("/tenants/Acme #2", ["/tenants/Acme #2"], ["/tenants/Acme #2", "/tenants/Acme"]),
         ("/tenants/Acme ; Inc", ["/tenants/Acme ; Inc"], ["/tenants/Acme ; Inc", "/tenants/Acme"]),
         ('/t/The "Best" Inc', ['/t/The "Best" Inc'], ['/t/The "Best" Inc', "/t/The Best Inc"]),
+        ("/t/R&D / QA", ["/t/R&D / QA"], ["/t/R&D / QA", "/t/R&D", "/ QA"]),
+        ("/t/A /", ["/t/A "], ["/t/A ", "/t/A", "/"]),
+        ("`/a", ["/`/a"], ["/`/a", "/a"]),
         ("/a #2\n  /b #why?", ["/a #2", "/b"], ["/a #2", "/a", "/b"]),
     ],
 )
@@ -146,6 +149,15 @@ def test_each_spelling_that_a_warning_offers_is_clear(configured, section, line)
 def test_denial_of_a_long_name_does_not_deny_its_words(configured, written):
     (denial,) = configured(f"{DENIAL}groups = {written}\n").access.grants
     assert add_unlikely(denial, denial.unlikely).groups == ("ZK prod admins",)
+
+
+def test_missing_backtick_is_named(configured):
+    assert "The closing ` seems to be missing" in configured(f"{DENIAL}paths = `/a, /b\n").warnings[0]
+
+
+def test_names_with_only_a_space_between_them_are_also_denied_as_one(configured):
+    config = configured(f"{ACCESS}[grant:x]\nrole = none\nusers = Jane Doe\n")
+    assert "  to be safe, also users `Jane Doe`\n" in describe(config)
 
 
 def test_check_prints_what_grants_denials_and_masks_cover(configured):

@@ -15,6 +15,7 @@ from zkdash.config.alerts import AlertConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.grammar import write_list
 from zkdash.config.ini import printable
+from zkdash.config.lists import Unlikely
 from zkdash.config.masking import MaskingConfig
 from zkdash.config.store import shown_url
 from zkdash.zookeeper.addresses import server_name
@@ -82,6 +83,7 @@ def _describe_grant(grant: GrantConfig) -> Iterator[str]:
         yield f"Grant {grant.name} gives the role {grant.role}"
     yield from _describe_lists(users=grant.users, groups=grant.groups, clusters=grant.clusters)
     yield f"  paths {write_list(grant.paths, are_patterns=False)}"
+    yield from _describe_unlikely_names(grant.unlikely)
 
 
 def _describe_masks(masking: MaskingConfig) -> Iterator[str]:
@@ -95,8 +97,16 @@ def _describe_masks(masking: MaskingConfig) -> Iterator[str]:
         yield "Masking hides your fields instead of the usual ones"
         yield from _describe_lists(fields=masking.fields)
     yield from _describe_lists(json_paths=masking.json_paths, paths=masking.paths)
+    yield from _describe_unlikely_names(masking.unlikely)
     for expression in masking.expressions:
         yield f"  expression {expression}"
+
+
+def _describe_unlikely_names(unlikely: Unlikely) -> Iterator[str]:
+    """Whole lines are left out: each comment after a path would be listed."""
+    for key, names in unlikely:
+        if not key.endswith("paths"):
+            yield f"  to be safe, also {key} {write_list(names)}"
 
 
 def _describe_lists(**lists: tuple[str, ...]) -> Iterator[str]:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 _SEPARATOR = r"\s,;，、；\u200b\ufeff"
 """What may stand between items, for use in a character class."""
+OPENING_QUOTES = tuple("\"'`“„‘‚")
 _VERBATIM = r"`(?:[^`\n]|``)++`"
 _QUOTED = r"""""[^"\n]+""|"[^"\n]*"|'[^'\n]*'|[“„][^“”\n]*[“”]|[‘‚][^‘’\n]*[‘’]"""
 _ENCLOSED = rf"(?<![^{_SEPARATOR}\[])(?:(?P<verbatim>{_VERBATIM})|(?P<quoted>{_QUOTED}))(?![^{_SEPARATOR}\]])"

@@ -6,13 +6,14 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import TypeAlias, TypeVar
 
+from zkdash.config.grammar import OPENING_QUOTES
 from zkdash.config.options import SectionReader
 from zkdash.config.readings import Items, ListType, Readings, read_lines, unique
 
 Unlikely: TypeAlias = tuple[tuple[str, Items], ...]
 """Further items of a denial or a mask, by option: what an ordinary line meant to an older version.
 
-They are covered, but `zkdash check` doesn't show them. Nearly always, nothing has such a name: "/secrets # why".
+They are covered without a warning. Nearly always, nothing has such a name: "/secrets # why".
 """
 Settings = TypeVar("Settings")
 
@@ -67,8 +68,10 @@ def _warn(reader: SectionReader, key: str, list_type: ListType, line: Readings, 
         spellings = [f"{key} = {spelling}" for spelling in spellings]
     advice += " or ".join(spellings)
 
-    if len(spellings) < len(line.possible):
+    if line.text.startswith(OPENING_QUOTES) and line.text.count(line.text[0]) == 1 and line.text[0].isascii():
+        advice += f". The closing {line.text[0]} seems to be missing"
+    elif len(spellings) < len(line.possible):
         advice += ", or put a space after the sign that begins a comment"
     elif len(spellings) == 1:
-        advice += ", or begin each path with /"
+        advice += " if it's one path, or begin each path with /"
     reader.document.warning(reader.section, key, advice)

@@ -55,6 +55,9 @@ class PathList:
         readings: list[list[Item] | None] = [whole, without_comment]
         if self.split_as_1_1:
             readings.append(_read_as_1_1(self.split_as_1_1, line))
+        if whole and whole[0].is_bare and whole[0].text.startswith(grammar.OPENING_QUOTES):
+            without_quote = line.certain.strip()[1:]
+            readings.append(list(grammar.split_paths(without_quote, self.begins_item)))
         possible = _parse_readings(self.parse, readings)
 
         bare = [item.text for item in whole if item.is_bare]
@@ -134,7 +137,10 @@ def read_covered(list_type: ListType, text: str) -> Items:
     return unique(item for line in read_lines(list_type, text) for item in line.covered)
 
 
-def begins_path(_before: str, _separator: str, part: str) -> bool:
+def begins_path(_before: str, separator: str, part: str) -> bool:
+    """A slash alone only means the root after a comma: "/R&D / QA" must not give everything."""
+    if part == "/":
+        return separator.strip() != ""
     return part.startswith("/")
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 
 import pytest
 
 from tests.conftest import Tree
+from tests.support.hook_sink import HookSink
 from tests.support.zkdash_process import ZkDashProcess
 
 pytestmark = pytest.mark.zookeeper
@@ -47,3 +49,32 @@ def test_incidents_are_renamed_when_grants_change(tree: Tree, zkdash: Callable[.
     site.wait_for(lambda: open_now() == named, 10, "both znodes to be named again")
     tree.client.delete(f"{tree.root}/zqhidden", recursive=True)
     site.wait_for(lambda: open_now() == [], 10, "both incidents to resolve")
+
+
+def test_messages_after_a_new_grant_do_not_quote_earlier_names(tree, zkdash):
+    def messages():
+        return [hit.json()["data"] for hit in hook.hits]
+
+    def was_sent(subject, status):
+        sent = [(incident["subject"], incident["status"]) for data in messages() for incident in data["incidents"]]
+        return (subject, status) in sent
+
+    with HookSink().serving() as hook:
+        config = CONFIG + "[rule:open]\npath = /open/*\nwhen = exists\n"
+        config += hook.config(on="znode", group_wait="0s", group_interval="1s")
+        site = zkdash(f"prod={tree.address}", config=config).start()
+        tree.make("/zqhidden/one")
+        site.wait_for(lambda: was_sent("secrets /zqhidden/one", "firing"), 10, "the first message")
+        tree.client.delete(f"{tree.root}/zqhidden/one")
+        site.wait_for(lambda: was_sent("secrets /zqhidden/one", "resolved"), 10, "the second message")
+
+        site.configure(config + LIMITED)
+        site.sighup()
+        site.wait_for(lambda: "Configuration reloaded" in site.log, 10, "the new grant")
+        tree.make("/open/two")
+        site.wait_for(lambda: was_sent("open", "firing"), 10, "the third message")
+
+        assert "znode of secrets resolved" in messages()[-1]["text"]
+        assert "zqhidden" not in json.dumps(messages()[-1])
+        (incident,) = site.get("/api/v1/incidents?open=1", X_Forwarded_User="bob").json()["incidents"]
+        assert "/open/two" in incident["reason"]

@@ -191,7 +191,8 @@ class Dispatcher:
         first, context = await self._message_context(connection, [message for _, message in messages], now)
         deliveries, about = [], []
         for number, (route, message) in enumerate(messages, first):
-            deliveries.append(_delivery(number, route, message, now, context))
+            redacted = tuple(map(self.settings.redactor.redact_incident, message.incidents))
+            deliveries.append(_delivery(number, route, replace(message, incidents=redacted), now, context))
             about += [
                 {
                     "delivery_id": message.id,
@@ -217,7 +218,10 @@ class Dispatcher:
             connection, ids, ((each.cluster, each.opened_event_id) for each in shown), _CHANGES_BEFORE
         )
         events = {row["id"]: event_of(row) for row in rows}
-        before = {each.id: list(map(event_of, history)) for each, history in zip(shown, histories, strict=True)}
+        before = {
+            incident.id: self.settings.redactor.redact_history(map(event_of, history))
+            for incident, history in zip(shown, histories, strict=True)
+        }
         hold = self.settings.hold
         doubt = hold.reason if hold is not None and now >= hold.since + HOLD_MS else ""
         return last + 1, Context(events, before, self.settings.names, self.settings.public_url, doubt)

@@ -23,6 +23,7 @@ from zkdash.alerts.deliveries import (
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterNames, Condition, Incident, Tracker
 from zkdash.alerts.message import payload_of_test
 from zkdash.alerts.planner import wants
+from zkdash.alerts.redaction import Redactor
 from zkdash.alerts.silences import AlertHold, PlanningContext, checked, silence_of
 from zkdash.config.alerts import AlertConfig, AlertingConfig, SilenceConfig
 from zkdash.store import deliveries as delivery_rows
@@ -48,6 +49,7 @@ class AlertSettings:
     silences: tuple[SilenceConfig, ...] = ()
     public_url: str = ""
     names: ClusterNames = field(default_factory=ClusterNames)
+    redactor: Redactor = field(default_factory=Redactor)
     hold: AlertHold | None = None
     recovered_at: int | None = None
     replicas_differ: Callable[[], bool] = lambda: False

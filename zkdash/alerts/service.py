@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import asab
@@ -22,6 +23,7 @@ from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, ClusterNames, Inciden
 from zkdash.alerts.planner import NEVER
 from zkdash.alerts.processing import AlertSettings, context_of
 from zkdash.alerts.queries import AlertQueries
+from zkdash.alerts.redaction import Redactor
 from zkdash.alerts.sender import Refresher, Sender
 from zkdash.alerts.silences import AlertHold, Silence, SilenceDraft, checked, silence_of
 from zkdash.common import StartError
@@ -32,6 +34,7 @@ from zkdash.common.tasks import Later, later
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.failures import quorum_loss
+from zkdash.ensemble.notifications import may_send_names
 from zkdash.ensemble.rules import PendingRule
 from zkdash.store import Store, prune
 from zkdash.store import deliveries as delivery_rows
@@ -174,6 +177,7 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
                 silences=config.silences,
                 public_url=config.web.public_url,
                 names=names,
+                redactor=Redactor(partial(may_send_names, config.access), names.together),
                 replicas_differ=lambda: self.App.replicas.differed_lately,
             )
         )

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 L = get_logger(__name__)
 RULES = frozenset(map(str, Rule))
-RENAMED = "Grants have changed, so it's now reported under another name"
+RENAMED = Phrase("Grants have changed, so it's now reported under another name")
 GONE = "The application is no longer there"
 JUDGE_S = 5.0
 BROKEN = (Rule.UNAVAILABLE, Rule.MEMBER_MISSING)

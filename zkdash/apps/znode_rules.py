@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any
 
 import re2
@@ -12,7 +13,7 @@ import re2
 from zkdash.apps.application import Application, ApplicationType, Place
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.reading import Follower
-from zkdash.apps.rules import ContentRules, worst_of
+from zkdash.apps.rules import RENAMED, ContentRules, worst_of
 from zkdash.common.clock import duration
 from zkdash.common.sentences import Phrase, to_full_text, to_phrases
 from zkdash.common.words import count
@@ -168,6 +169,17 @@ class ZnodeRules(ContentRules):
         return ZNODE_RULE, f"{rule} {subject}".rstrip()
 
     def _record_change(self, cluster: str, change: RuleTransition, now: int) -> None:
-        word = "is firing" if change.firing else "has resolved"
-        reason = Phrase(to_full_text(to_phrases(change.reason)), f"The rule {change.rule} {word}.", path="/")
-        super()._record_change(cluster, replace(change, reason=reason), now)
+        phrases = to_phrases(change.reason)
+        if RENAMED not in phrases:  # the rule hasn't resolved then, and no znode is named
+            word = "is firing" if change.firing else "has resolved"
+            path = change.subject or self._find_root(cluster, change.rule)
+            change = replace(change, reason=Phrase(to_full_text(phrases), f"The rule {change.rule} {word}.", path))
+        super()._record_change(cluster, change, now)
+
+    def _find_root(self, cluster: str, rule: str) -> str:
+        """Return the znode at or below which all are that a rule can match."""
+        watched = self._watched.get((cluster, rule))
+        if watched is None:
+            return "/"
+        names = watched.rule.path.strip("/").split("/")
+        return "/" + "/".join(takewhile(lambda name: not set(name) & set("*?["), names))

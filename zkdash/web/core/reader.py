@@ -45,7 +45,7 @@ _FIXED_BY_RULE = {
     **dict.fromkeys(APPLICATION_RULES, FixedSentence("An application has a problem.")),
     **dict.fromkeys(SESSION_RULES, FixedSentence("Clients have problems with their sessions.", is_shared=True)),
     **dict.fromkeys(SLOW, FixedSentence("A server is slower or busier than usual.", is_shared=True)),
-    ZNODE_RULE: FixedSentence("A rule about znodes is firing."),
+    ZNODE_RULE: FixedSentence("A rule about znodes has fired."),
     "breaks-soon": FixedSentence("Something will break soon.", is_shared=True),
 }
 
@@ -155,6 +155,8 @@ class Reader:
         if self._permissions.sees_everything:
             return True
         if names_denied_znode(self._permissions, name):
+            return False
+        if has_address(name) and not all(map(self.sees_clients, clusters or self._clusters.names())):
             return False
         places = product(clusters or self._clusters.names(), _PATH.findall(name))
         return all(self._permissions.passes(cluster, path) for cluster, path in places)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TypeAlias, TypeVar
 
 from zkdash.config.grammar import OPENING_QUOTES
+from zkdash.config.ini import ConfigProblem, shown
 from zkdash.config.options import SectionReader
 from zkdash.config.readings import Items, ListType, Readings, read_lines, unique
 
@@ -62,11 +63,10 @@ def _read_lines(reader: SectionReader, key: str, list_type: ListType) -> list[Re
 def _warn(reader: SectionReader, key: str, list_type: ListType, line: Readings, result: str) -> None:
     spellings = [list_type.write(reading) for reading in line.possible if reading]
     if "\n" in reader.text(key):
-        advice = f'the line "{line.text}" can be read in two ways, and {result}. To be clear, replace it with '
+        remedy = "replace it with " + " or ".join(spellings)
     else:
-        advice = f"this can be read in two ways, and {result}. To be clear, write "
-        spellings = [f"{key} = {spelling}" for spelling in spellings]
-    advice += " or ".join(spellings)
+        remedy = "write " + " or ".join(f"{key} = {spelling}" for spelling in spellings)
+    advice = f"this can be read in two ways, and {result}. To be clear, {remedy}"
 
     if line.text.startswith(OPENING_QUOTES) and line.text.count(line.text[0]) == 1 and line.text[0].isascii():
         advice += f". The closing {line.text[0]} seems to be missing"
@@ -74,4 +74,5 @@ def _warn(reader: SectionReader, key: str, list_type: ListType, line: Readings, 
         advice += ", or put a space after the sign that begins a comment"
     elif len(spellings) == 1:
         advice += " if it's one path, or begin each path with /"
-    reader.document.warning(reader.section, key, advice)
+    place = reader.document.place(reader.section, key)
+    reader.document.warnings.append(ConfigProblem(reader.section, key, shown(line.text), advice, place))

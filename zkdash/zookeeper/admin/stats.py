@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import heapq
 import math
+import string
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -29,10 +30,16 @@ _IN_PROMETHEUS = (f"read{_BY_ZNODE}_count{{", f"write{_BY_ZNODE}_count{{")
 _USED = ("zk_cnt_", "zk_sum_", "zk_read_", "zk_write_")  # averages since the server's start say nothing
 MAX_PATHS = 1000
 """The maximum number of top-level znodes per server whose load is kept: those with the most requests."""
-# How servers with Prometheus as their metrics provider report the heap: until 3.9, and from 3.10 on.
-_HEAP = re2.compile(r'jvm_memory_(?:bytes_(used|max)|(used|max)_bytes)\{area="heap"\}')
+_HEAP = {
+    'jvm_memory_bytes_used{area="heap"}': "heap_used",
+    'jvm_memory_bytes_max{area="heap"}': "heap_max",
+    'jvm_memory_used_bytes{area="heap"}': "heap_used",
+    'jvm_memory_max_bytes{area="heap"}': "heap_max",
+}
+"""How servers with Prometheus as their metrics provider report the heap: until 3.9, and from 3.10 on."""
+_NAME_CHARACTERS = frozenset(string.ascii_letters + string.digits + "_.:-")
+"""Not a pattern: RE2 lets other threads run at each match, and the event loop would wait for them for each metric."""
 _VERSION = re2.compile(r"\s*v?(\d{1,6}(?:\.\d{1,6}){1,3}(?:-(?:alpha|beta|rc)[\w.-]{0,8})?)")
-_NAME = re2.compile(rf"[A-Za-z0-9_.:-]{{1,{MAX_NAME}}}")
 _ZOOKEEPER_VERSION = re2.compile(r"(?m)^(?:Zookeeper version: |zk_version\t)(\d{1,6})\.(\d{1,6})(?:\.(\d{1,6}))?")
 
 
@@ -231,9 +238,9 @@ def _known(name: str) -> str:
 
     Callers only pass short names, which limits the size of the cache.
     """
-    if heap := _HEAP.fullmatch(name):
-        return f"heap_{heap[1] or heap[2]}"
-    return name if _NAME.fullmatch(name) else ""
+    if name in _HEAP:
+        return _HEAP[name]
+    return name if len(name) <= MAX_NAME and _NAME_CHARACTERS.issuperset(name) else ""
 
 
 def _decimal(text: str) -> float | None:

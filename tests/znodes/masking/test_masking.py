@@ -29,7 +29,7 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
 )
 from cryptography.hazmat.primitives.serialization.pkcs12 import serialize_key_and_certificates
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as some
 
 from tests.support.certificates import self_signed
@@ -597,6 +597,7 @@ def test_no_planted_secret_survives_in_json_or_yaml(tree: object, key: str, name
 
 @pytest.mark.slow
 @given(some.lists(some.tuples(keys | names, some.text("abc =:\"'#\\\t", max_size=8)), max_size=6), keys)
+@example([("password", "a\\")], "password")
 @settings(max_examples=100, deadline=None)
 def test_no_planted_secret_survives_in_properties(pairs: list[tuple[str, str]], key: str) -> None:
     for separator in ("=", ": ", " = ", " "):

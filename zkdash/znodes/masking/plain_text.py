@@ -122,6 +122,8 @@ def _cuts_of_joined(text: str, rules: MaskingRules, work: Work, rule_in: Callabl
             begin, end = lines[at]
             low, high = begin + max(cut.start - starts[at], 0), min(begin + cut.end - starts[at], end)
             if low < high:
+                if cut.end > starts[at + 1]:
+                    high += 1  # the backslash is a part of the value
                 yield Cut(low, high, rule, cut.put)
                 rule = ""
 

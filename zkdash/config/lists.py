@@ -51,7 +51,7 @@ def find_unlikely(reader: SectionReader, list_types: Mapping[str, ListType], cov
 def add_unlikely(settings: Settings, unlikely: Unlikely) -> Settings:
     """Return a denial or a mask with all that it covers."""
     widened = {key: (*getattr(settings, key), *items) for key, items in unlikely}
-    return replace(settings, **widened)  # type: ignore[type-var]
+    return replace(settings, **widened)  # type: ignore[type-var]  # both kinds of settings are dataclasses
 
 
 def _read_lines(reader: SectionReader, key: str, list_type: ListType) -> list[Readings]:

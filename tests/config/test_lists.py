@@ -182,6 +182,10 @@ def test_no_option_translates_the_characters_of_a_path(configured, path):
     assert (config.clusters[0].record, config.clusters[0].applications) == ((path,), (("kafka", path),))
 
 
+def test_root_may_follow_another_recorded_path(configured):
+    assert configured("[zookeeper]\nservers = h\nrecord = /config /\n").clusters[0].record == ("/",)
+
+
 def test_cluster_is_not_widened_to_the_path_before_a_number_sign(configured):
     config = configured("[zookeeper]\nservers = h\npath = /tenants/Acme #2\n")
     assert config.clusters[0].path == "/tenants/Acme #2"

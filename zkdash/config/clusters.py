@@ -18,7 +18,7 @@ from zkdash.config.cleaning import Form
 from zkdash.config.grammar import Item
 from zkdash.config.ini import ConfigProblem, Document, SourceLocation, shown
 from zkdash.config.options import Option, SectionReader, combined, option, options_of, readable_file
-from zkdash.config.readings import PathList, begins_path, read_granted
+from zkdash.config.readings import PathList, read_granted
 from zkdash.config.values import yes_no
 
 DEFAULTS = "zookeeper"
@@ -97,7 +97,12 @@ def _subtree(item: Item) -> str:
     return values.znode_path(item.text)
 
 
-_SUBTREES = PathList(_subtree, begins_path)
+def _begins_subtree(_before: str, _separator: str, part: str) -> bool:
+    """Unlike in a grant, a slash alone is always the root, because spaces are the usual separator here."""
+    return part.startswith("/")
+
+
+_SUBTREES = PathList(_subtree, _begins_subtree)
 
 
 def _quorum_ports(text: str) -> tuple[tuple[str, int], ...] | None:

@@ -31,5 +31,12 @@ async def read_body(response: ClientResponse, max_bytes: int) -> bytes:
     async for piece in response.content.iter_any():
         body += piece
         if len(body) > max_bytes:
+            _abort(response)
             raise BodyTooLarge(body, max_bytes)
     return bytes(body)
+
+
+def _abort(response: ClientResponse) -> None:
+    """Disconnect at once. aiohttp would end TLS politely, which keeps the socket open while the server sends on."""
+    if response.connection is not None and response.connection.transport is not None:
+        response.connection.transport.abort()

@@ -31,6 +31,7 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.store.events import serialize
 from zkdash.store.replicas import Lease, begin_turn, request
 from zkdash.store.schema import HEAD, OLDEST, compatibility, metadata, version
+from zkdash.store.sqlite_connection import SqliteConnection
 
 L = get_logger(__name__)
 P = ParamSpec("P")
@@ -62,7 +63,7 @@ class Store:
         self._recorder: AsyncEngine | None = None
         """The only connection that writes events and alert state, and is open before they are. None with SQLite."""
         self._reader: AsyncEngine | None = None
-        self._connections: WeakSet[_SqliteConnection] = WeakSet()
+        self._connections: WeakSet[SqliteConnection] = WeakSet()
         self._threads: WeakSet[threading.Thread] = WeakSet()
         self.where = ""
         self.is_away = False
@@ -248,7 +249,7 @@ class Store:
         return engine
 
     def _connect_sqlite(self, *args: Any, **options: Any) -> aiosqlite.Connection:
-        connection = _SqliteConnection(partial(_open_sqlite, *args, **options), iter_chunk_size=64)
+        connection = SqliteConnection(partial(_open_sqlite, *args, **options), iter_chunk_size=64)
         thread = connection._thread
         thread.daemon = True  # a connection that hangs because of its disk must not delay the exit
         self._connections.add(connection)
@@ -291,26 +292,6 @@ class Store:
                 return present == HEAD
             oldest: str = await connection.scalar(select(compatibility)) or present
             return oldest <= HEAD
-
-
-class _SqliteConnection(aiosqlite.Connection):
-    """A connection that closes properly after a cancellation.
-
-    After a cancellation, SQLAlchemy stops the thread a second time and would wait forever for it to respond.
-    """
-
-    _stopped: asyncio.Future[None] | None = None
-
-    async def rollback(self) -> None:
-        """Roll back the current transaction, if there is one: SQLAlchemy also asks for this after a commit."""
-        if self.in_transaction:
-            await super().rollback()
-
-    def stop(self) -> asyncio.Future[None] | None:
-        """Stop the thread after its current task. Returns a future that is done then; None if it never ran."""
-        if self._running:
-            self._stopped = super().stop()
-        return self._stopped
 
 
 def _has_version(connection: Connection) -> bool:

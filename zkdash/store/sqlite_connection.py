@@ -1,0 +1,62 @@
+"""aiosqlite's connection, with fewer turns of its thread and a safe end."""
+
+from __future__ import annotations
+
+import asyncio
+import sqlite3
+from collections.abc import Iterable
+from typing import Any, Self
+
+import aiosqlite
+from aiosqlite.context import contextmanager
+
+
+class SqliteConnection(aiosqlite.Connection):
+    """A connection that closes properly after a cancellation.
+
+    After a cancellation, SQLAlchemy stops the thread a second time and would wait forever for it to respond.
+    """
+
+    _stopped: asyncio.Future[None] | None = None
+
+    @contextmanager
+    async def cursor(self) -> aiosqlite.Cursor:
+        """Create a cursor. That doesn't touch the database, so it needs no turn of the thread."""
+        return _EagerCursor(self, self._conn.cursor())
+
+    async def rollback(self) -> None:
+        """Roll back the current transaction, if there is one: SQLAlchemy also asks for this after a commit."""
+        if self.in_transaction:
+            await super().rollback()
+
+    def stop(self) -> asyncio.Future[None] | None:
+        """Stop the thread after its current task. Returns a future that is done then; None if it never ran."""
+        if self._running:
+            self._stopped = super().stop()
+        return self._stopped
+
+
+class _EagerCursor(aiosqlite.Cursor):
+    """Runs a statement and fetches its rows in one turn of the thread, because a turn takes longer than most queries.
+
+    Only `fetchall` returns the rows, so results can't be streamed.
+    """
+
+    _rows: list[sqlite3.Row] | None = None
+    """The result, once the statement has run to its end."""
+
+    async def execute(self, sql: str, parameters: Iterable[Any] | None = None) -> Self:
+        self._rows = None
+        self._rows = await self._execute(self._run, sql, parameters or ())  # type: ignore[no-untyped-call]  # private
+        return self
+
+    async def fetchall(self) -> list[sqlite3.Row]:
+        return self._rows or []
+
+    async def close(self) -> None:
+        """Release the locks of a statement that was interrupted. One that has ended holds none."""
+        if self._rows is None:
+            await super().close()
+
+    def _run(self, sql: str, parameters: Any) -> list[sqlite3.Row]:
+        return self._cursor.execute(sql, parameters).fetchall()

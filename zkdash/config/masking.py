@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any
 
 import re2
@@ -62,6 +62,7 @@ MASKING_LISTS: dict[str, ListType] = {
 }
 
 
+@lru_cache(maxsize=8)  # the long default is the same in every configuration
 def _fields(text: str) -> tuple[str, ...]:
     """Parse patterns of fields. One that keeps fields readable only counts if every reading has it."""
     fields = []

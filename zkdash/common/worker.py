@@ -79,16 +79,16 @@ def run_limited(function: Callable[..., T], *arguments: object) -> T:
     The function may run more than once. Raises Failed, or its subclass Unavailable.
     """
     with contextlib.suppress(_OutOfTime):
-        return cast(T, _run(_Call(function, arguments, is_quick=True)))
-    return cast(T, _run_slow(_Call(function, arguments, is_quick=False)))
+        return cast(T, _run(_quick_call(function, arguments)))
+    return cast(T, _run_slow(_slow_call(function, arguments)))
 
 
 async def run_limited_async(function: Callable[..., T], *arguments: object) -> T:
     """Like `run_limited`. While a slow function waits for its turn, it holds no thread that quick ones need."""
     loop = asyncio.get_running_loop()
     with contextlib.suppress(_OutOfTime):
-        return cast(T, await loop.run_in_executor(_QUICK_THREADS, _run, _Call(function, arguments, is_quick=True)))
-    return cast(T, await loop.run_in_executor(_SLOW_THREADS, _run_slow, _Call(function, arguments, is_quick=False)))
+        return cast(T, await loop.run_in_executor(_QUICK_THREADS, _run, _quick_call(function, arguments)))
+    return cast(T, await loop.run_in_executor(_SLOW_THREADS, _run_slow, _slow_call(function, arguments)))
 
 
 async def on_worker_thread(work: Callable[..., T], *arguments: object) -> T:
@@ -101,6 +101,15 @@ class _Call:
     function: Callable[..., Any]
     arguments: tuple[object, ...]
     is_quick: bool
+    kill_after_s: float
+
+
+def _quick_call(function: Callable[..., Any], arguments: tuple[object, ...]) -> _Call:
+    return _Call(function, arguments, is_quick=True, kill_after_s=_QUICK_KILL_S)
+
+
+def _slow_call(function: Callable[..., Any], arguments: tuple[object, ...]) -> _Call:
+    return _Call(function, arguments, is_quick=False, kill_after_s=SECONDS)
 
 
 class _Outcome(enum.IntEnum):
@@ -194,7 +203,7 @@ class _Process:
 
     def exchange(self, call: _Call) -> Any:
         """Send a call, and return the reply. Raises EOFError and OSError."""
-        self._connection.send((call.function, call.arguments, call.is_quick))
+        self._connection.send((call.function, call.arguments, call.is_quick, call.kill_after_s))
         if not self._connection.poll(_WAIT_S):
             raise TimeoutError
         return pickle.loads(self._connection.recv_bytes(RESULT_BYTES))  # noqa: S301 - from main()
@@ -268,7 +277,7 @@ def main() -> None:
 
 def _reply_to(call: _Call) -> bytes:
     # This signal ends the process. RLIMIT_CPU can't be moved on: its clock differs from Python's.
-    signal.setitimer(signal.ITIMER_PROF, _QUICK_KILL_S if call.is_quick else SECONDS)
+    signal.setitimer(signal.ITIMER_PROF, call.kill_after_s)
     outcome, result = _execute(call)
     reply = pickle.dumps((outcome.value, result))
     signal.setitimer(signal.ITIMER_PROF, 0)

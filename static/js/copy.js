@@ -25,12 +25,14 @@ export async function write(text) {
     await navigator.clipboard.writeText(text);
     return true;
   } catch { // The clipboard API needs HTTPS or localhost. The old way works everywhere.
+    const focused = document.activeElement;
     const area = Object.assign(document.createElement("textarea"), { value: text, readOnly: true });
     area.className = "visually-hidden";
     document.body.append(area);
     area.select();
     const done = document.execCommand("copy");
     area.remove();
+    focused?.focus({ preventScroll: true });
     return done;
   }
 }

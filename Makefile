@@ -3,20 +3,15 @@
 VENV ?= .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready
+WARM := $(VENV)/.warm
 SOURCES := zkdash tests bench docs hatch_build.py
 
-# How many processes run the tests, each one file at a time (most of a run is waiting); 0 runs one test after another.
-WORKERS ?= 5
-# Files start in the order that tests/conftest.py gives them.
+# How many processes run the tests, each one file at a time; 0 runs one test after another.
+WORKERS ?= 3
+# Files start in the order that tests/support/suites.py gives them.
 PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
-
-# Runs the tests that measure time, one at a time, then all others. One of the two may be empty, which is pytest's status 5.
-define RUN_TESTS
-@$(BIN)/pytest -m realtime $(1); timed=$$?; test $$timed != 2 || exit 2; \
-	$(PYTEST) -m 'not realtime' $(1); others=$$?; \
-	case $$timed in 0|5) ;; *) echo "zkdash: a test that measures time has failed, see above" >&2; exit 1;; esac; \
-	test $$others = 0 || test $$others = 5
-endef
+# The folder or file in ARGS may have none of a target's tests, which is pytest's status 5.
+OR_NO_TESTS = $(if $(ARGS),|| test $$? = 5)
 
 # A Python >= 3.11 that really runs: version managers leave commands on the PATH that don't.
 PYTHON ?= $(shell for name in python3 python3.14 python3.13 python3.12 python3.11; do \
@@ -30,7 +25,7 @@ export PYTHONDONTWRITEBYTECODE :=
 PIP_INSTALL = PIP_CONSTRAINT=constraints.txt PIP_BUILD_CONSTRAINT=constraints.txt \
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check
 
-.PHONY: help setup lock run demo test test-fast test-all test-scenarios test-limits test-apps test-matrix releases lint fmt types bench bench-quick chaos fuzz pictures screenshots manual lighthouse clean
+.PHONY: help setup lock run demo test test-fast test-long test-all test-limits test-apps test-matrix releases lint fmt types bench bench-quick chaos fuzz pictures screenshots manual lighthouse clean
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -49,7 +44,8 @@ $(READY): constraints.txt pyproject.toml hatch_build.py package.json package-loc
 	@.ci/ensure venv
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@echo "zkdash: installing into $(VENV)"
-	@$(PIP_INSTALL) --editable '.[dev]'
+	@$(PIP_INSTALL) --no-compile --editable '.[dev]'
+	@$(BIN)/python -W ignore -m compileall -qq -j 0 $(VENV)/lib || true # pip would use one processor
 	@touch $@
 
 lock: setup ## update constraints.txt to the newest releases that pyproject.toml allows
@@ -64,32 +60,41 @@ demo: setup ## real ZooKeeper servers with trouble, and zkdash on them: prints o
 	@.ci/ensure zookeeper
 	@exec $(BIN)/zkdash demo $(ARGS)
 
-test: setup lint types ## lint, types and tests, on real servers and in a real browser
-	@.ci/ensure zookeeper chromium postgresql pgbouncer alertmanager prometheus nginx kerberos
+test: lint ## lint, types, the tests of all code, and the main way through every feature, with real servers and a browser
+	@.ci/ensure zookeeper chromium
+	@$(MAKE) --silent --jobs=2 types $(WARM)
+	@$(PYTEST) -m 'not long' $(ARGS) $(OR_NO_TESTS)
+
+# Most of these tests wait for servers, so more of them fit on a processor.
+test-long: WORKERS = 6
+test-long: setup ## all other tests that CI runs: PostgreSQL, proxies, Kerberos, Helm, long outages, every page at every width
+	@.ci/ensure zookeeper chromium postgresql pgbouncer alertmanager prometheus nginx kerberos faketime
 	@$(PIP_INSTALL) kerberos || echo "zkdash: its test is skipped, because kerberos can't be built here" >&2
 	@.ci/ensure helm || echo "zkdash: the tests of the Helm chart are skipped" >&2
-	@$(BIN)/python -m tests.support.class_archive
-	$(call RUN_TESTS,$(ARGS))
-
-test-scenarios: setup ## long outages, restarts and handovers of real ensembles, random faults, and every shortcut on every page; CI runs them after `make test`
-	@.ci/ensure zookeeper chromium postgresql faketime
-	@$(BIN)/python -m tests.support.class_archive
-	$(call RUN_TESTS,$(or $(ARGS),tests/scenarios))
+	@$(MAKE) --silent $(WARM)
+	@$(BIN)/pytest -m realtime $(ARGS) $(OR_NO_TESTS)
+	@$(PYTEST) -m 'long and not realtime' $(ARGS) $(OR_NO_TESTS)
 
 test-limits: WORKERS = 2
 test-limits: setup ## real servers that are driven to their limits and slowed down, compared with forecasts and causes
 	@.ci/ensure zookeeper gcc
-	@$(BIN)/python -m tests.support.class_archive
+	@$(MAKE) --silent $(WARM)
 	@$(PYTEST) $(or $(ARGS),tests/limits)
 
 # These only compute, so more processes than processors are no help.
 test-fast: WORKERS = logical
 test-fast: setup ## the tests that need no server, no browser and no patience
-	@$(PYTEST) -m 'not (zookeeper or postgresql or browser or site or slow or realtime)' \
-		--ignore=tests/browser --ignore=tests/integration $(ARGS)
+	@$(PYTEST) -m 'not long and not (main_way or site or slow)' $(ARGS)
+
+# Fills the caches that every process of the tests would fill again: Java's classes, templates, compiled tests.
+$(WARM): $(READY) tests/support/class_archive.py
+	@$(BIN)/python -m tests.support.class_archive
+	@$(BIN)/python -c 'from zkdash.web.core.rendering import compile_templates; compile_templates()'
+	@$(BIN)/pytest --collect-only -m 'not long' >/dev/null || true # the run itself shows what is wrong
+	@touch $@
 
 test-all: PYTEST += --hypothesis-profile=release
-test-all: test test-scenarios test-limits ## also what takes long, before a release: 20 minutes of chaos, all ZooKeeper versions, fuzzing, Lighthouse
+test-all: test test-long test-limits ## also what takes long, before a release: 20 minutes of chaos, all ZooKeeper versions, fuzzing, Lighthouse
 	@$(MAKE) --no-print-directory chaos ARGS="--minutes 20"
 	@OUTAGES=14 SEED=$$(date +%s) $(BIN)/pytest tests/scenarios/test_replicas.py -k fails_during_an_outage
 	@$(MAKE) --no-print-directory test-matrix ARGS=

@@ -8,7 +8,6 @@ import fcntl
 import gc
 import itertools
 import logging
-import math
 import os
 import re
 import shlex
@@ -20,17 +19,18 @@ from collections.abc import AsyncIterator, Callable, Generator, Iterator, Mappin
 from pathlib import Path
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl_credential
 
 from tests.support import class_archive
-from tests.support.deadlines import CORES, patience_s
+from tests.support.deadlines import CORES, SLOW_CALLBACKS, patience_s
 from tests.support.faults import Proxy
 from tests.support.health import troubles
 from tests.support.in_zkdash.schedstat import Account, SlowCallbacks
 from tests.support.networks import Network, skip_without_namespaces
 from tests.support.stores import compile_statements_once, postgresql, store, store_url  # noqa: F401  # fixtures
+from tests.support.suites import pytest_collection_modifyitems, pytest_ignore_collect  # noqa: F401  # hooks
 from tests.support.trees import delete_tree
 from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
@@ -45,53 +45,19 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 class_archive.use()
 compile_statements_once()
 
-# No deadline, because an example can be slow while it waits for a CPU.
-settings.register_profile("zkdash", deadline=None, max_examples=50)
-settings.register_profile("release", deadline=None, max_examples=500)  # make test-all
+# No deadline, because an example can be slow while it waits for a CPU. Only `make test-all` tries new examples in each
+# run: otherwise a change would fail for a rare fault that it has nothing to do with.
+settings.register_profile(
+    "zkdash", deadline=None, max_examples=50, derandomize=True, suppress_health_check=[HealthCheck.too_slow]
+)
+settings.register_profile("release", deadline=None, max_examples=500, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("zkdash")
 
-collect_ignore = ["apps_real", "limits", "scenarios"]
-"""Only `make test-apps`, `make test-limits` and `make test-scenarios` run these."""
+collect_ignore = ["apps_real", "limits"]
+"""Only `make test-apps` and `make test-limits` run these."""
 SUPERUSER = {"zookeeper.DigestAuthenticationProvider.superDigest": make_digest_acl_credential("super", "user")}
 HAS_SCHEDSTAT = Path("/proc/self/schedstat").exists()
 SESSION_ID = re.compile(r"\b0x[0-9a-f]{9,}")
-SERVER_FIXTURES = {"zookeeper", "own_server", "own_ensemble", "tree", "shared_dash"}
-LONG = ("integration", "browser")
-"""Folders with slow test files. These are spread over the first 80% of a run, because tests in the first one mostly
-wait, while the others use the CPU.
-"""
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark tests by what they start: ZooKeeper, PostgreSQL, a browser, the site. Set a deadline for all of them."""
-    hangs = pytest.mark.timeout(10 * patience_s())
-    for item in items:
-        if item.get_closest_marker("timeout") is None:
-            item.add_marker(hangs)
-        if item.get_closest_marker("realtime") is not None and item.config.pluginmanager.hasplugin("rerunfailures"):
-            item.add_marker(pytest.mark.flaky(reruns=2))
-        in_folder = {"integration", "scenarios"}.intersection(item.path.parts)
-        if in_folder or SERVER_FIXTURES.intersection(getattr(item, "fixturenames", ())):
-            item.add_marker("zookeeper")
-        if "browser" in item.path.parts:
-            item.add_marker("browser")
-        if "postgresql" in getattr(item, "fixturenames", ()):
-            item.add_marker("postgresql")
-        if isinstance(item, pytest.Function) and (
-            {"site", "own_site"}.intersection(item.fixturenames) or "running_site" in item.function.__code__.co_names
-        ):
-            item.add_marker("site")
-    groups: dict[str, list[Path]] = defaultdict(list)
-    for path in dict.fromkeys(item.path for item in items):
-        groups[next((name for name in LONG if name in path.parts), "")].append(path)
-    for files in groups.values():
-        files.sort(key=lambda path: -path.stat().st_size)  # so that no long file is left at the end
-    place = {
-        path: (0.8 if folder else 1.0) * number / len(files)
-        for folder, files in groups.items()
-        for number, path in enumerate(files)
-    }
-    items.sort(key=lambda item: place[item.path])
 
 
 def pytest_configure() -> None:
@@ -104,13 +70,6 @@ def pytest_configure() -> None:
     demo.PORTS = demo.PORTS[worker :: int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))]
     gc.disable()
     container.READ_DEADLINE_S = 10.0
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """For `-m realtime`, collect only files with such tests, because collecting all files is slow."""
-    if config.getoption("markexpr") != "realtime" or collection_path.suffix != ".py":
-        return None
-    return "mark.realtime" not in collection_path.read_text() or None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -140,7 +99,8 @@ def pytest_collection_finish() -> None:
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Explain a failure: how to run this test alone, how busy the machine is, and what its processes logged last."""
     report = yield
-    report.user_properties.append(("computed_s", computed_s()))
+    if item.config.getoption("durations") is not None:
+        report.user_properties.append(("computed_s", computed_s()))
     if report.failed:
         load = f"load of {os.cpu_count()} cores: " + " ".join(f"{one:.1f}" for one in os.getloadavg())
         load += f"; tests may use {CORES}" if os.cpu_count() != CORES else ""
@@ -371,17 +331,38 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
 
 
 @pytest.fixture
-async def quick_loop(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[None]:
-    """Fail an async test if anything blocked its event loop for more than 100 ms, not counting waits for a CPU."""
-    gc.freeze()  # a collection would take that long because of all that pytest and earlier tests have created
-    loop = asyncio.get_running_loop()
-    loop.set_debug(True)
-    if HAS_SCHEDSTAT:
-        loop.slow_callback_duration = math.inf  # asyncio would include the time spent waiting
-        monkeypatch.setattr(asyncio.Handle, "_run", asyncio.Handle._run)  # so that the original is restored
-        SlowCallbacks(Account(Path("/proc/self/task"))).watch(loop)
+async def healthy_loop(caplog: pytest.LogCaptureFixture) -> AsyncIterator[None]:
+    """Fail an async test if its event loop logs a bug, such as a forgotten task."""
     with caplog.at_level(logging.WARNING, logger="asyncio"):
         yield
     records = [*caplog.get_records("call"), *caplog.get_records("teardown")]
     found = troubles("\n".join(map(logging.Formatter().format, records)))
     assert not found, "\n".join(found)
+
+
+@pytest.fixture
+async def quick_loop(healthy_loop: None, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Also fail it if anything blocked its event loop for more than 100 ms, not counting waits for a CPU."""
+    assert request.node.get_closest_marker("realtime"), "only a test that runs alone may measure its callbacks"
+    gc.collect()
+    gc.freeze()  # a collection would take that long because of all that pytest and earlier tests have created
+    if HAS_SCHEDSTAT:
+        monkeypatch.setattr(asyncio.Handle, "_run", asyncio.Handle._run)  # so that the original is restored
+        SlowCallbacks(Account(Path("/proc/self/task"))).watch(asyncio.get_running_loop())
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Let each zkdash that a test starts log its slow callbacks, but only if that test runs alone."""
+    if item.get_closest_marker("realtime"):
+        os.environ.update(SLOW_CALLBACKS)
+    else:
+        for name in SLOW_CALLBACKS:
+            os.environ.pop(name, None)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def collect_garbage() -> Iterator[None]:
+    """Collect garbage after each file. A socket that was left open then fails this file, and not a later one."""
+    yield
+    gc.collect()
+    gc.freeze()  # so that the next collection doesn't look at the same objects again

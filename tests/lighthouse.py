@@ -19,6 +19,7 @@ from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 from docs.pictures.scene import LOST, scene
+from tests.support.chromium import CHROMIUM
 from tests.support.http import OUR_FORM, request
 from tests.support.routes import further_pages
 from tests.support.shared import share
@@ -28,7 +29,6 @@ from tests.support.zkdash_process import ZkDashProcess
 VERSION = "12.8.2"
 FOLDER = Path(".tools/lighthouse")
 PROGRAM = FOLDER / "node_modules" / ".bin" / "lighthouse"
-CHROMIUM = "/usr/bin/chromium"
 WANTED = {"performance": 95, "accessibility": 100, "best-practices": 100}
 SETTLED_S = 20.0
 PAGES = (

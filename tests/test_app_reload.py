@@ -65,6 +65,15 @@ async def test_an_unexpected_error_is_logged_and_shown_without_its_text(caplog: 
     assert await reload(CONFIG) == ""
 
 
+async def test_reload_reaches_access_alerts_rules_and_clusters() -> None:
+    reload = Reloading()
+    assert await reload(CONFIG) == ""
+    reload.app.access.reload.assert_called_once_with(CONFIG.access)
+    reload.app.alerts.reload.assert_called_once_with(CONFIG.alerts)
+    reload.app.rules.reload.assert_called_once_with(CONFIG.rules)
+    reload.clusters.apply.assert_called_once_with(CONFIG.clusters)
+
+
 async def test_error_while_applying_is_shown_until_a_reload_succeeds() -> None:
     reload = Reloading()
     reload.clusters.apply.side_effect = OSError("no more files")

@@ -13,6 +13,7 @@ import pytest
 from zkdash.app import WATCHDOG_S, ZkDashApplication
 
 
+@pytest.mark.long
 def test_only_a_blocked_event_loop_ends_the_process(monkeypatch: pytest.MonkeyPatch) -> None:
     app: Any = SimpleNamespace(LastOnTick60=time.time(), WatchdogThreshold=9 * WATCHDOG_S)
     checks = []

@@ -21,4 +21,4 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: ${{ matrix.python }}
-      - run: make test test-scenarios PYTHON=python
+      - run: make test test-long PYTHON=python

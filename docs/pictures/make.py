@@ -11,6 +11,7 @@ from pathlib import Path
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from docs.pictures.scene import LOST, SUSPENDED, Scene, scene
+from tests.support.chromium import CHROMIUM
 
 FOLDER = Path(__file__).parent
 SETTLED_S = 75.0
@@ -18,7 +19,7 @@ SETTLED_S = 75.0
 
 def main() -> None:
     with scene() as running, sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path="/usr/bin/chromium", args=["--no-sandbox"])
+        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
         time.sleep(SETTLED_S)
         take_overview(browser, running)
         take_tour(browser, running.url)

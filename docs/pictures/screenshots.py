@@ -15,6 +15,7 @@ from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_play
 
 from docs.pictures.scene import LOST, PASSWORD, Scene, scene
 from docs.pictures.shots import KAFKA, SHOTS, Shot
+from tests.support.chromium import CHROMIUM
 
 WIDTHS = {360: 780, 1280: 900, 2560: 1440}
 SETTLED_S = 20.0
@@ -33,7 +34,7 @@ def main() -> None:
     options.into.mkdir(parents=True, exist_ok=True)
     chosen = {name: shot for name, shot in SHOTS.items() if options.only in name}
     with scene() as running, sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path="/usr/bin/chromium", args=["--no-sandbox"])
+        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
         time.sleep(SETTLED_S)
         running.trouble()
         time.sleep(TROUBLE_S)

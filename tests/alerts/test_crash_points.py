@@ -17,7 +17,7 @@ from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
 from zkdash.zookeeper.states import Cause
 
-pytestmark = pytest.mark.slow  # each test starts a process
+pytestmark = pytest.mark.long  # each test starts a process
 
 BEFORE_COMMIT = ("transition-seen", "before-commit")
 AFTER_COMMIT = (

@@ -143,7 +143,7 @@ async def test_message_says_what_the_configuration_says_about_the_cluster(
     assert "Owner" not in others["text"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @ONE_ENGINE
 async def test_slow_receiver_does_not_delay_others(store: Store, clock: Clock, there: Receiver) -> None:
     never = asyncio.Event()

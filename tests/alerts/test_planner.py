@@ -92,7 +92,7 @@ def test_outage_saved_long_after_its_end_is_reported_once(
     assert story.at(HOUR).kinds == [(60, kind) for kind in kinds]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("spread_s", [0, 0.9])
 def test_200_clusters_lost_in_the_same_second_cause_few_messages(spread_s: float) -> None:
     story = Story()

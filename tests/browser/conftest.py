@@ -6,12 +6,12 @@ import asyncio
 import contextlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from pathlib import Path
 from typing import Any
 from urllib.parse import urljoin
 
 import pytest
 from kazoo.security import make_digest_acl
+from playwright import async_api
 from playwright.sync_api import (
     Browser,
     BrowserContext,
@@ -24,6 +24,7 @@ from playwright.sync_api import (
 )
 
 from tests.conftest import Tree, kazoo_client
+from tests.support.chromium import HEADLESS_CHROMIUM
 from tests.support.config import QUIET
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
 from tests.support.faults import Proxy
@@ -31,9 +32,6 @@ from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port, sample_data
 
-CHROMIUM = "/usr/bin/chromium"
-SHELL = "/usr/bin/chromium-headless-shell"
-"""Chromium's headless shell, which is half the work for the machine."""
 ARGUMENTS = ["--no-sandbox", "--js-flags=--no-opt --no-maglev"]
 """Scripts aren't optimized, because that takes longer than running them in a test."""
 USUAL: ViewportSize = {"width": 1280, "height": 720}
@@ -54,9 +52,7 @@ OpenPage = Callable[..., Page]
 def chromium() -> Iterator[tuple[Browser, asyncio.AbstractEventLoop]]:
     """The Chromium for all files, with playwright's event loop."""
     with sync_playwright() as playwright:
-        browser_process = playwright.chromium.launch(
-            executable_path=SHELL if Path(SHELL).exists() else CHROMIUM, args=ARGUMENTS
-        )
+        browser_process = playwright.chromium.launch(executable_path=HEADLESS_CHROMIUM, args=ARGUMENTS)
         loop = asyncio.get_running_loop()
         yield browser_process, loop
         asyncio._set_running_loop(loop)
@@ -66,11 +62,17 @@ def chromium() -> Iterator[tuple[Browser, asyncio.AbstractEventLoop]]:
 @pytest.fixture(scope="module")
 def browser(chromium: tuple[Browser, asyncio.AbstractEventLoop]) -> Iterator[Browser]:
     """Chromium for a file's tests. Only these see playwright's loop: async tests of other files run their own."""
-    expect.set_options(timeout=1000 * patience_s())
     one, loop = chromium
     asyncio._set_running_loop(loop)
     yield one
     asyncio._set_running_loop(None)
+
+
+@pytest.fixture(autouse=True)
+def patient_expectations() -> None:
+    """Let `expect` wait as long as the load of the machine requires now, in both of playwright's APIs."""
+    for any_expect in (expect, async_api.expect):
+        any_expect.set_options(timeout=1000 * patience_s())
 
 
 class Tab:

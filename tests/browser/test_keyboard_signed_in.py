@@ -64,6 +64,7 @@ def sign_in(page: Page, password: str) -> None:
     page.keyboard.press("Enter")
 
 
+@pytest.mark.main_way
 def test_sign_in_a_wrong_password_and_sign_out(guarded: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(viewport={"width": 360, "height": 800})
     page.goto(guarded.url("/timeline?range=24h"))

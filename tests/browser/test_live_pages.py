@@ -118,6 +118,7 @@ def test_without_a_websocket_it_says_so_and_polls(live_site: ZkDashProcess, link
     assert never_reloaded(page)
 
 
+@pytest.mark.main_way
 def test_pages_miss_nothing_while_zkdash_is_frozen_or_restarted(
     unprobed_site: ZkDashProcess, link: Proxy, page: Page
 ) -> None:

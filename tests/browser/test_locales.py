@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.browser.conftest import CHROMIUM, OpenPage
+from tests.browser.conftest import OpenPage
+from tests.support.chromium import CHROMIUM
 from tests.support.deadlines import patience_s
 from tests.support.zkdash_process import ZkDashProcess
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.support.axe import violations
@@ -26,6 +27,7 @@ def test_search_box_works_before_the_page_has_loaded(site: ZkDashProcess, page: 
     held[0].continue_()
 
 
+@pytest.mark.main_way
 def test_search_box_finds_a_cluster_and_its_znodes_by_a_few_letters(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/timeline"))
     page.keyboard.press("Control+k")

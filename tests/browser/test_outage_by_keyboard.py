@@ -9,7 +9,8 @@ from pathlib import Path
 
 from playwright.async_api import Page, async_playwright, expect
 
-from tests.browser.conftest import ARGUMENTS, CHROMIUM
+from tests.browser.conftest import ARGUMENTS
+from tests.support.chromium import HEADLESS_CHROMIUM
 from tests.support.ensembles import serving
 from tests.support.site import Site, running_site
 from tests.support.until import until
@@ -24,7 +25,7 @@ async def opened(tmp_path: Path) -> AsyncIterator[tuple[Site, Page]]:
         site["b"].drop()
         site["b"].time_out()
         await until(lambda: bool(site.bus.alerts.current("b").groups))
-        browser = await playwright.chromium.launch(executable_path=CHROMIUM, args=ARGUMENTS)
+        browser = await playwright.chromium.launch(executable_path=HEADLESS_CHROMIUM, args=ARGUMENTS)
         page = await browser.new_page()
         await page.goto(str(site.client.make_url("/")))
         await expect(page.locator("#live")).to_have_attribute("data-state", "live")
@@ -36,6 +37,7 @@ async def test_keys_silence_acknowledge_and_copy_the_selected_row(tmp_path: Path
     async with opened(tmp_path) as (site, page):
         await page.keyboard.press("j")
         await expect(page.locator("#cluster-b .cluster__name a")).to_be_focused()
+        await page.evaluate("delete Navigator.prototype.clipboard")  # as on a site without HTTPS
         await page.keyboard.press("y")
         await expect(page.locator("#announcer")).to_have_text("Link copied")
         await page.keyboard.press("s")

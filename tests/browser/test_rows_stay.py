@@ -6,7 +6,8 @@ from pathlib import Path
 
 from playwright.async_api import async_playwright, expect
 
-from tests.browser.conftest import ARGUMENTS, CHROMIUM
+from tests.browser.conftest import ARGUMENTS
+from tests.support.chromium import HEADLESS_CHROMIUM
 from tests.support.site import running_site
 
 ROWS = "rows => rows.map(row => row.id)"
@@ -14,7 +15,7 @@ ROWS = "rows => rows.map(row => row.id)"
 
 async def test_a_lost_cluster_moves_no_row_under_the_pointer(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a", "b", "c") as site, async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=CHROMIUM, args=ARGUMENTS)
+        browser = await playwright.chromium.launch(executable_path=HEADLESS_CHROMIUM, args=ARGUMENTS)
         page = await browser.new_page()
         await page.goto(str(site.client.make_url("/")))
         await expect(page.locator("#live")).to_have_attribute("data-state", "live")

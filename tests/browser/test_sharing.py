@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.axe import violations
@@ -29,6 +30,7 @@ def shows_exact_times(page: Page) -> None:
     expect(page.locator("#tip")).to_be_hidden()
 
 
+@pytest.mark.main_way
 def test_shared_view_is_live_and_has_exact_times_but_no_links(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url(share(site, "/clusters/prod")))
     expect(page.locator("#live")).to_have_attribute("data-state", "live")

@@ -61,6 +61,7 @@ def test_tree_is_a_single_tab_stop_and_navigated_by_keys(tree: Locator, page: Pa
     expect(focused(tree)).to_have_attribute("aria-expanded", "false")
 
 
+@pytest.mark.main_way
 def test_enter_opens_a_znode_without_reloading_the_page(tree: Locator, page: Page) -> None:
     page.evaluate("window.neverReloaded = true")
     page.keyboard.type("clusterprops")

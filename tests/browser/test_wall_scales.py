@@ -6,7 +6,8 @@ from pathlib import Path
 
 from playwright.async_api import async_playwright, expect
 
-from tests.browser.conftest import ARGUMENTS, CHROMIUM
+from tests.browser.conftest import ARGUMENTS
+from tests.support.chromium import HEADLESS_CHROMIUM
 from tests.support.site import running_site
 
 BROKEN = """names => names.filter(name => {
@@ -17,7 +18,7 @@ BROKEN = """names => names.filter(name => {
 async def test_names_of_groups_stay_in_one_line_on_a_4k_screen(tmp_path: Path) -> None:
     names = [f"{system}-{number}" for system in ("clickhouse", "kafka") for number in range(60)]
     async with running_site(tmp_path, *names) as site, async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=CHROMIUM, args=ARGUMENTS)
+        browser = await playwright.chromium.launch(executable_path=HEADLESS_CHROMIUM, args=ARGUMENTS)
         page = await browser.new_page(viewport={"width": 3840, "height": 2160})
         await page.goto(str(site.client.make_url("/?view=wall")))
         groups = page.locator("[data-density=marks] .group__name")

@@ -29,6 +29,7 @@ def client(tree: Tree) -> Iterator[KazooClient]:
         yield client_of_tree
 
 
+@pytest.mark.main_way
 def test_tree_and_table_show_created_and_deleted_children(
     shared_dash: ZkDashProcess, client: KazooClient, page: Page, app: str
 ) -> None:

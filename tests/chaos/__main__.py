@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import random
 import sys
 import tempfile
@@ -12,6 +13,7 @@ from tests.chaos.account import Account
 from tests.chaos.checker import problems
 from tests.chaos.schedule import Kind, schedule
 from tests.chaos.world import World
+from tests.support.deadlines import SLOW_CALLBACKS
 
 
 def main() -> int:
@@ -21,6 +23,7 @@ def main() -> int:
     kinds = [kind.name.lower() for kind in Kind]
     parser.add_argument("--without", nargs="*", default=[], choices=kinds, help="faults that are not to happen")
     options = parser.parse_args()
+    os.environ.update(SLOW_CALLBACKS)
     print(f"again with: python -m tests.chaos --seed {options.seed} --minutes {options.minutes:g}", flush=True)
     without = {Kind[name.upper()] for name in options.without}
     with (

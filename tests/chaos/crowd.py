@@ -75,10 +75,16 @@ class Crowd:
         after = max(0, self._last_id() - dice.randrange(20))
         leaves, ids = time.monotonic() + dice.uniform(0.2, 4.0), list[int]()
         url = f"ws://{self._address}/api/v1/events/stream?after={after}"
+
+        def stays_until() -> float:
+            """Stay longer while events are missing, because a busy machine delays them."""
+            is_behind = max([after, *ids]) < self._last_id()
+            return leaves + ANSWERS_S if is_behind else leaves
+
         async with session.ws_connect(url, timeout=CLOSES) as stream:
             began = time.monotonic()
             with contextlib.suppress(TimeoutError):
-                while (left := leaves - time.monotonic()) > 0:
+                while (left := stays_until() - time.monotonic()) > 0:
                     message = await stream.receive(timeout=left)
                     if message.type is not aiohttp.WSMsgType.TEXT:
                         break

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
+import os
 import re
 import subprocess
 import sys
@@ -21,7 +22,7 @@ from kazoo.client import KazooClient
 
 from tests.chaos.attackers import USER, missing
 from tests.chaos.machine import Lateness
-from tests.support.deadlines import patience_s
+from tests.support.deadlines import SLOW_CALLBACKS, patience_s
 from tests.support.http import OUR_FORM, Answer, request
 from tests.support.zkdash_process import REPO, ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
@@ -173,6 +174,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.chaos.hostile", description=__doc__)
     parser.add_argument("--minutes", type=float, default=10.0)
     options = parser.parse_args()
+    os.environ.update(SLOW_CALLBACKS)
     with tempfile.TemporaryDirectory(prefix="zkdash-hostile-") as folder:
         found = attack(Path(folder), 60 * options.minutes, say=lambda line: print(line, flush=True))
     print("\n".join(found) or "its clusters were watched as before", flush=True)

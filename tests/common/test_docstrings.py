@@ -14,6 +14,7 @@ print(SCHEMAS[alerts.NotificationJson.named_schema()])
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("code", [HELP, FIELDS])
 def test_texts_are_the_same_without_docstrings(code: str) -> None:
     usual, without = (

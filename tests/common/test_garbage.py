@@ -73,7 +73,7 @@ def test_new_garbage_is_found(house: House) -> None:
     assert ring() is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("what", ["objects", "memory"])
 def test_full_collection_runs_after_large_growth(house: House, what: str) -> None:
     house.settle()
@@ -92,7 +92,7 @@ def test_full_collection_runs_after_large_growth(house: House, what: str) -> Non
     del grown
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_full_collection_sets_the_new_baseline(house: House) -> None:
     house.settle()
     house.bytes = 130

@@ -25,6 +25,7 @@ def test_result_is_returned_from_another_process() -> None:
     assert run_limited(os.getpid) != os.getpid()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("function", "arguments"),
     [
@@ -44,7 +45,9 @@ def test_function_that_fails_does_not_affect_the_next_one(function: object, argu
         assert list(threads.map(lambda number: run_limited(abs, number), range(-99, 0))) == list(range(99, 0, -1))
 
 
-async def test_endless_function_ends_and_leaves_the_event_loop_alone() -> None:
+@pytest.mark.long
+async def test_endless_function_ends_and_leaves_the_event_loop_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(worker, "SECONDS", 2)
     began = time.process_time()
     with pytest.raises(Failed) as failure:
         await on_worker_thread(run_limited, compute_forever)

@@ -35,15 +35,14 @@ def without(warnings: tuple[str, ...]) -> list[str]:
 
 
 @pytest.mark.parametrize("option", OPTIONS)
-@pytest.mark.parametrize(
-    "written", ["{}  # why", "{} #why", "{}  ; why it is so", '"{}"', "'{}'", "“{}”", '"{}"  # why', "{}\xa0", " {} "]
-)
-def test_comments_and_quotes_never_change_a_value(option: Option, written: str) -> None:
-    text, advice = cleaned(written.format(option.default), option.reads_as)
-    expected = option.parse(option.default)
-    if option.key == "fields" and written == "{} #why":
-        expected += ("#why",)  # it may be a name, so it's masked
-    assert (option.parse(text), advice) == (expected, "")
+def test_comments_and_quotes_never_change_a_value(option: Option) -> None:
+    forms = ["{}  # why", "{} #why", "{}  ; why it is so", '"{}"', "'{}'", "“{}”", '"{}"  # why', "{}\xa0", " {} "]
+    for written in forms:
+        text, advice = cleaned(written.format(option.default), option.reads_as)
+        expected = option.parse(option.default)
+        if option.key == "fields" and written == "{} #why":
+            expected += ("#why",)  # it may be a name, so it's masked
+        assert (option.parse(text), advice) == (expected, ""), written
 
 
 @pytest.mark.parametrize(

@@ -192,7 +192,7 @@ def ask(kubernetes: Kubernetes) -> bool:
     return asyncio.run(kubernetes.ask())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_clusters_are_kept_if_the_answer_is_invalid(reading: Reading) -> None:
     invalid: list[tuple[int, bytes | None, str]] = [
         (403, None, "HTTP 403: services is forbidden"),

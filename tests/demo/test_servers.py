@@ -23,6 +23,7 @@ from zkdash.demo.servers import find_zookeeper
 pytestmark = pytest.mark.zookeeper
 
 
+@pytest.mark.main_way
 def test_killed_server_restarts_on_its_port_with_its_data(own_server: ZooKeeperServer) -> None:
     client = KazooClient(own_server.address, timeout=10)
     client.start()
@@ -37,6 +38,7 @@ def test_killed_server_restarts_on_its_port_with_its_data(own_server: ZooKeeperS
     assert own_server.zxid() >= zxid
 
 
+@pytest.mark.main_way
 def test_frozen_server_is_silent_until_thawed_and_can_be_stopped_normally(own_server: ZooKeeperServer) -> None:
     own_server.freeze()
     assert own_server.four_letter("srvr", timeout_s=0.3) == ""

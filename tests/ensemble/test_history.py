@@ -282,7 +282,7 @@ async def test_unknown_metric_and_invalid_range_are_reported(store: Store, clock
         assert (await there.history.series("nobody", None, ["up"], 0, 5)).series == {}
 
 
-@pytest.mark.slow
+@pytest.mark.realtime
 @pytest.mark.usefixtures("quick_loop")
 async def test_writing_many_samples_does_not_block_the_event_loop(store: Store, clock: Clock) -> None:
     async with room(store, clock) as there:

@@ -31,7 +31,7 @@ from zkdash.ensemble.verdict import Health, Verdict, judge
 from zkdash.zookeeper.admin import Command, CommandError, CommandFailure, CommandTarget, FailureReason, Transport
 from zkdash.zookeeper.admin.commands import ProbeClient
 
-pytestmark = pytest.mark.usefixtures("quick_loop")
+pytestmark = pytest.mark.usefixtures("healthy_loop")
 
 NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
 
@@ -44,7 +44,7 @@ def cluster(*ports: int, name: str = "c", admin: tuple[str, ...] = (), host: str
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("talk", "trouble"),
     [
@@ -185,7 +185,7 @@ def admin_server(**answers: object) -> Conversation:
     return talk
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_one_connection_to_an_admin_server_serves_many_probes() -> None:
     monitor = {"server_state": "leader", "version": "3.9.2", "uptime": 5, "watch_count": 7, "quorum_size": 1}
     async with scripted_server(word(SRVR)) as server, scripted_server(admin_server(monitor=monitor)) as admin:
@@ -198,7 +198,7 @@ async def test_one_connection_to_an_admin_server_serves_many_probes() -> None:
             assert admin.connections <= 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_probes_by_admin_server_write_no_lines_to_the_servers_log(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(probe, "CLIENT_PORT_S", patience_s())
     stats = {"server_stats": {"server_state": "leader", "last_processed_zxid": 5}, "version": "3.9.2"}
@@ -392,6 +392,7 @@ async def test_clusters_that_are_paths_of_one_ensemble_are_probed_once() -> None
             assert probing.service.latest("kafka") is None
 
 
+@pytest.mark.long
 async def test_changes_of_a_healthy_ensemble_are_noticed_between_full_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     judged = 0
 

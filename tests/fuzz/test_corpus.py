@@ -34,7 +34,7 @@ def test_stored_fuzz_inputs_are_handled(path: Path) -> None:
     TARGETS[path.parent.name](path.read_bytes())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", WITHOUT_TESTS_OF_THEIR_OWN)
 @settings(max_examples=40, deadline=None)
 @given(data=st.data())

@@ -7,6 +7,8 @@ from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+import pytest
+
 from tests.conftest import Tree
 from tests.support.forked import run_zkdash
 from tests.support.html import Page
@@ -18,6 +20,7 @@ from zkdash.config.clusters import ClusterConfig
 from zkdash.config.web import WebConfig
 
 
+@pytest.mark.main_way
 def test_cluster_is_tested_and_added_to_the_file(tree: Tree, tmp_path: Path) -> None:
     tree.make("/a")
     file = tmp_path / "zkdash.conf"
@@ -62,6 +65,7 @@ def test_port_of_an_http_server_is_answered_with_the_usual_port() -> None:
     assert "nc -vz" not in text
 
 
+@pytest.mark.main_way
 def test_missing_path_is_reported_as_a_problem(tree: Tree) -> None:
     done = run_zkdash("add", f"prod={tree.server.address}/nothing/here")
     assert "/nothing/here doesn't exist in this cluster. zkdash never creates it: check the path." in done.stdout

@@ -92,6 +92,7 @@ def test_page_and_api_agree_on_each_system(site: ZkDashProcess, name: str, kind:
     assert all(problem["text"] in text for problem in details["problems"])
 
 
+@pytest.mark.main_way
 def test_a_dead_broker_and_what_it_took_offline_are_on_the_page(site: ZkDashProcess) -> None:
     text = page(site, "/clusters/kafka-broker-down/apps/kafka")
     assert "2 of 3 brokers, 1 partition offline" in text
@@ -114,6 +115,7 @@ def test_page_of_a_znode_says_what_it_means_to_its_application(site: ZkDashProce
     assert "Kafka" not in page(site, "/clusters/kafka/znodes/")
 
 
+@pytest.mark.main_way
 def test_lock_shows_its_holder_and_waiting_clients_with_addresses(site: ZkDashProcess) -> None:
     text = page(site, "/clusters/curator/apps/locks?path=/curator/locks/nightly-export")
     assert "worker-1@10.0.0.1 has held this lock for" in text
@@ -124,6 +126,7 @@ def test_lock_shows_its_holder_and_waiting_clients_with_addresses(site: ZkDashPr
     assert [entry["data"][:8] for entry in lock["entries"]] == ["worker-1", "worker-2", "worker-3", "worker-4"]
 
 
+@pytest.mark.main_way
 def test_new_holder_of_a_lock_is_shown_immediately(site: ZkDashProcess, clients: Sessions) -> None:
     """An open page's websocket keeps the application up to date."""
     lock = f"{ROOT}/kazoo/kazoo/lock/deploy"

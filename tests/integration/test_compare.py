@@ -6,6 +6,7 @@ import json
 from typing import Any
 from urllib.parse import urlencode
 
+import pytest
 from kazoo.security import make_acl, make_digest_acl
 
 from tests.conftest import Tree
@@ -22,6 +23,7 @@ def compare(dash: ZkDashProcess, tree: Tree, **query: object) -> tuple[dict[str,
     return {one["path"]: one for one in found}, end["end"]
 
 
+@pytest.mark.main_way
 def test_added_removed_and_changed_znodes_are_found(shared_dash: ZkDashProcess, tree: Tree) -> None:
     for side, value in (("a", b"1\n"), ("b", b"2\n")):
         tree.make(f"/{side}/same", b"x")
@@ -58,6 +60,7 @@ def test_access_lists_are_compared_unless_ignored(shared_dash: ZkDashProcess, tr
     assert compare(shared_dash, tree, acl=0)[0] == {}
 
 
+@pytest.mark.main_way
 def test_unreadable_znodes_are_unknown_and_not_removed(shared_dash: ZkDashProcess, tree: Tree) -> None:
     tree.client.add_auth("digest", "ada:right")
     for side in "ab":

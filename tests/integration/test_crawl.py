@@ -68,6 +68,7 @@ def forest(tree_of_file: Tree) -> set[str]:
     return grow(tree_of_file, 30, 70, b"value")
 
 
+@pytest.mark.main_way
 @BY
 @DATA
 async def test_every_znode_is_read_once_parents_first_and_nothing_is_written(
@@ -96,6 +97,7 @@ async def test_every_znode_is_read_once_parents_first_and_nothing_is_written(
         assert (last.total, last.left_s) == (len(made), 0.0)
 
 
+@pytest.mark.main_way
 @BY
 @DATA
 async def test_unreadable_znodes_are_reported_and_the_rest_read(tree: Tree, way: str, data: bool) -> None:

@@ -53,6 +53,7 @@ def sasl_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZooKeeperS
         yield server
 
 
+@pytest.mark.main_way
 def test_cluster_is_lost_while_sasl_credentials_are_rejected_or_missing(
     sasl_server: ZooKeeperServer, zkdash: MakeProcess
 ) -> None:

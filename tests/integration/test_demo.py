@@ -100,11 +100,12 @@ def test_small_demo_has_all_clusters_on_one_server(demo: tuple[subprocess.Popen[
     assert znode(port, "orders", "/controller_epoch")["data"] == "7"
     assert znode(port, "search", "/aliases.json")["data"] == "{}"
     assert [child.name() for child in psutil.Process(process.pid).children(recursive=True)].count("java") == 1
-    (output.parent / "outages").touch()
-    block_until(lambda: "all clusters: their only server is killed" in output.read_text(), "the first outage")
-    block_until(lambda: "CONNECTED" not in states(port).values(), "all clusters to be lost")
-    (output.parent / "outages").unlink()
-    block_until(lambda: states(port) == STATES, "the recovery")
+    for harm in ("killed", "frozen"):
+        (output.parent / "outages").touch()
+        block_until(lambda harm=harm: f"their only server is {harm}" in output.read_text(), "the outage")
+        block_until(lambda: "CONNECTED" not in states(port).values(), "all clusters to be lost")
+        (output.parent / "outages").unlink()
+        block_until(lambda: states(port) == STATES, "the recovery")
     assert_ends_without_a_trace(demo, signal.SIGINT)
 
 

@@ -9,6 +9,7 @@ import os
 import zipfile
 from pathlib import Path
 
+import pytest
 from kazoo.security import make_digest_acl
 
 from tests.conftest import Tree
@@ -31,6 +32,7 @@ def fill(tree: Tree) -> None:
     tree.client.set_acls(f"{tree.root}/secret", [make_digest_acl("ada", "right", all=True)])
 
 
+@pytest.mark.main_way
 def test_command_line_export_masks_secrets_by_default(tree: Tree) -> None:
     tree.make("/app", b"host=h\npassword=sesame\n")
     masked = run_zkdash("export", f"prod:{tree.root}", f"prod={tree.server.address}")

@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+import pytest
+
 from tests.support.deadlines import patience_s
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import Ensemble
@@ -49,6 +51,7 @@ def lost_sessions(dash: ZkDashProcess, number: int) -> list[dict[str, Any]]:
     return dash.wait_for(lost, patience_s(), "the loss")
 
 
+@pytest.mark.main_way
 def test_lost_clients_are_listed_with_their_znodes_even_after_a_restart(
     own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess]
 ) -> None:

@@ -61,6 +61,7 @@ async def test_one_request_returns_data_children_and_individual_errors(tree: Tre
             assert (await client.get_async(f"{root}/a")) == (value, stat)
 
 
+@pytest.mark.main_way
 async def test_bulk_reads_are_the_same_without_multiread(tree: Tree) -> None:
     tree.make("/a", b"value")
     tree.make("/a/ä", None)

@@ -57,7 +57,8 @@ def planted(own_server: ZooKeeperServer) -> ZooKeeperServer:
     return own_server
 
 
-@pytest.mark.usefixtures("quick_loop")
+@pytest.mark.main_way
+@pytest.mark.usefixtures("healthy_loop")
 async def test_every_write_of_kazoo_is_refused_before_it_reaches_the_server(
     planted: ZooKeeperServer,
 ) -> None:

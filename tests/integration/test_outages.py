@@ -137,6 +137,7 @@ def test_an_outage_of_two_paths_of_one_ensemble_is_one_incident(
         ]
 
 
+@pytest.mark.main_way
 def test_short_outage_does_not_end_the_session(
     own_server: ZooKeeperServer, proxy: MakeProxy, zkdash: MakeProcess
 ) -> None:

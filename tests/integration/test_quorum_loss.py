@@ -12,6 +12,7 @@ from tests.support.zookeeper import Ensemble
 pytestmark = pytest.mark.zookeeper
 
 
+@pytest.mark.main_way
 def test_lost_quorum_is_a_critical_incident(own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess]) -> None:
     dash = zkdash(f"c={own_ensemble.hosts}", config="[zookeeper]\nadmin = off\n").start()
     dash.wait_for(lambda: dash.cluster("c")["health"] == "healthy", 60, "a healthy cluster")

@@ -88,6 +88,7 @@ def until_changes(dash: ZkDashProcess, number: int, query: str = "") -> list[dic
     return list(reversed(found))
 
 
+@pytest.mark.main_way
 def test_each_change_has_its_writer_and_the_values_before_and_after(dash: ZkDashProcess, client: KazooClient) -> None:
     me = f"0x{client.client_id[0]:x}"
     steps = (
@@ -139,6 +140,7 @@ def test_page_says_that_servers_are_too_old(zookeeper: ZooKeeperServer, records:
     block_until(lambda: text in dash.get("/clusters/prod/changes").text, text)
 
 
+@pytest.mark.main_way
 def test_changes_during_downtime_are_found_and_the_gap_is_shown(dash: ZkDashProcess, client: KazooClient) -> None:
     client.create("/config/kept", b"1")
     until_changes(dash, 1)

@@ -6,6 +6,8 @@ import contextlib
 import sqlite3
 from collections.abc import Callable
 
+import pytest
+
 from tests.conftest import Tree
 from tests.support.deadlines import patience_s
 from tests.support.html import Page
@@ -19,6 +21,7 @@ def names(dash: ZkDashProcess) -> list[str]:
     return [one["name"] for one in dash.api("/clusters")["clusters"]]
 
 
+@pytest.mark.main_way
 def test_clusters_are_added_changed_and_removed_without_touching_the_others(
     tree: Tree, own_server: ZooKeeperServer, zkdash: MakeProcess
 ) -> None:

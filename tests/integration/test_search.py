@@ -48,6 +48,7 @@ def searched(dash: ZkDashProcess, **query: str) -> Page:
     return dash.wait_for(done, 0, f"the results of {url}")
 
 
+@pytest.mark.main_way
 def test_search_finds_by_name_data_owner_and_size(shared_dash: ZkDashProcess, tree: Tree) -> None:
     tree.make("/brokers/ids/1", b'{"host": "kafka1"}')
     tree.make("/brokers/ids/2", b"x" * 5000)

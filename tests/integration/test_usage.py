@@ -17,6 +17,7 @@ from tests.support.zkdash_process import ZkDashProcess
 from zkdash.access.permissions import Role
 
 
+@pytest.mark.main_way
 def test_usage_counts_a_subtree(shared_dash: ZkDashProcess, tree: Tree) -> None:
     tree.client.add_auth("digest", "ada:right")
     tree.make("/big/<b>", b"x" * 1_000_000)

@@ -67,6 +67,7 @@ def watches_on(tree: Tree) -> int:
     return sum(sessions.count("\n") for path, sessions in watched if path.startswith(tree.root))
 
 
+@pytest.mark.main_way
 async def test_watch_reports_creation_changes_and_deletion(tree: Tree, client: ReadOnlyClient) -> None:
     path, kazoo = f"{tree.root}/a", tree.client
     zxid = tree.server.zxid()
@@ -102,6 +103,7 @@ async def test_read_after_the_last_change_returns_current_data(tree: Tree, clien
         await writing
 
 
+@pytest.mark.main_way
 @pytest.mark.usefixtures("modern")
 async def test_subtree_needs_only_one_watch(tree: Tree, client: ReadOnlyClient) -> None:
     root = tree.root
@@ -144,6 +146,7 @@ async def test_ten_viewers_of_one_znode_share_one_watch(tree: Tree, client: Read
     assert not client.watches._listeners
 
 
+@pytest.mark.main_way
 @pytest.mark.usefixtures("modern")
 async def test_znode_and_subtree_can_be_watched_together(tree: Tree, client: ReadOnlyClient) -> None:
     root = tree.root

@@ -36,6 +36,7 @@ def dash(link: Proxy, zkdash: MakeProcess) -> ZkDashProcess:
     return process
 
 
+@pytest.mark.main_way
 @pytest.mark.parametrize("path", ["/live?page=/", "/api/v1/events/stream"])
 @pytest.mark.parametrize(
     "origin", ["https://evil.example", "http://127.0.0.1:1", "null", "http://localhost.evil.example"]

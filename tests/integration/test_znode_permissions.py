@@ -202,6 +202,7 @@ async def test_search_does_not_match_masked_values(site: Site) -> None:
     assert "/apps/shop" not in await hits(site, larger=f"{size - 1}B", smaller=f"{size + 1}B", root="/apps/shop")
 
 
+@pytest.mark.main_way
 async def test_unmasking_requires_a_request_and_is_audited(site: Site) -> None:
     site.bus.access.person = may(grant(Role.VIEWER, unmask=True))
     page = await site.text("/clusters/prod/znodes/apps/shop")
@@ -264,6 +265,7 @@ DENIED = may(grant(Role.ADMIN), grant(None, "/apps/zqvault", "/other"))
 ONLY_SHOP = may(grant(Role.VIEWER, "/apps/shop"))
 
 
+@pytest.mark.main_way
 @pytest.mark.parametrize("person", [DENIED, ONLY_SHOP])
 async def test_no_response_reveals_a_denied_znode(site: Site, person: Person) -> None:
     site.bus.access.person = person

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from kazoo.client import KazooClient
 from kazoo.protocol.serialization import Create
 from kazoo.security import OPEN_ACL_UNSAFE
@@ -30,6 +31,7 @@ def names(answer: dict[str, Any]) -> list[str]:
     return [child["name"] for child in answer["children"]]
 
 
+@pytest.mark.main_way
 def test_children_are_filtered_and_sorted_by_the_api(shared_dash: ZkDashProcess, tree: Tree) -> None:
     for name, size in (("b-1", 5), ("b-2", 50), ("a", 500), ("B-3", 1)):
         tree.make(f"/{name}", bytes(size))

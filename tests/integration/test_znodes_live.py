@@ -97,6 +97,7 @@ async def until_watches(server: ZooKeeperServer, number: int) -> None:
     await asyncio.to_thread(block_until, lambda: watches(server) == number, f"{number} watches")
 
 
+@pytest.mark.main_way
 async def test_changed_data_is_shown_with_a_diff(dash: ZkDashProcess, client: KazooClient) -> None:
     async with looking(dash, "/a") as viewer:
         await viewer.see("node-part", "replicas")
@@ -156,6 +157,7 @@ async def test_deleted_znode_is_marked_and_its_data_stays_visible(dash: ZkDashPr
         await viewer.see("node-part", "again")
 
 
+@pytest.mark.main_way
 async def test_viewers_share_a_watch_that_ends_with_the_last_one(
     dash: ZkDashProcess, client: KazooClient, own_server: ZooKeeperServer
 ) -> None:

@@ -18,6 +18,8 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 PAGES = {f"docs/{page.name}" for page in (ROOT / "docs").glob("*.md")}
 INPUTS = ("pyproject.toml", "hatch_build.py", "package.json", "package-lock.json")
@@ -139,7 +141,6 @@ def test_build_without_npm_downloads_node_only_if_assets_are_missing(
     assert asking.dependencies() == []
 
 
-@pytest.mark.slow
 def test_wrong_checksum_stops_the_build_with_one_line(tree: Path) -> None:
     name, lock = "htmx.org", locked()
     packages = {key: lock[key] for key in ("", f"node_modules/{name}")}  # npm checks the others in the same way
@@ -155,7 +156,6 @@ def test_wrong_checksum_stops_the_build_with_one_line(tree: Path) -> None:
     assert not (tree / "static/vendor").exists()
 
 
-@pytest.mark.slow
 def test_unreachable_registry_is_reported_in_one_line(
     hook: ModuleType, tree: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -210,7 +210,6 @@ def files_of(folder: str) -> set[str]:
     return {path.relative_to(ROOT).as_posix() for path in found}
 
 
-@pytest.mark.slow
 def test_wheel_contains_everything_that_an_installed_zkdash_needs(released: tuple[Path, Path]) -> None:
     wheel = names(released[0])
     beside = {f"zkdash/{name}" for name in files_of("templates") | files_of("static") | {"etc/zkdash.conf"} | PAGES}
@@ -236,7 +235,6 @@ def test_wheel_contains_no_other_files(released: tuple[Path, Path]) -> None:
     assert not [name for name in wheel if "axe" in name]
 
 
-@pytest.mark.slow
 def test_sdist_builds_the_same_wheel_without_npm(released: tuple[Path, Path], tmp_path: Path) -> None:
     wheel, sdist = released
     with tarfile.open(sdist) as archive:
@@ -247,7 +245,6 @@ def test_sdist_builds_the_same_wheel_without_npm(released: tuple[Path, Path], tm
     assert names(tmp_path / "dist" / done.stdout.split()[-1]) == names(wheel)
 
 
-@pytest.mark.slow
 def test_an_installed_wheel_finds_its_templates_and_its_assets(released: tuple[Path, Path], tmp_path: Path) -> None:
     shutil.unpack_archive(released[0], tmp_path, "zip")
     code = (
@@ -266,7 +263,6 @@ def test_an_installed_wheel_finds_its_templates_and_its_assets(released: tuple[P
     assert (done.stdout.strip(), done.stderr) == (str(tmp_path / "zkdash"), "")
 
 
-@pytest.mark.slow
 def test_editable_install_contains_only_a_link(tmp_path: Path) -> None:
     done = build(ROOT, "editable", tmp_path)
     assert done.returncode == 0, done.stderr

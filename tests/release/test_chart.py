@@ -13,6 +13,8 @@ from zkdash.config.ini import read
 from zkdash.config.kubernetes import OPERATORS, kubernetes_config
 from zkdash.web.core.middleware import host_is_known
 
+pytestmark = pytest.mark.long
+
 DOCKER_CONF = ROOT / "etc/zkdash.docker.conf"
 
 

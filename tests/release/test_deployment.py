@@ -94,7 +94,7 @@ def may_mount() -> bool:
     return bool(shutil.which("unshare")) and subprocess.run(try_it, capture_output=True, check=False).returncode == 0
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_image_works_with_a_read_only_root_file_system(tmp_path: Path) -> None:
     if not may_mount():
         pytest.skip("only who may mount can make the root file system read-only")
@@ -196,11 +196,27 @@ def ensure(environment: dict[str, str], *names: str) -> subprocess.CompletedProc
     return subprocess.run([ROOT / ".ci/ensure", *names], env=environment, capture_output=True, text=True, check=False)
 
 
-def test_missing_program_is_reported_in_one_line(tmp_path: Path) -> None:
-    done = ensure(bare(tmp_path) | {"ZOOKEEPER_HOME": str(tmp_path)}, "zookeeper")
+def test_missing_program_is_reported_with_its_package(tmp_path: Path) -> None:
+    done = ensure(bare(tmp_path) | {"ZOOKEEPER_HOME": str(tmp_path)}, "zookeeper", "chromium")
+    needed = "default-jre-headless chromium chromium-l10n chromium-headless-shell"  # ZooKeeper is there, but not Java
     assert done.returncode == 1
-    needed = "default-jre-headless"  # ZooKeeper is installed, but not Java
-    assert done.stderr == f"zkdash: please install: {needed} (Debian: apt-get install {needed})\n"
+    assert done.stderr.splitlines() == [
+        f"zkdash: please install: {needed} (Debian: apt-get install {needed})",
+        "zkdash: or set JAVA_HOME to a Java",
+        "zkdash: or set CHROMIUM to the program of a Chromium or Chrome",
+    ]
+
+
+def test_own_chromium_is_used(tmp_path: Path) -> None:
+    environment = bare(tmp_path, chrome="exit 0")
+    assert ensure(environment | {"CHROMIUM": "chrome"}, "chromium").returncode == 0
+
+    misspelt = ensure(environment | {"CHROMIUM": "crome"}, "chromium")
+    assert (misspelt.returncode, misspelt.stderr) == (1, "zkdash: CHROMIUM=crome is no program\n")
+
+
+def test_chromium_without_its_headless_shell_is_enough_for_who_cannot_install_it(tmp_path: Path) -> None:
+    assert ensure(bare(tmp_path, chromium="exit 0"), "chromium").returncode == 0
 
 
 def test_installed_zookeeper_is_used(tmp_path: Path) -> None:

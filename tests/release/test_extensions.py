@@ -16,6 +16,8 @@ from tests.release.record import RELEASES, ROOT, versions
 from tests.support.hook_sink import HookSink
 from tests.support.html import Page
 
+pytestmark = pytest.mark.long
+
 ROUTE = """\
 [alert:phone]
 type = sms
@@ -26,7 +28,6 @@ timeout = 1m
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", versions()[1:])
 def test_own_notifier_sends_and_own_application_is_shown(version: str, tmp_path: Path) -> None:
     shutil.copytree(RELEASES / version / "extensions", tmp_path, dirs_exist_ok=True)

@@ -17,8 +17,11 @@ from tests.support.deadlines import SESSION_TIMEOUT_S, slowness
 from tests.support.faults import Proxy
 from tests.support.hook_sink import HookSink
 from tests.support.stores import PostgreSQL
+from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
+from zkdash.common.clock import now_ms
+from zkdash.timeline.takeover import LATE_MS
 
 SEED, OUTAGES = int(os.environ.get("SEED", "7")), int(os.environ.get("OUTAGES", "3"))
 """`make test-all` has more outages."""
@@ -285,14 +288,23 @@ def test_an_outage_that_postgresql_has_lost_is_recorded_again(
     pair.second.wait_for(lambda: sink.types("prod")[-1] == "cluster.recovered", 0, "the recovery's notification")
 
 
-def test_a_paused_replica_reports_no_outage_of_its_own(pair: Pair, sink: HookSink) -> None:
+def wait_until_recorded(postgresql: PostgreSQL, pair: Pair) -> None:
+    """Wait until a replica that takes over needn't add what it has seen so far to the log."""
+    covered_at = now_ms() + LATE_MS
+    query = "SELECT max(alive_at) FROM runs"
+    block_until(lambda: int(postgresql.psql(query, pair.database)) > covered_at, "a sign of life in the log")
+
+
+def test_a_paused_replica_reports_no_outage_of_its_own(pair: Pair, sink: HookSink, postgresql: PostgreSQL) -> None:
     for _ in range(2):
         recorder = pair.one_records()
+        other = pair.second if recorder is pair.first else pair.first
         recorder.freeze()
         time.sleep(1.2 * max(6.0, SESSION_TIMEOUT_S))  # the servers must end its session
         recorder.thaw()
-        other = pair.second if recorder is pair.first else pair.first
         other.wait_for(lambda one=other: records(one), 0, "the other one to record")
+        recorder.wait_state("prod", "CONNECTED")
+        wait_until_recorded(postgresql, pair)
     pair.one_records()
     for dash in (pair.first, pair.second):
         dash.wait_state("prod", "CONNECTED")

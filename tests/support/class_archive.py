@@ -1,7 +1,7 @@
-"""An archive of the classes that a ZooKeeper server loads: with it, starting one takes a third less CPU time.
+"""An archive of the classes that a ZooKeeper server loads: with it, starting one takes much less CPU time.
 
-`make test` creates it once with `python -m tests.support.class_archive`, and then starts hundreds of servers. Java
-ignores an archive that doesn't match its version or the server's jars.
+`make test` creates it once with `python -m tests.support.class_archive`, because tests start hundreds of servers.
+Java ignores an archive that doesn't match its version or the server's jars.
 """
 
 from __future__ import annotations
@@ -10,7 +10,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.support.zookeeper import ZooKeeperServer
+from kazoo.client import KazooClient
+
+from tests.support.deadlines import patience_s
+from tests.support.zookeeper import Ensemble
 from zkdash.common import StartError
 from zkdash.demo import servers
 
@@ -31,11 +34,28 @@ def make() -> None:
     with tempfile.TemporaryDirectory() as folder:
         new = ARCHIVE.with_suffix(".new")
         try:
-            with ZooKeeperServer(Path(folder), java_options=[f"-XX:ArchiveClassesAtExit={new}"]) as server:
-                server.stop()
+            run_ensemble(Path(folder), f"-XX:ArchiveClassesAtExit={new}")
             new.replace(ARCHIVE)
         except (StartError, OSError) as error:
             sys.stderr.write(f"zkdash: the tests do without an archive of classes: {error}\n")
+
+
+def run_ensemble(folder: Path, java_option: str) -> None:
+    """Use an ensemble as tests do, and then stop the one server that has this option."""
+    ensemble = Ensemble(3, folder)
+    server = ensemble.servers[-1]
+    server.java_options = (java_option,)
+    with ensemble:
+        client = KazooClient(server.address)
+        client.start(patience_s())
+        client.create("/znode")
+        client.get("/znode")
+        client.stop()
+        client.close()
+
+        for word in ("mntr", "conf", "cons", "dump"):
+            server.four_letter(word)
+        server.stop()
 
 
 if __name__ == "__main__":

@@ -49,5 +49,7 @@ PATIENT = {"ZKDASH_TEST_ANSWERS": f"{patience_s():.0f}"}
 """The environment of each zkdash in tests. Pages wait for a paused ZooKeeper server instead of showing an error."""
 IMPATIENT = {"ZKDASH_TEST_ANSWERS": ""}
 """The environment of a zkdash with its real timeouts."""
+SLOW_CALLBACKS = {"ZKDASH_TEST_SLOW_CALLBACKS": "yes"}
+"""The environment of a zkdash that logs each callback of more than 100 ms."""
 SAMPLES = {"ZKDASH_TEST_SAMPLES": "2"}
 """The environment of a zkdash that records frequent changes every 2 seconds instead of every 10."""

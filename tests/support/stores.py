@@ -35,6 +35,8 @@ ONE_ENGINE = pytest.mark.parametrize("store_url", ["sqlite"], indirect=True)
 """For tests whose queries are also tested on PostgreSQL elsewhere."""
 USER, PASSWORD = "zkdash", "open sesame"
 TEMPLATE = "made_by_zkdash"
+THROWAWAY = {"fsync": "off", "full_page_writes": "off", "autovacuum": "off"}
+"""The settings of a PostgreSQL server whose data needn't survive."""
 
 
 def compile_statements_once() -> None:
@@ -196,7 +198,7 @@ def postgresql_server(binaries: Path) -> Iterator[PostgreSQL]:
         make = [binaries / "initdb", "-D", data, "-U", USER, "--pwfile", password, "-A", "md5", "-N"]
         subprocess.run(as_postgres([*make, "-E", "UTF8", "--no-locale"]), check=True, capture_output=True, cwd=folder)
         server = PostgreSQL(folder, binaries, free_port(), itertools.count(1))
-        settings = {"listen_addresses": "127.0.0.1", "unix_socket_directories": "", "fsync": "off"}
+        settings = {"listen_addresses": "127.0.0.1", "unix_socket_directories": "", **THROWAWAY}
         options = [f"--{key}={value}" for key, value in settings.items()]
         with (folder / "log").open("wb") as log:
             process = spawn(

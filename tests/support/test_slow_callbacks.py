@@ -13,6 +13,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from tests.support.deadlines import SLOW_CALLBACKS
 from tests.support.health import troubles
 from tests.support.zkdash_process import SITE
 from zkdash.demo import python_environment
@@ -34,7 +35,7 @@ def warnings_of(what: str) -> list[str]:
     """Return the warnings about a callback that does `what`."""
     ended = subprocess.run(
         [sys.executable, "-c", PROGRAM.format(what=what)],
-        env=python_environment(PYTHONPATH=str(SITE)),
+        env=python_environment(PYTHONPATH=str(SITE), **SLOW_CALLBACKS),
         capture_output=True,
         text=True,
         check=True,
@@ -42,12 +43,12 @@ def warnings_of(what: str) -> list[str]:
     return troubles(ended.stderr)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_sleeping_callback_is_reported() -> None:
     assert len(warnings_of("time.sleep(0.4)")) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_computing_callback_is_reported() -> None:
     assert len(warnings_of("ends = time.thread_time() + 1.5\n    while time.thread_time() < ends: pass")) == 1
 
@@ -90,6 +91,6 @@ def test_suspended_machine_is_not_reported(monkeypatch: pytest.MonkeyPatch, capl
     assert caplog.records == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_quick_callback_is_not_reported() -> None:
     assert warnings_of("pass") == []

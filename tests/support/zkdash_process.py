@@ -37,9 +37,9 @@ class ZkDashProcess:
     """One `python -m zkdash` with a folder, a store and a configuration of its own, on a free port.
 
     `config` is the INI text without [web] listen and [store] url; `clusters` are arguments NAME=SERVERS. It shares the
-    network and the mounts of the process `beside`, if there is one, or its command begins with `shell`. It logs every
-    callback that takes more than 100 ms, and its pages wait for a paused ZooKeeper server unless `environment` is
-    IMPATIENT (tests/support/in_zkdash).
+    network and the mounts of the process `beside`, if there is one, or its command begins with `shell`. In a test that
+    measures time, it logs every callback that takes more than 100 ms. Its pages wait for a paused ZooKeeper server
+    unless `environment` is IMPATIENT (tests/support/in_zkdash).
     """
 
     open: ClassVar[weakref.WeakSet[ZkDashProcess]] = weakref.WeakSet()

@@ -131,7 +131,7 @@ def test_bytes_are_found_by_text_and_by_hex() -> None:
     assert sheet(Dump(data), TextPosition(line=PAGE_BYTES // 16 + 7)).first == PAGE_BYTES + 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "text",
     ["\n" * MIB, "x" * MIB, "a\x01" * (MIB // 2), "ab\n" * (MIB // 3), "\x01" * MIB, "{}".format("é" * MIB)],

@@ -26,7 +26,7 @@ from zkdash.zookeeper.admin.commands import ask
 DUMP = b"ephemeral nodes dump:\nSessions with Ephemerals (0):\n"
 REFUSED_WORD = b"dump is not executed because it is not in the whitelist.\n"
 
-pytestmark = pytest.mark.usefixtures("quick_loop")
+pytestmark = pytest.mark.usefixtures("healthy_loop")
 
 
 @pytest.fixture(autouse=True)
@@ -217,7 +217,8 @@ async def test_commands_of_adminserver_only_have_no_fallback() -> None:
         assert (server.connections, said.reason) == (0, "no AdminServer is configured to ask")
 
 
-@pytest.mark.slow
+@pytest.mark.realtime
+@pytest.mark.usefixtures("quick_loop")
 @pytest.mark.parametrize(
     ("talk", "trouble"),
     [

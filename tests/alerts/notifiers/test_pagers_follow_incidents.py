@@ -24,7 +24,7 @@ def states(services: Services) -> list[str]:
     return [one["state"] for one in services["pagerduty"].incidents]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_large_outage_is_one_incident_until_the_last_cluster_is_back(store: Store, services: Services) -> None:
     clock = Clock()
     route = AlertConfig("pager", "pagerduty", settings=PagerDutySettings(URL), group_wait_s=5.0, group_interval_s=0.0)

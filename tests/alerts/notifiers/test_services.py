@@ -86,6 +86,7 @@ async def test_names_are_shown_as_they_are_and_notify_nobody(services: Services,
     assert not seen.get("mentions")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", [12, 200])
 async def test_large_outage_arrives_as_one_readable_message(
     services: Services, name: str, sending: Sending, number: int
@@ -100,6 +101,7 @@ async def test_large_outage_arrives_as_one_readable_message(
     assert not missing or (number == 200 and f"… and {len(missing)} more." in seen["text"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "reason",
     ["x" * 20_000, "`*" * 20_000, "two\n\nlines\r\n", "příliš 😀 日本語"],
@@ -114,6 +116,7 @@ async def test_any_reason_arrives_in_one_message(services: Services, name: str, 
     assert services[name].refused == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("label", ["注文" * 1500, "<&" * 3000, "*" * 5000], ids=["unicode", "html", "signs"])
 async def test_long_name_in_the_title_arrives_in_one_message(
     services: Services, name: str, sending: Sending, label: str

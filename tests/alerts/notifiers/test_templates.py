@@ -10,9 +10,10 @@ from zkdash.alerts.notifiers.webhook import TemplateTrouble, checked_template, r
 ENDLESS = "{{ 10 ** (10 ** 9) }}"  # holds the GIL of its process for hours
 
 
-@pytest.mark.slow
+@pytest.mark.realtime
 @pytest.mark.usefixtures("quick_loop")
-async def test_endless_template_is_given_up() -> None:
+async def test_endless_template_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.common.worker.SECONDS", 0.5)
     with pytest.raises(TemplateTrouble, match="it wasn't rendered within 8 s"):
         await render(ENDLESS, message())
 

@@ -1,8 +1,7 @@
 """Python imports this file automatically in every zkdash that the tests start (it's on their PYTHONPATH).
 
-It logs every callback that blocked the event loop for more than 100 ms. On a busy machine, most slow callbacks only
-waited for a CPU, or for a thread that held Python's lock and waited for a CPU itself. That waiting time (from Linux's
-schedstat) is subtracted, so that the log shows only delays that zkdash itself caused.
+Variables of the environment turn on what a test needs. In tests that measure time, it logs every callback that blocked
+the event loop for more than 100 ms, without the time that it waited for a CPU.
 """
 
 from __future__ import annotations
@@ -16,9 +15,6 @@ import time
 from pathlib import Path
 
 from schedstat import SAMPLE_S, Account, SlowCallbacks
-
-if Path("/proc/self/schedstat").exists():
-    SlowCallbacks(Account(Path("/proc/self/task"))).watch()
 
 
 def let_the_clock_jump(file: Path) -> None:
@@ -63,17 +59,24 @@ def hold_crawls(file: Path) -> None:
 
 
 def hold_outages(file: Path) -> None:
-    """Let the demo cause no outages before the file exists."""
-    from zkdash.demo.run import Demo
+    """Let each outage of the demo begin when the file exists, and end as soon as it's removed."""
+    from zkdash.demo import run
 
-    outages = Demo.outages
+    outage, wait = run.Demo._outage, run.Demo._wait
 
-    def held(self: Demo) -> None:
+    def held_outage(self: run.Demo, *arguments: object) -> None:
         while not file.exists():
-            self._wait(SAMPLE_S)
-        outages(self)
+            wait(self, SAMPLE_S)
+        outage(self, *arguments)
 
-    Demo.outages = held  # type: ignore[method-assign]  # for this test
+    def short_wait(self: run.Demo, seconds: float) -> None:
+        ends = time.monotonic() + seconds
+        wait(self, SAMPLE_S)
+        while file.exists() and time.monotonic() < ends:
+            wait(self, SAMPLE_S)
+
+    run.FIRST_S = 0.0
+    run.Demo._outage, run.Demo._wait = held_outage, short_wait
 
 
 def expect_quick_commits() -> None:
@@ -108,6 +111,8 @@ def wait_for_answers(patience_s: float) -> None:
     children.STATS_S = sorting.AT_ONCE_S = go.ZNODES_S = patience_s
 
 
+if "ZKDASH_TEST_SLOW_CALLBACKS" in os.environ and Path("/proc/self/schedstat").exists():
+    SlowCallbacks(Account(Path("/proc/self/task"))).watch()
 if "ZKDASH_TEST_PATIENCE" in os.environ:
     wait_for_ever()
 if os.environ.get("ZKDASH_TEST_ANSWERS"):

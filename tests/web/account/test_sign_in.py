@@ -94,7 +94,7 @@ async def test_wrong_name_and_wrong_password_get_the_same_answer(site: Site) -> 
     assert await status_of(site, "/") == 303
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_checking_an_unknown_user_takes_as_long_as_a_known_one(tmp_path: Path) -> None:
     from zkdash.access.passwords import Passwords, hashed
 

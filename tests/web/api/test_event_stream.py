@@ -100,6 +100,7 @@ async def test_listener_can_select_clusters(site: Site) -> None:
         assert [event["cluster"] for event in await take(listener, 2)] == ["b", "b"]
 
 
+@pytest.mark.long
 async def test_stalled_listener_is_disconnected_without_affecting_others(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -48,6 +48,7 @@ def test_templates_build_urls_with_functions() -> None:
     assert spelt == []  # templates must use {{ at("/…") }}
 
 
+@pytest.mark.long
 async def test_links_stay_below_base_path(site: Site) -> None:
     wanted = [f"{BASE}{path}" for path in ("/", "/alerts/silences/new", "/nowhere", "/api/docs")]
     seen, strays = set(wanted), set[str]()

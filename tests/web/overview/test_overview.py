@@ -19,7 +19,7 @@ from tests.support.ensembles import serving
 from tests.support.models import statuses_of
 from tests.support.observations import connected, lost
 from tests.support.replay import tree
-from tests.support.site import Site, config_of, running_site
+from tests.support.site import Site, config_of, message, message_with, running_site
 from tests.support.until import until
 from tests.support.watching import watched
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Role
@@ -212,6 +212,26 @@ async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem
     text = (await site.text("/clusters/a")).partition("verdict__sentence")[2]
     assert text.index(trouble_of(kafka)[:20]) < text.index("4 of 5 servers are serving.")
     assert "ZooKeeper itself is fine." not in text
+
+
+async def test_open_overview_shows_a_new_verdict(site: Site) -> None:
+    degraded = Verdict(Health.DEGRADED, "4 of 5 serving", quorum=True, serving=4, servers=5, may_fail=1, down=("e",))
+    async with await site.listen("/") as viewer:
+        assert "4 of 5" not in await message(viewer)
+        site.bus.ensemble.judged("a", degraded)
+        await message_with(viewer, "4 of 5")
+
+
+async def test_what_is_known_of_an_application_is_outdated_once_its_cluster_is_suspended(site: Site) -> None:
+    apps = site.bus.apps
+    (kafka,) = await statuses_of(tree("kafka"), "kafka")
+    apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    for topic, handler in apps.heard():  # without starting the service, which would read the cluster
+        site.bus.PubSub.subscribe(topic, handler)
+    assert "as of" not in (await site.text("/clusters/a")).partition(kafka.summary)[2][:40]
+
+    site["a"].drop()
+    assert "as of" in (await site.text("/clusters/a")).partition(kafka.summary)[2][:40]
 
 
 async def test_trouble_of_an_application_lasts_since_its_incident_and_not_since_the_last_reconnect(site: Site) -> None:

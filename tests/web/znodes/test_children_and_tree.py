@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import re
 
+import pytest
 from kazoo.client import KazooClient
 
 from tests.support.stopwatch import Stopwatch
@@ -14,6 +15,7 @@ from tests.support.znode_pages import ROOT, links, page, shown_path, value
 # Children and tree
 
 
+@pytest.mark.main_way
 def test_children_are_paged_through_by_name(zkdash: ZkDashProcess) -> None:
     seen: list[str] = []
     href = "/clusters/up/znodes/many?tab=children"
@@ -33,6 +35,7 @@ def test_children_are_filtered_by_prefix(zkdash: ZkDashProcess) -> None:
     assert "n129</a>" in text
 
 
+@pytest.mark.main_way
 def test_tree_is_expanded_to_the_shown_znode(zkdash: ZkDashProcess) -> None:
     text = page(zkdash, "/many/n250").text
     rows = re.findall(

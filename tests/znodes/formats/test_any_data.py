@@ -57,7 +57,7 @@ def pathological() -> dict[str, bytes]:
     }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_detecting_the_format_of_1_mib_is_fast() -> None:
     for name, data in pathological().items():
         before = time.process_time()

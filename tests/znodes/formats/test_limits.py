@@ -34,6 +34,7 @@ def rendered(data: bytes) -> int:
     return max(len(view.text) for view in views if isinstance(view, Lines))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "data",
     [

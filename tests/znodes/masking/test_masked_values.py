@@ -84,6 +84,7 @@ async def test_value_that_many_look_at_is_masked_once(monkeypatch: pytest.Monkey
     assert len(counted.asked) == 1
 
 
+@pytest.mark.long
 async def test_quick_values_do_not_wait_for_expensive_ones(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr("zkdash.znodes.masking.cache.mask", mask_slowly)
     values = MaskedValues()
@@ -104,6 +105,7 @@ async def test_quick_values_do_not_wait_for_expensive_ones(monkeypatch: pytest.M
         await asyncio.gather(*expensive)
 
 
+@pytest.mark.long
 async def test_many_values_take_turns_with_other_callers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zkdash.znodes.masking.cache.SLICE_S", 0)
     values = MaskedValues()
@@ -119,6 +121,7 @@ async def test_value_is_masked_as_usual_after_a_process_has_ended() -> None:
     assert await MaskedValues().mask(value(), "/a", RULES) == mask(value(), "/a", RULES)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", [1, 2])
 async def test_passing_failure_is_not_cached(number: int, monkeypatch: pytest.MonkeyPatch) -> None:
     values = MaskedValues()

@@ -425,7 +425,7 @@ def test_value_is_masked_if_its_znode_has_the_name_of_a_secret_field(path: str, 
 SIZE = 1 << 18
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "text",
     [

@@ -1,0 +1,97 @@
+"""Which target runs a test, and in which order. tests/conftest.py imports these hooks of pytest.
+
+Tests are marked by what they start. One that needs ZooKeeper or Chromium is `long`, unless it's marked `main_way`.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from pathlib import Path
+
+import pytest
+
+from tests.support.deadlines import patience_s
+
+MARKERS_BY_FOLDER = {"browser": "browser", "integration": "zookeeper", "scenarios": "zookeeper"}
+MARKERS_BY_FIXTURE = {
+    "zookeeper": "zookeeper",
+    "spare_server": "zookeeper",
+    "spare_ensemble": "zookeeper",
+    "postgresql": "postgresql",
+    "network": "long",
+    "promtool": "long",
+    "site": "site",
+    "own_site": "site",
+}
+ALWAYS_LONG = {"postgresql", "realtime"}
+LONG_UNLESS_MAIN_WAY = {"browser", "zookeeper"}
+SHARE_OF_RUN_BY_FOLDER = {"scenarios": 0.5, "integration": 0.8, "browser": 0.8}
+"""The files of these folders start within this share of a run, because they take longer than the rest."""
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Leave out files that have none of the selected tests, because importing them is slow."""
+    if not collection_path.match("test_*.py"):
+        return None
+
+    selection = config.getoption("markexpr")
+    if selection == "realtime":
+        needed_text = "mark.realtime"
+    elif selection.startswith("not long") and collection_path.parent.name in MARKERS_BY_FOLDER:
+        needed_text = "mark.main_way"
+    else:
+        return None
+    return needed_text not in collection_path.read_text() or None
+
+
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    """Mark the tests, give them a deadline, and sort them."""
+    deadline = pytest.mark.timeout(10 * patience_s())
+    for item in items:
+        written = {marker.name for marker in item.iter_markers()}
+        for marker in derive_markers(item, written):
+            item.add_marker(marker)
+
+        if "timeout" not in written:
+            item.add_marker(deadline)
+        if "realtime" in written and item.config.pluginmanager.hasplugin("rerunfailures"):
+            item.add_marker(pytest.mark.flaky(reruns=2))
+
+    starts = plan_starts(item.path for item in items)
+    items.sort(key=lambda item: starts[item.path])
+
+
+def derive_markers(item: pytest.Function, written: set[str]) -> set[str]:
+    """Return the markers that follow from a test's folder, its fixtures and the markers written on it."""
+    markers = {MARKERS_BY_FIXTURE[name] for name in item.fixturenames if name in MARKERS_BY_FIXTURE}
+    if item.path.parent.name in MARKERS_BY_FOLDER:
+        markers.add(MARKERS_BY_FOLDER[item.path.parent.name])
+    if "running_site" in item.function.__code__.co_names:
+        markers.add("site")
+
+    all_markers = markers | written
+    if all_markers & ALWAYS_LONG:
+        markers.add("long")
+    if all_markers & LONG_UNLESS_MAIN_WAY and "main_way" not in written:
+        markers.add("long")
+    return markers
+
+
+def plan_starts(files: Iterable[Path]) -> dict[Path, float]:
+    """Return when each file starts, as a share of the run.
+
+    Folders are mixed, so that some tests compute while others wait. Large files come first, so that none is left over.
+    """
+    files_by_folder: dict[str, list[Path]] = defaultdict(list)
+    for file in dict.fromkeys(files):
+        folder = file.parent.name if file.parent.name in SHARE_OF_RUN_BY_FOLDER else ""
+        files_by_folder[folder].append(file)
+
+    starts = {}
+    for folder, files_of_folder in files_by_folder.items():
+        files_of_folder.sort(key=lambda file: file.stat().st_size, reverse=True)
+        step = SHARE_OF_RUN_BY_FOLDER.get(folder, 1.0) / len(files_of_folder)
+        for number, file in enumerate(files_of_folder):
+            starts[file] = number * step
+    return starts

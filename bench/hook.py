@@ -68,7 +68,7 @@ async def run_all(runs: int) -> Measured:
         app = Bus(alerts=(AlertConfig("bench", "webhook", settings=WebhookSettings(url)),))
         events = EventService(app, store)
         await events.start()
-        alerts = AlertService(app, store, events, app.config.alerts)
+        alerts = AlertService(app, store, events, app.config.alerts, may_send=lambda: True)
         await alerts.start()
         async with aiohttp.ClientSession() as client:
             for run in range(runs + 1):

@@ -49,7 +49,7 @@ async def log_of(store_url: str) -> list[Event]:
     await store.open()
     bus = Bus()
     events = EventService(bus, store)
-    deliveries = await AlertService(bus, store, events, ()).deliveries()
+    deliveries = await AlertService(bus, store, events, (), may_send=lambda: True).deliveries()
     recorded = await events.find(after=0)
     await store.close()
     assert {delivery.state for delivery in deliveries} == {DeliveryState.SENT}

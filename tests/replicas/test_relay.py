@@ -38,7 +38,7 @@ class Dash:
         self.access = AccessService(self.bus, self.store, AuditLog(self.store))
         await self.access.start()
         self.events = EventService(self.bus, self.store)
-        self.alerts = AlertService(self.bus, self.store, self.events, ())
+        self.alerts = AlertService(self.bus, self.store, self.events, (), may_send=lambda: True)
         await (self.events.start() if records else self.events.follow())
         await self.alerts.start(sends=records)
         replicas: Any = SimpleNamespace(id=name, records=records)

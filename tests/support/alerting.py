@@ -38,7 +38,9 @@ class AlertingServices:
         times = {"now": self.clock.now, "later": self.clock.later}
         self.events = EventService(self.bus, self.store, **times)
         await self.events.start()
-        self.alerts = AlertService(self.bus, self.store, self.events, self.routes, chance=lambda: 0.5, **times)
+        self.alerts = AlertService(
+            self.bus, self.store, self.events, self.routes, may_send=lambda: True, chance=lambda: 0.5, **times
+        )
         await self.alerts.start(sends=not alongside)
         if alongside:
             await self.alerts.start_sending(alongside=True)

@@ -56,7 +56,11 @@ async def run(store_url: str, hook_url: str, *seen: str) -> None:
     events = EventService(bus, store)
     await events.start()
     alerts = AlertService(
-        bus, store, events, (AlertConfig("ops", "webhook", settings=WebhookSettings(hook_url, b"key")),)
+        bus,
+        store,
+        events,
+        (AlertConfig("ops", "webhook", settings=WebhookSettings(hook_url, b"key")),),
+        may_send=lambda: True,
     )
     await alerts.start()
     # Otherwise, its first look at the store may find a delivery that was committed before the crash point.

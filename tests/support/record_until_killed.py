@@ -31,7 +31,7 @@ async def main(store_url: str, hook_url: str, run: int, ready: Callable[[], None
     events = EventService(bus, store)
     await events.start()
     route = AlertConfig("ops", "webhook", settings=WebhookSettings(hook_url), repeat_interval_s=None)
-    alerts = AlertService(bus, store, events, (replace(route, group_interval_s=0.2),))
+    alerts = AlertService(bus, store, events, (replace(route, group_interval_s=0.2),), may_send=lambda: True)
     await alerts.start()
     ready()
     said = 0

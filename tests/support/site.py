@@ -247,7 +247,7 @@ async def running_site(
     await access_service.start()
     bus.store, bus.events = store, EventService(bus, store)
     await bus.events.start()
-    bus.alerts = AlertService(bus, store, bus.events, routes)
+    bus.alerts = AlertService(bus, store, bus.events, routes, may_send=lambda: True)
     await bus.alerts.start()
     bus.ensemble, bus.server_states = Ensembles(bus), ServerStateLog(bus, store)
     bus.apps = ApplicationService(bus)

@@ -75,7 +75,7 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         events: EventService,
         routes: tuple[AlertConfig, ...],
         *,
-        may_send: Callable[[], bool] = lambda: True,
+        may_send: Callable[[], bool],
         now: Callable[[], int] = now_ms,
         later: Later = later,
         chance: Callable[[], float] = random.random,

@@ -118,7 +118,6 @@ def test_without_a_websocket_it_says_so_and_polls(live_site: ZkDashProcess, link
     assert never_reloaded(page)
 
 
-@pytest.mark.main_way
 def test_pages_miss_nothing_while_zkdash_is_frozen_or_restarted(
     unprobed_site: ZkDashProcess, link: Proxy, page: Page
 ) -> None:
@@ -209,6 +208,7 @@ def test_page_notices_a_skipped_message(unprobed_site: ZkDashProcess, link: Prox
     assert never_reloaded(faulty_page)
 
 
+@pytest.mark.main_way
 def test_page_says_how_old_it_is_although_heartbeats_arrive(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(own=True, viewport={"width": 390, "height": 800})
     wire = Wire(page)

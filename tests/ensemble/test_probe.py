@@ -280,6 +280,7 @@ async def test_clickhouse_keeper_is_probed_like_any_server() -> None:
         assert not probing.view().refusals
 
 
+@pytest.mark.slow
 async def test_a_restart_before_zkdash_started_is_still_known_after_the_next_election() -> None:
     began = now_ms()
     elections = 1
@@ -374,6 +375,7 @@ async def test_alerts_are_held_back_while_all_clusters_are_silent() -> None:
         assert probing.bus.heard["Ensemble.offline!"][-1] == ""
 
 
+@pytest.mark.slow
 async def test_clusters_that_are_paths_of_one_ensemble_are_probed_once() -> None:
     async with scripted_server(word(SRVR)) as server:
         kafka, solr = cluster(server.port, name="kafka"), cluster(server.port, name="solr")

@@ -162,6 +162,20 @@ def test_changes_during_downtime_are_found_and_the_gap_is_shown(dash: ZkDashProc
     assert "changes in between are missing" in dash.get("/clusters/prod/changes").text
 
 
+@pytest.mark.main_way
+def test_gap_opens_as_soon_as_the_connection_is_lost(
+    own_server: ZooKeeperServer, client: KazooClient, proxy: Callable[..., Proxy], zkdash: MakeProcess
+) -> None:
+    network = proxy(own_server.address)
+    dash = zkdash(config=CONFIG.format(address=network.address) + "session_timeout = 40s\n").start()
+    dash.wait_state("prod", "CONNECTED")
+    until_recording(dash)
+
+    network.refuse()
+    block_until(lambda: any(gap["to"] is None for gap in changes(dash)["gaps"]), "an open gap")
+    assert dash.state("prod") == "SUSPENDED"
+
+
 def test_changes_without_a_connection_are_found_once(
     dash: ZkDashProcess, client: KazooClient, own_server: ZooKeeperServer
 ) -> None:

@@ -101,6 +101,7 @@ def urls_of(paths: Iterable[str]) -> list[str]:
     return [way.format(p=path) for path in paths for way in OF_ZNODES] + [way.format(p="/") for way in OF_TREES]
 
 
+@pytest.mark.main_way
 async def test_no_response_contains_a_secret(site: Site) -> None:
     for url in urls_of(PATHS):
         text = await told(site, url)

@@ -29,7 +29,7 @@ from zkdash.web.api.openapi import build
 CHANGES = tomllib.loads((RELEASES / "changes.toml").read_text())
 ADVICE = "Keep what people rely on, or add it with its reason to tests/data/releases/changes.toml."
 
-pytestmark = pytest.mark.parametrize("version", versions())
+pytestmark = [pytest.mark.parametrize("version", versions()), pytest.mark.slow]
 
 
 def recorded(version: str, name: str) -> str:

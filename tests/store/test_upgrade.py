@@ -51,6 +51,24 @@ async def test_upgrade_keeps_links_and_names_as_they_were(tmp_path: Path) -> Non
     await store.close()
 
 
+@pytest.mark.slow
+async def test_upgrade_notes_the_severity_that_receivers_know(tmp_path: Path) -> None:
+    """Otherwise nobody would hear that an incident has become critical."""
+    path = tmp_path / "zkdash.sqlite"
+    path.write_bytes(lzma.decompress((RELEASES / "1.0.0/store.sqlite.xz").read_bytes()))
+    store = Store(f"sqlite:///{path}")
+    await store.open()
+    await store.close()
+
+    with closing(sqlite3.connect(path)) as connection:
+        severities = connection.execute(
+            "SELECT DISTINCT notifications.severity, incidents.severity"
+            " FROM notifications JOIN incidents ON incidents.id = incident_id WHERE state = 'told'"
+        ).fetchall()
+    assert ("critical", "critical") in severities
+    assert all(notified == actual for notified, actual in severities)
+
+
 async def test_an_upgrade_that_only_added_something_can_be_rolled_back(store: Store) -> None:
     async with store.begin() as connection:
         await connection.execute(text("UPDATE alembic_version SET version_num = '9999'"))

@@ -278,6 +278,21 @@ async def test_ids_are_never_reused(service: EventService, bus: Bus, store: Stor
     assert second.id > first.id
 
 
+@pytest.mark.parametrize("store_url", [pytest.param("postgresql", marks=pytest.mark.postgresql)], indirect=True)
+async def test_replica_that_started_after_the_last_one_died_records_what_it_saw_before_it_took_over(
+    bus: Bus, store: Store, clock: Clock
+) -> None:
+    service = EventService(bus, store, now=clock.now, later=clock.later)
+    await service.follow()
+    service.record(replace(connected("a"), at=T0 - 20))
+    service.record(replace(lost("a"), at=T0 - 10))
+
+    await service.start(alongside=False)
+    await until(lambda: len(bus.heard["Event.recorded!"]) == 2)
+    assert [event.to_state for event in await service.find()] == [State.LOST, State.CONNECTED]
+    await service.stop()
+
+
 @pytest.mark.postgresql
 async def test_replica_that_records_again_compares_the_log_with_the_present(postgresql: PostgreSQL) -> None:
     url = postgresql.new_database()

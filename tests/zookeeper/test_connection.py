@@ -242,6 +242,7 @@ async def test_a_relay_that_speaks_tls_but_whose_server_is_down_is_recognised(
         assert signals[0] == Unreachable(f"127.0.0.1:{port}: {connection.CLOSES_EVERYTHING}")
 
 
+@pytest.mark.slow
 async def test_an_http_server_that_waits_for_the_end_of_a_line_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(handshake, "ADVICE_S", patience_s())
     with ThreadingHTTPServer(("127.0.0.1", 0), BaseHTTPRequestHandler) as server:

@@ -16,6 +16,8 @@ from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers import SendResult, can_acknowledge, send
 
+pytestmark = pytest.mark.slow
+
 STRANGE = "/jobs/<nightly> & co <!channel> @everyone @all <users/all> *bold* _it_ `code`"
 """A name that means something to each chat."""
 KEY = "a" * 24

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from xml.etree.ElementTree import Element, fromstring, tostring
 
+import pytest
 from hypothesis import given, settings
 from markupsafe import Markup
 
@@ -81,6 +82,7 @@ def parse(html: str) -> Element:
     return fromstring(f"<body>{html.replace(' data-part', '')}</body>")  # noqa: S314 - the test's own markup
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(pages(), pages())
 def test_messages_turn_the_old_page_into_the_new_one(before: Part, after: Part) -> None:

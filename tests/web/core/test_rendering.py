@@ -36,6 +36,7 @@ def test_templates_escape_values_and_reject_undefined_names() -> None:
         template.render()
 
 
+@pytest.mark.slow
 def test_every_template_compiles() -> None:
     names = environment().list_templates()
     assert len(names) > 20

@@ -66,6 +66,7 @@ def fail(*_: object) -> None:
     raise AssertionError
 
 
+@pytest.mark.slow
 async def test_data_that_exceeds_the_limits_is_shown_as_stored_and_masked_as_a_whole(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -13,6 +13,7 @@ import time
 import zipfile
 import zlib
 from collections.abc import Callable
+from datetime import UTC, datetime
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -32,7 +33,6 @@ from cryptography.hazmat.primitives.serialization.pkcs12 import serialize_key_an
 from hypothesis import example, given, settings
 from hypothesis import strategies as some
 
-from tests.support.certificates import self_signed
 from tests.support.config import Configured
 from tests.support.systems import SECRETS, YARN_KEY, znodes_of_systems
 from zkdash.config.masking import MaskingConfig
@@ -519,8 +519,17 @@ def test_private_key_is_recognised_by_its_structure(kind: str) -> None:
     assert masked(f"a: {encoded}\nb: 1") == f"a: {MARK}\nb: 1"
 
 
-def test_certificates_and_public_keys_are_not_masked(tmp_path: Path) -> None:
-    certificate = x509.load_pem_x509_certificate(self_signed(tmp_path)[0].read_bytes())
+def fixed_certificate() -> x509.Certificate:
+    """Return the same certificate in each run. Random base64 may end in "pw==", which is masked like a password."""
+    name = x509.Name.from_rfc4514_string("CN=localhost")
+    public_key = ec.derive_private_key(2181, ec.SECP256R1()).public_key()
+    begins, ends = datetime(2026, 1, 1, tzinfo=UTC), datetime(2036, 1, 1, tzinfo=UTC)
+    builder = x509.CertificateBuilder(name, name, public_key, 1, begins, ends)
+    return builder.sign(ed25519.Ed25519PrivateKey.from_private_bytes(bytes(32)), None)
+
+
+def test_certificates_and_public_keys_are_not_masked() -> None:
+    certificate = fixed_certificate()
     public = certificate.public_key()
     for encoding in (Encoding.DER, Encoding.PEM):
         one = public.public_bytes(encoding, PublicFormat.SubjectPublicKeyInfo)

@@ -12,6 +12,7 @@ from playwright.sync_api import Page, expect
 from tests.support.axe import violations
 from tests.support.keyboard import tab_to
 from tests.support.shared import share as share_by_form
+from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 
 OpenPage = Callable[..., Page]
@@ -26,8 +27,13 @@ def shows_exact_times(page: Page) -> None:
     time = page.locator("main time, header time").locator("visible=true").first
     time.hover()
     expect(page.locator("#tip")).to_have_text(re.compile(r"\d\d:\d\d:\d\d UTC"))
-    page.keyboard.press("Escape")
-    expect(page.locator("#tip")).to_be_hidden()
+
+    def escape_hides_it() -> bool:
+        page.keyboard.press("Escape")
+        return page.locator("#tip").is_hidden()
+
+    # A time that is rewritten under the pointer counts as hovered again.
+    block_until(escape_hides_it, "Escape to hide the exact time")
 
 
 @pytest.mark.main_way

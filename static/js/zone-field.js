@@ -14,6 +14,7 @@ function write() {
   for (const field of document.querySelectorAll("input[data-zone]")) field.value = name;
   for (const label of document.querySelectorAll("[data-utc]")) label.hidden = zone() !== "utc";
   for (const field of document.querySelectorAll(FIELDS)) {
+    if (shown.get(field) === zone()) continue; // setting its value would clear a time that is half typed
     const text = shown.has(field) ? utc(field) : field.defaultValue; // the browser may have restored an earlier value
     field.value = text && zone() === "own" ? own(text) : text;
     shown.set(field, zone());

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
 
 import pytest
@@ -16,7 +16,8 @@ from tests.support.deadlines import patience_s
 from tests.support.zkdash_process import ZkDashProcess
 
 GERMAN = Path("/usr/lib/chromium/locales/de.pak")
-NOON = f"Etc/GMT{datetime.now(UTC).hour - 12:+}"
+HOURS_TO_NOON = 12 - datetime.now(UTC).hour
+NOON = f"Etc/GMT{-HOURS_TO_NOON:+}"
 """A time zone in which it's about noon, because times before midnight are shown with their date."""
 WIDE = {"width": 1280, "height": 900}
 WORDS = """async values => {
@@ -25,10 +26,16 @@ WORDS = """async values => {
     return values.map(([value, unit, short]) => words(value, unit, short));
 }"""
 VALUES = [[1_234_567, "", False], [1_234_567, "", True], [1536, "B", False], [1234.5, "ms", False], [0.25, "ms", False]]
+DURATION = re.compile(r"^\d+ (s|min|h)( \d+ (s|min))?$")
+BEGIN_DURATION = """() => {
+    const element = Object.assign(document.createElement("time"), { id: "begun", dateTime: new Date().toISOString() });
+    element.dataset.as = "for";
+    document.body.append(element);
+}"""
 
 
-def open_in(open_page: OpenPage, locale: str, zone: str = "Europe/Berlin", **options: bool) -> Page:
-    return open_page(locale=locale, timezone_id=zone, viewport=WIDE, reduced_motion="reduce", **options)
+def open_in(open_page: OpenPage, locale: str, zone: str = NOON) -> Page:
+    return open_page(locale=locale, timezone_id=zone, viewport=WIDE, reduced_motion="reduce")
 
 
 @pytest.mark.parametrize(
@@ -42,20 +49,18 @@ def open_in(open_page: OpenPage, locale: str, zone: str = "Europe/Berlin", **opt
 def test_charts_and_running_times_continue(
     site: ZkDashProcess, open_page: OpenPage, locale: str, written: list[str], clock: str
 ) -> None:
-    page = open_in(open_page, locale, NOON, own=True)
+    page = open_in(open_page, locale)
     page.goto(site.url("/clusters/prod/charts?range=15m"))
     assert page.evaluate(WORDS, VALUES) == written
     chart = page.locator("#chart-znode_count")
     chart.scroll_into_view_if_needed()
     expect(chart).to_have_attribute("data-state", re.compile("drawn|empty"))
-    page.clock.install()
     page.goto(site.url("/clusters/gone"))
-    lasts = page.locator("time[data-as=for]").first
-    before = lasts.inner_text()
-    page.clock.fast_forward("01:00")
-    # After ten minutes, it shows only minutes. A page's time is never more than 10 s ahead of zkdash's.
-    expect(lasts).not_to_have_text(before, timeout=1000 * (60 + patience_s()))
-    assert re.fullmatch(r"\d+ (s|min|h)( \d+ (s|min))?", lasts.inner_text())
+    page.evaluate(BEGIN_DURATION)  # those of the page may be so long that they show only minutes
+    begun = page.locator("#begun")
+    expect(begun).to_have_text(DURATION)
+    expect(begun).not_to_have_text(begun.inner_text())
+    expect(page.locator("time[data-as=for]").first).to_have_text(DURATION)
     expect(page.locator(".sequence time").first).to_have_text(re.compile(f"^{clock}$"))
 
 
@@ -89,7 +94,7 @@ def test_the_chosen_locale_applies_to_all_pages_of_the_browser(site: ZkDashProce
 
 
 def test_custom_range_works_in_a_german_browser(site: ZkDashProcess, open_page: OpenPage) -> None:
-    page = open_in(open_page, "de-DE")
+    page = open_in(open_page, "de-DE", "Europe/Berlin")
     for path in ("/timeline", "/clusters/prod/charts"):
         page.goto(site.url(path))
         page.get_by_text("Custom", exact=True).click()
@@ -117,6 +122,7 @@ def test_german_browser_accepts_dates_with_the_day_first(site: ZkDashProcess, br
             page.get_by_label(label, exact=True).focus()
             for part in keys:
                 page.keyboard.type(part)
+                page.evaluate("document.dispatchEvent(new Event('htmx:after:swap'))")  # as after a live update
                 if part == "2026":
                     page.keyboard.press("ArrowRight")  # a year may have more digits
         page.keyboard.press("Enter")
@@ -127,9 +133,9 @@ def test_german_browser_accepts_dates_with_the_day_first(site: ZkDashProcess, br
 
 
 def test_evening_is_shown_without_seconds(site: ZkDashProcess, open_page: OpenPage) -> None:
-    page = open_in(open_page, "en", "UTC")
+    page = open_in(open_page, "en")
     page.goto(site.url("/"))
-    now = datetime.now(UTC)
+    now = datetime.now(timezone(timedelta(hours=HOURS_TO_NOON)))
     times = [now - timedelta(days=days) for days in (0, 1, 2)]
     shown = page.evaluate(
         """times => times.map(each => {

@@ -1,0 +1,142 @@
+"""Pages of clusters whose states the tests set: shortcuts in an outage, ages, rows that stay, and a large wall."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+from playwright.async_api import Browser, Page, async_playwright, expect
+
+from tests.browser.conftest import ARGUMENTS
+from tests.support.chromium import HEADLESS_CHROMIUM
+from tests.support.deadlines import patience_s
+from tests.support.ensembles import serving
+from tests.support.site import Site, running_site
+from tests.support.until import until
+from zkdash.common.clock import now_ms
+from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+ROWS = "rows => rows.map(row => row.id)"
+BROKEN = """names => names.filter(name => {
+    return name.getBoundingClientRect().height > 2 * parseFloat(getComputedStyle(name).fontSize);
+}).map(name => name.innerText)"""
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def async_browser() -> AsyncIterator[Browser]:
+    """A Chromium on the event loop of these tests, on which their sites run, too."""
+    async with async_playwright() as playwright:
+        browser = await playwright.chromium.launch(executable_path=HEADLESS_CHROMIUM, args=ARGUMENTS)
+        yield browser
+        await browser.close()
+
+
+@asynccontextmanager
+async def site_with_page(browser: Browser, folder: Path, *names: str) -> AsyncIterator[tuple[Site, Page]]:
+    """Run a site whose clusters are connected, and open an empty page."""
+    async with running_site(folder, *names) as site, await browser.new_context() as context:
+        context.set_default_timeout(1000 * patience_s())
+        yield site, await context.new_page()
+
+
+async def open_live(page: Page, site: Site, path: str) -> None:
+    await page.goto(str(site.client.make_url(path)))
+    await expect(page.locator("#live")).to_have_attribute("data-state", "live")
+
+
+async def lose(site: Site, name: str) -> None:
+    """Let a cluster be lost, and wait for its incident."""
+    site[name].drop()
+    site[name].time_out()
+    await until(lambda: bool(site.bus.alerts.current(name).groups))
+
+
+async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser: Browser, tmp_path: Path) -> None:
+    async with site_with_page(async_browser, tmp_path, "a", "b") as (site, page):
+        await lose(site, "b")
+        await open_live(page, site, "/")
+        await page.keyboard.press("j")
+        await expect(page.locator("#cluster-b .cluster__name a")).to_be_focused()
+        await page.evaluate("delete Navigator.prototype.clipboard")  # as on a site without HTTPS
+        await page.keyboard.press("y")
+        await expect(page.locator("#announcer")).to_have_text("Link copied")
+        await page.keyboard.press("s")
+        dialog = page.get_by_role("dialog", name="Silence b")
+        await expect(dialog.get_by_label("Reason")).to_be_focused()
+        await page.keyboard.press("Escape")
+        await expect(dialog).to_be_hidden()
+        await page.locator("#cluster-b .cluster__name a").focus()
+        await page.keyboard.press("a")
+        await expect(page.locator("#done")).to_contain_text("Incident acknowledged: b.")
+        await expect(page.locator("#done")).to_be_focused()
+        await page.keyboard.press("Tab")
+        await expect(page.locator("#done").get_by_role("button", name="Undo")).to_be_focused()
+        await expect(page.locator("#cluster-b")).to_contain_text("is on it since")
+        await page.locator("#cluster-b .cluster__name a").focus()
+        await page.keyboard.press("Enter")
+        await page.wait_for_url("**/clusters/b")  # until it has loaded, the link opens a page instead of the dialog
+        await page.get_by_role("link", name="Silence…").click()
+        await page.get_by_label("Reason").fill("new disks")
+        await page.get_by_role("button", name="2 h").click()
+        await expect(page).to_have_url(re.compile("/clusters/b$"))
+        await until(lambda: site.bus.alerts.current("b").silence is not None)
+
+
+async def test_keys_act_on_the_incident_of_an_application(async_browser: Browser, tmp_path: Path) -> None:
+    async with site_with_page(async_browser, tmp_path, "a", "b") as (site, page):
+        await lose(site, "b")
+        fired = EventKind.RULE, Cause.FIRING
+        site.bus.events.record(
+            Observation("a", now_ms(), *fired, rule="app-unavailable", severity=Severity.CRITICAL, subject="kafka /")
+        )
+        await until(lambda: bool(site.bus.alerts.current("a").groups))
+        incident = site.bus.alerts.current("a").groups[0].first
+        await page.goto(str(site.client.make_url(f"/alerts/incidents/{incident.id}")))
+        await page.keyboard.press("s")
+        await expect(page.get_by_role("dialog", name="Silence a").get_by_label("Reason")).to_be_focused()
+        await page.keyboard.press("Escape")
+        await page.locator("h1").click()
+        await page.keyboard.press("a")
+        await expect(page.locator("#done")).to_contain_text("Incident acknowledged: a.")
+
+
+async def test_ages_go_on_counting_while_zkdash_does_not_answer(async_browser: Browser, tmp_path: Path) -> None:
+    async with site_with_page(async_browser, tmp_path, "a") as (site, page):
+        await page.clock.install()
+        site.bus.ensemble.told(serving("zk1:2181"))
+        await open_live(page, site, "/clusters/a")
+        age = page.locator("#sampled time").first
+        await expect(age).to_have_text(re.compile("now|s ago"))
+        await page.context.set_offline(True)
+        await page.clock.fast_forward("05:00:00")
+        await expect(age).to_have_text(re.compile("^5 h"))
+
+
+async def test_a_lost_cluster_moves_no_row_under_the_pointer(async_browser: Browser, tmp_path: Path) -> None:
+    async with site_with_page(async_browser, tmp_path, "a", "b", "c") as (site, page):
+        await open_live(page, site, "/")
+        await page.locator("#cluster-a").hover()
+        await lose(site, "c")
+        again = page.get_by_text("changed: sort again")
+        await expect(again).to_be_visible()
+        await expect(page.locator("#cluster-c")).to_have_attribute("data-display-state", "lost")
+        rows = page.locator("#clusters > article")
+        assert await rows.evaluate_all(ROWS) == ["cluster-a", "cluster-b", "cluster-c"]
+        await page.mouse.move(1, 1)
+        await expect(rows.first).to_have_id("cluster-c")
+        await expect(again).to_be_hidden()
+
+
+async def test_names_of_groups_stay_in_one_line_on_a_4k_screen(async_browser: Browser, tmp_path: Path) -> None:
+    names = [f"{system}-{number}" for system in ("clickhouse", "kafka") for number in range(60)]
+    async with site_with_page(async_browser, tmp_path, *names) as (site, page):
+        await page.set_viewport_size({"width": 3840, "height": 2160})
+        await page.goto(str(site.client.make_url("/?view=wall")))
+        groups = page.locator("[data-density=marks] .group__name")
+        await expect(groups).to_have_text(["clickhouse", "kafka"])
+        assert await groups.evaluate_all(BROKEN) == []

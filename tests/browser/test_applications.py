@@ -34,12 +34,12 @@ def test_page_shows_the_new_holder_of_a_lock(tree: Tree, zkdash: MakeProcess, pa
         expect(page.locator("#applications")).to_contain_text("1 lock")
 
 
-def test_durations_in_outdated_data_do_not_grow(site: ZkDashProcess, same_page: Page) -> None:
-    same_page.goto(site.url("/glossary"))
-    same_page.evaluate("""() => {
+def test_durations_in_outdated_data_do_not_grow(site: ZkDashProcess, page: Page) -> None:
+    page.goto(site.url("/glossary"))
+    page.evaluate("""() => {
         const lasting = '<time datetime="2026-01-01T00:00:00Z" data-as="for"></time>';
         const old = `<p id="old" data-as-of="2026-01-01T00:04:00Z">${lasting}</p>`;
         document.getElementById("content").innerHTML = old;
         document.dispatchEvent(new Event("zkdash:clock"));
     }""")
-    expect(same_page.locator("#old")).to_have_text("4 min")
+    expect(page.locator("#old")).to_have_text("4 min")

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import base64
-import itertools
 import re
-import time
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -53,8 +51,13 @@ SHOWN_AFTER = """one => {
     wait.pause();
     return [0, 299, 301].map(ms => { wait.currentTime = ms; return getComputedStyle(one).visibility; });
 }"""
-FLOOD = 400
+FLOOD = 50
 """The number of clusters that are lost at once."""
+RECORD_ANNOUNCEMENTS = """() => {
+    window.said = [];
+    const announcer = document.getElementById('announcer');
+    new MutationObserver(() => window.said.push(announcer.textContent)).observe(announcer, {childList: true});
+}"""
 DEFICIENCIES = ("achromatopsia", "deuteranopia", "protanopia", "tritanopia")
 
 
@@ -155,31 +158,27 @@ def test_colours_are_checked_in_both_themes(site: ZkDashProcess, page: Page) -> 
 
 
 def test_screen_readers_are_not_flooded(site: ZkDashProcess, open_page: OpenPage) -> None:
-    """Of hundreds of transitions within seconds, at most one every four seconds is announced, and always the last."""
+    """Of many transitions within seconds, at most one every four seconds is announced, and always the last."""
     sockets: list[WebSocketRoute] = []
     page = open_page(own=True, reduced_motion="reduce")
     page.route_web_socket(re.compile(r"/live\?"), lambda socket: sockets.append(socket))
-    page.goto(site.url("/components"))
-    page.evaluate("""() => {
-        window.said = [];
-        const announcer = document.getElementById('announcer');
-        const heard = () => {
-            const text = announcer.textContent;  // it may also say that the page is live again
-            if (text.startsWith('cluster-')) window.said.push([text, performance.now()]);
-        };
-        new MutationObserver(heard).observe(announcer, {childList: true});
-    }""")
-    began = time.monotonic()
-    for number in range(1, FLOOD + 1):
-        sockets[0].send(partial("news", f"<p>cluster-{number} is lost. {number} lost.</p>", "innerHTML"))
-    last = f"cluster-{FLOOD} is lost. {FLOOD} lost."
-    expect(page.locator("#news")).to_have_text(last)
-    took_s = time.monotonic() - began
-    expect(page.locator("#announcer")).to_have_text(last)
-    announced = page.evaluate("window.said")
-    assert len(announced) <= 2 + took_s / 4, announced
-    assert all(after - before >= 3900 for (_, before), (_, after) in itertools.pairwise(announced))
-    assert announced[-1][0] == last
+    page.clock.install(time="2026-11-03T11:00Z")
+    page.clock.pause_at("2026-11-03T12:00Z")
+    page.goto(site.url("/locale"))
+    page.evaluate(RECORD_ANNOUNCEMENTS)
+    site.wait_for(lambda: page.title() and sockets, 0, "the websocket")
+
+    announced = ["1 lost."]
+    for first in (1, FLOOD + 1):
+        for number in range(first, first + FLOOD):
+            sockets[0].send(partial("news", f"<p>{number} lost.</p>", "innerHTML"))
+        last = f"{first + FLOOD - 1} lost."
+        expect(page.locator("#news")).to_have_text(last)
+        page.clock.run_for(3999)
+        assert page.evaluate("window.said") == announced
+        page.clock.run_for(1)
+        announced.append(last)
+        assert page.evaluate("window.said") == announced
 
 
 def test_loading_indicator_appears_after_300_ms(gallery: Page) -> None:

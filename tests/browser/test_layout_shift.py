@@ -10,15 +10,15 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support import html
+from tests.support.page_clocks import STOP_CLOCKS
 from tests.support.zkdash_process import ZkDashProcess
 
 OpenPage = Callable[..., Page]
 SHIFT = 0.002
 WATCH = """window.shift = 0; new PerformanceObserver(list => {
     for (const entry of list.getEntries()) window.shift += entry.value;
-}).observe({type: 'layout-shift', buffered: true});
-performance.now = () => 0;"""
-"""Adds up the layout shifts. The page's time stands still, because the top bar changes if connecting takes long."""
+}).observe({type: 'layout-shift', buffered: true});"""
+"""Adds up the layout shifts."""
 LOADS = 5
 
 
@@ -44,6 +44,7 @@ def words_of(markup: str) -> str:
 def test_layout_does_not_shift_while_pages_load(site: ZkDashProcess, open_page: OpenPage, width: int) -> None:
     page = open_page(own=True, viewport={"width": width, "height": 900}, timezone_id="America/New_York", locale="en-US")
     page.add_init_script(WATCH)
+    page.add_init_script(STOP_CLOCKS)  # the top bar changes if connecting takes long
     hosts = set[str]()
     page.on("request", lambda request: hosts.add(urlsplit(request.url).netloc))
     paths = "/", "/clusters/prod", "/clusters/gone", "/timeline/events/1", "/search", "/clusters/prod/znodes/apps"

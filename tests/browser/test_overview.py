@@ -11,6 +11,7 @@ from playwright.sync_api import Page, expect
 from tests.browser.conftest import OpenPage
 from tests.support.axe import violations
 from tests.support.overflow import fits
+from tests.support.page_clocks import STOP_CLOCKS
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
@@ -76,6 +77,7 @@ def test_it_is_accessible_and_fits_every_width(many: ZkDashProcess, page: Page) 
 def test_a_phone_has_one_bar_with_five_tabs_that_a_thumb_can_hit(many: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(viewport={"width": 390, "height": 844}, has_touch=True, is_mobile=True)
     page.goto(many.url("/"))
+    page.evaluate(STOP_CLOCKS)
     expect(page.locator("#live")).to_have_attribute("data-state", "live")  # otherwise, the bar may have a second line
     tabs = page.get_by_role("navigation", name="Main").get_by_role("link")
     expect(tabs).to_have_count(5)
@@ -90,6 +92,7 @@ def test_a_phone_has_one_bar_with_five_tabs_that_a_thumb_can_hit(many: ZkDashPro
 def test_a_phone_has_the_pages_of_a_cluster_in_one_row_and_a_menu(many: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(viewport={"width": 390, "height": 780}, has_touch=True, is_mobile=True, reduced_motion="reduce")
     page.goto(many.url("/clusters/maps-qa"))
+    page.evaluate(STOP_CLOCKS)
     expect(page.locator("#live")).to_have_attribute("data-state", "live")
     tabs = page.get_by_role("navigation", name="Pages of maps-qa")
     more = tabs.get_by_role("button", name="More")

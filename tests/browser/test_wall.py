@@ -6,6 +6,7 @@ from playwright.sync_api import expect
 
 from tests.browser.conftest import MakeProcess, OpenPage
 from tests.support.axe import violations
+from tests.support.page_clocks import START_CLOCKS, STOP_CLOCKS
 from tests.support.zkdash_process import ZkDashProcess
 from zkdash.demo import free_port
 
@@ -26,16 +27,18 @@ SHORTENED = "names => names.filter(one => one.scrollHeight - one.clientHeight > 
 def test_wall_shows_every_cluster_and_warns_if_it_is_not_live(zkdash: MakeProcess, open_page: OpenPage) -> None:
     names = [*TWELVE[:11], "team-recommendations-and-personalisation-staging"]
     process = zkdash(*(f"{name}=127.0.0.1:{free_port()}" for name in names), config=SOON_LOST).start()
+    for name in names:
+        process.wait_cause(name, "never-connected")
     page = open_page(own=True)
     page.add_init_script(AWAKE)
     page.goto(process.url("/?view=wall"))
+    page.evaluate(STOP_CLOCKS)
     for name in names:
         expect(page.locator(f"#cluster-{name} .cluster__state")).to_be_in_viewport(ratio=1)
     expect(page.locator(".cluster__state").first).to_contain_text("not connected")
     live = page.locator("#live")
     expect(live).to_have_attribute("data-state", "live")  # otherwise, there may be less room for the clusters
     assert page.locator(".cluster").evaluate_all(OVERLAPPING) == []
-    page.set_viewport_size({"width": 1280, "height": 720})
     assert page.locator(".cluster__name").evaluate_all(SHORTENED) == []
 
     assert page.evaluate("window.locks") == ["screen"]
@@ -44,6 +47,7 @@ def test_wall_shows_every_cluster_and_warns_if_it_is_not_live(zkdash: MakeProces
     expect(page.locator("#wall-awake")).to_have_text("")
 
     before = live.evaluate("one => one.getBoundingClientRect().width")
+    page.evaluate(START_CLOCKS)
     process.kill9()
     expect(live).to_have_attribute("data-state", "gone")
     expect(live).to_contain_text("no answer from zkdash since")
@@ -59,6 +63,7 @@ def test_wall_titles_are_not_shortened_if_they_fit(zkdash: MakeProcess, open_pag
         process.wait_cause(name, "never-connected")
     page = open_page(viewport={"width": 1280, "height": 900})
     page.goto(process.url("/?view=wall"))
+    page.evaluate(STOP_CLOCKS)
     expect(page.locator("#live")).to_have_attribute("data-state", "live")
     expect(page.locator("[id^=together-] .cluster__name").last).to_contain_text("14 clusters at once")
     assert page.locator(".cluster__name").evaluate_all(SHORTENED) == []

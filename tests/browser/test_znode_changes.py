@@ -10,9 +10,14 @@ from kazoo.client import KazooClient
 from playwright.sync_api import Page, expect
 
 from tests.conftest import Tree, kazoo_client
+from tests.support.page_clocks import STOP_CLOCKS
 from tests.support.zkdash_process import ZkDashProcess
 
 NAMES = ("one", "two", "inner", "late")
+RECORD_UPDATES = """window.updated = []; addEventListener("htmx:ws:after:message:incoming", ({ target }) => {
+    if (target.id === "node-socket") window.updated.push(target.getAttribute("hx-ws:connect"));
+})"""
+"""Records the URL of the selected znode's websocket with each update. From the first one on, zkdash sees changes."""
 
 
 @pytest.fixture
@@ -55,10 +60,11 @@ def test_live_updates_follow_the_selected_znode(
     shared_dash: ZkDashProcess, client: KazooClient, page: Page, app: str
 ) -> None:
     page.goto(shared_dash.url(f"/clusters/prod/znodes{app}"))
-    with page.expect_websocket(lambda socket: "two" in socket.url) as opened:
-        page.get_by_role("tree").get_by_role("link", name="two").click()
+    page.evaluate(STOP_CLOCKS)
+    page.evaluate(RECORD_UPDATES)
+    page.get_by_role("tree").get_by_role("link", name="two").click()
     expect(page.locator("#node-shown")).to_have_attribute("data-path", f"{app}/two")
-    opened.value.wait_for_event("framereceived")
+    page.wait_for_function("() => window.updated.some(url => url.includes('two'))", polling=100)
     client.set("/app/two", b'{"size": 2}')
     expect(page.locator("#node-news del")).to_contain_text('"size": 1')
     expect(page.locator("#node-news ins")).to_contain_text('"size": 2')

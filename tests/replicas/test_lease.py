@@ -13,17 +13,18 @@ import pytest
 from sqlalchemy import text, update
 
 from tests.support.broken_store import away
+from tests.support.deadlines import patience_s
 from tests.support.past import to
 from tests.support.site import config_of
 from tests.support.stores import PostgreSQL
 from tests.support.until import until
 from zkdash.common.clock import now_ms
+from zkdash.common.spans import HOUR_MS
 from zkdash.config import Config
 from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
 from zkdash.replicas import service
 from zkdash.replicas.comparison import unrecorded
-from zkdash.replicas.lease import LEASE_S
 from zkdash.replicas.service import ReplicaService, fingerprint
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
@@ -78,6 +79,7 @@ class Dash:
 async def make(postgresql: PostgreSQL, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callable[[str], Dash]]:
     """A function that creates replicas on one database, which renew their lease quickly."""
     monkeypatch.setattr(service, "TURN_S", 0.05)
+    monkeypatch.setattr(service, "PAUSED_S", patience_s())  # they would change roles if a busy machine paused the test
     url, made = postgresql.new_database(), list[Dash]()
 
     def make(name: str) -> Dash:
@@ -108,8 +110,9 @@ async def test_the_first_one_records_until_it_stops_and_the_next_one_continues(m
 
 @pytest.mark.slow  # it waits until a lease expires
 async def test_replica_that_lost_the_lease_can_neither_send_nor_write(
-    make: Callable[[str], Dash],
+    make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(service, "TURN_S", 0.5)
     first, second = make("first"), make("second")
     await first.start()
     await second.start()
@@ -203,6 +206,25 @@ async def test_replica_that_stood_still_lets_another_one_record(
     await until(lambda: "begin" in (first.did[-1], second.did[-1]))  # both stood still, so nobody was watching
 
 
+async def test_replica_that_is_paused_while_it_takes_the_lease_begins_a_new_run(
+    make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second = make("first"), make("second")
+    await first.start()
+    await second.start()
+    await until(lambda: len(first.replicas.present) == 2)
+    take = service.rows.take
+
+    async def take_with_pause(*arguments: Any) -> Lease | None:
+        second.replicas._awake_since = 0  # as when it notices a pause
+        return await take(*arguments)
+
+    monkeypatch.setattr(service.rows, "take", take_with_pause)
+    await first.replicas.hand_over()
+    await until(lambda: len(second.did) > 1)
+    assert second.did == ["follow", "begin"]
+
+
 async def test_trouble_of_the_recording_replica_is_known_to_the_others(make: Callable[[str], Dash]) -> None:
     first, second = make("first"), make("second")
     await first.start()
@@ -229,11 +251,10 @@ async def test_replica_keeps_a_lease_that_it_has_taken_without_an_answer(
         return lease
 
     monkeypatch.setattr(service.rows, "take", lose_answer)
+    monkeypatch.setattr(service, "LEASE_S", 3600.0)  # so that it can't wait until its own lease has expired
     await first.replicas.hand_over()
-    began = time.monotonic()
     await until(lambda: second.replicas.records)
     assert lost[0] is not None
-    assert time.monotonic() - began < LEASE_S  # it didn't wait until its own lease expired
 
 
 async def test_replica_that_waited_for_its_turn_sees_who_has_taken_the_lease_meanwhile(
@@ -303,12 +324,13 @@ async def test_the_log_keeps_its_time_when_a_replica_with_another_clock_takes_ov
     make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first, second = make("first"), make("second")
+    began = now_ms()
     await first.start()
     first.replicas._tasks[0].cancel()  # it shares the clock of this process
-    monkeypatch.setattr(service, "now_ms", lambda: now_ms() + 30_000)
+    monkeypatch.setattr(service, "now_ms", lambda: now_ms() + HOUR_MS)
     await second.start()
-    assert abs(second.replicas.now() - now_ms()) < 2_000
-    assert abs(second.replicas.ahead_ms + 30_000) < 2_000
+    assert abs(second.replicas.now() - now_ms()) <= now_ms() - began  # clocks are compared during the starts
+    assert abs(second.replicas.ahead_ms + HOUR_MS) <= now_ms() - began
 
 
 def test_configuration_fingerprint_excludes_options_of_single_replicas() -> None:

@@ -418,7 +418,8 @@ class ReplicaService:
         self._claimed = 0
         if lease is None:
             return
-        alongside = bool(self._tasks) and self._awake_since <= before.renewed_at  # there are none during the start
+        was_awake = 0 < self._awake_since <= before.renewed_at  # 0 if it was paused during this turn
+        alongside = was_awake and bool(self._tasks)  # there are none during the start
         L.log(NOTICE, "This zkdash records events and sends alerts now.", struct_data={"term": lease.term})
         self._store.lease = self._lease = lease
         self.recorder, self._trusted_until = self.id, asked + TRUST_S

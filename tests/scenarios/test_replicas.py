@@ -55,9 +55,8 @@ class Pair:
     links: Sequence[Proxy]
     database: str
 
-    def recovered(self, server: ZooKeeperServer, sink: HookSink) -> None:
-        """Start the server, and check that the outage was recorded and notified once."""
-        server.start()
+    def recovered(self, sink: HookSink) -> None:
+        """Wait for the end of the outage, and check that it was recorded and notified once."""
         self.second.wait_for(lambda: sink.types("prod")[-1:] == ["cluster.recovered"], 0, "the recovery's notification")
         for dash in (self.first, self.second):
             dash.wait_state("prod", "CONNECTED")
@@ -75,14 +74,15 @@ class Pair:
 
     def one_records(self) -> ZkDashProcess:
         """Return the one that records, as soon as exactly one does."""
-        both = (self.first, self.second)
-        return self.second.wait_for(
-            lambda: next(
-                (one for one in both if [records(each) for each in both].count(True) == 1 and records(one)), None
-            ),
-            0,
-            "one of them to record",
-        )
+
+        def only_recorder() -> ZkDashProcess | None:
+            recorders = [dash for dash in (self.first, self.second) if records(dash)]
+            return recorders[0] if len(recorders) == 1 else None
+
+        return self.second.wait_for(only_recorder, 0, "one of them to record")
+
+
+StartPair = Callable[..., Pair]
 
 
 def states(dash: ZkDashProcess) -> list[str]:
@@ -100,38 +100,46 @@ def states(dash: ZkDashProcess) -> list[str]:
 
 
 @pytest.fixture
-def ahead_s() -> float:
-    """How far the second replica's clock is ahead of the first one's."""
-    return 0.0
+def link(own_server: ZooKeeperServer, proxy: Callable[..., Proxy]) -> Proxy:
+    """The way to the test's own server. To refuse connections for a while is cheaper than to restart the server."""
+    return proxy(own_server.address)
 
 
 @pytest.fixture
-def pair(
-    ahead_s: float,
-    own_server: ZooKeeperServer,
-    sink: HookSink,
-    proxy: Callable[..., Proxy],
-    zkdash: Callable[..., ZkDashProcess],
-    postgresql: PostgreSQL,
-) -> Pair:
-    url = postgresql.new_database()
-    links = [proxy(f"127.0.0.1:{postgresql.port}") for _ in range(2)]
-    configs = [
-        f"{CONFIG}{sink.config()}[store]\nurl = {url.replace(str(postgresql.port), str(link.port))}\n" for link in links
-    ]
-    first, second = (zkdash(f"prod={own_server.address}", config=config) for config in configs)
-    if ahead_s:
-        second.set_clock(ahead_s)
-    postgresql.set_clock(database := url.rpartition("/")[2], 0)
-    for dash in (first.start(), second.start()):
-        dash.wait_state("prod", "CONNECTED")
-    together = "SELECT (SELECT renewed_at FROM leases) > max(started_at) AND count(*) = 2 FROM replicas"
-    second.wait_for(lambda: postgresql.psql(together, database) == "t", 0, "the two to have watched together")
-    for dash in (first, second):
-        dash.wait_for(lambda dash=dash: knows_both(dash), 0, "both to know each other")
-    assert RECORDS in first.log
-    assert RECORDS not in second.log
-    return Pair(first, second, links, database)
+def start_pair(
+    sink: HookSink, proxy: Callable[..., Proxy], zkdash: Callable[..., ZkDashProcess], postgresql: PostgreSQL
+) -> StartPair:
+    """A function that starts a pair that watches `server`. The second one's clock is ahead by `ahead_s`."""
+
+    def start(server: str, ahead_s: float = 0.0) -> Pair:
+        url = postgresql.new_database()
+        database = url.rpartition("/")[2]
+        postgresql.set_clock(database, 0)
+        links = [proxy(f"127.0.0.1:{postgresql.port}") for _ in range(2)]
+        urls = [url.replace(str(postgresql.port), str(link.port)) for link in links]
+        first, second = (
+            zkdash(f"prod={server}", config=f"{CONFIG}{sink.config()}[store]\nurl = {url}\n") for url in urls
+        )
+        if ahead_s:
+            second.set_clock(ahead_s)
+
+        for dash in (first.start(), second.start()):
+            dash.wait_state("prod", "CONNECTED")
+        for dash in (first, second):
+            dash.wait_for(lambda dash=dash: knows_both(dash), 0, "both to know each other")
+        together = "SELECT (SELECT renewed_at FROM leases) > max(started_at) AND count(*) = 2 FROM replicas"
+        second.wait_for(lambda: postgresql.psql(together, database) == "t", 0, "the two to have watched together")
+        assert RECORDS in first.log
+        assert RECORDS not in second.log
+        return Pair(first, second, links, database)
+
+    return start
+
+
+@pytest.fixture
+def pair(link: Proxy, start_pair: StartPair) -> Pair:
+    """A pair that watches the test's own server through `link`."""
+    return start_pair(link.address)
 
 
 def notified_after_s(dash: ZkDashProcess, sink: HookSink) -> float:
@@ -166,15 +174,22 @@ def records(dash: ZkDashProcess) -> bool:
     return "\nzkdash_records 1.0" in dash.get("/metrics").text
 
 
+def wait_for_answers(dash: ZkDashProcess) -> None:
+    """Wait until the receiver's answers are recorded. If their sender fails before, notifications are sent twice."""
+    dash.wait_for(lambda: not dash.api("/deliveries", state="owed")["deliveries"], 0, "the receiver's answers")
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(300 * OUTAGES)
 def test_another_one_continues_when_the_one_that_records_fails_during_an_outage(
-    pair: Pair, own_server: ZooKeeperServer, sink: HookSink
+    start_pair: StartPair, own_server: ZooKeeperServer, sink: HookSink
 ) -> None:
+    pair = start_pair(own_server.address)
     chance = random.Random(SEED)
     deck: list[Callable[[ZkDashProcess], None]] = []
     for number in range(1, OUTAGES + 1):
-        recorder, other = (pair.first, pair.second) if records(pair.first) else (pair.second, pair.first)
+        recorder = pair.one_records()
+        other = pair.second if recorder is pair.first else pair.first
         own_server.kill()
         recorder.wait_for(lambda dash=recorder: dash.state("prod") != "CONNECTED", 0, "the outage to begin")
         deck = deck or chance.sample(FAULTS, len(FAULTS))  # every fault once before any is repeated
@@ -194,32 +209,32 @@ def test_another_one_continues_when_the_one_that_records_fails_during_an_outage(
         for dash in (recorder, other):
             dash.wait_state("prod", "CONNECTED")
             dash.wait_for(lambda dash=dash: knows_both(dash), 0, "both to be there")
-        # A notification is sent twice if its sender fails before it has recorded the answer.
-        other.wait_for(lambda dash=other: not dash.api("/deliveries", state="owed")["deliveries"], 0, "the answer")
+        wait_for_answers(other)
         assert sink.types("prod") == ["cluster.lost", "cluster.recovered"] * number, what
     log = "\n".join(f"{event['at']} {event['to']}" for event in pair.second.events("prod", limit=1000))
     assert states(pair.second) == ["LOST", "CONNECTED", *["SUSPENDED", "LOST", "CONNECTED"] * OUTAGES], log
 
 
 def test_another_one_continues_when_the_one_that_records_cannot_reach_the_database(
-    pair: Pair, own_server: ZooKeeperServer, sink: HookSink
+    pair: Pair, link: Proxy, sink: HookSink
 ) -> None:
     pair.links[0].black_hole()
-    own_server.kill()
+    link.refuse()
     pair.second.wait_cause("prod", "session-timeout")
     pair.second.wait_for(lambda: sink.types("prod"), 0, "the notification")
     assert notified_after_s(pair.second, sink) < 15 * slowness()
     pair.links[0].heal()
     pair.first.wait_for(lambda: FOLLOWS in pair.first.log, 0, "the other one to notice")
-    pair.recovered(own_server, sink)
+    link.heal()
+    pair.recovered(sink)
 
 
 def test_states_are_live_while_the_database_is_away_and_the_outage_is_notified_afterwards(
-    pair: Pair, own_server: ZooKeeperServer, sink: HookSink
+    pair: Pair, link: Proxy, sink: HookSink
 ) -> None:
-    for link in pair.links:
-        link.black_hole()
-    own_server.kill()
+    for to_database in pair.links:
+        to_database.black_hole()
+    link.refuse()
     for dash in (pair.first, pair.second):
         dash.wait_state("prod", "LOST")
         assert dash.get("/readyz").status == 200
@@ -231,31 +246,31 @@ def test_states_are_live_while_the_database_is_away_and_the_outage_is_notified_a
         assert "No alerts are sent until then" in dash.get("/clusters/prod").text
         assert "records events and sends alerts" not in dash.get("/about").text
     assert sink.hits == []
-    for link in pair.links:
-        link.heal()
+    for to_database in pair.links:
+        to_database.heal()
     healed = time.monotonic()
     pair.second.wait_for(lambda: sink.types("prod"), 0, "the notification")
     assert sink.hits[0].at - healed < 10 * slowness()
-    pair.recovered(own_server, sink)
+    link.heal()
+    pair.recovered(sink)
 
 
 @pytest.mark.parametrize("fault", [Proxy.black_hole, Proxy.refuse])
 def test_an_outage_that_ends_while_the_database_is_away_is_notified_once_afterwards(
-    pair: Pair, own_server: ZooKeeperServer, sink: HookSink, fault: Callable[[Proxy], None]
+    pair: Pair, link: Proxy, sink: HookSink, fault: Callable[[Proxy], None]
 ) -> None:
-    for link in pair.links:
-        fault(link)
-    own_server.kill()
+    for to_database in pair.links:
+        fault(to_database)
+    link.refuse()
     for dash in (pair.first, pair.second):
         dash.wait_state("prod", "LOST")
-    own_server.start()
+    link.heal()
     for dash in (pair.first, pair.second):
         dash.wait_state("prod", "CONNECTED")
-    for link in pair.links:
-        link.heal()
+    for to_database in pair.links:
+        to_database.heal()
     pair.second.wait_for(lambda: sink.types("prod")[-1:] == ["cluster.recovered"], 0, "the notification")
-    recorder = pair.one_records()
-    recorder.wait_for(lambda: not recorder.api("/deliveries", state="owed")["deliveries"], 0, "the answer")
+    wait_for_answers(pair.one_records())
     # If the outage has only just ended, its beginning is notified, too.
     assert sink.types("prod") in (["cluster.recovered"], ["cluster.lost", "cluster.recovered"])
     assert states(pair.second) == ["LOST", "CONNECTED", "SUSPENDED", "LOST", "CONNECTED"]
@@ -263,14 +278,14 @@ def test_an_outage_that_ends_while_the_database_is_away_is_notified_once_afterwa
 
 @pytest.mark.parametrize("ended", [False, True])
 def test_an_outage_that_postgresql_has_lost_is_recorded_again(
-    pair: Pair, own_server: ZooKeeperServer, sink: HookSink, postgresql: PostgreSQL, ended: bool
+    pair: Pair, link: Proxy, sink: HookSink, postgresql: PostgreSQL, ended: bool
 ) -> None:
     with pair.disconnected():
         copy = postgresql.copy(pair.database)
-    own_server.kill()
+    link.refuse()
     pair.first.wait_for(lambda: sink.types("prod"), 0, "the notification")
     if ended:
-        own_server.start()
+        link.heal()
         pair.first.wait_for(lambda: sink.types("prod")[-1:] == ["cluster.recovered"], 0, "the recovery")
     newest = pair.first.events("prod")[-1]["id"]
     with pair.disconnected():
@@ -278,7 +293,7 @@ def test_an_outage_that_postgresql_has_lost_is_recorded_again(
     lost = ["LOST", "CONNECTED", "SUSPENDED", "LOST"] + ["CONNECTED"] * ended
     pair.second.wait_for(lambda: states(pair.second) == lost, 0, "the lost events")
     if not ended:
-        own_server.start()
+        link.heal()
     pair.second.wait_for(lambda: states(pair.second) == [*lost[:4], "CONNECTED"], 0, "the recovery")
     again = pair.second.events("prod", after=newest)  # readers continue where they were
     assert [event["to"] for event in again if event["to"]] == ["SUSPENDED", "LOST", "CONNECTED"]
@@ -291,20 +306,30 @@ def test_an_outage_that_postgresql_has_lost_is_recorded_again(
 def wait_until_recorded(postgresql: PostgreSQL, pair: Pair) -> None:
     """Wait until a replica that takes over needn't add what it has seen so far to the log."""
     covered_at = now_ms() + LATE_MS
+    time.sleep(LATE_MS / 1000)  # it can't be earlier, and each query starts two processes
     query = "SELECT max(alive_at) FROM runs"
     block_until(lambda: int(postgresql.psql(query, pair.database)) > covered_at, "a sign of life in the log")
 
 
+def pause(recorder: ZkDashProcess, other: ZkDashProcess) -> None:
+    """Pause the recording replica until its session has expired, and wait until the other one has taken over."""
+    recorder.freeze()
+    time.sleep(1.2 * max(6.0, SESSION_TIMEOUT_S))
+    recorder.thaw()
+    other.wait_for(lambda: records(other), 0, "the other one to record")
+    recorder.wait_state("prod", "CONNECTED")
+
+
 def test_a_paused_replica_reports_no_outage_of_its_own(pair: Pair, sink: HookSink, postgresql: PostgreSQL) -> None:
-    for _ in range(2):
-        recorder = pair.one_records()
-        other = pair.second if recorder is pair.first else pair.first
-        recorder.freeze()
-        time.sleep(1.2 * max(6.0, SESSION_TIMEOUT_S))  # the servers must end its session
-        recorder.thaw()
-        other.wait_for(lambda one=other: records(one), 0, "the other one to record")
-        recorder.wait_state("prod", "CONNECTED")
-        wait_until_recorded(postgresql, pair)
+    pause(pair.first, pair.second)
+    wait_until_recorded(postgresql, pair)
+
+    # For some seconds after its pause, a replica counts as offline, and nobody hands over to it.
+    pair.first.wait_for(lambda: "can reach the clusters again" in pair.first.log, 0, "the first one to be online")
+    pair.second.wait_for(lambda: "see the clusters" not in pair.second.get("/").text, 0, "the second one to know it")
+    pause(pair.second, pair.first)
+    wait_until_recorded(postgresql, pair)
+
     pair.one_records()
     for dash in (pair.first, pair.second):
         dash.wait_state("prod", "CONNECTED")
@@ -314,16 +339,16 @@ def test_a_paused_replica_reports_no_outage_of_its_own(pair: Pair, sink: HookSin
 
 @pytest.mark.parametrize("ahead_s", [random.Random(SEED).choice([-1, 1]) * random.Random(SEED).randint(4, 40)])
 def test_outages_are_notified_once_though_the_clocks_differ(
-    pair: Pair, own_server: ZooKeeperServer, sink: HookSink
+    start_pair: StartPair, own_server: ZooKeeperServer, sink: HookSink, ahead_s: int
 ) -> None:
+    pair = start_pair(own_server.address, ahead_s=ahead_s)
     once = ["cluster.lost", "cluster.recovered"]
     own_server.kill()
     pair.first.wait_for(lambda: sink.types("prod"), 0, "the notification")
     own_server.start()
     pair.second.wait_state("prod", "CONNECTED")
     pair.first.wait_for(lambda: sink.types("prod") == once, 0, "the recovery")
-    # A notification is sent twice if its sender fails before it has recorded the answer.
-    pair.first.wait_for(lambda: not pair.first.api("/deliveries", state="owed")["deliveries"], 0, "the answer")
+    wait_for_answers(pair.first)
     pair.first.kill9()
     own_server.kill()  # another one, while nobody records
     pair.second.wait_state("prod", "LOST")
@@ -336,28 +361,27 @@ def test_outages_are_notified_once_though_the_clocks_differ(
 
 @pytest.mark.parametrize("seconds", [-60, 60])
 def test_the_lease_does_not_depend_on_the_clock_of_postgresql(
-    pair: Pair, own_server: ZooKeeperServer, sink: HookSink, postgresql: PostgreSQL, seconds: int
+    pair: Pair, link: Proxy, sink: HookSink, postgresql: PostgreSQL, seconds: int
 ) -> None:
     postgresql.set_clock(pair.database, seconds)
-    own_server.kill()
+    link.refuse()
     pair.first.wait_for(lambda: sink.types("prod"), 0, "the notification")
+    wait_for_answers(pair.first)
     assert RECORDS not in pair.second.log
     postgresql.set_clock(pair.database, 0)
     pair.first.kill9()
     killed = time.monotonic()
     pair.second.wait_for(lambda: records(pair.second), 0, "the other one to record")
     assert time.monotonic() - killed < 13 * slowness()
-    own_server.start()
+    link.heal()
     pair.second.wait_for(lambda: sink.types("prod")[-1:] == ["cluster.recovered"], 0, "the recovery")
     assert sink.types("prod") == ["cluster.lost", "cluster.recovered"]
 
 
-def test_another_one_takes_over_through_a_slow_connection(
-    pair: Pair, own_server: ZooKeeperServer, sink: HookSink
-) -> None:
-    for link in pair.links:
-        link.delay(0.1)
-    own_server.kill()
+def test_another_one_takes_over_through_a_slow_connection(pair: Pair, link: Proxy, sink: HookSink) -> None:
+    for to_database in pair.links:
+        to_database.delay(0.1)
+    link.refuse()
     pair.first.kill9()
     killed = time.monotonic()
     pair.second.wait_for(lambda: sink.types("prod"), 120, "the notification")
@@ -366,7 +390,7 @@ def test_another_one_takes_over_through_a_slow_connection(
 
 
 def test_an_incident_stays_open_while_only_a_zkdash_records_that_does_not_know_its_cluster(
-    own_server: ZooKeeperServer,
+    link: Proxy,
     zookeeper: ZooKeeperServer,
     sink: HookSink,
     zkdash: Callable[..., ZkDashProcess],
@@ -374,18 +398,19 @@ def test_an_incident_stays_open_while_only_a_zkdash_records_that_does_not_know_i
 ) -> None:
     config = f"{CONFIG}{sink.config()}[store]\nurl = {postgresql.new_database()}\n"
     old = f"other={zookeeper.address}"
-    first = zkdash(old, f"prod={own_server.address}", config=config).start()
+    first = zkdash(old, f"prod={link.address}", config=config).start()
     first.wait_state("prod", "CONNECTED")
     second = zkdash(old, config=config).start()
     second.wait_state("other", "CONNECTED")
-    own_server.kill()
+    link.refuse()
     first.wait_for(lambda: sink.types("prod"), 0, "the notification")
+    wait_for_answers(first)
     first.sigterm()
     second.wait_for(lambda: records(second), 0, "the other one to record")
     first.restart()
-    first.wait_for(lambda: first.get("/metrics").text.count("\nzkdash_replica_info{") == 2, 0, "both to be there")
+    first.wait_for(lambda: knows_both(first), 0, "both to be there")
     first.wait_for(lambda: records(first), 0, "the one that knows the cluster to record")
-    own_server.start()
+    link.heal()
     first.wait_for(lambda: sink.types("prod")[-1:] == ["cluster.recovered"], 0, "the recovery's notification")
     assert sink.types("prod") == ["cluster.lost", "cluster.recovered"]
 

@@ -11,7 +11,7 @@ from kazoo.client import KazooClient
 
 from tests.conftest import kazoo_client
 from tests.support.faults import Proxy
-from tests.support.probes import Container, config_of, watched
+from tests.support.probes import Container, Watched, config_of, watched
 from tests.support.server_logs import logged, logged_state
 from tests.support.until import until
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
@@ -54,6 +54,11 @@ def read_often(server: ZooKeeperServer) -> None:
             client.exists("/" + "x" * 100)
 
 
+def count_full_samples(probing: Watched, way: Transport) -> int:
+    """Return how many servers have answered their last full probe in this way. On a busy machine, some time out."""
+    return sum(full.ok and full.way is way for full in probing.view().full.values())
+
+
 def restarts_logged(samples: Iterable[Sample]) -> list[str]:
     """Return the servers for which these samples, in order, add a restart to the log of states."""
     known: dict[str, ServerStatus] = {}
@@ -77,18 +82,14 @@ async def test_verdict_follows_an_ensemble_through_failures(
         assert [states[name] for name in whole.followers] == ["FOLLOWING", "FOLLOWING"]
         assert (whole.voters, whole.quorum_size, whole.may_fail) == (3, 2, 1)
         assert (whole.skew, whole.drift, whole.diverged) == ({}, {}, {})
-        await until(
-            lambda: all(full.way is Transport.ADMIN for full in probing.view().full.values()),
-            20,
-            "AdminServer's answers",
-        )
+        await until(lambda: count_full_samples(probing, Transport.ADMIN) == 3, 20, "AdminServer's answers")
         assert [full.metrics["quorum_size"] for full in probing.view().full.values()] == [3, 3, 3]
 
         # After enough requests, the leader's counters distinguish a restart from an election.
         leader = servers.server_at(whole.leader or "")
         await asyncio.to_thread(read_often, leader)
         await until(
-            lambda: probing.view().full[leader.address].metrics["bytes_received_count"] > 100 * READS,
+            lambda: probing.view().full[leader.address].metrics.get("bytes_received_count", 0) > 100 * READS,
             20,
             "what it counted",
         )
@@ -128,7 +129,9 @@ async def test_verdict_follows_an_ensemble_through_failures(
         lonely = servers.server_at(healed.followers[0])
         leading = servers.server_at(healed.leader or "").number
         proxies[lonely.number, leading].refuse()
-        without = await probing.verdict(lambda v: lonely.address in (*v.looking, *v.unknown, *v.silent))
+        without = await probing.verdict(
+            lambda v: lonely.address in (*v.looking, *v.unknown, *v.silent) and v.serving == 2
+        )
         assert (without.leader, without.health) == (healed.leader, Health.AT_RISK)
         proxies[lonely.number, leading].heal()
 
@@ -175,9 +178,9 @@ async def test_joined_server_is_discovered_without_configuration(dynamic: Ensemb
                 assert [server.number for server in probing.view().servers] == [1, 2, 3]
 
                 # All of them answer only srvr, and say which setting would allow more.
-                await until(lambda: len(probing.view().refusals) == 3)
+                await until(lambda: len(probing.view().refusals) == count_full_samples(probing, Transport.WORD) == 3)
                 full = probing.view().full.values()
-                assert all(one.full and one.way is Transport.WORD and "znode_count" in one.metrics for one in full)
+                assert all(one.full and "znode_count" in one.metrics for one in full)
                 refusals = probing.view().refusals
                 assert len(refusals) == 3
                 for refusal in (only for (only,) in refusals.values()):

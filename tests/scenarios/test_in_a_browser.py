@@ -18,16 +18,25 @@ from zkdash.demo import free_port
 from zkdash.web.core.menus import Menu, items, of_cluster
 from zkdash.znodes.stat import hex_id
 
-RECORD_LINKS = """() => {
-    window.opened = [];
-    window.record = event => {
+LINKS_OPENED_BY = """typed => {
+    const opened = [];
+    const record = event => {
         event.preventDefault();
-        window.opened.push(event.target.closest('a').getAttribute('href'));
+        opened.push(event.target.closest('a').getAttribute('href'));
     };
-    document.addEventListener('click', window.record);
+    const now = performance.now();
+    performance.now = () => now; // the second key of a shortcut is never too late
+    document.addEventListener('click', record);
+    for (const key of typed) {
+        document.activeElement.dispatchEvent(new KeyboardEvent('keydown', { key, bubbles: true, cancelable: true }));
+    }
+    document.removeEventListener('click', record);
+    delete performance.now;
+    return opened;
 }"""
-FOLLOW_LINKS = "() => { document.removeEventListener('click', window.record); return window.opened; }"
-"""Let links open pages again, and return those that were only recorded."""
+"""Sends keys to the element that has the focus, and returns the links that they would have opened."""
+AFTER_AUTOFOCUS = "() => new Promise(drawn => requestAnimationFrame(drawn))"
+"""A field with `autofocus` gets the focus with the next frame, which may come after the load event."""
 WALL = "/?view=wall"
 """The only page without shortcuts."""
 
@@ -38,6 +47,8 @@ def site(tree_of_file: Tree, tmp_path_factory: pytest.TempPathFactory) -> Iterat
     folder = tmp_path_factory.mktemp("site")
     config = f"""\
 {ada_is_admin(folder)}
+[zookeeper]
+admin = off
 [zookeeper:prod]
 z_path = zookeeper://{tree_of_file.address}
 [zookeeper:gone]
@@ -72,11 +83,10 @@ def test_every_shortcut_works_on_every_page(site: ZkDashProcess, ada: Page) -> N
         keys(ada, shortcut.replace(" ", ""))
         expect(ada).to_have_url(site.url(href))
         ada.wait_for_load_state()
+        ada.evaluate(AFTER_AUTOFOCUS)
         ada.keyboard.press("Escape")  # leaves the field that has the focus on some pages
         expected = general | own | neighbours if href.startswith("/clusters/") else general
-        ada.evaluate(RECORD_LINKS)
-        keys(ada, "".join(expected).replace(" ", ""))
-        assert ada.evaluate(FOLLOW_LINKS) == [*expected.values()], href
+        assert ada.evaluate(LINKS_OPENED_BY, "".join(expected).replace(" ", "")) == [*expected.values()], href
     *_, one, two, three, _ = opened.values()
     for href in (three, two, one):
         ada.go_back()

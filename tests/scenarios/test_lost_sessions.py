@@ -143,9 +143,9 @@ def test_clients_that_fail_are_told_from_those_that_recover(
     frozen.signal(signal.SIGSTOP)
     killed.signal(signal.SIGKILL)
     paused.signal(signal.SIGSTOP)
-    closed.close()
     time.sleep(TIMEOUT_S / 3)  # a pause that's short enough
     paused.signal(signal.SIGCONT)
+    closed.close()  # not during the pause, because a process may take seconds to end
     expect(causes, {frozen.sessions[0]: ("client", "127.1.1.1"), killed.sessions[0]: ("client", "127.1.2.1")})
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -89,6 +90,7 @@ def watch(zkdash: NetworkedZkDash, rounds: int) -> set[str]:
     seen = set()
     for _ in range(rounds):
         at = ensemble(zkdash)["servers"][0]["at"]
+        time.sleep(1.0)  # half the time until the next probe, which saves most requests
         seen.add(wait_for(zkdash, lambda said, at=at: said["servers"][0]["at"] != at, "another sample")["health"])
     return seen
 

@@ -44,7 +44,7 @@ def members(ensemble_with_ports: Ensemble) -> Ensemble:
 
 def only(server: ZooKeeperServer, **options: Any) -> ClusterConfig:
     servers = (("127.0.0.1", server.client_port),)
-    return ClusterConfig("c", servers, **{"session_timeout_s": SESSION_TIMEOUT_S} | QUICK | options)
+    return ClusterConfig("c", servers, **{"session_timeout_s": SESSION_TIMEOUT_S, "admin": ()} | QUICK | options)
 
 
 async def others_known(container: ClusterContainer, probing: Watched, count: int) -> set[str]:

@@ -106,7 +106,7 @@ async def test_a_reader_sees_one_state_while_others_write(store: Store) -> None:
 
 
 async def test_several_stores_can_be_opened_together(store_url: str) -> None:
-    stores = [Store(store_url) for _ in range(3)]
+    stores = [Store(store_url, busy_s=patience_s()) for _ in range(3)]
     await asyncio.gather(*(one.open() for one in stores))
     for one in stores:
         await one.close()
@@ -184,6 +184,7 @@ async def test_writers_on_one_sqlite_file_wait_for_each_other(tmp_path: Path) ->
 async def test_no_thread_of_a_connection_that_was_given_up_outlives_the_store(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    of_other_tests = set(threading.enumerate())
     store = Store(f"sqlite:///{tmp_path}/zkdash.sqlite")
     await store.open()
     connect, begun = sqlite3.connect, threading.Event()
@@ -204,7 +205,8 @@ async def test_no_thread_of_a_connection_that_was_given_up_outlives_the_store(
     reading.cancel()
     await asyncio.gather(reading, return_exceptions=True)
     await store.close()
-    assert not [thread for thread in threading.enumerate() if "_connection_worker_thread" in thread.name]
+    threads = set(threading.enumerate()) - of_other_tests
+    assert not [thread for thread in threads if "_connection_worker_thread" in thread.name]
 
 
 async def test_closing_the_store_closes_connections_that_are_in_use(

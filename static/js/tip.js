@@ -4,6 +4,8 @@ import { exact } from "./time.js";
 const SHOWS = "time[datetime], [data-whole]";
 let tip = null;
 let of = null;
+let pointerPosition = "";
+let isDismissed = false;
 
 // Created when needed: it can be on any page, and is missing after going back in the browser's history.
 function made() {
@@ -41,7 +43,22 @@ function hide() {
   if (tip.isConnected) tip.hidePopover();
 }
 
+function dismiss() {
+  isDismissed = true;
+  hide();
+}
+
+function positionOf(event) {
+  return `${event.clientX} ${event.clientY}`;
+}
+
+document.addEventListener("pointermove", (event) => {
+  pointerPosition = positionOf(event);
+  isDismissed = false;
+}, { passive: true });
 document.addEventListener("pointerover", (event) => {
+  // Browsers also send this when a live update replaces the element under a pointer that rests.
+  if (isDismissed && positionOf(event) === pointerPosition) return;
   const element = event.target.closest?.(SHOWS);
   if (element) show(element);
   else if (!event.target.closest?.("#tip") && of !== document.activeElement && !of?.closest("a")?.matches(":focus-visible")) hide();
@@ -53,5 +70,5 @@ document.addEventListener("focusin", (event) => {
   else hide();
 });
 document.addEventListener("focusout", hide);
-document.addEventListener("keydown", (event) => { if (event.key === "Escape") hide(); });
+document.addEventListener("keydown", (event) => { if (event.key === "Escape") dismiss(); });
 document.addEventListener("scroll", hide, { capture: true, passive: true });

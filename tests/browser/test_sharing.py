@@ -12,7 +12,6 @@ from playwright.sync_api import Page, expect
 from tests.support.axe import violations
 from tests.support.keyboard import tab_to
 from tests.support.shared import share as share_by_form
-from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 
 OpenPage = Callable[..., Page]
@@ -27,13 +26,8 @@ def shows_exact_times(page: Page) -> None:
     time = page.locator("main time, header time").locator("visible=true").first
     time.hover()
     expect(page.locator("#tip")).to_have_text(re.compile(r"\d\d:\d\d:\d\d UTC"))
-
-    def escape_hides_it() -> bool:
-        page.keyboard.press("Escape")
-        return page.locator("#tip").is_hidden()
-
-    # A time that is rewritten under the pointer counts as hovered again.
-    block_until(escape_hides_it, "Escape to hide the exact time")
+    page.keyboard.press("Escape")
+    expect(page.locator("#tip")).to_be_hidden()
 
 
 @pytest.mark.main_way
@@ -45,9 +39,18 @@ def test_shared_view_is_live_and_has_exact_times_but_no_links(site: ZkDashProces
     shows_exact_times(page)
 
 
-def test_status_page_shows_exact_times(site: ZkDashProcess, page: Page) -> None:
+def test_exact_time_stays_dismissed_until_the_pointer_moves(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/status/house"))
     shows_exact_times(page)
+
+    hovered = page.locator("time:hover")
+    hovered.evaluate("time => time.replaceWith(time.cloneNode(true))")  # like a live update
+    expect(hovered).to_have_count(1)
+    expect(page.locator("#tip")).to_be_hidden()
+
+    page.mouse.move(0, 0)
+    page.locator("main time").last.hover()
+    expect(page.locator("#tip")).to_be_visible()
 
 
 def test_the_axis_of_a_shared_view_is_in_the_zone_of_its_times(site: ZkDashProcess, open_page: OpenPage) -> None:

@@ -23,7 +23,10 @@ UNSEEN = """() => {
     });
     if (!ringed) return 'has no ring';
     const box = ringed.getClientRects()[0] ?? ringed.getBoundingClientRect();
-    const [x, y] = [box.left + Math.min(box.width, innerWidth - box.left) / 2, box.top + box.height / 2];
+    // The middle of a long table may be outside of the window, so the part that is inside counts.
+    const isTall = box.height > innerHeight / 2;
+    const [top, bottom] = isTall ? [Math.max(box.top, 0), Math.min(box.bottom, innerHeight)] : [box.top, box.bottom];
+    const [x, y] = [box.left + Math.min(box.width, innerWidth - box.left) / 2, (top + bottom) / 2];
     if (x < 0 || x > innerWidth || y < 0 || y > innerHeight) return 'is outside of the window';
     const there = document.elementFromPoint(x, y);
     if (!ringed.contains(there) && !there?.contains(ringed)) return `is below ${there?.outerHTML.slice(0, 80)}`;

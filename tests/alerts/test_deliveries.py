@@ -237,6 +237,27 @@ async def test_loss_that_was_over_before_the_store_came_back_is_sent_once_as_ove
 
 
 @ONE_ENGINE
+async def test_loss_that_was_over_but_not_yet_sent_is_sent_after_a_restart(
+    store: Store, clock: Clock, there: Receiver
+) -> None:
+    async with alerting(store, clock, route(there)) as here:
+        await here.record(lost("a"))
+        await here.tried(1)
+        await here.record(lost("b"), connected("b", clock.at))  # it waits for a second after the first message
+        await here.rests()
+        await here.stop()
+        assert len(there.hits) == 1
+
+        clock.advance(60)
+        await here.start()
+        await here.rests()
+        await until(lambda: len(there.hits) == 2)
+        message = there.hits[1].json()
+        assert (message["type"], message["data"]["cluster"]) == ("cluster.recovered", "b")
+        assert "zkdash couldn't notify you earlier." in message["data"]["text"]
+
+
+@ONE_ENGINE
 async def test_all_clear_that_comes_after_the_next_loss_says_so(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(there)) as here:
         await here.record(lost("a"), lost("b"))

@@ -27,6 +27,8 @@ LONGEST_LIFE_S = 1.2
 START_S = 60.0
 AT_START = 0.1
 """The share of processes that are killed while they start."""
+LATE = "zkdash couldn't notify you earlier"
+"""Marks the only message about an incident that had long been over, which stands for its beginning and its end."""
 PROCESSES = multiprocessing.get_context("forkserver")
 """Processes are forked from one that has imported everything, because 1,000 starts of Python take too long."""
 
@@ -88,6 +90,8 @@ def checked(store: Path, accepted: list[dict[str, str]], runs: int) -> dict[str,
         seen.add(message["id"])
         data = json.loads(message["body"])["data"]
         for incident in data["incidents"]:
+            if LATE in json.dumps(incident):
+                kinds_of[incident["id"]].append("firing")
             kinds_of[incident["id"]].append(data["kind"])
     connection = sqlite3.connect(store)
     incidents = connection.execute("SELECT id, resolved_at IS NULL FROM incidents").fetchall()

@@ -102,7 +102,7 @@ class Dispatcher:
         previous planner.
         """
         if not alongside:
-            self.settings = replace(self.settings, recovered_at=self.now())
+            self.settings = replace(self.settings, started_at=self.now())
             async with self.store.begin_recording() as connection:
                 rows = await incident_rows.firing_conditions(connection)
                 await processing.process_elapsed_time(connection, self.settings, self.now(), rows, unwatched=True)

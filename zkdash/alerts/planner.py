@@ -248,7 +248,7 @@ def _judge_waiting(step: _Step, route: AlertConfig, context: PlanningContext) ->
     notification, incident, now = step.notification, step.incident, context.now
     for_ms = 0 if notification.escalation else round(route.for_s * 1000)
     wait_ms = 0 if notification.escalation else group_wait_ms(route, incident)
-    held_until = {INHIBITED: now, HELD: context.recovered_at if context.hold is None else None}
+    held_until = {INHIBITED: now, HELD: context.watching_since}
     if (ready_at := held_until.get(notification.muted)) is not None:
         # The incident may be outdated, and it's unknown whether the problem lasted, so waiting starts over.
         starts_at = ready_at + max(0, SETTLE_MS - for_ms - wait_ms)

@@ -52,6 +52,7 @@ class AlertSettings:
     redactor: Redactor = field(default_factory=Redactor)
     hold: AlertHold | None = None
     recovered_at: int | None = None
+    started_at: int | None = None
     replicas_differ: Callable[[], bool] = lambda: False
     """Whether other replicas run with another configuration, so that they may have routes that are unknown here."""
 
@@ -59,7 +60,9 @@ class AlertSettings:
 def context_of(settings: AlertSettings, now: int, silences: Iterable[Row], lost: Iterable[Row]) -> PlanningContext:
     """Return what notifications depend on besides their incidents, from rows of silences and of lost clusters."""
     known, clusters = tuple(map(silence_of, silences)), frozenset(row["cluster"] for row in lost)
-    return PlanningContext(now, known, clusters, settings.hold, settings.names, settings.recovered_at)
+    return PlanningContext(
+        now, known, clusters, settings.hold, settings.names, settings.recovered_at, settings.started_at
+    )
 
 
 async def process_events(

@@ -42,7 +42,8 @@ class PlanningContext:
     """The data that the planner needs besides a route and its incidents.
 
     `lost` are the lost clusters, `silences` those that haven't ended, `names` the clusters' names. `recovered_at` is
-    when this process last recovered from a problem of its own, None if it had none.
+    when this process last recovered from a problem of its own, None if it had none. `started_at` is when it
+    began to watch, None if it took over while it was already watching.
     """
 
     now: int
@@ -51,6 +52,14 @@ class PlanningContext:
     hold: AlertHold | None = None
     names: ClusterNames = field(default_factory=ClusterNames)
     recovered_at: int | None = None
+    started_at: int | None = None
+
+    @property
+    def watching_since(self) -> int | None:
+        """Return when this process started or last recovered; None during a hold, or if it has done neither."""
+        if self.hold is not None:
+            return None
+        return max(filter(None, (self.started_at, self.recovered_at)), default=None)
 
 
 @dataclass(frozen=True, slots=True)

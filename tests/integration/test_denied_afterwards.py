@@ -23,6 +23,7 @@ from aiohttp import ClientSession
 from tests.conftest import Tree
 from tests.integration.test_access_changes import Listener, browser, listening, share, site_of, sockets_of
 from tests.support.alerting import route
+from tests.support.answers import LONG_SESSION_S, wait_for_answers
 from tests.support.deadlines import patience_s
 from tests.support.light_client import reading
 from tests.support.markers import ADDRESS, CLUSTER, HIDDEN, SERVER, Planter, is_marked
@@ -88,6 +89,7 @@ def marked_client(tree: Tree) -> Iterator[None]:
 @pytest.fixture
 async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
     """A site that only admins can see, with markers in a cluster and in the answers of a receiver."""
+    wait_for_answers(monkeypatch)
     monkeypatch.setattr(viewer, "REFUSED_S", 0.0)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
     monkeypatch.setattr("zkdash.znodes.usage.MANY_CHILDREN", CROWDED)
@@ -106,7 +108,9 @@ async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> A
         ops = route(there, group_wait_s=0.0, on=frozenset({"*"}), weekly=True)
         running = await stack.enter_async_context(running_site(tmp_path, access=access, routes=(ops,)))
         running.bus.config = replace(running.bus.config, znode_rules=(rule,), sharing=SharingConfig(statuses=statuses))
-        await stack.enter_async_context(watched(running, CLUSTER, tree, record=("/",)))
+        await stack.enter_async_context(
+            watched(running, CLUSTER, tree, record=("/",), session_timeout_s=LONG_SESSION_S)
+        )
         yield running
 
 
@@ -291,7 +295,7 @@ async def test_nothing_shows_what_was_denied_after_it_was_recorded(site: Site, t
         shared = await fetch_all(stranger, links)
         assert len(find_marked(shared)) > len(links) / 2
 
-        await stack.enter_async_context(watched(site, "team", tree, "/public"))
+        await stack.enter_async_context(watched(site, "team", tree, "/public", session_timeout_s=LONG_SESSION_S))
         deny(site)
         visitors = {name: await stack.enter_async_context(browser(site, name)) for name in RESTRICTED}
 
@@ -304,12 +308,15 @@ async def test_nothing_shows_what_was_denied_after_it_was_recorded(site: Site, t
         assert again.keys() - find_marked(again) == set(), "the denial changes nothing for others"
 
         sockets = sockets_of(everything[url] for url in again) | {STREAM}
-        listeners = {name: await stack.enter_async_context(listening(visitors[name], sockets)) for name in visitors}
-        listeners["root"] = await stack.enter_async_context(listening(root, sockets))
-        listeners["stranger"] = await stack.enter_async_context(listening(stranger, sockets_of(shared.values())))
-        last_id = await planter.plant_again()
-        for name in ("root", "dana", "guest"):
-            await until(partial(has_heard_event, listeners[name].values(), last_id), what=f"news for {name}")
+        async with AsyncExitStack() as open_pages:
+            listeners = {}
+            for name, session in {**visitors, "root": root}.items():
+                listeners[name] = await open_pages.enter_async_context(listening(session, sockets))
+            of_links = sockets_of(shared.values())
+            listeners["stranger"] = await open_pages.enter_async_context(listening(stranger, of_links))
+            last_id = await planter.plant_again()
+            for name in ("root", "dana", "guest"):
+                await until(partial(has_heard_event, listeners[name].values(), last_id), what=f"news for {name}")
         for name, by_url in listeners.items():
             marked_sockets = find_marked({url: socket.heard for url, socket in by_url.items()})
             assert bool(marked_sockets) is (name == "root"), (name, marked_sockets)

@@ -13,6 +13,7 @@ from aiohttp import ClientSession
 
 from tests.conftest import Tree
 from tests.integration.test_access_changes import browser
+from tests.support.answers import LONG_SESSION_S, wait_for_answers
 from tests.support.deadlines import patience_s
 from tests.support.routes import ROLES_OF_ROUTES
 from tests.support.signed import by_password, user
@@ -60,12 +61,16 @@ CHANGING = re.compile(
 
 
 @pytest.fixture
-async def site(tmp_path: Path, tree: Tree) -> AsyncIterator[Site]:
+async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+    wait_for_answers(monkeypatch)
     tree.make("/apps/zqdenied", b"hidden")
     tree.make("/apps/zqdenied/below", b"hidden")
     tree.make("/apps/open", b"1")
     access = replace(by_password(tmp_path, user("ada"), user("bob")), grants=GRANTS)
-    async with running_site(tmp_path, access=access) as running, watched(running, "shop", tree, record=("/",)):
+    async with (
+        running_site(tmp_path, access=access) as running,
+        watched(running, "shop", tree, record=("/",), session_timeout_s=LONG_SESSION_S),
+    ):
 
         async def says_what_is_recorded() -> bool:
             recorder = running.bus.recorder

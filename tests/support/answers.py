@@ -1,0 +1,28 @@
+"""Let the code in a test's own process wait for a ZooKeeper server that a busy machine has paused."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.deadlines import patience_s
+
+TIMEOUTS = (
+    "zkdash.ensemble.prober.FULL_S",
+    "zkdash.web.help.go.ZNODES_S",
+    "zkdash.web.live.service.MAX_CATCH_UP_S",
+    "zkdash.web.znodes.crawls.AT_ONCE_S",
+    "zkdash.znodes.children.STATS_S",
+    "zkdash.znodes.sorting.AT_ONCE_S",
+    "zkdash.zookeeper.admin.commands.ADMIN_SHARE_S",
+    "zkdash.zookeeper.admin.commands.ASK_S",
+    "zkdash.zookeeper.admin.commands.CONNECT_S",
+)
+"""After these, zkdash goes on with less data."""
+LONG_SESSION_S = 40.0
+"""The longest session timeout that the servers of the tests grant."""
+
+
+def wait_for_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Extend the timeouts until the end of the test."""
+    for timeout in TIMEOUTS:
+        monkeypatch.setattr(timeout, patience_s())

@@ -26,6 +26,7 @@ from tests.support.deadlines import patience_s
 from tests.support.faults import Proxy
 from tests.support.html import Page
 from tests.support.trees import delete_tree
+from tests.support.until import until
 from tests.support.zkdash_process import REPO, SITE, ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.demo import python_environment
@@ -65,6 +66,10 @@ def life(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -
     with Proxy(zookeeper.address) as network:
         config = f"""\
 {gate.config}
+session_timeout = 40s
+probe = no
+sync_every = off
+commit_every = off
 [zookeeper:far]
 servers = {network.address}
 label = Far away
@@ -290,7 +295,7 @@ async def test_open_search_continues_when_its_cluster_is_back_even_while_it_sear
 ) -> None:
     scene.gate.close()
     scene.network.refuse()
-    await asyncio.to_thread(scene.dash.wait_state, "far", "SUSPENDED", 10)
+    await until(lambda: scene.dash.state("far") != "CONNECTED", what="the outage to be noticed")
     search = "/search?" + urlencode({"root": wood.root, "name": "doc-"})
     async with open_page(scene.dash, search) as both, open_page(scene.dash, f"{search}&cluster=far") as far:
         await both.see("run", "Far away is ", 'data-phase="running"')  # SUSPENDED, or LOST if this test is slow

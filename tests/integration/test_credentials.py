@@ -184,7 +184,7 @@ key = {certificates / "client.key"}
 
     server, secure = tls_server
     config = (
-        f"{section('prod', secure, 'ca.pem')}{CHECK_WRITES}admin = off\nprobe_full_every = 2s\n"
+        f"{section('prod', secure, 'ca.pem')}{CHECK_WRITES}probe_full_every = 2s\n"
         f"{section('untrusted', secure, 'other.pem')}"
         f"{section('encrypted', server.address, 'ca.pem')}"
         f"[zookeeper:plain]\nservers = {secure}\n"
@@ -197,14 +197,20 @@ key = {certificates / "client.key"}
         dash.close()
 
 
+def wait_advice(dash: ZkDashProcess, cluster: str, advice: str) -> None:
+    """Wait until a cluster was never connected, with this advice. If the server is slow, it comes after the event."""
+    dash.wait_cause(cluster, "never-connected", 10)
+    dash.wait_for(lambda: dash.cluster(cluster)["reason"].endswith(advice), 10, advice)
+
+
 def test_tls_with_a_client_certificate_works(tls_dash: ZkDashProcess) -> None:
     assert tls_dash.get("/api/v1/clusters/prod/znodes?path=/zookeeper").json()["path"] == "/zookeeper"
     wait_for_writes(tls_dash)
 
 
 def test_server_with_untrusted_certificate_is_refused(tls_dash: ZkDashProcess) -> None:
-    never = tls_dash.wait_cause("untrusted", "never-connected", 10)
-    assert never["reason"].endswith("TLS failed: the server's certificate is signed by an unknown authority: set ca")
+    advice = "TLS failed: the server's certificate is signed by an unknown authority: set ca"
+    wait_advice(tls_dash, "untrusted", advice)
 
 
 def test_a_certificate_that_expires_soon_is_an_incident(
@@ -217,13 +223,9 @@ def test_a_certificate_that_expires_soon_is_an_incident(
 
 
 def test_tls_mismatch_names_the_option_to_set(tls_dash: ZkDashProcess) -> None:
-    def wait_advice(cluster: str, advice: str) -> None:
-        tls_dash.wait_cause(cluster, "never-connected", 10)
-        # If the server is slow, the advice comes later than the event.
-        tls_dash.wait_for(lambda: tls_dash.cluster(cluster)["reason"].endswith(advice), 10, advice)
-
-    wait_advice("plain", "this port expects TLS: set tls = yes")
-    wait_advice("encrypted", "this port doesn't use TLS: set tls = no, or configure the port of secureClientPort")
+    wait_advice(tls_dash, "plain", "this port expects TLS: set tls = yes")
+    advice = "this port doesn't use TLS: set tls = no, or configure the port of secureClientPort"
+    wait_advice(tls_dash, "encrypted", advice)
 
 
 def test_holder_of_a_znode_is_found_over_tls(

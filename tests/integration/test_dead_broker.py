@@ -14,12 +14,14 @@ from tests.support.zookeeper import ZooKeeperServer
 
 ROOT = "/dead-broker"
 RULES = "\n[rules]\napp_unavailable = for 1s\napp_member_missing = for 8s\napp_behind = for 8s\n"
+ONLY_APPLICATIONS = "[zookeeper]\nsession_timeout = 40s\nprobe = no\nsync_every = off\ncommit_every = off\n"
+"""A slow server would cause further incidents and messages."""
 
 
 def test_dead_broker_is_one_message(zookeeper: ZooKeeperServer, zkdash: Callable[..., ZkDashProcess]) -> None:
     with HookSink().serving() as sink, sessions(zookeeper.address) as clients:
         owners = clients.replay("kafka", ROOT)
-        config = sink.config(on="*", group_wait="0") + RULES
+        config = sink.config(on="*", group_wait="0") + RULES + ONLY_APPLICATIONS
         dash = zkdash(f"prod={zookeeper.address}{ROOT}", config=config).start()
         wait_summary(dash, "kafka", "3 brokers, 6 topics")
         (broker,) = (znode.owner for znode in tree("kafka") if znode.path.endswith("/brokers/ids/1"))

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.deadlines import patience_s
 from tests.support.faults import Proxy
-from tests.support.probes import QUICK, watched
+from tests.support.probes import watched
 from tests.support.until import until
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.server_states import ServerState, status_of
@@ -19,9 +19,14 @@ from zkdash.zookeeper.service import temporary_container
 pytestmark = pytest.mark.zookeeper
 
 
+def cluster_at(relay: Proxy) -> ClusterConfig:
+    """Return a cluster whose probes are rare, and therefore have the longest timeout."""
+    return ClusterConfig("c", ((relay.host, relay.port),), admin=(), probe_every_s=4.0)
+
+
 @pytest.mark.parametrize("probed_as", ["127.0.0.1", "localhost"])
 async def test_a_server_that_died_before_its_first_probe_is_down(link: Proxy, probed_as: str) -> None:
-    config = ClusterConfig("c", (("127.0.0.1", link.port),), **QUICK)
+    config = cluster_at(link)
     async with temporary_container(config, patience_s()) as container:
         await asyncio.to_thread(link.refuse)
         container.config = replace(config, servers=((probed_as, link.port),))
@@ -34,7 +39,7 @@ async def test_a_server_that_died_before_its_first_probe_is_noticed_behind_a_rel
     link: Proxy, proxy: Callable[..., Proxy]
 ) -> None:
     relay = proxy(link.address)
-    async with temporary_container(ClusterConfig("c", ((relay.host, relay.port),), **QUICK), patience_s()) as container:
+    async with temporary_container(cluster_at(relay), patience_s()) as container:
         await asyncio.to_thread(link.refuse)
         await until(lambda: not container.is_connected())
         async with watched(container) as one:

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.deadlines import patience_s
+from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import Ensemble
 from zkdash.demo import wait_until
@@ -19,8 +19,8 @@ from zkdash.demo import wait_until
 CLIENT = """
 import sys, time
 from kazoo.client import KazooClient
-client = KazooClient(sys.argv[1], timeout=6)
-client.start()
+client = KazooClient(sys.argv[1], timeout=float(sys.argv[2]))
+client.start(float(sys.argv[3]))
 client.create("/worker-1", ephemeral=True)
 print("ready", flush=True)
 time.sleep(600)
@@ -29,9 +29,10 @@ time.sleep(600)
 
 
 @contextmanager
-def client_of(ensemble: Ensemble) -> Iterator[subprocess.Popen[bytes]]:
+def client_of(ensemble: Ensemble, session_timeout_s: float) -> Iterator[subprocess.Popen[bytes]]:
     """Start a client with an ephemeral znode, and kill it at the end."""
-    with subprocess.Popen([sys.executable, "-c", CLIENT, ensemble.hosts], stdout=subprocess.PIPE) as client:
+    command = [sys.executable, "-c", CLIENT, ensemble.hosts, str(session_timeout_s), str(patience_s())]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as client:
         try:
             assert client.stdout is not None
             assert client.stdout.readline() == b"ready\n"
@@ -58,13 +59,14 @@ def test_lost_clients_are_listed_with_their_znodes_even_after_a_restart(
     dash = zkdash(config=f"[zookeeper:prod]\nservers = {own_ensemble.hosts}\nobserver = yes\n").start()
     serving = f'zkdash_cluster_servers_serving{{cluster="prod"}} {len(own_ensemble.servers)}.0'
     dash.wait_for(lambda: serving in dash.get("/metrics").text or None, 0, "zkdash to know all servers")
-    with client_of(own_ensemble) as client:
+    # Even on an idle machine, zkdash may need 5 s to ask for the address of a new client.
+    with client_of(own_ensemble, session_timeout_s=12) as client:
         client.send_signal(signal.SIGSTOP)
         (session,) = lost_sessions(dash, 1)
     assert (session["client"], session["ephemerals"]) == ("127.0.0.1", 1)
     assert "/worker-1" in dash.get("/clusters/prod/clients/127.0.0.1").text
 
-    with client_of(own_ensemble):
+    with client_of(own_ensemble, SESSION_TIMEOUT_S):
         dash.sigterm()
     server = own_ensemble.servers[0]
     wait_until(lambda: "/worker-1" not in server.four_letter("dump"), patience_s(), "the second session to expire")

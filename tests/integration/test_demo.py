@@ -14,6 +14,7 @@ from typing import Any
 import psutil
 import pytest
 
+from tests.support.class_archive import ARCHIVE
 from tests.support.deadlines import patience_s
 from tests.support.forked import run_zkdash
 from tests.support.http import request
@@ -36,7 +37,8 @@ def demo(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[tuple[subpr
     log, temporary = tmp_path / "said", tmp_path / "tmp"
     temporary.mkdir()
     held = {"ZKDASH_TEST_OUTAGES": str(tmp_path / "outages")}
-    environment = python_environment(PYTHONPATH=f"{SITE}:{REPO}", TMPDIR=str(temporary), **held)
+    java = {"JAVA_TOOL_OPTIONS": f"-XX:SharedArchiveFile={ARCHIVE}"} if ARCHIVE.exists() else {}
+    environment = python_environment(PYTHONPATH=f"{SITE}:{REPO}", TMPDIR=str(temporary), **held, **java)
     with log.open("wb") as output:
         command = [sys.executable, "-m", "zkdash", "demo", "--port", "0", *getattr(request, "param", ())]
         process = spawn(command, folder=tmp_path, output=output, environment=environment)
@@ -80,12 +82,10 @@ def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes
 
     block_until(services, "the microservice to need attention")
 
-    outages = output.parent / "outages"
-    outages.touch()
+    (output.parent / "outages").touch()
     block_until(lambda: "there is no quorum" in output.read_text(), "the first trouble")
     block_until(lambda: states(port)["orders"] != "CONNECTED", "it to be seen")  # SUSPENDED, or LOST if this is slow
     block_until(lambda: "hook received: cluster.lost: archive" in output.read_text(), "the hook of archive")
-    outages.unlink()
     assert_ends_without_a_trace(demo, signal.SIGINT)
 
 
@@ -126,7 +126,7 @@ def assert_ends_without_a_trace(demo: tuple[subprocess.Popen[bytes], Path, Path]
     assert process.wait(patience_s()) == 0
     assert psutil.wait_procs(children, timeout=patience_s())[1] == []
     assert list(temporary.iterdir()) == []
-    assert [path.name for path in output.parent.iterdir() if path not in (output, temporary)] == []
+    assert {path.name for path in output.parent.iterdir()} - {"outages"} == {output.name, temporary.name}
 
 
 def znode(port: int, cluster: str, path: str) -> dict[str, Any]:

@@ -51,7 +51,12 @@ def spawn(
             preexec_fn=_die_with_parent,
         )
 
-    return _forker.submit(fork).result()
+    forking = _forker.submit(fork)
+    try:
+        return forking.result()
+    except KeyboardInterrupt:
+        end(forking.result(), sign=signal.SIGKILL)  # the caller never gets it, so it couldn't stop it
+        raise
 
 
 def _die_with_parent() -> None:

@@ -25,7 +25,9 @@ from zkdash.demo import end, free_port, spawn
 TREES = tuple(names())
 ROOT = "/applications"
 LOCK = f"{ROOT}/locking/locks/export"
-RULES = """\
+CONFIG = """\
+[zookeeper]
+session_timeout = 40s
 [rules]
 app_lock_held = 1s
 [rule:lease]
@@ -47,6 +49,8 @@ def clients(zookeeper: ZooKeeperServer) -> Iterator[Sessions]:
             clients.replay(name, f"{ROOT}/{name}")
         clients.clients[0].Lock(LOCK, "worker-1").acquire()
         yield clients
+        for name in TREES:
+            clients.remove(name, f"{ROOT}/{name}")
         delete_tree(clients.clients[0], ROOT)
 
 
@@ -59,7 +63,7 @@ def site(
         f"{name}={zookeeper.address}{ROOT}/{name}" for name in (*TREES, "failing", "leaving", "locking", "unseen")
     ]
     clusters.append(f"services={zookeeper.address}/asab")
-    process = ZkDashProcess(tmp_path_factory.mktemp("applications"), RULES, *clusters).start()
+    process = ZkDashProcess(tmp_path_factory.mktemp("applications"), CONFIG, *clusters).start()
     try:
         for name in TREES:
             process.wait_state(name, "CONNECTED", 10)
@@ -132,7 +136,7 @@ def test_new_holder_of_a_lock_is_shown_immediately(site: ZkDashProcess, clients:
     lock = f"{ROOT}/kazoo/kazoo/lock/deploy"
     client = clients.clients[0]
     page = "/live?page=%2Fclusters%2Fkazoo%2Fapps%2Flocks%3Fpath%3D%252Fkazoo%252Flock%252Fdeploy"
-    assert "deployer-0" in site.get(page).text
+    block_until(lambda: "deployer-0" in site.get(page).text, "the page to be rendered")
     first = min(client.get_children(lock), key=lambda name: name[-10:])
     client.delete(f"{lock}/{first}")
     block_until(lambda: "deployer-1</span> has held" in site.get(page).text or None, "the next to hold the lock")
@@ -167,8 +171,10 @@ def test_members_that_leave_are_in_the_timeline_within_seconds_though_nobody_loo
     site.wait_for(lambda: "broker 1 left" in reasons(), 5, "the departure to be in the timeline")
     client.create(path, data, ephemeral=True)
     site.wait_for(lambda: "broker 1 joined" in reasons(), 5, "the return to be in the timeline")
-    client.delete(path)
-    client.create(path, data, ephemeral=True)
+    restart = client.transaction()  # so that zkdash can't read in between
+    restart.delete(path)
+    restart.create(path, data, ephemeral=True)
+    assert restart.commit() == [True, path]
     site.wait_for(lambda: "broker 1 left and joined again" in reasons(), 5, "the restart to be in the timeline")
 
 
@@ -233,7 +239,7 @@ def test_data_of_applications_shows_its_age_during_an_outage(
     site.wait_for(lambda: outdated(*pages) == [False] * 3, 10, "BookKeeper to be shown")
     site.wait_for(lambda: "BookKeeper: bookie1:3181 is missing" in page(site, "/"), 10, "the problem on the overview")
     site.wait_for(lambda: any("bookie1:3181 is missing" in one["reason"] for one in site.events()), 30, "an incident")
-    assert "bookie1:3181 is missing" in page(site, "/alerts")
+    site.wait_for(lambda: "bookie1:3181 is missing" in page(site, "/alerts"), 10, "the incident to be listed")
     assert "isn't connected" not in page(site, "/alerts")
     own_server.stop()
     site.wait_for(lambda: outdated(*pages) == [True] * 3, 10, "the time of what is shown")

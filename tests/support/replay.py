@@ -17,6 +17,7 @@ from kazoo.exceptions import NoNodeError
 from kazoo.protocol.states import ZnodeStat
 
 from tests.support.deadlines import patience_s
+from tests.support.trees import AT_ONCE
 
 FOLDER = Path(__file__).parent.parent / "data" / "trees"
 """Contains NAME.json.xz files, written by `zkdash export`."""
@@ -115,6 +116,15 @@ class Sessions:
         for created in held:
             created.get()
         return owners
+
+    def remove(self, name: str, below: str) -> None:
+        """Delete the znodes of a replayed tree with few requests. If it has changed, some of them are left."""
+        paths = [f"{below}{znode.path}" for znode in reversed(tree(name))]
+        for start in range(0, len(paths), AT_ONCE):
+            together = self._client(0).transaction()
+            for path in paths[start : start + AT_ONCE]:
+                together.delete(path)
+            together.commit()
 
     def _client(self, at: int) -> KazooClient:
         while len(self.clients) <= at:

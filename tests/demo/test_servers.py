@@ -26,7 +26,7 @@ pytestmark = pytest.mark.zookeeper
 @pytest.mark.main_way
 def test_killed_server_restarts_on_its_port_with_its_data(own_server: ZooKeeperServer) -> None:
     client = KazooClient(own_server.address, timeout=10)
-    client.start()
+    client.start(patience_s())
     client.create("/kept", b"1")
     client.stop()
     client.close()
@@ -149,8 +149,8 @@ def test_test_proxy_forwards_cuts_drops_and_refuses(zookeeper: ZooKeeperServer) 
 
 def test_test_proxy_can_end_a_session(zookeeper: ZooKeeperServer) -> None:
     with Proxy(zookeeper.address, rewrite=without_session) as proxy:
-        client = KazooClient(proxy.address, timeout=4)
-        client.start()
+        client = KazooClient(proxy.address, timeout=3 * SESSION_TIMEOUT_S)
+        client.start(patience_s())
         try:
             session = client.client_id
             proxy.cut()

@@ -37,6 +37,8 @@ pytestmark = pytest.mark.zookeeper
 
 LIMIT = 3
 """The maximum number of connections from this machine to a server, where that matters."""
+SETTINGS = {"maxClientCnxns": str(LIMIT), "syncLimit": "120"}
+"""With this syncLimit, a server that a busy machine pauses causes no election."""
 
 
 def seen_at(*ports: int) -> Container:
@@ -46,8 +48,7 @@ def seen_at(*ports: int) -> Container:
 @pytest.fixture(scope="module")
 def quiet_ensemble(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ensemble]:
     """Three servers that answer only `srvr`, so that the leader doesn't say how many follow it."""
-    config = {"maxClientCnxns": str(LIMIT)}
-    with Ensemble(3, tmp_path_factory.mktemp("quiet"), whitelist="srvr", config=config) as servers:
+    with Ensemble(3, tmp_path_factory.mktemp("quiet"), whitelist="srvr", config=SETTINGS) as servers:
         yield servers
 
 
@@ -143,7 +144,7 @@ async def test_slow_relay_hides_no_server(zookeeper: ZooKeeperServer, proxy: Cal
 async def test_server_with_too_many_connections_can_be_in_the_quorum(
     tmp_path: Path, connections: contextlib.ExitStack
 ) -> None:
-    with Ensemble(3, tmp_path, config={"maxClientCnxns": str(LIMIT)}) as servers:
+    with Ensemble(3, tmp_path, config=SETTINGS) as servers:
         full = servers.followers()[0]
         async with watched(seen_at(*(server.client_port for server in servers.servers))) as probing:
             await probing.verdict(lambda verdict: verdict.health is Health.HEALTHY and verdict.synced == 3)

@@ -18,10 +18,15 @@ CONFIG = f"""\
 [alerts]
 suspended_for = 1h
 [zookeeper]
-session_timeout = {SESSION_TIMEOUT_S}s
+session_timeout = {2 * SESSION_TIMEOUT_S}s
 probe = no
+sync_every = off
+commit_every = off
 """
-"""With these settings, an outage has one incident, the loss: suspended connections and probes open none."""
+"""With these settings, an outage has one incident, the loss: suspended connections and checks open none.
+
+Within the session timeout, zkdash has to connect, and a test has to see the lost connection and enable a crash point.
+"""
 BEFORE_IT_IS_WRITTEN = ("before-commit",)
 BEFORE_IT_IS_SENT = ("before-send",)
 BEFORE_IT_IS_KNOWN_AS_SENT = ("after-send",)
@@ -42,9 +47,12 @@ def test_loss_is_logged_and_sent_once_wherever_zkdash_is_killed(
     config = CONFIG + sink.config(secret="whsec_c2VjcmV0")
     dash = zkdash(f"prod={link.address}", config=config).start(ZKDASH_CRASH_AT=f"{place}@{armed}")
     dash.wait_state("prod", "CONNECTED")
+    if place not in BEFORE_IT_IS_WRITTEN:
+        armed.touch()  # the loss is the first thing that is sent
     link.refuse()
-    dash.wait_cause("prod", "connection-lost")
-    armed.touch()
+    if place in BEFORE_IT_IS_WRITTEN:
+        dash.wait_cause("prod", "connection-lost")
+        armed.touch()
     assert dash.wait_ended() == -signal.SIGKILL
 
     dash.restart()

@@ -96,7 +96,8 @@ def warm_up(ensemble: Ensemble) -> None:
 @pytest.fixture(scope="module")
 def admin_ensemble(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ensemble]:
     """Two servers with AdminServer, which allow no four-letter word but srvr, as is the default."""
-    with Ensemble(2, tmp_path_factory.mktemp("admin-ensemble"), admin=True, whitelist="srvr") as servers:
+    config = {"syncLimit": "120"}  # after an election, clients would have other addresses and no watches
+    with Ensemble(2, tmp_path_factory.mktemp("admin-ensemble"), admin=True, whitelist="srvr", config=config) as servers:
         yield servers
 
 
@@ -264,7 +265,11 @@ def test_silent_server_delays_the_answer_until_its_deadline_and_is_named(own_ens
         client.create("/mine", b"", ephemeral=True)
 
         def without_frozen() -> dict[str, Any] | None:
-            found = holder(process, "c", "/mine")
+            answer = process.get("/api/v1/clusters/c/holder?path=/mine")
+            if answer.status == 503:
+                return None  # its own server is slow, too
+            assert answer.status == 200, answer.text
+            found: dict[str, Any] = answer.json()
             return found if {one["server"] for one in found["not_told"]} == {frozen.address} else None
 
         frozen.freeze()

@@ -402,7 +402,7 @@ async def test_dropped_changes_are_found_by_reading_again(
     client.create(path, b"")
     store = Store(sqlite_store(tmp_path))
     await store.open()
-    config = ClusterConfig("prod", connection_string(quorum.hosts), path=path, record=("/",), observer=())
+    config = ClusterConfig("prod", connection_string(quorum.hosts), path=path, admin=(), record=("/",), observer=())
     container = ClusterContainer(SimpleNamespace(App=Bus(), ProactorService=None), config)  # type: ignore[arg-type]  # all it needs
     container.start()
     recorder = ListeningRecorder(
@@ -501,11 +501,16 @@ def test_servers_that_require_sasl_are_listened_to_after_signing_in(alone: Ensem
         config = CONFIG.format(hosts=alone.hosts, path="/", observer="yes")
         dash = zkdash(config=config).start()
         here = Observed(alone, client, dash, "")
-        for line, problem in (("", "then set observer_sasl"), ("observer_sasl = zk:wrong\n", "check observer_sasl")):
-            dash.configure(f"{config}{line}")
-            dash.sighup()
-            here.until_problem(problem)
+
+        def assert_never_recorded() -> None:
             assert {(gap["from"], gap["to"]) for gap in dash.api("/clusters/prod/changes")["gaps"]} == {(None, None)}
+
+        here.until_problem("then set observer_sasl")
+        assert_never_recorded()
+        dash.configure(f"{config}observer_sasl = zk:wrong\n")
+        dash.sighup()
+        here.until_problem("check observer_sasl")
+        assert_never_recorded()
         dash.configure(f"{config}observer_sasl = zk:sesame\n")
         dash.sighup()
         here.until_recording()
@@ -525,12 +530,8 @@ def test_memory_is_bounded_while_large_values_are_written(alone: Ensemble, zkdas
         for number in range(LARGE_MIB):
             client.set(paths[number % len(paths)], value)
         client.create("/config/last", b"")
-
-        def last() -> bool:
-            (newest,) = dash.api("/clusters/prod/changes?limit=1")["changes"]
-            return bool(newest["path"] == "/config/last")
-
-        block_until(last, "the last change")
+        block_until(lambda: dash.api("/clusters/prod/changes", path="/config/last")["changes"], "the last change")
+        block_until(lambda: all(gap["to"] for gap in here.gaps()), "dropped changes to be read again")
         assert peak_mib(dash.pid) - before < LARGE_MIB / 2
 
 

@@ -10,11 +10,12 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from playwright.sync_api import APIResponse, Browser, Page, Route, WebSocketRoute, expect
 
-from tests.browser.conftest import OpenPage
+from tests.browser.conftest import MakeProcess, OpenPage
+from tests.conftest import Tree
 from tests.support.deadlines import patience_s
 from tests.support.faults import Proxy
 from tests.support.live_elements import Part, pages
-from tests.support.stopwatch import Stopwatch
+from tests.support.page_clocks import STOP_CLOCKS
 from tests.support.zkdash_process import ZkDashProcess
 from zkdash.web.core.assets import shipped
 from zkdash.web.core.elements import changes, stamp, whole
@@ -33,6 +34,25 @@ COUNT_POLLS = """
     };
 """
 """Lets polls wait forever, and counts those that the page has dealt with."""
+SECONDS_UNTIL_LATE = """limit => new Promise(resolve => {
+    let tenths = 0;
+    const timer = setInterval(() => {
+        tenths += 1;
+        if (document.getElementById("live").dataset.state !== "late" && tenths < 10 * limit) return;
+        clearInterval(timer);
+        resolve(tenths / 10);
+    }, 100);
+})"""
+"""Counts the ticks of a timer, which leaves out the time in which the browser is paused."""
+REMOVE = """selector => new Promise(resolve => {
+    addEventListener("htmx:ws:before:message:incoming", function remove({ detail }) {
+        if (!/"age_ms":\\d/.test(detail.message.data)) return;
+        removeEventListener("htmx:ws:before:message:incoming", remove, true);
+        document.querySelector(selector).remove();
+        resolve();
+    }, true);
+})"""
+"""Removes an element just before the page gets a heartbeat, so that no update brings it back unnoticed."""
 SWAP = """async ([before, message, module]) => {
     const { findFault, readStamp } = await import(module);
     const place = document.getElementById("content");
@@ -60,11 +80,14 @@ def left_ms(since: float, limit_ms: float) -> float:
 
 @pytest.mark.realtime
 def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
-    unprobed_site: ZkDashProcess, link: Proxy, open_page: OpenPage
+    zkdash: MakeProcess, link: Proxy, tree: Tree, open_page: OpenPage
 ) -> None:
+    config = "[zookeeper]\nsession_timeout = 4s\nprobe = no\n"  # enough for a test that runs alone
+    dash = zkdash(f"prod={link.address}{tree.root}", config=config).start()
     page, timeline, cluster = (open_page() for _ in range(3))
+    dash.wait_state("prod", "CONNECTED")
     for one, path in ((page, "/"), (timeline, "/timeline"), (cluster, "/clusters/prod")):
-        open_live(one, unprobed_site, path)
+        open_live(one, dash, path)
     card, favicon, first = (
         page.locator("#cluster-prod"),
         page.locator("#favicon"),
@@ -82,7 +105,7 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     expect(cluster.get_by_role("main")).to_contain_text("suspended", timeout=left_ms(since, 1500))
     expect(page).to_have_title("1 degraded · zkdash", timeout=left_ms(since, 1500))
 
-    unprobed_site.wait_cause("prod", "session-timeout", 5)
+    dash.wait_cause("prod", "session-timeout", 5)
     since = time.monotonic()
     expect(card).to_have_attribute("data-state", "LOST", timeout=left_ms(since, 1000))
     expect(first).to_contain_text("lost", timeout=left_ms(since, 1500))
@@ -90,11 +113,11 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     expect(page).to_have_title("1 lost · zkdash", timeout=left_ms(since, 1500))
     expect(page.locator("#headline")).to_have_text("1 lost")
     expect(favicon).not_to_have_attribute("href", str(calm))
-    assert unprobed_site.get(str(favicon.get_attribute("href"))).status == 200
-    expect(timeline.locator("#events > li")).to_have_count(len(unprobed_site.events()))
+    assert dash.get(str(favicon.get_attribute("href"))).status == 200
+    expect(timeline.locator("#events > li")).to_have_count(len(dash.events()))
 
     link.heal()
-    unprobed_site.wait_state("prod", "CONNECTED", 6)
+    dash.wait_state("prod", "CONNECTED", 6)
     since = time.monotonic()
     expect(card).to_have_attribute("data-state", "CONNECTED", timeout=left_ms(since, 1000))
     expect(page).to_have_title("1 fine · zkdash", timeout=left_ms(since, 1500))
@@ -102,19 +125,24 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     assert all(never_reloaded(one) for one in (page, timeline, cluster))
 
 
-def test_without_a_websocket_it_says_so_and_polls(live_site: ZkDashProcess, link: Proxy, open_page: OpenPage) -> None:
-    def refuse(socket: WebSocketRoute) -> None:
-        socket.close()
-
+def test_without_a_websocket_it_says_so_and_polls_even_in_a_hidden_tab(
+    unprobed_site: ZkDashProcess, link: Proxy, open_page: OpenPage
+) -> None:
     page = open_page(own=True)
-    page.route_web_socket(re.compile("/live"), refuse)
-    page.goto(live_site.url("/"))
+    Wire(page).refuses = True
+    page.goto(unprobed_site.url("/"))
     expect(page.locator("#live")).to_have_attribute("data-state", "polling")
     expect(page.locator("#live")).to_contain_text("not live: polling")
     page.evaluate("window.neverReloaded = true")
     link.refuse()
-    expect(page.locator("#cluster-prod")).to_have_attribute("data-state", re.compile("SUSPENDED|LOST"))
-    expect(page).to_have_title(re.compile("degraded|lost"))
+    expect(page.locator("#cluster-prod")).to_have_attribute("data-state", "LOST")
+    expect(page).to_have_title("1 lost · zkdash")
+    expect(page.locator("#favicon")).to_have_attribute("href", "/favicon.svg?state=lost")
+
+    page.evaluate(HIDE)
+    link.heal()
+    expect(page).to_have_title("1 fine · zkdash")
+    expect(page.locator("#favicon")).to_have_attribute("href", "/favicon.svg?state=connected")
     assert never_reloaded(page)
 
 
@@ -126,9 +154,7 @@ def test_pages_miss_nothing_while_zkdash_is_frozen_or_restarted(
     open_live(overview, unprobed_site, "/")
 
     unprobed_site.freeze()
-    watch = Stopwatch()
-    page.wait_for_function("() => document.getElementById('live').dataset.state === 'late'", polling=50)
-    assert watch.seconds < 12
+    assert page.evaluate(SECONDS_UNTIL_LATE, 12) < 12
     unprobed_site.thaw()
     expect(page.locator("#live")).to_have_attribute("data-state", LIVE)
 
@@ -179,6 +205,7 @@ def faulty_page(browser: Browser) -> Iterator[Page]:
     """A page that may warn that it differs from what it was sent. That fails the tests of all others."""
     context = browser.new_context(locale="en")
     context.set_default_timeout(1000 * patience_s())
+    context.add_init_script(STOP_CLOCKS)  # a new websocket would bring all content without a repair
     errors = []
     context.on("weberror", lambda error: errors.append(error.error))
     yield context.new_page()
@@ -186,16 +213,14 @@ def faulty_page(browser: Browser) -> Iterator[Page]:
     assert errors == []
 
 
-@pytest.mark.parametrize(("selector", "reason"), [("#cluster-prod", "ids"), ("#badge", "missing")])
-def test_page_notices_a_missing_element(
-    unprobed_site: ZkDashProcess, faulty_page: Page, selector: str, reason: str
-) -> None:
+def test_page_notices_a_missing_element(unprobed_site: ZkDashProcess, faulty_page: Page) -> None:
     open_live(faulty_page, unprobed_site, "/")
-    faulty_page.locator(selector).evaluate("element => element.remove()")
-    unprobed_site.wait_for(lambda: unprobed_site.page_repairs()[reason], 0, "a repair")
-    expect(faulty_page.locator(selector)).to_be_attached()
-    expect(faulty_page.locator("#live")).to_have_text("live")
-    assert never_reloaded(faulty_page) is (reason == "ids")  # nothing says where an outermost element belongs
+    for selector, reason in (("#cluster-prod", "ids"), ("#badge", "missing")):
+        faulty_page.evaluate(REMOVE, selector)
+        expect(faulty_page.locator(selector)).to_be_attached()
+        expect(faulty_page.locator("#live")).to_have_text("live")
+        assert unprobed_site.page_repairs()[reason] > 0
+        assert never_reloaded(faulty_page) is (reason == "ids")  # nothing says where an outermost element belongs
 
 
 def test_page_notices_a_skipped_message(unprobed_site: ZkDashProcess, link: Proxy, faulty_page: Page) -> None:
@@ -250,14 +275,8 @@ def test_silent_websocket_is_replaced(unprobed_site: ZkDashProcess, link: Proxy,
     assert never_reloaded(page)
 
 
-@pytest.mark.parametrize("has_websocket", [True, False])
-def test_hidden_tab_keeps_its_title_and_icon_true(
-    unprobed_site: ZkDashProcess, link: Proxy, open_page: OpenPage, has_websocket: bool
-) -> None:
-    page = open_page(own=True)
-    Wire(page).refuses = not has_websocket
-    page.goto(unprobed_site.url("/"))
-    expect(page.locator("#live")).to_have_attribute("data-state", "live" if has_websocket else "polling")
+def test_hidden_tab_keeps_its_title_and_icon_true(unprobed_site: ZkDashProcess, link: Proxy, page: Page) -> None:
+    open_live(page, unprobed_site, "/")
     page.evaluate(HIDE)
     link.refuse()
     expect(page).to_have_title("1 lost · zkdash")
@@ -286,6 +305,7 @@ def test_late_poll_response_does_not_remove_newer_events(
     """The response is delayed until a new websocket has delivered newer events."""
     page = open_page(own=True)
     page.add_init_script(COUNT_POLLS)
+    page.add_init_script(STOP_CLOCKS)
     wire = Wire(page)
     open_live(page, unprobed_site, "/timeline")
     answers: list[tuple[Route, APIResponse]] = []
@@ -295,6 +315,7 @@ def test_late_poll_response_does_not_remove_newer_events(
     page.evaluate("dispatchEvent(new Event('online'))")
     link.refuse()
     expect(page.locator("#events")).to_contain_text("suspended")
+    expect(page.locator("#live")).to_have_text("live")
     route, answer = answers[0]
     route.fulfill(response=answer)
     page.wait_for_function("() => window.polls > 0")

@@ -13,7 +13,7 @@ from typing import Any
 from tests.support.deadlines import patience_s
 from tests.support.until import block_until
 from tests.support.zkdash_process import REPO, ZkDashProcess
-from tests.support.zookeeper import Ensemble
+from tests.support.zookeeper import ZooKeeperServer
 
 UNWATCHED = {"PYTHONPATH": str(REPO)}  # looking for slow callbacks needs open files
 PROBE_S = 2.0
@@ -23,6 +23,7 @@ RULES = f"""\
 listen = 127.0.0.1:0
 [rules]
 server_down = for 0s
+no_leader = for 0s
 [zookeeper]
 probe_every = {PROBE_S}s
 admin = off
@@ -44,9 +45,9 @@ class Connection:
 
 
 def test_lack_of_open_files_is_not_reported_as_server_failure(
-    zkdash: Callable[..., ZkDashProcess], own_ensemble: Ensemble
+    zkdash: Callable[..., ZkDashProcess], zookeeper: ZooKeeperServer
 ) -> None:
-    dash = zkdash(f"prod={own_ensemble.hosts}", config=RULES, environment=UNWATCHED).start()
+    dash = zkdash(f"prod={zookeeper.address}", config=RULES, environment=UNWATCHED).start()
     dash.wait_state("prod", "CONNECTED", 20)
     page = Connection(dash.port)
 
@@ -60,7 +61,7 @@ def test_lack_of_open_files_is_not_reported_as_server_failure(
         last = max(datetime.fromisoformat(server["at"]) for server in servers())
         return datetime.now(UTC) - last > timedelta(seconds=2 * PROBE_S)
 
-    block_until(lambda: states() == ["serving"] * 3, "all servers to be probed")
+    block_until(lambda: states() == ["serving"], "the server to be probed")
     soft, hard = resource.prlimit(dash.pid, resource.RLIMIT_NOFILE)
     resource.prlimit(dash.pid, resource.RLIMIT_NOFILE, (3, hard))
     try:
@@ -69,7 +70,7 @@ def test_lack_of_open_files_is_not_reported_as_server_failure(
         block_until(lambda: page.api("/clusters") and "run out of a resource" in dash.log, "zkdash to fail to accept")
         block_until(probes_fail, "probes to fail")
         before = len(dash.log)
-        assert states() == ["serving"] * 3
+        assert states() == ["serving"]
     finally:
         resource.prlimit(dash.pid, resource.RLIMIT_NOFILE, (soft, hard))
     for one in (*waiting, page):

@@ -82,8 +82,12 @@ def until_recording(dash: ZkDashProcess) -> None:
 
 def until_changes(dash: ZkDashProcess, number: int, query: str = "") -> list[dict[str, Any]]:
     """Wait until this many changes are recorded. Returns them, oldest first."""
-    block_until(lambda: len(changes(dash, query)["changes"]) >= number, f"{number} changes")
-    found = changes(dash, query)["changes"]
+
+    def recorded() -> list[dict[str, Any]]:
+        found = changes(dash, query)["changes"]
+        return found if len(found) >= number else []
+
+    found = block_until(recorded, f"{number} changes")
     assert len(found) == number, found
     return list(reversed(found))
 
@@ -274,6 +278,7 @@ def restoring_script(dash: ZkDashProcess, way: str) -> str:
 def run_script(text: str, way: str, folder: Path, *, acl: bool = True) -> subprocess.CompletedProcess[str]:
     """Run a script. `acl` is whether to set an ACL for the znodes that it creates."""
     environment = os.environ | {"PATH": f"/usr/share/zookeeper/bin:{os.environ['PATH']}"}
+    environment["CLIENT_JVMFLAGS"] = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"  # for a quicker start of zkCli.sh
     if acl:
         text = text.replace("ACL = None", "ACL = [*OPEN_ACL_UNSAFE, make_digest_acl('me', 'secret', read=True)]")
         environment["ACL"] = "world:anyone:cdrwa,digest:me:hash:r"
@@ -283,9 +288,8 @@ def run_script(text: str, way: str, folder: Path, *, acl: bool = True) -> subpro
     return subprocess.run([*command, script], env=environment, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize("way", WAYS)
 def test_a_deleted_subtree_is_restored_by_either_script_unless_it_exists(
-    dash: ZkDashProcess, client: KazooClient, way: str, tmp_path: Path
+    dash: ZkDashProcess, client: KazooClient, tmp_path: Path
 ) -> None:
     client.create("/config/tree", b"password=sesame")
     client.create("/config/tree/a", b'{"it\'s": 1}\n')
@@ -295,12 +299,19 @@ def test_a_deleted_subtree_is_restored_by_either_script_unless_it_exists(
     client.delete("/config/tree", recursive=True)
     client.create("/config/more", b"")
     until_changes(dash, 8)
-    script = restoring_script(dash, way)
-    undecided = run_script(script, way, tmp_path, acl=False)
+    scripts = {way: restoring_script(dash, way) for way in WAYS}
+    for way, script in scripts.items():
+        check_restoring(script, way, client, tmp_path)
+        client.delete("/config/tree")
+
+
+def check_restoring(script: str, way: str, client: KazooClient, folder: Path) -> None:
+    """Check that a script needs an ACL, restores /config/tree, and fails if that exists."""
+    undecided = run_script(script, way, folder, acl=False)
     assert undecided.returncode != 0
     assert "Choose the ACL of the restored znodes" in undecided.stderr
     assert client.exists("/config/tree") is None
-    done = run_script(script, way, tmp_path)
+    done = run_script(script, way, folder)
     assert done.returncode == 0, done.stderr
     assert "/config/tree was created without data: set it yourself" in done.stderr
     assert client.get("/config/tree")[0] == b""
@@ -310,7 +321,7 @@ def test_a_deleted_subtree_is_restored_by_either_script_unless_it_exists(
     assert {one.id.scheme for one in client.get_acls("/config/tree/b")[0]} == {"world", "digest"}
     client.delete("/config/tree", recursive=True)
     client.create("/config/tree", b"2")
-    failed = run_script(script, way, tmp_path)
+    failed = run_script(script, way, folder)
     assert failed.returncode != 0
     assert re.search("/config/tree: NodeExistsError|Node already exists: /config/tree", failed.stderr), failed.stderr
     assert client.get_children("/config/tree") == []

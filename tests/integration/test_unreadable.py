@@ -13,10 +13,8 @@ from tests.support.html import Page
 from tests.support.http import Answer
 from tests.support.stopwatch import Stopwatch
 from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
 
 MakeProcess = Callable[..., ZkDashProcess]
-MakeProxy = Callable[..., Proxy]
 
 
 def problem(answer: Answer, status: int) -> dict[str, object]:
@@ -47,7 +45,6 @@ def test_deleted_znode_is_404_with_a_link_to_its_parent(shared_dash: ZkDashProce
 
 
 def test_a_forbidden_znode_is_403(shared_dash: ZkDashProcess, tree: Tree) -> None:
-    tree.client.add_auth("digest", "ada:right")  # so that it can be removed again
     tree.client.add_auth("digest", "ada:right")  # so that it can be removed again
     tree.make("/secret", b"for ada alone", acl=[make_digest_acl("ada", "right", all=True)])
     answer = shared_dash.get(f"/clusters/prod/znodes{tree.root}/secret")
@@ -82,16 +79,13 @@ def test_missing_configured_path_is_reported_and_not_created(tree: Tree, zkdash:
     assert tree.client.get_children(tree.root) == []
 
 
-def test_lost_or_silent_cluster_returns_503_within_two_seconds(
-    own_server: ZooKeeperServer, proxy: MakeProxy, zkdash: MakeProcess
-) -> None:
-    network = proxy(own_server.address)
+def test_lost_or_silent_cluster_returns_503_within_two_seconds(link: Proxy, zkdash: MakeProcess) -> None:
     config = f"[zookeeper]\nsession_timeout = {2 * SESSION_TIMEOUT_S}s\n"  # enough time for a request in each state
-    process = zkdash(f"prod={network.address}", config=config, environment=IMPATIENT).start()
+    process = zkdash(f"prod={link.address}", config=config, environment=IMPATIENT).start()
     process.wait_state("prod", "CONNECTED", 10)
     # The silence is noticed some time after the last answer, which should therefore be recent.
     process.wait_for(lambda: process.get("/api/v1/clusters/prod/znodes?path=/").status == 200, 0, "an answer")
-    network.black_hole()
+    link.black_hole()
     for state in ("CONNECTED", "SUSPENDED", "LOST"):  # the silence isn't noticed at first
         process.wait_state("prod", state, 15)
         watch = Stopwatch(process.pid)

@@ -19,7 +19,6 @@ from tests.support.stopwatch import Stopwatch
 from tests.support.zkdash_process import ZkDashProcess
 
 MakeProcess = Callable[..., ZkDashProcess]
-CONFIG = f"[zookeeper]\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
 VIEWER_METRICS = ("zkdash_viewers ", "zkdash_stream_listeners ")
 HANDSHAKE = {
     "Connection": "Upgrade",
@@ -27,13 +26,6 @@ HANDSHAKE = {
     "Sec-WebSocket-Version": "13",
     "Sec-WebSocket-Key": base64.b64encode(os.urandom(16)).decode(),
 }
-
-
-@pytest.fixture
-def dash(link: Proxy, zkdash: MakeProcess) -> ZkDashProcess:
-    process = zkdash(f"prod={link.address}", config=CONFIG).start()
-    process.wait_state("prod", "CONNECTED", 10)
-    return process
 
 
 @pytest.mark.main_way
@@ -58,15 +50,24 @@ def test_requests_for_unknown_host_names_are_refused(shared_dash: ZkDashProcess)
         assert shared_dash.get(path, Host="evil.example").status in (400, 403, 421)
 
 
-async def test_stream_has_every_event_once_and_in_order_across_a_restart(dash: ZkDashProcess, link: Proxy) -> None:
+async def test_pages_get_each_state_and_the_stream_each_event_once_across_a_restart(
+    link: Proxy, zkdash: MakeProcess
+) -> None:
+    dash = zkdash(f"prod={link.address}", config=f"[zookeeper]\nsession_timeout = {SESSION_TIMEOUT_S}s\n").start()
     got: list[dict[str, Any]] = []
     await asyncio.to_thread(dash.wait_cause, "prod", "connected", 5)
+    await pushed(dash.port, "CONNECTED")
     await listen(dash.port, got, after=0, until="connected")
-    assert [event["cause"] for event in got] == ["starting", "connected"]
+    # A slow start adds a notice.
+    assert [event["cause"] for event in got if event["cause"] != "never-connected"] == ["starting", "connected"]
 
-    waiting = asyncio.create_task(listen(dash.port, got, after=got[-1]["id"], until="session-timeout"))
-    await asyncio.to_thread(link.refuse)
-    await waiting
+    await asyncio.gather(
+        listen(dash.port, got, after=got[-1]["id"], until="session-timeout"),
+        pushed(dash.port, "LOST"),
+        asyncio.to_thread(link.refuse),
+    )
+    await pushed(dash.port, "LOST")  # later viewers see it immediately
+
     await asyncio.to_thread(dash.sigterm)
     await asyncio.to_thread(dash.restart)
     await asyncio.to_thread(link.heal)
@@ -77,7 +78,10 @@ async def test_stream_has_every_event_once_and_in_order_across_a_restart(dash: Z
     assert got == [event for event in events if event["id"] <= ids[-1]]
 
 
-async def test_slow_viewer_does_not_delay_others(dash: ZkDashProcess, link: Proxy) -> None:
+async def test_slow_viewer_does_not_delay_others(link: Proxy, zkdash: MakeProcess) -> None:
+    config = "[zookeeper]\nsession_timeout = 30s\n"  # SUSPENDED lasts until the page has shown it
+    dash = zkdash(f"prod={link.address}", config=config).start()
+    await asyncio.to_thread(dash.wait_state, "prod", "CONNECTED")
     lazy = [handshake(dash.port, path) for path in ("/live?page=/", "/api/v1/events/stream?after=0") * 10]
     try:
         last = (await asyncio.to_thread(dash.wait_cause, "prod", "connected"))["id"]
@@ -92,14 +96,6 @@ async def test_slow_viewer_does_not_delay_others(dash: ZkDashProcess, link: Prox
     finally:
         for viewer in lazy:
             viewer.close()
-
-
-async def test_a_page_gets_the_present_state_first_and_then_every_change(dash: ZkDashProcess, link: Proxy) -> None:
-    await pushed(dash.port, "CONNECTED")
-    change = asyncio.create_task(pushed(dash.port, "LOST"))
-    await asyncio.to_thread(link.refuse)
-    await change
-    await pushed(dash.port, "LOST")  # later viewers see it immediately
 
 
 def viewers(dash: ZkDashProcess) -> int:

@@ -14,7 +14,6 @@ from tests.support.txnlog import written_since
 from tests.support.until import until
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig
-from zkdash.zookeeper import features
 from zkdash.zookeeper.admin.stats import version_in
 from zkdash.zookeeper.bulk_reads import BulkReads
 from zkdash.zookeeper.features import NONE, Features
@@ -34,6 +33,12 @@ def version_of(server: ZooKeeperServer) -> tuple[int, int, int]:
     version = version_in(server.four_letter("srvr"))
     assert version is not None
     return version
+
+
+@pytest.fixture(autouse=True)
+def _patient_features(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Wait for a server's version. A server that tells it too late counts as an old one."""
+    monkeypatch.setattr("zkdash.zookeeper.features.ASK_S", patience_s())
 
 
 @pytest.fixture
@@ -142,9 +147,8 @@ def silent(tmp_path: str) -> ZooKeeperServer:
 
 
 async def test_unknown_version_is_probed_outside_the_session(
-    silent: ZooKeeperServer, zookeeper: ZooKeeperServer, monkeypatch: pytest.MonkeyPatch
+    silent: ZooKeeperServer, zookeeper: ZooKeeperServer
 ) -> None:
-    monkeypatch.setattr(features, "ASK_S", patience_s())
     signals: list[Signal] = []
     async with reading(silent.address, signals=signals) as client:
         signals.clear()  # the first attempt to connect to a new server may time out

@@ -15,6 +15,8 @@ from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
 
 MakeProcess = Callable[..., ZkDashProcess]
+LASTING = "session_timeout = 30s\n"
+"""For a cluster whose session and events must stay the same, even if its server is paused."""
 
 
 def names(dash: ZkDashProcess) -> list[str]:
@@ -26,7 +28,7 @@ def test_clusters_are_added_changed_and_removed_without_touching_the_others(
     tree: Tree, own_server: ZooKeeperServer, zkdash: MakeProcess
 ) -> None:
     tree.make("/etc/x", b"1")
-    kept = f"[zookeeper:kept]\nz_path = zookeeper://{tree.address}\n"
+    kept = f"[zookeeper:kept]\nz_path = zookeeper://{tree.address}\n{LASTING}"
     changed = "[zookeeper:changed]\nz_path = zookeeper://{}\nlabel = {}\n"
     gone = f"[zookeeper:gone]\nservers = {own_server.address}\n"
     dash = zkdash(config=kept + changed.format(tree.address, "Old") + gone).start()
@@ -57,7 +59,7 @@ def test_clusters_are_added_changed_and_removed_without_touching_the_others(
 
 
 def test_reload_keeps_what_is_known_about_a_cluster(tree: Tree, zkdash: MakeProcess) -> None:
-    config = f"[zookeeper:prod]\nz_path = zookeeper://{tree.address}\nprobe_every = 1s\n"
+    config = f"[zookeeper:prod]\nz_path = zookeeper://{tree.address}\nprobe_every = 1s\n{LASTING}"
 
     def lane_runs_on() -> bool:
         tags = [
@@ -86,7 +88,7 @@ def test_reload_keeps_what_is_known_about_a_cluster(tree: Tree, zkdash: MakeProc
 
 
 def test_invalid_or_deleted_file_keeps_the_old_configuration_with_a_warning(tree: Tree, zkdash: MakeProcess) -> None:
-    good = f"[zookeeper:prod]\nz_path = zookeeper://{tree.address}\n"
+    good = f"[zookeeper:prod]\nz_path = zookeeper://{tree.address}\n{LASTING}"
     dash = zkdash(config=good).start()
     dash.wait_state("prod", "CONNECTED", 10)
     session = dash.cluster("prod")["session_id"]

@@ -24,6 +24,12 @@ from zkdash.zookeeper.states import Connected, Signal
 from zkdash.zookeeper.watches import MOST_WAITING, ChangeKind, Subscription, ZnodeChange
 
 
+@pytest.fixture(autouse=True)
+def _patient_features(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Wait for a server's version. A server that tells it too late counts as an old one."""
+    monkeypatch.setattr("zkdash.zookeeper.features.ASK_S", patience_s())
+
+
 @pytest.fixture
 async def client(tree: Tree) -> AsyncIterator[ReadOnlyClient]:
     async with reading(tree.server.address) as one:

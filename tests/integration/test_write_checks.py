@@ -171,7 +171,7 @@ async def test_single_hanging_server_does_not_mean_stuck_writes(own_ensemble: En
         frozen.freeze()
         seen = len(checks.statuses)
         await until(lambda: len(checks.statuses) > seen + 20, 60)
-        assert not [status for status in checks.statuses if status.stuck_since]
+        assert not [status for status in checks.statuses[seen:] if status.stuck_since]
         frozen.thaw()
 
 
@@ -181,9 +181,10 @@ async def test_silence_of_the_only_configured_server_proves_nothing_about_writes
     async with checked(frozen.address) as checks:
         await until(lambda: checks.now.sync.answered and checks.now.commits.answered)
         frozen.freeze()
+        seen = len(checks.statuses)
         nothing = f"no answer to anything from {frozen.address}"
         await until(lambda: checks.now.sync.reason == checks.now.commits.reason == nothing)
-        assert not [status for status in checks.statuses if status.stuck_since]
+        assert not [status for status in checks.statuses[seen:] if status.stuck_since]
         frozen.thaw()
         await until(lambda: checks.now.sync.answered and checks.now.commits.answered)
 

@@ -306,7 +306,8 @@ async def test_ancestors_of_permitted_paths_show_only_their_names(site: Site) ->
     assert usage["end"]["total"] is None
 
 
-async def test_hidden_children_are_not_counted(site: Site) -> None:
+async def test_hidden_children_are_not_counted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.znodes.children.STATS_S", patience_s())  # else a slow server's numbers are left out
     site.bus.access.person = DENIED
     answer = await (await site.client.get("/api/v1/clusters/prod/znodes?path=/apps")).json()
     assert (answer["stat"]["num_children"], [child["name"] for child in answer["children"]]) == (2, ["plain", "shop"])

@@ -12,6 +12,7 @@ from kazoo.security import OPEN_ACL_UNSAFE
 from tests.conftest import Tree
 from tests.integration.test_search import wide
 from tests.integration.test_znodes_live import Viewer, looking
+from tests.support.deadlines import patience_s
 from tests.support.zkdash_process import ZkDashProcess
 
 
@@ -86,5 +87,5 @@ def test_a_container_looks_like_a_persistent_znode(
 ) -> None:
     made = root_client.handler.async_result()
     root_client._call(CreateContainer(f"{tree.root}/c", b"", OPEN_ACL_UNSAFE, 4), made)
-    made.get(10)
+    made.get(patience_s())
     assert shared_dash.api("/clusters/prod/znodes", path=f"{tree.root}/c")["stat"]["ephemeral_owner"] is None

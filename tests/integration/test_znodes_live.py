@@ -140,10 +140,9 @@ async def test_branch_with_too_many_children_says_that_it_is_not_live(dash: ZkDa
         await tree.see("tree-news", "data-not-live", without="treeitem")
 
 
-@pytest.mark.parametrize("branch", ["/a", "200,a", "0,/a", "9999,/a", "x,/a", "200,/..", "200,%25zz/a"])
-async def test_invalid_branch_is_rejected(dash: ZkDashProcess, branch: str) -> None:
-    answer = await asyncio.to_thread(dash.get, f"/live?{urlencode({'page': TREE + branch})}")
-    assert answer.status == 400
+def test_invalid_branch_is_rejected(dash: ZkDashProcess) -> None:
+    for branch in ("/a", "200,a", "0,/a", "9999,/a", "x,/a", "200,/..", "200,%25zz/a"):
+        assert dash.get(f"/live?{urlencode({'page': TREE + branch})}").status == 400, branch
 
 
 async def test_deleted_znode_is_marked_and_its_data_stays_visible(dash: ZkDashProcess, client: KazooClient) -> None:
@@ -200,17 +199,19 @@ async def test_simultaneous_viewers_all_get_the_change(dash: ZkDashProcess) -> N
             await viewer.see("node-part", "part-title")
 
 
-async def test_changes_during_an_outage_are_shown_after_it(
-    dash: ZkDashProcess, client: KazooClient, own_server: ZooKeeperServer
-) -> None:
+async def test_changes_during_an_outage_are_shown_after_it(dash: ZkDashProcess, own_server: ZooKeeperServer) -> None:
+    def start_and_write() -> None:
+        own_server.start()
+        with kazoo_client(own_server.address) as client:
+            client.create("/a/late", b"")
+
     async with looking(dash, "/a", tab="children") as viewer:
         await viewer.see("node-part", "No children")
         own_server.kill()
         await viewer.see("node-news", "Not live", "suspended")
         await viewer.grow_old()
-        own_server.start()
-        await asyncio.to_thread(client.retry, client.create, "/a/late", b"")
-        await viewer.see("node-part", "late")
+        # The viewer reads meanwhile, because zkdash closes a websocket that doesn't answer its pings.
+        await asyncio.gather(asyncio.to_thread(start_and_write), viewer.see("node-part", "late"))
         await viewer.see("node-news", without="Not live")
 
 
@@ -221,10 +222,9 @@ async def test_a_page_without_a_websocket_polls_the_same(dash: ZkDashProcess, ow
     await until_watches(own_server, 0)
 
 
-@pytest.mark.parametrize("address", ["nope/znodes/a", "prod/znodes/%2E%2E", "prod/znodes/a?tab=x", "prod/znode"])
-async def test_invalid_page_of_a_znode_is_rejected(dash: ZkDashProcess, address: str) -> None:
-    answer = await asyncio.to_thread(dash.get, f"/live?{urlencode({'page': f'/clusters/{address}'})}")
-    assert answer.status == 400
+def test_invalid_page_of_a_znode_is_rejected(dash: ZkDashProcess) -> None:
+    for address in ("nope/znodes/a", "prod/znodes/%2E%2E", "prod/znodes/a?tab=x", "prod/znode"):
+        assert dash.get(f"/live?{urlencode({'page': f'/clusters/{address}'})}").status == 400, address
 
 
 def test_an_open_page_stays_on_the_tab_that_was_chosen_for_it(dash: ZkDashProcess) -> None:

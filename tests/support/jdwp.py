@@ -8,6 +8,7 @@ import struct
 from pathlib import Path
 from typing import Self
 
+from tests.support.deadlines import patience_s
 from tests.support.until import block_until
 from tests.support.zookeeper import ZooKeeperServer
 
@@ -26,7 +27,7 @@ class Debugger:
 
     def __init__(self, server: ZooKeeperServer) -> None:
         port = block_until(lambda: debug_port(server.log_file), "the port of the debug interface")
-        self._link = socket.create_connection(("127.0.0.1", port), 10)
+        self._link = socket.create_connection(("127.0.0.1", port), patience_s())
         self._number = 0
         self._link.sendall(HANDSHAKE)
         if self._receive(len(HANDSHAKE)) != HANDSHAKE:

@@ -39,5 +39,5 @@ async def looking_at(tmp_path: Path, tree: Tree, **masking: Any) -> AsyncIterato
     async with running_site(tmp_path) as site:
         site.bus.config = replace(site.bus.config, masking=replace(site.bus.config.masking, **masking))
         site.bus.access = Door(site.bus.access)
-        async with watched(site, "prod", tree):
+        async with watched(site, "prod", tree, session_timeout_s=30.0):  # it outlasts a pause of the server
             yield site

@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.support.deadlines import patience_s
 from tests.support.until import until
 from zkdash.zookeeper import addresses
 from zkdash.zookeeper.addresses import lookups_running, resolve
@@ -32,22 +33,23 @@ def fail() -> str:
 
 
 async def test_last_known_address_is_used_while_the_name_service_fails(
-    name_service: Callable[[Callable[[], str]], None],
+    name_service: Callable[[Callable[[], str]], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(addresses, "KNOWN_S", patience_s())  # else a slow failure counts as no answer
     name_service(lambda: "10.0.0.1")
-    assert [one.ip for one in await resolve("fails.test", 2181, 1.0)] == ["10.0.0.1"]
+    assert [one.ip for one in await resolve("fails.test", 2181, patience_s())] == ["10.0.0.1"]
     name_service(fail)
-    (known,) = await resolve("fails.test", 3181, 1.0)
+    (known,) = await resolve("fails.test", 3181, patience_s())
     assert (known.ip, known.port, known.outdated) == ("10.0.0.1", 3181, "host name not found")
     with pytest.raises(OSError, match="host name not found"):
-        await resolve("never-known.test", 2181, 1.0)
+        await resolve("never-known.test", 2181, patience_s())
 
 
 async def test_last_known_address_is_used_at_once_while_the_name_service_hangs(
     name_service: Callable[[Callable[[], str]], None],
 ) -> None:
     name_service(lambda: "10.0.0.1")
-    await resolve("hangs.test", 2181, 1.0)
+    await resolve("hangs.test", 2181, patience_s())
     answers = threading.Event()
 
     def hang() -> str:
@@ -65,7 +67,7 @@ async def test_last_known_address_is_used_at_once_while_the_name_service_hangs(
         answers.set()
     await until(lambda: not lookups_running())
     name_service(fail)
-    assert [one.ip for one in await resolve("hangs.test", 2181, 1.0)] == ["10.0.0.2"]
+    assert [one.ip for one in await resolve("hangs.test", 2181, patience_s())] == ["10.0.0.2"]
 
 
 async def test_a_late_name_service_is_told_apart_from_an_unknown_name(

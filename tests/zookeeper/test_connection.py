@@ -79,10 +79,10 @@ async def test_requested_timeout_shows_that_the_session_is_zkdashs() -> None:
 
 
 async def test_no_thread_is_started() -> None:
-    before = threading.active_count()
+    before = set(threading.enumerate())
     async with scripted_server(stay) as server, watching(server.port) as (_, signals):
         await until(seen(signals, Connected))
-        assert threading.active_count() == before
+        assert set(threading.enumerate()) <= before  # those of earlier tests may end meanwhile
 
 
 @pytest.mark.slow

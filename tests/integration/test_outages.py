@@ -70,10 +70,12 @@ def test_each_outage_causes_one_loss_and_one_recovery(
     zookeeper: ZooKeeperServer, own_server: ZooKeeperServer, proxy: MakeProxy, zkdash: MakeProcess, tmp_path: Path
 ) -> None:
     """Three clusters at a time, because the test spends most of its time waiting."""
+    timeout_s = 4  # short, because this test runs alone
+    config = f"[zookeeper]\nsession_timeout = {timeout_s}s\n"
     network = proxy(zookeeper.address)
     with ZooKeeperServer(tmp_path / "killed") as killed:
         addresses = {"killed": killed.address, "frozen": own_server.address, "black-hole": network.address}
-        dash = zkdash(*(f"{name}={address}" for name, address in addresses.items()), config=CONFIG).start()
+        dash = zkdash(*(f"{name}={address}" for name, address in addresses.items()), config=config).start()
         for name in addresses:
             dash.wait_state(name, "CONNECTED")
 
@@ -86,12 +88,12 @@ def test_each_outage_causes_one_loss_and_one_recovery(
         assert watches["killed"].seconds < 1.0
         for name in ("black-hole", "frozen"):
             dash.wait_state(name, "SUSPENDED")
-            assert watches[name].seconds < SESSION_TIMEOUT_S * 2 / 3 + LATE_S, name
+            assert watches[name].seconds < timeout_s * 2 / 3 + LATE_S, name
 
         for name, watch in watches.items():
             lost = dash.wait_cause(name, "session-timeout")
             assert (lost["from"], lost["to"]) == ("SUSPENDED", "LOST"), name
-            assert SESSION_TIMEOUT_S <= lost["lasted"] <= SESSION_TIMEOUT_S + LATE_S + watch.waited_s, name
+            assert timeout_s <= lost["lasted"] <= timeout_s + LATE_S + watch.waited_s, name
 
         for name, end in (("killed", killed.start), ("frozen", own_server.thaw), ("black-hole", network.heal)):
             end()
@@ -109,11 +111,12 @@ def test_each_outage_causes_one_loss_and_one_recovery(
 
 
 def test_an_outage_of_two_paths_of_one_ensemble_is_one_incident(
-    own_server: ZooKeeperServer, zkdash: MakeProcess
+    own_server: ZooKeeperServer, proxy: MakeProxy, zkdash: MakeProcess
 ) -> None:
+    network = proxy(own_server.address)
     paths = {"kafka": "/", "solr": "/zookeeper"}
     clusters = "".join(
-        f"[zookeeper:{name}]\nservers = {own_server.address}\npath = {path}\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
+        f"[zookeeper:{name}]\nservers = {network.address}\npath = {path}\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
         for name, path in paths.items()
     )
     clusters += "[rules]\nno_leader = off\n"  # with a long session timeout, this rule would fire before the loss
@@ -121,12 +124,12 @@ def test_an_outage_of_two_paths_of_one_ensemble_is_one_incident(
         dash = zkdash(config=clusters + sink.config()).start()
         for name in paths:
             dash.wait_state(name, "CONNECTED")
-        own_server.kill()
+        network.refuse()
         for name in paths:
             dash.wait_state(name, "LOST")
         # zkdash holds its notifications back after a pause, and sends none if the incident has resolved by then.
         dash.wait_for(lambda: sink.hits, 20, "a notification")
-        own_server.start()
+        network.heal()
         for name in paths:
             dash.wait_state(name, "CONNECTED")
         dash.wait_for(lambda: len(sink.hits) == 2, 20, "a notification and its end")
@@ -197,48 +200,51 @@ def test_an_ensemble_without_a_quorum_is_lost_though_a_server_runs(own_ensemble:
 
 
 def test_report_of_an_outage_ignores_servers_replaced_by_a_reload(
-    zookeeper: ZooKeeperServer, own_server: ZooKeeperServer, zkdash: MakeProcess
+    zookeeper: ZooKeeperServer, own_server: ZooKeeperServer, proxy: MakeProxy, zkdash: MakeProcess
 ) -> None:
+    network = proxy(own_server.address)
     cluster = CONFIG + "[zookeeper:prod]\nservers = {}\n"
     dash = zkdash(config=cluster.format(zookeeper.address)).start()
 
-    def wait_serving(server: ZooKeeperServer) -> None:
+    def wait_serving(address: str) -> None:
         def serves() -> bool:
             servers = dash.api("/clusters/prod/ensemble")["servers"]
-            return [(one["name"], one["state"]) for one in servers] == [(server.address, "serving")]
+            return [(one["name"], one["state"]) for one in servers] == [(address, "serving")]
 
-        dash.wait_for(serves, 20, f"{server.address} to be the only server, and to serve")
+        dash.wait_for(serves, 20, f"{address} to be the only server, and to serve")
 
-    wait_serving(zookeeper)
-    dash.configure(cluster.format(own_server.address))
+    wait_serving(zookeeper.address)
+    dash.configure(cluster.format(network.address))
     dash.sighup()
-    wait_serving(own_server)
+    wait_serving(network.address)
     dash.wait_state("prod", "CONNECTED")
-    own_server.kill()
+    network.refuse()
     lost = dash.wait_cause("prod", "session-timeout")
     wait_whose(dash, lost, "ensemble")
     story = dash.api(f"/events/{lost['id']}/story")
     assert (
-        story["sentence"] == f"Its only server, {own_server.address}, refuses connections: "
+        story["sentence"] == f"Its only server, {network.address}, refuses connections: "
         "it isn't running, or a firewall rejects them."
     )
-    assert [one["server"] for one in story["servers"]] == [own_server.address]
+    assert [one["server"] for one in story["servers"]] == [network.address]
 
 
 @pytest.mark.realtime
 def test_unreachable_cluster_is_reported_after_the_session_timeout(
     zookeeper: ZooKeeperServer, proxy: MakeProxy, zkdash: MakeProcess
 ) -> None:
+    timeout_s = 2  # short, because this test runs alone
+    config = f"[zookeeper]\nsession_timeout = {timeout_s}s\n"
     network = proxy(zookeeper.address)
     network.refuse()
-    dash = zkdash(f"prod={network.address}", config=CONFIG).start()
+    dash = zkdash(f"prod={network.address}", config=config).start()
     watch = Stopwatch(dash.pid)
     never = dash.wait_cause("prod", "never-connected")
     starting = dash.events("prod")[0]
     assert (starting["cause"], starting["from"], starting["to"]) == ("starting", None, "LOST")
     assert (never["kind"], never["from"], never["to"], never["about"]) == ("notice", None, None, starting["id"])
     passed_s = seconds_between(starting, never)
-    assert SESSION_TIMEOUT_S <= passed_s <= SESSION_TIMEOUT_S + LATE_S + watch.waited_s
+    assert timeout_s <= passed_s <= timeout_s + LATE_S + watch.waited_s
     assert dash.cluster("prod")["reason"] == f"{network.address}: connection refused"
     network.heal()
     dash.wait_state("prod", "CONNECTED")
@@ -297,7 +303,8 @@ def test_a_server_recreated_with_empty_data_is_not_lost(own_server: ZooKeeperSer
         for number in range(20):
             client.create(f"/znode-{number}")
     servers = f"{own_server.address},127.0.0.1:{free_port()}"
-    dash = zkdash(f"prod={servers}", config="[zookeeper]\nsession_timeout = 30s\n").start()
+    config = "[zookeeper]\nsession_timeout = 40s\n"  # the servers' limit, because the restart must end within it
+    dash = zkdash(f"prod={servers}", config=config).start()
     dash.wait_state("prod", "CONNECTED", 10)
     assert dash.get("/api/v1/clusters/prod/znodes?path=/").status == 200  # so that the session has seen this history
     own_server.kill()

@@ -25,7 +25,8 @@ async def test_ping_is_sent_within_a_third_of_the_timeout_and_silence_is_reporte
     began = time.monotonic()
     beat.start(timeout_s)
     try:
-        assert await asyncio.wait_for(reported, patience_s()) == pytest.approx(timeout_s * 2 / 3)
+        async with asyncio.timeout(patience_s()):
+            assert await reported == pytest.approx(timeout_s * 2 / 3)
     finally:
         beat.stop()
     assert time.monotonic() - began >= timeout_s * 2 / 3

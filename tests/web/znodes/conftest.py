@@ -9,6 +9,7 @@ from kazoo.client import KazooClient
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.support.deadlines import patience_s
+from tests.support.trees import delete_tree
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.znode_pages import HOSTILE, ROOT, SCRIPT
 from tests.support.zookeeper import ZooKeeperServer
@@ -46,7 +47,7 @@ def client(root_client: KazooClient) -> Iterator[KazooClient]:
     yield root_client
     root_client.set_acls(f"{ROOT}/acl/hidden", OPEN_ACL_UNSAFE)
     root_client.delete(f"{ROOT}/acl/closed")
-    root_client.delete(ROOT, recursive=True)
+    delete_tree(root_client, ROOT)
 
 
 UNMASK = "[masking]\nunmask_without_sign_in = yes\n"

@@ -33,6 +33,8 @@ from zkdash.demo import wait_until
 FILES = 1024
 """zkdash's limit of open files, which is lower than the number of attackers."""
 TIMEOUT_S = 4.0
+UNDER_WAY_S = 1.0
+"""How long the attackers need to start and connect."""
 LATE_S, LATE_TIMES = 0.5, 3.0
 """The allowed delay of LOST: seconds, plus a multiple of the delay of a thread in this process."""
 PASSWORD = "correct horse"
@@ -123,11 +125,15 @@ def attack(folder: Path, lasts_s: float, say: Callable[[str], None] = lambda _: 
         attackers = stack.enter_context(subprocess.Popen(arguments, cwd=REPO, stdout=subprocess.PIPE))
         stack.callback(attackers.kill)
         losses, problems = [], list[str]()
-        while attackers.poll() is None:
+        last_loss = time.monotonic() + lasts_s - TIMEOUT_S  # after a later one, LOST would come when the attack is over
+        time.sleep(UNDER_WAY_S)
+        while not losses or time.monotonic() < last_loss:
             losses.append(_lose(visitor, mortal))
             say(f"lost {losses[-1]:.2f} s after its time, this machine was late by {lateness.worst_s:.2f} s")
             if (status := visitor.sign_in()) != 303:
                 problems.append(f"{USER} could not sign in: {status}")
+            mortal.start()
+            wait_until(lambda: _is(visitor, "mortal", "CONNECTED"), 60, "the cluster to be connected again")
         done = Counter(json.loads(attackers.communicate()[0]))
         say(", ".join(f"{what} {times}" for what, times in sorted(done.items())))
         allowed_s = LATE_S + LATE_TIMES * lateness.worst_s
@@ -153,8 +159,6 @@ def _lose(visitor: Visitor, server: ZooKeeperServer) -> float:
     died_at = time.time()
     wait_until(lambda: _is(visitor, "mortal", "LOST"), 60, "the cluster to be lost")
     lost_at = visitor.states("mortal")[-1][1]
-    server.start()
-    wait_until(lambda: _is(visitor, "mortal", "CONNECTED"), 60, "the cluster to be connected again")
     return lost_at - died_at - TIMEOUT_S
 
 

@@ -6,9 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.chaos.attackers import LIES_S
 from tests.chaos.hostile import attack
 
-LENGTH_S = 12.0
+LENGTH_S = LIES_S
+"""Long enough for each kind of attack, and for an outage in the middle of them."""
 
 
 @pytest.mark.realtime  # how late LOST is reported

@@ -490,8 +490,9 @@ DOMParser parses the content of <noscript>, whose <meta http-equiv="refresh"> wo
 
 
 @pytest.fixture(scope="module")
-def world(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
-    with all_states(zookeeper, tmp_path_factory.mktemp("states")) as made:
+def world(server_of_file: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    """The sites. On the shared server, a session that another file has left would expire, and be listed as lost."""
+    with all_states(server_of_file, tmp_path_factory.mktemp("states")) as made:
         yield made
 
 

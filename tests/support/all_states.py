@@ -67,7 +67,7 @@ class World:
 
 @contextmanager
 def all_states(zookeeper: ZooKeeperServer, folder: Path) -> Iterator[World]:
-    """Start the sites, with a tree of their own on a server."""
+    """Start the sites, with a tree of their own on a server. prod's session outlasts pauses of that server."""
     with ExitStack() as stack:
         client = stack.enter_context(kazoo_client(zookeeper.address))
         sample_data.plant(
@@ -80,9 +80,12 @@ def all_states(zookeeper: ZooKeeperServer, folder: Path) -> Iterator[World]:
         write_users(folder / "users", [user("ada"), user("vera")])
         config = f"""{ACCESS.format(folder=folder)}
 {QUIET}
+[zookeeper]
+admin = off
 [zookeeper:prod]
 z_path = zookeeper://{zookeeper.address}/states
 label = Production
+session_timeout = 40s
 [zookeeper:away]
 servers = {away}
 session_timeout = 1h

@@ -27,7 +27,6 @@ PAGES = (
 ROUNDS = 15
 RATIO = 3.0
 SLACK_S = 0.05
-BLACKHOLE = "10.255.255.1"  # a private address that nobody uses: connections hang, or fail immediately without a route
 
 
 @pytest.fixture
@@ -40,6 +39,13 @@ def refused() -> Iterator[list[str]]:
             held.bind(("127.0.0.1", 0))
             addresses.append(f"127.0.0.1:{held.getsockname()[1]}")
         yield addresses
+
+
+@pytest.fixture
+def black_hole() -> Iterator[str]:
+    """An address at which connecting hangs: the kernel ignores further clients while its queue is full."""
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as server, socket.create_connection(server.getsockname()):
+        yield f"127.0.0.1:{server.getsockname()[1]}"
 
 
 def median_seconds(processes: list[ZkDashProcess], page: str) -> list[float]:
@@ -55,11 +61,11 @@ def median_seconds(processes: list[ZkDashProcess], page: str) -> list[float]:
 
 @pytest.mark.realtime
 def test_dead_clusters_delay_neither_pages_nor_the_exit_and_use_no_threads(
-    tree: Tree, refused: list[str], proxy: Callable[..., Proxy], zkdash: MakeProcess
+    tree: Tree, refused: list[str], black_hole: str, proxy: Callable[..., Proxy], zkdash: MakeProcess
 ) -> None:
     live = f"[zookeeper:live]\nz_path = zookeeper://{tree.address}\nsession_timeout = 10s\n"  # it may pause
     config = f"[zookeeper]\nsession_timeout = 2s\n{live}"
-    dead = [f"dead{number}={address}" for number, address in enumerate([*refused, f"{BLACKHOLE}:2181"])]
+    dead = [f"dead{number}={address}" for number, address in enumerate([*refused, black_hole])]
     tarpit = proxy()
     alone = zkdash(config=config).start()
     crowded = zkdash(*dead, f"tarpit={tarpit.address}", config=config).start()

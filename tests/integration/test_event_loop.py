@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.conftest import Tree
+from tests.integration.test_search import wide
 from tests.support.routes import ROUTES
 from tests.support.zkdash_process import ZkDashProcess
 from zkdash.demo import sample_data
@@ -17,7 +18,7 @@ HEAVY_URLS = (
     "/clusters/prod/znodes/large",
     "/clusters/prod/znodes/large?view=hex",
     "/clusters/prod/znodes/wide?tab=children",
-    "/api/v1/search?name=child",
+    "/api/v1/search?name=doc",
     "/api/v1/compare?left=prod:/wide&right=prod:/apps",
     "/api/v1/clusters/prod/znodes?path=/large",
 )
@@ -25,9 +26,9 @@ HEAVY_URLS = (
 
 @pytest.mark.realtime
 def test_no_page_and_no_operation_blocks_the_event_loop(tree: Tree, zkdash: Callable[..., ZkDashProcess]) -> None:
-    wide = {f"/wide/child-{number}": b"{}" for number in range(CHILDREN)}
-    znodes = {**sample_data.orders(), **wide, "/large": LARGE_JSON}
+    znodes = {**sample_data.orders(), "/wide": b"", "/large": LARGE_JSON}
     sample_data.plant(tree.client, {f"{tree.root}{path}": value for path, value in znodes.items()})
+    wide(Tree(tree.server, tree.client, f"{tree.root}/wide"), CHILDREN, b"{}")
     dash = zkdash(config=f"[zookeeper:prod]\nservers = {tree.address}\nrecord = /\n").start()
     dash.wait_state("prod", "CONNECTED")
 

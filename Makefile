@@ -81,10 +81,16 @@ test-limits: setup ## real servers that are driven to their limits and slowed do
 	@$(MAKE) --silent $(WARM)
 	@$(PYTEST) $(or $(ARGS),tests/limits)
 
-# These only compute, so more processes than processors are no help.
-test-fast: WORKERS = logical
-test-fast: setup ## the tests that need no server, no browser and no patience
-	@$(PYTEST) -m 'not long and not (main_way or site or slow)' $(ARGS)
+# Two halves run side by side: with workers, each would load all tests, which takes as long as running them.
+FAST = $(BIN)/pytest --quiet -p no:xdist -p no:rerunfailures -m 'not long and not (main_way or site or slow or asyncio)'
+FIRST_HALF = tests/access tests/alerts tests/cli tests/common tests/config
+test-fast: setup ## the tests of plain functions and classes, without an event loop, a server or a browser
+ifdef ARGS
+	@$(FAST) $(ARGS)
+else
+	@$(FAST) $(FIRST_HALF) & second=$$($(FAST) $(FIRST_HALF:%=--ignore=%) 2>&1); status=$$?; \
+		wait $$! || status=1; printf '%s\n' "$$second"; exit $$status
+endif
 
 # Fills the caches that every process of the tests would fill again: Java's classes, templates, compiled tests.
 $(WARM): $(READY) tests/support/class_archive.py

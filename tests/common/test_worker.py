@@ -65,6 +65,7 @@ def test_process_that_has_ended_is_replaced_without_a_failure() -> None:
     assert run_limited(operator.add, 1, 2) == 3
 
 
+@pytest.mark.slow
 def test_process_that_is_killed_again_or_does_not_start_is_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(Unavailable):
         run_limited(get_killed)
@@ -80,5 +81,6 @@ def test_process_that_gets_no_cpu_is_unavailable(monkeypatch: pytest.MonkeyPatch
         run_limited(signal.pause)
 
 
+@pytest.mark.slow
 def test_result_of_an_interrupted_function_is_not_used() -> None:
     assert run_limited(swallow_interruption) == "valid"

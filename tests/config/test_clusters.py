@@ -288,7 +288,7 @@ def pem(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("pem")
     for name in ("a", "b"):
         subprocess.run(
-            [openssl, "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=zk",
+            [openssl, "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=zk",
              "-keyout", f"{name}.key", "-out", f"{name}.crt"],
             cwd=folder, check=True, capture_output=True,
         )  # fmt: skip

@@ -24,6 +24,7 @@ from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl_credential
 
 from tests.support import class_archive
+from tests.support.answers import LONG_SESSION_S
 from tests.support.deadlines import CORES, SLOW_CALLBACKS, patience_s
 from tests.support.faults import Proxy
 from tests.support.health import troubles
@@ -314,7 +315,8 @@ def zkdash(tmp_path: Path) -> Iterator[Callable[..., ZkDashProcess]]:
 @pytest.fixture(scope="session")
 def shared_dash(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZkDashProcess]:
     """A zkdash for tests that only read. It watches the shared server as "prod"."""
-    process = ZkDashProcess(tmp_path_factory.mktemp("shared-dash"), "", f"prod={zookeeper.address}").start()
+    config = f"[zookeeper]\nsession_timeout = {LONG_SESSION_S}s\n"
+    process = ZkDashProcess(tmp_path_factory.mktemp("shared-dash"), config, f"prod={zookeeper.address}").start()
     try:
         process.wait_state("prod", "CONNECTED", 10)
         yield process

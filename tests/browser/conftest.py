@@ -24,6 +24,7 @@ from playwright.sync_api import (
 )
 
 from tests.conftest import Tree, kazoo_client
+from tests.support.answers import LONG_SESSION_S
 from tests.support.chromium import HEADLESS_CHROMIUM
 from tests.support.config import QUIET
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
@@ -207,6 +208,7 @@ def site(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -
 [zookeeper:prod]
 z_path = zookeeper://{zookeeper.address}/browser
 label = Production
+session_timeout = {LONG_SESSION_S}s
 [zookeeper:gone]
 servers = 127.0.0.1:{free_port()}
 session_timeout = 1s
@@ -243,19 +245,9 @@ def site_runs(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 @pytest.fixture
-def live_site(link: Proxy, tree: Tree, zkdash: MakeProcess) -> ZkDashProcess:
-    """A zkdash that watches `tree` as prod through `link`, with a short session timeout."""
-    return _watching(link, tree, zkdash)
-
-
-@pytest.fixture
 def unprobed_site(link: Proxy, tree: Tree, zkdash: MakeProcess) -> ZkDashProcess:
-    """Like `live_site`, but its only events are those of the connection."""
-    return _watching(link, tree, zkdash, "probe = no\n")
-
-
-def _watching(link: Proxy, tree: Tree, zkdash: MakeProcess, more: str = "") -> ZkDashProcess:
-    config = f"[zookeeper]\nsession_timeout = {SESSION_TIMEOUT_S}s\n{more}"
+    """A zkdash that watches `tree` as prod through `link`. Its only events are those of its short sessions."""
+    config = f"[zookeeper]\nsession_timeout = {SESSION_TIMEOUT_S}s\nprobe = no\n"
     process = zkdash(f"prod={link.address}{tree.root}", config=config).start()
     process.wait_state("prod", "CONNECTED", 10)
     return process

@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.test_live_pages import never_reloaded, open_live
+from tests.support.answers import LONG_SESSION_S
 from tests.support.axe import violations
 from tests.support.keyboard import focus_is_seen, tab_to
 from tests.support.overflow import spills
@@ -35,7 +36,7 @@ def servers(ensemble_of_file: Ensemble) -> Ensemble:
 @pytest.fixture(scope="module")
 def watched(servers: Ensemble, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZkDashProcess]:
     """A zkdash that has queried every server of an ensemble, and has data for charts."""
-    config = "[zookeeper]\nadmin = off\nprobe_every = 1s\nprobe_full_every = 1s\n"
+    config = f"[zookeeper]\nsession_timeout = {LONG_SESSION_S}s\nprobe_every = 1s\nprobe_full_every = 2s\n"
     process = ZkDashProcess(tmp_path_factory.mktemp("watched"), config, f"orders={servers.hosts}").start()
     try:
         process.wait_state("orders", "CONNECTED", 10)

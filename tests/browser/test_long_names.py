@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.conftest import kazoo_client
+from tests.support.answers import LONG_SESSION_S
 from tests.support.overflow import spills
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
@@ -74,6 +75,7 @@ listen = 127.0.0.1:0
 components = yes
 [zookeeper:prod]
 z_path = zookeeper://{zookeeper.address}/longnames
+session_timeout = {LONG_SESSION_S}s
 [zookeeper:far]
 servers = {HOST}
 session_timeout = 1s

@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import OpenPage
+from tests.support.answers import LONG_SESSION_S
 from tests.support.axe import violations
 from tests.support.overflow import fits
 from tests.support.page_clocks import STOP_CLOCKS
@@ -27,7 +28,8 @@ def many(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -
     """A zkdash that watches 16 clusters, one of which doesn't exist."""
     sections = [f"[zookeeper:{team}-{stage}]\nservers = {zookeeper.address}\n" for team in TEAMS for stage in STAGES]
     sections[0] = f"[zookeeper:ads-prod]\nservers = 127.0.0.1:{free_port()}\nsession_timeout = 1s\n"
-    process = ZkDashProcess(tmp_path_factory.mktemp("many"), "".join(sections)).start()
+    config = f"[zookeeper]\nsession_timeout = {LONG_SESSION_S}s\n" + "".join(sections)
+    process = ZkDashProcess(tmp_path_factory.mktemp("many"), config).start()
     try:
         process.wait_cause("ads-prod", "never-connected", 10)
         process.wait_state("video-dev", "CONNECTED", 10)

@@ -146,7 +146,8 @@ def serve(link: socket.socket, folder: Path) -> None:
 
     `folder` contains an empty store.
     """
-    importlib.import_module("zkdash.app")
+    for module in ("zkdash.app", "asyncpg", "sqlalchemy.dialects.postgresql"):
+        importlib.import_module(module)
     compile_templates()
     application_types()
     compile_statements_once()

@@ -71,7 +71,7 @@ class ZkDashProcess:
 
     def configure(self, config: str) -> None:
         """Write its configuration file. Without an AdminServer in it, none is asked: others may listen on port 8080."""
-        if "admin" not in config:
+        if not re.search(r"^admin *=", config, re.MULTILINE):
             head, zookeeper, rest = config.partition("[zookeeper]\n")
             config = f"{head}[zookeeper]\nadmin = off\n{rest}" if zookeeper else f"[zookeeper]\nadmin = off\n{config}"
         listen = "" if "[web]" in config else f"[web]\nlisten = {self.listen}\n"

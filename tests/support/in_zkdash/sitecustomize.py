@@ -103,12 +103,13 @@ def wait_for_ever() -> None:
 def wait_for_answers(patience_s: float) -> None:
     """Let pages wait this long for ZooKeeper's answers, instead of showing an error or less data after 2 seconds."""
     from zkdash.web.help import go
+    from zkdash.web.live import service
     from zkdash.znodes import children, sorting
     from zkdash.zookeeper import container
     from zkdash.zookeeper.admin import commands
 
     container.READ_DEADLINE_S = container.ARRIVING_S = commands.ASK_S = patience_s
-    children.STATS_S = sorting.AT_ONCE_S = go.ZNODES_S = patience_s
+    children.STATS_S = sorting.AT_ONCE_S = go.ZNODES_S = service.MAX_CATCH_UP_S = patience_s
 
 
 if "ZKDASH_TEST_SLOW_CALLBACKS" in os.environ and Path("/proc/self/schedstat").exists():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import math
 import time
 from dataclasses import replace
 from types import SimpleNamespace
@@ -15,7 +16,8 @@ import pytest
 from tests.ensemble.test_server_stats import KEEPER, KEEPER_MNTR, SRVR
 from tests.support.deadlines import PROBE_S, patience_s
 from tests.support.probes import Container, watched
-from tests.support.scripted_server import Conversation, Wire, scripted_server
+from tests.support.scripted_server import Conversation, ScriptedServer, Wire, scripted_server
+from tests.support.serving import serving_tcp
 from tests.support.stopwatch import Stopwatch
 from tests.support.until import until
 from tests.zookeeper.test_admin_commands import flood, garbage, half, nothing, silence, word
@@ -24,7 +26,7 @@ from zkdash.common.clock import TICK_S, now_ms, tick
 from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port
 from zkdash.ensemble import probe, prober, service
-from zkdash.ensemble.probe import AGAIN_S, Probe, RefusedCommands, mark_never_reached
+from zkdash.ensemble.probe import AGAIN_S, QUICK_ADMIN_S, Probe, RefusedCommands, mark_never_reached
 from zkdash.ensemble.rolling_restart import advise
 from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.verdict import Health, Verdict, judge
@@ -34,6 +36,14 @@ from zkdash.zookeeper.admin.commands import ProbeClient
 pytestmark = pytest.mark.usefixtures("healthy_loop")
 
 NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
+
+
+@pytest.fixture(autouse=True)
+def _patient_probes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give AdminServers as long as they need. One that is late isn't asked again for a while."""
+    monkeypatch.setattr(probe, "ADMIN_S", patience_s())
+    monkeypatch.setattr(probe, "QUICK_ADMIN_S", patience_s())
+    monkeypatch.setattr("zkdash.zookeeper.admin.commands.CONNECT_S", patience_s())
 
 
 def cluster(*ports: int, name: str = "c", admin: tuple[str, ...] = (), host: str = "127.0.0.1") -> Container:
@@ -213,6 +223,10 @@ async def test_probes_by_admin_server_write_no_lines_to_the_servers_log(monkeypa
             asked, seen = server.connections, len(probing.samples)
             await until(lambda: len(probing.samples) >= seen + 6)
             assert server.connections == asked
+
+            monkeypatch.setattr(probe, "QUICK_ADMIN_S", QUICK_ADMIN_S)
+            seen = len(probing.samples)
+            await until(lambda: not all(sample.full for sample in probing.samples[seen:]), what="the end of a round")
             admin.script[:] = [say_nothing]
             for task in list(admin.tasks):
                 task.cancel()  # type: ignore[union-attr]  # it is a connection's
@@ -344,7 +358,8 @@ async def test_removed_or_disabled_clusters_are_not_probed() -> None:
 
 
 @pytest.mark.slow
-async def test_alerts_are_held_back_while_all_clusters_are_silent() -> None:
+async def test_alerts_are_held_back_while_all_clusters_are_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(service, "LATE_S", math.inf)  # a pause of this process would hold them back, too
     talks = [word(SRVR)]
 
     async def talk(wire: Wire) -> None:
@@ -354,6 +369,8 @@ async def test_alerts_are_held_back_while_all_clusters_are_silent() -> None:
         scripted_server(talk) as a,
         scripted_server(talk) as b,
         scripted_server(talk) as c,
+        serving_tcp(ScriptedServer([say_nothing]).serve, "127.0.0.2", a.port),
+        serving_tcp(ScriptedServer([say_nothing]).serve, "127.0.0.3", b.port),
         watched(cluster(a.port, name="a"), cluster(b.port, name="b"), cluster(c.port, name="c")) as probing,
     ):
         await until(lambda: all(probing.view(name).samples for name in "abc"))
@@ -362,7 +379,7 @@ async def test_alerts_are_held_back_while_all_clusters_are_silent() -> None:
         probing.service.check_itself(0.0)
         # A single host proves nothing.
         assert probing.held == []
-        for name, host in (("a", "10.0.0.1"), ("b", "10.0.0.2")):
+        for name, host in (("a", "127.0.0.2"), ("b", "127.0.0.3")):
             probe = probing.service._by_cluster[name]._probes[0]
             probe.target = replace(probe.target, ip=host)
         probing.service.check_itself(0.0)

@@ -223,6 +223,7 @@ def renew(own: ZooKeeperServer | Ensemble) -> None:
 @contextlib.contextmanager
 def kazoo_client(hosts: str, **options: object) -> Iterator[KazooClient]:
     """Yield a connected kazoo client."""
+    options.setdefault("connection_retry", {"max_tries": -1, "max_delay": 1})  # by default, it waits ever longer
     client = KazooClient(hosts, timeout=10.0, **options)
     client.start(patience_s())
     try:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import Tree
+from tests.support.faults import Proxy
 from tests.support.forked import run_zkdash
 from tests.support.html import Page
 from tests.support.http import OUR_FORM, request
@@ -93,12 +94,13 @@ def test_the_page_names_the_invalid_field(shared_dash: ZkDashProcess) -> None:
     assert "Lines for the configuration" not in text
 
 
-async def test_strangers_on_the_network_cannot_make_zkdash_connect_to_addresses(tmp_path: Path) -> None:
+async def test_strangers_on_the_network_cannot_make_zkdash_connect_to_addresses(tmp_path: Path, link: Proxy) -> None:
     async with running_site(tmp_path, web=WebConfig(listen=(("0.0.0.0", 2180),))) as site:  # noqa: S104 - not opened
         assert "only if zkdash listens on this machine" in await site.text("/add-cluster", 403)
-        form = {"name": "new", "servers": "192.0.2.1:22"}
+        form = {"name": "new", "servers": link.address}
         async with site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
             assert answer.status == 403
+    assert link.accepted == 0
 
 
 async def test_name_that_is_taken_is_reported_before_connecting(tmp_path: Path) -> None:

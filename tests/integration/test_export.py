@@ -7,6 +7,8 @@ import io
 import json
 import os
 import zipfile
+from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -14,7 +16,9 @@ from kazoo.security import make_digest_acl
 
 from tests.conftest import Tree
 from tests.integration.test_search import wide
+from tests.support.answers import LONG_SESSION_S
 from tests.support.deadlines import patience_s
+from tests.support.faults import Proxy
 from tests.support.forked import run_zkdash
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
@@ -101,18 +105,20 @@ def test_export_reports_an_unreachable_cluster(tmp_path: Path) -> None:
     assert "prod is LOST" in done.stderr
 
 
-def test_crawl_stops_when_the_client_disconnects(shared_dash: ZkDashProcess, tree: Tree) -> None:
-    wide(tree, 10_000, b"v" * 1900)
-    link = http.client.HTTPConnection("127.0.0.1", shared_dash.port, timeout=patience_s())
-    link.request("GET", f"/api/v1/clusters/prod/export?path={tree.root}")
-    answer = link.getresponse()
-    answer.read(100_000)  # the crawl pauses until its client reads on
-    before = packets(tree.server)
-    assert shared_dash.api("/clusters/prod/znodes")["path"] == "/"  # other requests don't have to wait
-    answer.close()
-    link.close()
-    settled = shared_dash.wait_for(lambda: at_rest(tree.server), 10, "the crawl to end")
-    assert settled - before < 10_000
+def test_crawl_stops_when_the_client_disconnects(tree: Tree, link: Proxy, zkdash: Callable[..., ZkDashProcess]) -> None:
+    count, value = 10_000, b"v" * 1900
+    wide(tree, count, value)
+    dash = zkdash(f"prod={link.address}", config=f"[zookeeper]\nsession_timeout = {LONG_SESSION_S}s\n").start()
+    dash.wait_state("prod", "CONNECTED")
+
+    with closing(http.client.HTTPConnection("127.0.0.1", dash.port, timeout=patience_s())) as client:
+        client.request("GET", f"/api/v1/clusters/prod/export?path={tree.root}")
+        with client.getresponse() as answer:
+            answer.read(100_000)  # the crawl pauses until its client reads on
+            assert dash.api("/clusters/prod/znodes")["path"] == "/"  # other requests don't have to wait
+
+    dash.wait_for(lambda: at_rest(tree.server), 10, "the crawl to end")
+    assert link.forwarded < count * len(value)
 
 
 def packets(server: ZooKeeperServer) -> int:

@@ -37,7 +37,7 @@ class Proxy:
 
     `rewrite` receives the first data that a client sends on each connection and returns what to send to the
     server.
-    `accepted` counts connections, `swallowed` the discarded bytes.
+    `accepted` counts connections, `forwarded` the bytes that it passed on, and `swallowed` those that it discarded.
     """
 
     def __init__(
@@ -53,6 +53,7 @@ class Proxy:
         self.host = host
         self.port = port or free_port()
         self.accepted = 0
+        self.forwarded = 0
         self.swallowed = 0
         self._mode = ProxyMode.PASS if target else ProxyMode.SWALLOW
         self._delay_s = 0.0
@@ -153,6 +154,7 @@ class Proxy:
         if self._mode is not ProxyMode.PASS:
             self.swallowed += len(chunk)
             return
+        self.forwarded += len(chunk)
         writer.write(chunk)
         await writer.drain()
 

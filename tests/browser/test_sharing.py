@@ -49,7 +49,7 @@ def test_exact_time_stays_dismissed_until_the_pointer_moves(site: ZkDashProcess,
     expect(page.locator("#tip")).to_be_hidden()
 
     page.mouse.move(0, 0)
-    page.locator("main time").last.hover()
+    page.locator("main time").first.hover()
     expect(page.locator("#tip")).to_be_visible()
 
 

@@ -523,6 +523,7 @@ def test_memory_is_bounded_while_large_values_are_written(alone: Ensemble, zkdas
     with kazoo_client(alone.hosts) as client:
         paths = [client.create(f"/config/{number}", b"") for number in range(20)]
         config = CONFIG.format(hosts=alone.hosts, path="/", observer="yes") + "observer_sasl = zk:sesame\n"
+        config += "app = off\n"  # a few seconds after the start, the search for applications would read these values
         dash = zkdash(config=config, environment=SAMPLES).start()
         here = Observed(alone, client, dash, "")
         here.until_recording()

@@ -106,10 +106,16 @@ async def fill(connection: Connection, table: Table) -> None:
         sys.exit(f"the table {table.name} is empty, so it would test nothing: add rows to tests/release/rows.py")
 
 
+def unpack(file: Path, folder: Path) -> None:
+    """Extract a tar file."""
+    with tarfile.open(file) as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python has it from 3.11.4 on
+        archive.extractall(folder)  # noqa: S202 - the archives are zkdash's own
+
+
 def values(configurations: Path, folder: Path) -> dict[str, dict[str, str]]:
     """Return what this version reads from the recorded configurations: {configuration: {field: value}}."""
-    with tarfile.open(configurations) as archive:
-        archive.extractall(folder, filter="data")
+    unpack(configurations, folder)
     return {case.name: values_of(case, folder) for case in sorted(folder.glob("configurations/*"))}
 
 

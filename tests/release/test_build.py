@@ -9,7 +9,6 @@ import shutil
 import stat
 import subprocess
 import sys
-import tarfile
 import tomllib
 import zipfile
 from pathlib import Path
@@ -17,6 +16,8 @@ from types import ModuleType
 from typing import Any
 
 import pytest
+
+from tests.release.record import unpack
 
 pytestmark = pytest.mark.long
 
@@ -237,8 +238,7 @@ def test_wheel_contains_no_other_files(released: tuple[Path, Path]) -> None:
 
 def test_sdist_builds_the_same_wheel_without_npm(released: tuple[Path, Path], tmp_path: Path) -> None:
     wheel, sdist = released
-    with tarfile.open(sdist) as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(sdist, tmp_path)
     (root,) = (path for path in tmp_path.iterdir() if path.is_dir())
     done = build(root, "wheel", tmp_path / "dist", PATH="")
     assert done.returncode == 0, done.stderr

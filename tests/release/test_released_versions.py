@@ -11,7 +11,6 @@ import json
 import lzma
 import re
 import sqlite3
-import tarfile
 import tomllib
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -20,7 +19,7 @@ import pytest
 from sqlalchemy import select
 
 from tests.release import awkward, promises
-from tests.release.record import RELEASES, ROOT, interface, values_of, versions
+from tests.release.record import RELEASES, ROOT, interface, unpack, values_of, versions
 from zkdash.config.ini import ConfigError
 from zkdash.store import Store
 from zkdash.store.schema import OLDEST, metadata
@@ -146,8 +145,7 @@ def test_options_keep_their_names_and_defaults(version: str) -> None:
 
 
 def test_configurations_mean_the_same(version: str, tmp_path: Path) -> None:
-    with tarfile.open(RELEASES / version / "configurations.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(RELEASES / version / "configurations.tar.xz", tmp_path)
 
     def read(name: str) -> dict[str, str]:
         return values_of(tmp_path / "configurations" / name, tmp_path)

@@ -10,8 +10,12 @@ SOURCES := zkdash tests bench docs hatch_build.py
 WORKERS ?= 3
 # Files start in the order that tests/support/suites.py gives them.
 PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
-# The folder or file in ARGS may have none of a target's tests, which is pytest's status 5.
+# pytest's status is 4 if a path is missing, and 5 if it has none of the selected tests.
 OR_NO_TESTS = $(if $(ARGS),|| test $$? = 5)
+OR_SAY_WHY = $(if $(ARGS),|| { status=$$?; case $$status in \
+	(4) echo "zkdash: check the paths and options in ARGS" >&2 ;; \
+	(5) echo "zkdash: ARGS selects no test of make $@. Try another target such as make test-long" >&2 ;; \
+	esac; exit $$status; })
 
 # A Python >= 3.11 that really runs: version managers leave commands on the PATH that don't.
 PYTHON ?= $(shell for name in python3 python3.14 python3.13 python3.12 python3.11; do \
@@ -43,7 +47,7 @@ $(READY): constraints.txt pyproject.toml hatch_build.py package.json package-loc
 	@test -n "$(PYTHON)" || { echo "zkdash: please install Python 3.11 or newer (Debian: apt-get install python3 python3-venv)" >&2; exit 1; }
 	@.ci/ensure venv
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	@echo "zkdash: installing into $(VENV)"
+	@echo "zkdash: installing into $(VENV), which takes a minute or two"
 	@$(PIP_INSTALL) --no-compile --editable '.[dev]'
 	@$(BIN)/python -W ignore -m compileall -qq -j 0 $(VENV)/lib || true # pip would use one processor
 	@touch $@
@@ -60,10 +64,10 @@ demo: setup ## real ZooKeeper servers with trouble, and zkdash on them: prints o
 	@.ci/ensure zookeeper
 	@exec $(BIN)/zkdash demo $(ARGS)
 
-test: lint ## lint, types, the tests of all code, and the main way through every feature, with real servers and a browser
+test: lint ## lint, types, the tests of pure code, and the main way through every feature, with real servers and a browser
 	@.ci/ensure zookeeper chromium
 	@$(MAKE) --silent --jobs=2 types $(WARM)
-	@$(PYTEST) -m 'not long' $(ARGS) $(OR_NO_TESTS)
+	@$(PYTEST) -m 'not long' $(ARGS) $(OR_SAY_WHY)
 
 # Most of these tests wait for servers, so more of them fit on a processor.
 test-long: WORKERS = 6
@@ -86,10 +90,12 @@ FAST = $(BIN)/pytest --quiet -p no:xdist -p no:rerunfailures -m 'not long and no
 FIRST_HALF = tests/access tests/alerts tests/cli tests/common tests/config
 test-fast: setup ## the tests of plain functions and classes, without an event loop, a server or a browser
 ifdef ARGS
-	@$(FAST) $(ARGS)
+	@$(FAST) $(ARGS) $(OR_SAY_WHY)
 else
 	@$(FAST) $(FIRST_HALF) & second=$$($(FAST) $(FIRST_HALF:%=--ignore=%) 2>&1); status=$$?; \
-		wait $$! || status=1; printf '%s\n' "$$second"; exit $$status
+		wait $$!; first_status=$$?; printf '%s\n' "$$second"; \
+		test $$first_status = 0 || { echo "zkdash: tests of the first half failed: see the first report" >&2; exit 1; }; \
+		exit $$status
 endif
 
 # Fills the caches that every process of the tests would fill again: Java's classes, templates, compiled tests.

@@ -109,7 +109,10 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
         used = getattr(item, "funcargs", {}).values()
         found = [server for value in used for server in getattr(value, "servers", [value])]
         servers = {id(server): server for server in found if isinstance(server, ZooKeeperServer)}  # fixtures share them
-        for process in (*ZkDashProcess.open, *servers.values()):
+        # A shared zkdash stays open after its tests.
+        may_use_zkdash = servers or item.get_closest_marker("browser") or item.get_closest_marker("zookeeper")
+        dashes = ZkDashProcess.open if may_use_zkdash or "zkdash" in getattr(item, "funcargs", {}) else ()
+        for process in (*dashes, *servers.values()):
             report.sections.append((f"log of {process.folder.name}", log_end(process)))
     return report
 

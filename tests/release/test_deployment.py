@@ -215,6 +215,11 @@ def test_own_chromium_is_used(tmp_path: Path) -> None:
     assert (misspelt.returncode, misspelt.stderr) == (1, "zkdash: CHROMIUM=crome is no program\n")
 
 
+def test_misspelt_zookeeper_home_is_named(tmp_path: Path) -> None:
+    done = ensure(bare(tmp_path, java="exit 0") | {"ZOOKEEPER_HOME": "/nowhere"}, "zookeeper")
+    assert (done.returncode, done.stderr) == (1, "zkdash: ZOOKEEPER_HOME=/nowhere is no folder\n")
+
+
 def test_chromium_without_its_headless_shell_is_enough_for_who_cannot_install_it(tmp_path: Path) -> None:
     assert ensure(bare(tmp_path, chromium="exit 0"), "chromium").returncode == 0
 

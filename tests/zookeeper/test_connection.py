@@ -519,6 +519,26 @@ async def test_a_server_that_restarts_is_found_before_silent_ones_are_tried_agai
         assert (stuck.connections, other.connections) == (1, 1)
 
 
+async def test_addresses_of_one_name_share_the_session_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise, the two addresses of a pod that is gone would use it up."""
+    pods = [Address("pods", 2181, f"10.0.0.{number}") for number in range(1, 6)]
+    gone, electing = pods[:2], pods[2:]
+    attempts = []
+
+    async def connect(_: object, address: Address, attempt_s: float) -> None:
+        attempts.append((address, attempt_s))
+        raise handshake.ConnectFailed("no session", silent=address in gone, answered=False)
+
+    monkeypatch.setattr(connection, "resolve", AsyncMock(return_value=pods))
+    monkeypatch.setattr(connection, "other_server", AsyncMock(return_value=""))
+    monkeypatch.setattr(connection.LoopConnection, "_connect", connect)
+    async with watching(2181, "pods", session_timeout_s=10.0):
+        await until(lambda: len(attempts) >= 10)
+
+    first_round, second_round = [*gone, *electing], [*electing, *gone]
+    assert attempts[:10] == [(address, pytest.approx(2.0, abs=0.05)) for address in (*first_round, *second_round)]
+
+
 async def test_the_address_of_a_connection_that_has_just_ended_is_unknown() -> None:
     async with scripted_server(stay) as server, watching(server.port) as (client, signals):
         await until(seen(signals, Connected))

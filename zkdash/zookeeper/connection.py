@@ -178,9 +178,6 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         # The server that was just lost is tried after the others, but before those that timed out.
         last = self.address
         hosts.sort(key=lambda host: (host in mute, last is not None and host == (last.host, last.port)))
-        # When a silent server is dropped, a third of the session timeout is left to continue the session elsewhere.
-        share = OTHERS_SHARE if self.others else 1.0
-        attempt_s = min(MAX_ATTEMPT_S, max(MIN_ATTEMPT_S, self.session_timeout_s * share / len(hosts)))
         # A lookup that takes long continues while the other servers are tried.
         left = [(host, port, KNOWN_S if len(hosts) > 1 else MAX_ATTEMPT_S) for host, port in hosts]
         while left:
@@ -193,16 +190,25 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
                 else:
                     failures[server_name(host, port)] = False, False, str(error)
                 continue
-            for address in addresses:
+            # One name may stand for all servers, as that of a headless service in Kubernetes does.
+            attempt_s = self._limit_attempt_s(max(len(hosts), len(addresses)))
+            for address in sorted(addresses, key=lambda address: address in silent):
                 if (address.ip, address.port) in self.avoided:
                     failures[address.server] = True, False, OTHER_ENSEMBLE
                 elif await self._attempt_beside_last(address, attempt_s, failures, silent.get(address)):
                     return True
+        attempt_s = self._limit_attempt_s(len(hosts))
         for address in random.sample(self.others, len(self.others)):
             if (address.ip, address.port) not in self.avoided and await self._attempt(address, attempt_s, {}):
                 return True
         self._listener(Unreachable(summary({server: reason for server, (*_, reason) in failures.items()})))
         return False
+
+    def _limit_attempt_s(self, servers: int) -> float:
+        """Return how long to wait for one of so many servers."""
+        # When a silent server is dropped, a third of the session timeout is left to continue the session elsewhere.
+        share = OTHERS_SHARE if self.others else 1.0
+        return min(MAX_ATTEMPT_S, max(MIN_ATTEMPT_S, self.session_timeout_s * share / servers))
 
     async def _attempt_beside_last(
         self, address: Address, attempt_s: float, failures: Failures, earlier: Failure | None

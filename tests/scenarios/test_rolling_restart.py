@@ -12,11 +12,8 @@ from tests.support.http import request
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import Ensemble
 
+PROBES = "probe_every = 1s\nprobe_full_every = 2s"
 CONFIG = """
-[zookeeper]
-probe_every = 1s
-probe_full_every = 2s
-
 [alert:everything]
 type = command
 command = touch notified
@@ -32,7 +29,7 @@ def test_rolling_restart_that_follows_the_advice_sends_no_notification(
         with kazoo_client(one.address) as client:
             for _ in range(100):
                 client.exists("/" + "x" * 100)
-    dash = zkdash(f"prod={own_ensemble.hosts}", config=CONFIG + scaled_delays()).start()
+    dash = zkdash(f"prod={own_ensemble.hosts}", config=CONFIG + scaled_delays(PROBES)).start()
     dash.wait_for(lambda: dash.cluster("prod")["health"] == "healthy", 2 * patience_s(), "a healthy cluster")
     headers = {"Content-Type": "application/x-www-form-urlencoded", "Origin": dash.url("")}
     begun = request(dash.port, "POST", "/clusters/prod/restart", headers=headers, body=b"by=Ada")

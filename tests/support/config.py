@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 
+from tests.support.answers import LONG_SESSION_S
 from tests.support.deadlines import slowness
 from zkdash.config import Config, load
 from zkdash.config.ini import ConfigError
@@ -26,13 +27,16 @@ QUIET = "\n".join(
 ENVIRON = {"HOME": "/home/ada"}
 
 
-def scaled_delays() -> str:
-    """Return [alerts] and [rules] for restarts and elections, which take longer on a slow machine.
+def scaled_delays(cluster_options: str = "") -> str:
+    """Return [zookeeper], [alerts] and [rules] for restarts and elections, which take longer on a slow machine.
 
-    These are the default delays, multiplied by its slowness. The rules about slow servers are off.
+    These are the default delays and session timeout, multiplied by its slowness. The rules about slow servers are off.
     """
     times = slowness()
     return f"""\
+[zookeeper]
+session_timeout = {min(10 * times, LONG_SESSION_S):.0f}s
+{cluster_options}
 [alerts]
 suspended_for = {5 * times:.0f}s
 [rules]

@@ -431,7 +431,8 @@ def test_a_rule_that_resolves_while_the_recording_one_hangs_is_resolved_once(
         return [event["cause"] for event in events if event["subject"] == server.address]
 
     for dash in (first, second):
-        dash.wait_state("prod", "CONNECTED")
+        dash.wait_for(lambda dash=dash: dash.cluster("prod")["health"] == "healthy", 0, "all servers to be known")
+        dash.wait_for(lambda dash=dash: knows_both(dash), 0, "both to know each other")
     server.kill()
     second.wait_for(lambda: causes()[-1:] == ["firing"], 0, "the rule to fire")
     first.freeze()

@@ -184,6 +184,7 @@ def test_client_switches_server_when_the_connected_one_dies_or_freezes(
 def test_an_ensemble_without_a_quorum_is_lost_though_a_server_runs(own_ensemble: Ensemble, zkdash: MakeProcess) -> None:
     dash = zkdash(f"prod={own_ensemble.hosts}", config=CONFIG).start()
     dash.wait_state("prod", "CONNECTED")
+    dash.wait_for(lambda: dash.cluster("prod")["health"] == "healthy", 0, "all servers to be known")
     dead = own_ensemble.servers[:2]
     for server in dead:
         server.kill()

@@ -136,9 +136,12 @@ class World:
             for one in done:
                 one.result()
         self._settle()
-        with contextlib.suppress(TimeoutError):  # the checker reports what remains
-            wait_until(lambda: self._is_as_before(before), BACK_S, "zkdash to take no more than before")
-        self._before, self._after = before, self._resources()
+        self._before = before
+        try:
+            # Keep this measurement: another one might count the sockets of the next round of probes.
+            self._after = wait_until(self._resources_if_as_before, BACK_S, "zkdash to take no more than before")
+        except TimeoutError:
+            self._after = self._resources()  # the checker reports what remains
 
     def _make(self, fault: Fault) -> None:
         turn = self._turns.get(fault.on or ("store" if fault.kind in OF_STORE else ""))
@@ -196,9 +199,10 @@ class World:
     def _resources(self) -> dict[str, float]:
         return taken(self.dash.pid)
 
-    def _is_as_before(self, before: dict[str, float]) -> bool:
+    def _resources_if_as_before(self) -> dict[str, float] | None:
         now = self._resources()
-        return all(now[name] <= before[name] + more for name, more in MORE.items())
+        is_as_before = all(now[name] <= self._before[name] + more for name, more in MORE.items())
+        return now if is_as_before else None
 
     def account(self) -> Account:
         """Return the record of the run so far."""

@@ -87,6 +87,10 @@ class KubernetesApi:
         api = self
 
         class Handler(HandlerInPieces):
+            # Like the real API, keep connections open. Otherwise the client ends TLS in the background, which can
+            # outlast its event loop.
+            protocol_version = "HTTP/1.1"
+
             def do_GET(self) -> None:
                 api.asked.append(self.path)
                 status, answer = api._answer(self.path, self.headers.get("Authorization", ""))

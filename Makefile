@@ -14,7 +14,7 @@ PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 OR_NO_TESTS = $(if $(ARGS),|| test $$? = 5)
 OR_SAY_WHY = $(if $(ARGS),|| { status=$$?; case $$status in \
 	(4) echo "zkdash: check the paths and options in ARGS" >&2 ;; \
-	(5) echo "zkdash: ARGS selects no test of make $@. Try another target such as make test-long" >&2 ;; \
+	(5) echo "zkdash: ARGS selects no test of make $@. Try another target: make help lists them" >&2 ;; \
 	esac; exit $$status; })
 
 # A Python >= 3.11 that really runs: version managers leave commands on the PATH that don't.
@@ -76,6 +76,7 @@ test-long: setup ## all other tests that CI runs: PostgreSQL, proxies, Kerberos,
 	@$(PIP_INSTALL) kerberos || echo "zkdash: its test is skipped, because kerberos can't be built here" >&2
 	@.ci/ensure helm || echo "zkdash: the tests of the Helm chart are skipped" >&2
 	@$(MAKE) --silent $(WARM)
+	@$(if $(ARGS),$(BIN)/pytest --collect-only -qqq -m long $(ARGS) $(OR_SAY_WHY))
 	@$(BIN)/pytest -m realtime $(ARGS) $(OR_NO_TESTS)
 	@$(PYTEST) -m 'long and not realtime' $(ARGS) $(OR_NO_TESTS)
 

@@ -32,6 +32,8 @@ READ_S, LIES_S = 20.0, 8.0
 """How long they wait for a response, and how long they leave one unread."""
 PAUSE_S = 0.05
 USER = "ada"
+UNDER_WAY = "under way\n"
+"""The first line of the output, as soon as zkdash has reacted to an attack."""
 Attack = Callable[[int], Awaitable[str]]
 
 
@@ -68,6 +70,9 @@ class Attackers:
                 result = await attack(number)
             except (OSError, EOFError, TimeoutError) as error:
                 result = type(error).__name__
+            if not self.done:
+                sys.stdout.write(UNDER_WAY)
+                sys.stdout.flush()
             self.done[f"{attack.__name__.strip('_')}: {result}"] += 1
             await asyncio.sleep(PAUSE_S)
 

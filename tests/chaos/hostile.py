@@ -20,7 +20,7 @@ from urllib.parse import urlencode
 
 from kazoo.client import KazooClient
 
-from tests.chaos.attackers import USER, missing
+from tests.chaos.attackers import UNDER_WAY, USER, missing
 from tests.chaos.machine import Lateness
 from tests.support.deadlines import SLOW_CALLBACKS, patience_s
 from tests.support.http import OUR_FORM, Answer, request
@@ -33,8 +33,6 @@ from zkdash.demo import wait_until
 FILES = 1024
 """zkdash's limit of open files, which is lower than the number of attackers."""
 TIMEOUT_S = 4.0
-UNDER_WAY_S = 1.0
-"""How long the attackers need to start and connect."""
 LATE_S, LATE_TIMES = 0.5, 3.0
 """The allowed delay of LOST: seconds, plus a multiple of the delay of a thread in this process."""
 PASSWORD = "correct horse"
@@ -126,7 +124,7 @@ def attack(folder: Path, lasts_s: float, say: Callable[[str], None] = lambda _: 
         stack.callback(attackers.kill)
         losses, problems = [], list[str]()
         last_loss = time.monotonic() + lasts_s - TIMEOUT_S  # after a later one, LOST would come when the attack is over
-        time.sleep(UNDER_WAY_S)
+        assert attackers.stdout.readline() == UNDER_WAY.encode()
         while not losses or time.monotonic() < last_loss:
             losses.append(_lose(visitor, mortal))
             say(f"lost {losses[-1]:.2f} s after its time, this machine was late by {lateness.worst_s:.2f} s")

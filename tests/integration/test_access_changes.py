@@ -22,7 +22,7 @@ import pytest
 from aiohttp import ClientSession, ClientWebSocketResponse, CookieJar, WSServerHandshakeError
 
 from tests.conftest import Tree
-from tests.support.answers import LONG_SESSION_S, wait_for_answers
+from tests.support.answers import LONG_SESSION_S, extend_timeouts
 from tests.support.observations import connected, lost, suspended
 from tests.support.routes import ROLES_OF_ROUTES
 from tests.support.signed import OURS, PASSWORD, by_password, user
@@ -121,7 +121,7 @@ def fire(site: Site, cluster: str, reason: str) -> None:
 @pytest.fixture
 async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
     """Two clusters that ada operates, except for a path. One of them had an outage that ended a session."""
-    wait_for_answers(monkeypatch)
+    extend_timeouts(monkeypatch)
     monkeypatch.setattr(viewer, "REFUSED_S", 0.0)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
     tree.make("/shop/apps/plain", b'{"colour": "zqcolour", "n": 1}')

@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from tests.support.answers import wait_for_answers
+from tests.support.answers import extend_timeouts
 from tests.support.certificates import secure_port
 from tests.support.probes import QUICK, Container, watched
 from tests.support.until import until
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.zookeeper
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Wait for AdminServers: after three late answers, zkdash wouldn't ask one again for ten minutes."""
-    wait_for_answers(monkeypatch)
+    extend_timeouts(monkeypatch)
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,7 @@ from aiohttp import ClientSession
 from tests.conftest import Tree
 from tests.integration.test_access_changes import Listener, browser, listening, share, site_of, sockets_of
 from tests.support.alerting import route
-from tests.support.answers import LONG_SESSION_S, wait_for_answers
+from tests.support.answers import LONG_SESSION_S, extend_timeouts
 from tests.support.deadlines import patience_s
 from tests.support.light_client import reading
 from tests.support.markers import ADDRESS, CLUSTER, HIDDEN, SERVER, Planter, is_marked
@@ -89,7 +89,7 @@ def marked_client(tree: Tree) -> Iterator[None]:
 @pytest.fixture
 async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
     """A site that only admins can see, with markers in a cluster and in the answers of a receiver."""
-    wait_for_answers(monkeypatch)
+    extend_timeouts(monkeypatch)
     monkeypatch.setattr(viewer, "REFUSED_S", 0.0)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
     monkeypatch.setattr("zkdash.znodes.usage.MANY_CHILDREN", CROWDED)

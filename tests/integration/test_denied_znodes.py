@@ -13,7 +13,7 @@ from aiohttp import ClientSession
 
 from tests.conftest import Tree
 from tests.integration.test_access_changes import browser
-from tests.support.answers import LONG_SESSION_S, wait_for_answers
+from tests.support.answers import LONG_SESSION_S, extend_timeouts
 from tests.support.deadlines import patience_s
 from tests.support.routes import ROLES_OF_ROUTES
 from tests.support.signed import by_password, user
@@ -62,7 +62,7 @@ CHANGING = re.compile(
 
 @pytest.fixture
 async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
-    wait_for_answers(monkeypatch)
+    extend_timeouts(monkeypatch)
     tree.make("/apps/zqdenied", b"hidden")
     tree.make("/apps/zqdenied/below", b"hidden")
     tree.make("/apps/open", b"1")

@@ -174,7 +174,7 @@ def records(dash: ZkDashProcess) -> bool:
     return "\nzkdash_records 1.0" in dash.get("/metrics").text
 
 
-def wait_for_answers(dash: ZkDashProcess) -> None:
+def wait_until_delivered(dash: ZkDashProcess) -> None:
     """Wait until the receiver's answers are recorded. If their sender fails before, notifications are sent twice."""
     dash.wait_for(lambda: not dash.api("/deliveries", state="owed")["deliveries"], 0, "the receiver's answers")
 
@@ -209,7 +209,7 @@ def test_another_one_continues_when_the_one_that_records_fails_during_an_outage(
         for dash in (recorder, other):
             dash.wait_state("prod", "CONNECTED")
             dash.wait_for(lambda dash=dash: knows_both(dash), 0, "both to be there")
-        wait_for_answers(other)
+        wait_until_delivered(other)
         assert sink.types("prod") == ["cluster.lost", "cluster.recovered"] * number, what
     log = "\n".join(f"{event['at']} {event['to']}" for event in pair.second.events("prod", limit=1000))
     assert states(pair.second) == ["LOST", "CONNECTED", *["SUSPENDED", "LOST", "CONNECTED"] * OUTAGES], log
@@ -270,7 +270,7 @@ def test_an_outage_that_ends_while_the_database_is_away_is_notified_once_afterwa
     for to_database in pair.links:
         to_database.heal()
     pair.second.wait_for(lambda: sink.types("prod")[-1:] == ["cluster.recovered"], 0, "the notification")
-    wait_for_answers(pair.one_records())
+    wait_until_delivered(pair.one_records())
     # If the outage has only just ended, its beginning is notified, too.
     assert sink.types("prod") in (["cluster.recovered"], ["cluster.lost", "cluster.recovered"])
     assert states(pair.second) == ["LOST", "CONNECTED", "SUSPENDED", "LOST", "CONNECTED"]
@@ -348,7 +348,7 @@ def test_outages_are_notified_once_though_the_clocks_differ(
     own_server.start()
     pair.second.wait_state("prod", "CONNECTED")
     pair.first.wait_for(lambda: sink.types("prod") == once, 0, "the recovery")
-    wait_for_answers(pair.first)
+    wait_until_delivered(pair.first)
     pair.first.kill9()
     own_server.kill()  # another one, while nobody records
     pair.second.wait_state("prod", "LOST")
@@ -366,7 +366,7 @@ def test_the_lease_does_not_depend_on_the_clock_of_postgresql(
     postgresql.set_clock(pair.database, seconds)
     link.refuse()
     pair.first.wait_for(lambda: sink.types("prod"), 0, "the notification")
-    wait_for_answers(pair.first)
+    wait_until_delivered(pair.first)
     assert RECORDS not in pair.second.log
     postgresql.set_clock(pair.database, 0)
     pair.first.kill9()
@@ -404,7 +404,7 @@ def test_an_incident_stays_open_while_only_a_zkdash_records_that_does_not_know_i
     second.wait_state("other", "CONNECTED")
     link.refuse()
     first.wait_for(lambda: sink.types("prod"), 0, "the notification")
-    wait_for_answers(first)
+    wait_until_delivered(first)
     first.sigterm()
     second.wait_for(lambda: records(second), 0, "the other one to record")
     first.restart()

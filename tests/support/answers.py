@@ -22,7 +22,7 @@ LONG_SESSION_S = 40.0
 """The longest session timeout that the servers of the tests grant."""
 
 
-def wait_for_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+def extend_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     """Extend the timeouts until the end of the test."""
     for timeout in TIMEOUTS:
         monkeypatch.setattr(timeout, patience_s())

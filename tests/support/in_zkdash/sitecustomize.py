@@ -100,7 +100,7 @@ def wait_for_ever() -> None:
     container.NO_ANSWER_S = math.inf
 
 
-def wait_for_answers(patience_s: float) -> None:
+def extend_timeouts(patience_s: float) -> None:
     """Let pages wait this long for ZooKeeper's answers, instead of showing an error or less data after 2 seconds."""
     from zkdash.web.help import go
     from zkdash.web.live import service
@@ -117,7 +117,7 @@ if "ZKDASH_TEST_SLOW_CALLBACKS" in os.environ and Path("/proc/self/schedstat").e
 if "ZKDASH_TEST_PATIENCE" in os.environ:
     wait_for_ever()
 if os.environ.get("ZKDASH_TEST_ANSWERS"):
-    wait_for_answers(float(os.environ["ZKDASH_TEST_ANSWERS"]))
+    extend_timeouts(float(os.environ["ZKDASH_TEST_ANSWERS"]))
 if "ZKDASH_TEST_QUICK_COMMITS" in os.environ:
     expect_quick_commits()
 if "ZKDASH_TEST_SAMPLES" in os.environ:

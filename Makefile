@@ -123,7 +123,7 @@ test-apps: setup ## Kafka, Curator, Solr, Patroni, HBase, Hadoop, Flink, ClickHo
 test-matrix: setup ## the tests of protocol and states on ZooKeeper 3.4 to 3.10, which Maven fetches
 	@$(BIN)/python -m tests.matrix $(ARGS)
 
-releases: setup ## add new releases of Apache ZooKeeper to zkdash/ensemble/releases.json
+releases: setup ## add new releases of Apache ZooKeeper to zkdash/features/versions/releases.json
 	@$(BIN)/python -m tests.releases
 
 lint: setup ## ruff, and which package may import which
@@ -131,7 +131,8 @@ lint: setup ## ruff, and which package may import which
 	@$(BIN)/ruff format --check --quiet $(SOURCES) || { $(BIN)/ruff format --check $(SOURCES); echo "zkdash: run make fmt" >&2; exit 1; }
 	@$(BIN)/lint-imports --no-logo
 
-fmt: setup ## put the code into its form, and every option into etc/zkdash.conf
+fmt: setup ## put the code into its form, every option into etc/zkdash.conf, and every rule into docs/rules.md
+	@$(BIN)/python -m docs.manual.rules
 	@$(BIN)/python -m docs.manual.configuration > etc/zkdash.conf
 	@$(BIN)/ruff check --fix --exit-zero $(SOURCES) # what it can't fix must not keep the rest from being formatted
 	@$(BIN)/ruff format $(SOURCES)

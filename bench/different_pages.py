@@ -53,12 +53,12 @@ async def running() -> AsyncIterator[Site]:
 
         async with running_site(folder, *CLUSTERS) as site, watched(site, "prod", tree):
             for name in CLUSTERS:
-                site.bus.ensemble.told(serving("zk1:2181", cluster=name))
+                site.platform.ensemble.told(serving("zk1:2181", cluster=name))
             site["c9"].drop()
             site["c9"].time_out()
-            await until(lambda: site.bus.alerts.incident(1), what="an incident")
+            await until(lambda: site.platform.alerts.incident(1), what="an incident")
             silence = SilenceDraft(Matchers(clusters=("c8",)), "maintenance", "ada", None, now_ms() + 3_600_000)
-            await site.bus.alerts.add_silence(silence)
+            await site.platform.alerts.add_silence(silence)
             for page in (*OVERVIEWS, *OTHERS):
                 await site.text(page)  # fails if it doesn't exist
             yield site

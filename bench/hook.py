@@ -16,7 +16,6 @@ from aiohttp import web
 from bench.results import Measured
 from tests.support.bus import Bus
 from zkdash.alerts.notifiers.webhook import WebhookSettings
-from zkdash.alerts.service import AlertService
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
 from zkdash.timeline.service import EventService
@@ -68,7 +67,7 @@ async def run_all(runs: int) -> Measured:
         app = Bus(alerts=(AlertConfig("bench", "webhook", settings=WebhookSettings(url)),))
         events = EventService(app, store)
         await events.start()
-        alerts = AlertService(app, store, events, app.config.alerts, may_send=lambda: True)
+        alerts = app.alert_service(store, events, app.config.alerts, may_send=lambda: True)
         await alerts.start()
         async with aiohttp.ClientSession() as client:
             for run in range(runs + 1):

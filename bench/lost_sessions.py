@@ -11,8 +11,8 @@ from functools import partial
 
 from bench.results import Figures, Measured, alternate
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
-from zkdash.sessions.known import KnownSessions
-from zkdash.sessions.losses import rows_of
+from zkdash.features.sessions.known import KnownSessions
+from zkdash.features.sessions.losses import rows_of
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
 from zkdash.zookeeper.observer import Transaction
 

@@ -1,4 +1,4 @@
-"""python -m tests.releases: add new releases of Apache ZooKeeper to zkdash/ensemble/releases.json.
+"""python -m tests.releases: add new releases of Apache ZooKeeper to zkdash/features/versions/releases.json.
 
 Maven Central says which releases exist, but not which branches are still supported, nor which vulnerabilities are
 known. The command names the pages that do. Change `as_of` in the file once you have compared it with them.
@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from zkdash.ensemble.releases import SHIPPED
+from zkdash.features.versions.releases import SHIPPED
 
 GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:get"
 ARTIFACT = "org.apache.zookeeper:zookeeper:LATEST:pom"

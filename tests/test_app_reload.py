@@ -19,6 +19,7 @@ from zkdash.config import Config
 from zkdash.config.kubernetes import Kubernetes
 from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
+from zkdash.platform import Platform
 
 CONFIG = Config(clusters=(), web=WebConfig(), store=StoreConfig(url="sqlite:///x"))
 
@@ -30,14 +31,17 @@ class Reloading:
         self.bus = Bus("Clusters.changed!")
         self.disk: Config | Exception = CONFIG
         self.clusters = mock.Mock(names=list)
-        self.app: Any = SimpleNamespace(
-            _reload=self._read, _started_with=CONFIG, config=CONFIG, reload_trouble="", PubSub=self.bus.PubSub,
-            access=mock.Mock(), rules=mock.Mock(), clusters=self.clusters,
-            alerts=mock.Mock(),
+        self.platform: Any = SimpleNamespace(
+            bus=self.bus, config=CONFIG, reload_trouble="", clusters=self.clusters,
+            access=mock.Mock(), server_rules=mock.Mock(), alerts=mock.Mock(),
             replicas=mock.Mock(records=True, difference="", present=()), store=mock.Mock(is_file=True),
-            sources=mock.Mock(), _on_minute=mock.Mock(),
         )  # fmt: skip
-        for name in ("_on_hup", "_reload_configs", "_reload_config", "_apply", "_close_others", "_log_warnings"):
+        for name in ("apply", "_close_others"):
+            setattr(self.platform, name, partial(getattr(Platform, name), self.platform))
+        self.app: Any = SimpleNamespace(
+            _reload=self._read, _started_with=CONFIG, _bus=self.bus, platform=self.platform, sources=mock.Mock()
+        )
+        for name in ("_on_hup", "_reload_configs", "_reload_config"):
             setattr(self.app, name, partial(getattr(ZkDashApplication, name), self.app))
         self.app._needs_restart = partial(ZkDashApplication._needs_restart, self.app)
 
@@ -52,7 +56,7 @@ class Reloading:
         heard = len(self.bus.heard["Clusters.changed!"])
         await ZkDashApplication._reload_config(self.app)
         assert len(self.bus.heard["Clusters.changed!"]) > heard  # pages are drawn again
-        return str(self.app.reload_trouble)
+        return str(self.platform.reload_trouble)
 
 
 async def test_an_unexpected_error_is_logged_and_shown_without_its_text(caplog: pytest.LogCaptureFixture) -> None:
@@ -61,16 +65,16 @@ async def test_an_unexpected_error_is_logged_and_shown_without_its_text(caplog: 
     assert "its log has the details" in said
     assert "hunter2" not in said
     assert caplog.records[-1].exc_info
-    assert reload.app.config is CONFIG
+    assert reload.platform.config is CONFIG
     assert await reload(CONFIG) == ""
 
 
 async def test_reload_reaches_access_alerts_rules_and_clusters() -> None:
     reload = Reloading()
     assert await reload(CONFIG) == ""
-    reload.app.access.reload.assert_called_once_with(CONFIG.access)
-    reload.app.alerts.reload.assert_called_once_with(CONFIG.alerts)
-    reload.app.rules.reload.assert_called_once_with(CONFIG.rules)
+    reload.platform.access.reload.assert_called_once_with(CONFIG.access)
+    reload.platform.alerts.reload.assert_called_once_with(CONFIG.alerts)
+    reload.platform.server_rules.judge_all_again.assert_called_once_with()
     reload.clusters.apply.assert_called_once_with(CONFIG.clusters)
 
 
@@ -85,11 +89,10 @@ async def test_error_while_applying_is_shown_until_a_reload_succeeds() -> None:
 async def test_a_sighup_during_the_start_is_processed_after_it() -> None:
     app = Reloading().app
     app.Loop, app._reloading, app._reload_again, app._is_started = asyncio.get_running_loop(), None, False, False
-    app._on_housekeeping = mock.Mock()
     reloads: list[bool] = []
 
     async def start() -> None:
-        app.PubSub.publish("Application.hup!")
+        app._bus.PubSub.publish("Application.hup!")
         await asyncio.sleep(0)
 
     async def reload_configs() -> None:
@@ -120,7 +123,7 @@ async def test_file_changed_during_reload_is_read_again() -> None:
     app._on_hup("")
     may_return.set()
     await app._reloading
-    assert app.config is changed
+    assert reload.platform.config is changed
 
 
 async def test_options_requiring_a_restart_are_shown_until_then() -> None:
@@ -136,27 +139,27 @@ async def test_incidents_of_removed_clusters_are_closed_once_the_clusters_of_kub
     unknown = Kubernetes()
     unknown.is_known = False
     await reload(replace(CONFIG, kubernetes=unknown))
-    reload.app.alerts.watch_only.assert_not_called()
+    reload.platform.alerts.watch_only.assert_not_called()
     await reload(CONFIG)
-    reload.app.alerts.watch_only.assert_called_once()
+    reload.platform.alerts.watch_only.assert_called_once()
 
 
 async def test_with_postgresql_incidents_are_closed_only_after_replicas_have_agreed_for_a_while(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     reload = Reloading()
-    app, closed = reload.app, reload.app.alerts.watch_only
+    app, closed = reload.platform, reload.platform.alerts.watch_only
     app.store.is_file = False
     await reload(CONFIG)
-    await ZkDashApplication.replicas_changed(app)  # one that knew more clusters may have stopped
-    await ZkDashApplication._on_minute(app, "")
+    await Platform.replicas_changed(app)  # one that knew more clusters may have stopped
+    Platform._on_minute(app, "")
     closed.assert_not_called()
-    monkeypatch.setattr("zkdash.app.ABSENT_S", -1.0)
+    monkeypatch.setattr("zkdash.platform.ABSENT_S", -1.0)
     app.replicas.difference = "configurations"
-    await ZkDashApplication._on_minute(app, "")
+    Platform._on_minute(app, "")
     closed.assert_not_called()
     app.replicas.difference = ""
-    await ZkDashApplication._on_minute(app, "")
+    Platform._on_minute(app, "")
     closed.assert_called_once()
 
 

@@ -128,7 +128,7 @@ async def test_incomplete_groups_are_never_taken_for_all(
 async def test_groups_of_keycloak_match_with_and_without_their_slash(site: Site, provider: StrictProvider) -> None:
     provider.claims["groups"] = ["/ops", "/ops/night"]
     await sign_in(site, provider)
-    (session,) = site.bus.access.sessions.of("ada")
+    (session,) = site.platform.access.sessions.of("ada")
     assert set(session.groups) == {"/ops", "ops", "/ops/night", "ops/night"}
 
 

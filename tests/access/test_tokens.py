@@ -54,9 +54,9 @@ async def test_token_is_shown_once_and_stored_as_a_hash(site: Site) -> None:
     page = await site.text("/account")
     assert secret not in page
     assert "a script" in page
-    (token,) = site.bus.access.tokens.of("ada")
+    (token,) = site.platform.access.tokens.of("ada")
     assert token.key == digest(secret)
-    async with site.bus.store.connect() as connection:
+    async with site.platform.store.connect() as connection:
         assert secret not in repr(await access.all_rows(connection, schema.tokens))
     assert (await actions(site))[-1] == ("token-create", "ada", "a script")
 
@@ -70,8 +70,8 @@ async def test_token_permissions_are_limited_by_owner_role_and_clusters(site: Si
     assert await status_of(site, "/metrics", secret) == 200
     assert await status_of(site, "/api/v1/silences", lesser, "POST", json=body) == 403
     assert await status_of(site, "/api/v1/silences", secret, "POST", json=body) in (201, 400)
-    access = site.bus.config.access
-    site.bus.access.reload(replace(access, grants=access.grants[:1]))  # ops is no longer an operator
+    access = site.platform.config.access
+    site.platform.access.reload(replace(access, grants=access.grants[:1]))  # ops is no longer an operator
     assert await status_of(site, "/api/v1/silences", secret, "POST", json=body) == 403
 
 
@@ -84,7 +84,7 @@ async def test_invalid_token_is_rejected_even_with_a_valid_cookie(site: Site) ->
 
 async def test_expired_revoked_and_orphaned_tokens_are_rejected(site: Site, tmp_path: Path) -> None:
     expired, revoked, orphaned = await made(site), await made(site), await made(site)
-    tokens = site.bus.access.tokens
+    tokens = site.platform.access.tokens
     tokens.find(expired).ends_at = now_ms() - 1
     assert await status_of(site, "/api/v1/clusters", expired) == 401
     await sign_in(site, "ada")
@@ -94,7 +94,7 @@ async def test_expired_revoked_and_orphaned_tokens_are_rejected(site: Site, tmp_
     assert await status_of(site, "/api/v1/clusters", revoked) == 401
     assert await status_of(site, "/api/v1/clusters", orphaned) == 200
     write_users(tmp_path / "users", [user("bob")])
-    await site.bus.access.sweep()
+    await site.platform.access.sweep()
     assert await status_of(site, "/api/v1/clusters", orphaned) == 401
 
 
@@ -108,7 +108,7 @@ async def shared(site: Site) -> str:
 
 async def works(site: Site, secret: str, link: str) -> tuple[int, int]:
     """Return the status of requests with a token and with a share link."""
-    await site.bus.access.sweep()
+    await site.platform.access.sweep()
     return await status_of(site, "/api/v1/clusters", secret), await status_of(site, link, "")
 
 
@@ -133,10 +133,10 @@ async def test_tokens_of_a_user_removed_while_zkdash_was_stopped_are_revoked_at_
 ) -> None:
     secret, link = await made(site), await shared(site)
     assert await works(site, secret, link) == (200, 200)
-    await site.bus.access.stop()
+    await site.platform.access.stop()
     monkeypatch.setattr(passwords, "SETTLED_MS", 0)
     write_users(tmp_path / "users", [user("bob")])
-    again = AccessService(site.bus, site.bus.store, site.bus.audit)
+    again = AccessService(site.bus, lambda: site.platform.config, site.platform.store, site.platform.audit)
     await again.start()
     await again.stop()
     assert again.tokens.of() == []
@@ -154,7 +154,7 @@ async def test_incomplete_users_file_revokes_no_token(
         # A broken file revokes nothing even if it's old. An empty one may still be being written.
         monkeypatch.setattr(passwords, "SETTLED_MS", 0 if half else 3_600_000)
         path.write_text(half)
-        await site.bus.access.sweep()
+        await site.platform.access.sweep()
         path.write_text(whole)
         assert await works(site, secret, link) == (200, 200), repr(half)
 
@@ -162,10 +162,10 @@ async def test_incomplete_users_file_revokes_no_token(
 async def test_missing_users_file_removes_no_user(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(passwords, "SETTLED_MS", 0)
     secret, link = await made(site), await shared(site)
-    before = site.bus.config.access
-    site.bus.access.reload(replace(before, sign_in="proxy", users_file=None, users=()))
+    before = site.platform.config.access
+    site.platform.access.reload(replace(before, sign_in="proxy", users_file=None, users=()))
     assert (await works(site, secret, link))[0] == 401
-    site.bus.access.reload(before)
+    site.platform.access.reload(before)
     assert await works(site, secret, link) == (200, 200)
 
 
@@ -173,7 +173,7 @@ async def test_a_revoked_token_ends_its_stream(site: Site) -> None:
     secret = await made(site)
     headers = {"Authorization": f"Bearer {secret}"}
     socket = await site.client.ws_connect("/api/v1/events/stream", headers=headers)
-    await site.bus.access.revoke(site.bus.access.tokens.find(secret))
+    await site.platform.access.revoke(site.platform.access.tokens.find(secret))
     while (message := await socket.receive(timeout=patience_s())).type is WSMsgType.TEXT:
         pass
     assert message.data == 1001
@@ -183,12 +183,12 @@ async def test_last_use_of_a_token_is_shown_and_saved_once_a_minute(site: Site) 
     secret = await made(site)
     assert "never" in await site.text("/account")
     await status_of(site, "/api/v1/clusters", secret)
-    await site.bus.access.sweep()
-    token = site.bus.access.tokens.find(secret)
+    await site.platform.access.sweep()
+    token = site.platform.access.tokens.find(secret)
     first = token.used_at
     token.used_at += 59_000
-    await site.bus.access.sweep()
-    again = Tokens(site.bus.store)
+    await site.platform.access.sweep()
+    again = Tokens(site.platform.store)
     await again.refresh()
     assert again.find(secret) is not None
     assert (again.find(secret).used_at, again.find(secret).used_from) == (first, "127.0.0.1")  # type: ignore[union-attr]  # as above
@@ -219,11 +219,11 @@ async def test_invalid_token_form_is_rejected(site: Site) -> None:
         async with site.client.post("/account/tokens", data=form, headers=OURS) as answer:
             assert answer.status == 400
             assert message in html.unescape(await answer.text())
-        assert site.bus.access.tokens.of() == []
+        assert site.platform.access.tokens.of() == []
 
 
 async def test_only_the_owner_and_admins_can_revoke_a_token(site: Site) -> None:
-    token = site.bus.access.tokens.find(await made(site))
+    token = site.platform.access.tokens.find(await made(site))
     site.client.session.cookie_jar.clear()
     await sign_in(site, "bob")
     async with site.client.post(f"/account/tokens/{token.id}/revoke", headers=OURS) as answer:
@@ -231,12 +231,12 @@ async def test_only_the_owner_and_admins_can_revoke_a_token(site: Site) -> None:
     site.client.session.cookie_jar.clear()
     await sign_in(site, "root")
     await site.client.post(f"/account/tokens/{token.id}/revoke", headers=OURS)
-    assert site.bus.access.tokens.of() == []
+    assert site.platform.access.tokens.of() == []
     assert (await actions(site))[-1] == ("token-revoke", "root", "a script")
 
 
 async def test_failed_deletion_of_a_token_is_retried_later(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    token = site.bus.access.tokens.find(await made(site))
+    token = site.platform.access.tokens.find(await made(site))
 
     async def fails(*_: object) -> None:
         raise StoreUnavailable("the disk is full")
@@ -245,9 +245,9 @@ async def test_failed_deletion_of_a_token_is_retried_later(site: Site, monkeypat
         broken.setattr(access, "remove_rows", fails)
         async with site.client.post(f"/account/tokens/{token.id}/revoke", headers=OURS) as answer:
             assert answer.status == 503
-    assert site.bus.access.tokens.of() == []  # revoked although the database failed
-    await site.bus.access.sweep()
-    again = Tokens(site.bus.store)
+    assert site.platform.access.tokens.of() == []  # revoked although the database failed
+    await site.platform.access.sweep()
+    again = Tokens(site.platform.store)
     await again.refresh()
     assert again.of() == []  # and still revoked after a restart
 
@@ -259,17 +259,17 @@ async def test_only_tokens_that_were_made_for_it_see_secrets(tmp_path: Path) -> 
         await sign_in(site, "ada")
         assert "May see masked secrets" in await site.text("/account")
         for secret, unmasks in ((await made(site), False), (await made(site, unmask="1"), True)):
-            token = site.bus.access.tokens.find(secret)
-            person = site.bus.access._person_of_token(token)
+            token = site.platform.access.tokens.find(secret)
+            person = site.platform.access._person_of_token(token)
             assert person.permissions.unmasks("prod", "/a") is unmasks
             assert person.permissions.sees("prod", "/a")
             await sign_in(site, "ada")
 
 
 async def test_entries_belong_to_users_as_the_configuration_compares_names(site: Site) -> None:
-    tokens = Tokens(site.bus.store)
+    tokens = Tokens(site.platform.store)
     await tokens.make("script", "Ada", (), "basic", role=Role.VIEWER, clusters=(), lifetime_ms=60_000)
-    again = Tokens(site.bus.store)
+    again = Tokens(site.platform.store)
     again.take(AccessConfig().normalize)
     await again.refresh()
     assert [token.name for token in again.of("ada")] == ["script"]
@@ -279,8 +279,8 @@ async def test_entries_belong_to_users_as_the_configuration_compares_names(site:
 
 async def test_links_that_tokens_made_before_1_0_have_their_owners_permissions(site: Site) -> None:
     secret, link = await made(site), await shared(site)
-    async with site.bus.store.begin() as connection:
+    async with site.platform.store.begin() as connection:
         await connection.execute(schema.shares.update().values(via="token"))
     assert await works(site, secret, link) == (200, 200)
-    site.bus.access.reload(replace(site.bus.access.config, grants=()))
+    site.platform.access.reload(replace(site.platform.access.config, grants=()))
     assert (await works(site, secret, link))[1] == 410

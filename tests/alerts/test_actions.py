@@ -27,7 +27,7 @@ from zkdash.alerts.message import Context, build_message
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.config.alerts import SilenceConfig
 from zkdash.config.clusters import ClusterConfig
-from zkdash.ensemble.offline import connectivity_problem
+from zkdash.ensemble.offline import OwnProblem, find_own_problem
 from zkdash.store import Store
 from zkdash.store.rows import of_row
 from zkdash.zookeeper.states import Cause
@@ -157,7 +157,7 @@ async def test_test_message_is_sent_like_any_other(store: Store, clock: Clock, t
 @ONE_ENGINE
 async def test_no_notifications_while_zkdash_may_be_offline(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(there)) as here:
-        here.alerts.hold("no cluster can be reached")
+        here.alerts.hold(OwnProblem("no cluster can be reached"))
         assert here.alerts.held == "no cluster can be reached"
         await here.record(lost("a"))
         await until_asleep(here)
@@ -416,9 +416,9 @@ async def test_two_hundred_simultaneous_losses_cause_few_messages(store: Store, 
 
 @ONE_ENGINE
 async def test_loss_during_a_pause_is_sent_ten_seconds_after_it(store: Store, clock: Clock, there: Receiver) -> None:
-    reason = connectivity_problem((), late_s=5.0, late_ago_s=0.0)
+    problem = find_own_problem((), late_s=5.0, late_ago_s=0.0)
     async with alerting(store, clock, route(there)) as here:
-        here.alerts.hold(reason)
+        here.alerts.hold(problem)
         await here.record(lost("a"))
         await passes(here, 10)
         here.alerts.hold(None)

@@ -8,13 +8,12 @@ from dataclasses import replace
 from tests.alerts.test_planner import EVERYTHING
 from tests.support.observations import T0
 from tests.support.past import Story, rule, to
-from zkdash.alerts.causes import CAUSES, acknowledged_with, by_cause, group_of, is_covered
+from zkdash.alerts.causes import acknowledged_with, by_cause, group_of, is_covered
 from zkdash.alerts.deliveries import DeliveryKind
-from zkdash.alerts.incidents import STATE_RULES, ClusterNames, Incident
+from zkdash.alerts.incidents import ClusterNames, Incident
 from zkdash.alerts.message import Context, build_message
 from zkdash.alerts.wording import headline
 from zkdash.common.spans import MINUTE_MS
-from zkdash.config.rules import RULES
 from zkdash.zookeeper.states import Cause, Severity
 
 NAMES = ClusterNames()
@@ -123,10 +122,6 @@ def test_incidents_with_the_same_cause_are_repeated_in_one_message() -> None:
     story.see(rule("a", "sync-timeout", subject="", severity=Severity.CRITICAL)).at(2 * 3600 + 60)
     repeats = [(second, told) for second, _, kind, told in story.told if kind == "repeat"]
     assert repeats == [(second, ["a no-leader", "a sync-timeout"]) for second in (3608.0, 7208.0)]
-
-
-def test_every_rule_with_a_shared_cause_exists() -> None:
-    assert {rule for found in CAUSES.values() for rule in found} <= {*RULES, *STATE_RULES}
 
 
 def test_a_message_describes_a_cause_once() -> None:

@@ -11,7 +11,6 @@ from tests.support import crashing
 from tests.support.bus import Bus
 from tests.support.receiver import Receiver, receiver
 from zkdash.alerts.deliveries import DeliveryState
-from zkdash.alerts.service import AlertService
 from zkdash.store import Store
 from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
@@ -49,7 +48,7 @@ async def log_of(store_url: str) -> list[Event]:
     await store.open()
     bus = Bus()
     events = EventService(bus, store)
-    deliveries = await AlertService(bus, store, events, (), may_send=lambda: True).deliveries()
+    deliveries = await bus.alert_service(store, events, (), may_send=lambda: True).deliveries()
     recorded = await events.find(after=0)
     await store.close()
     assert {delivery.state for delivery in deliveries} == {DeliveryState.SENT}

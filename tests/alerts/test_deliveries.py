@@ -28,7 +28,8 @@ from zkdash.common.clock import iso
 from zkdash.common.spans import DAY_MS
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.store import StoreConfig
-from zkdash.store import Store
+from zkdash.store import Store, prune
+from zkdash.store import events as event_rows
 from zkdash.store.deliveries import DeliveryFilter, by_id, tried
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
@@ -342,7 +343,7 @@ async def test_old_deliveries_are_deleted_unless_pending_or_open(store: Store, c
         assert len(await here.alerts.incidents()) == 3
         clock.at += 2 * DAY_MS
         await here.alerts._on_housekeeping("Application.housekeeping!")
-        await here.events._on_housekeeping("Application.housekeeping!")
+        await prune(store, clock.now() - 4 * DAY_MS, event_rows.prune, event_rows.prune_runs)
         assert {incident.cluster for incident in await here.alerts.incidents()} == {"open", "failing"}
         assert [event.cluster for event in await here.events.find(after=0)] == ["done", "open", "failing"]
 

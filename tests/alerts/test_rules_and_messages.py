@@ -18,10 +18,10 @@ from zkdash.alerts.message import MOST_TEXTS, Context, build_message, payload_of
 from zkdash.alerts.planner import wants
 from zkdash.alerts.sender import retry_s
 from zkdash.alerts.silences import Matchers
-from zkdash.alerts.wording import COMES_AND_GOES, PHRASES, headline, seen
+from zkdash.alerts.wording import COMES_AND_GOES, headline, seen
 from zkdash.common.clock import duration, iso
 from zkdash.config.alerts import STATE_RULES, AlertConfig
-from zkdash.config.rules import RULES
+from zkdash.config.rules import rule_options
 from zkdash.ensemble.failures import quorum_loss
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import Cause, Observation, Severity
@@ -271,12 +271,11 @@ def test_rule_message_contains_its_start_only_once() -> None:
     assert text.splitlines()[1] == f"From 15:05:40 UTC to 15:06:55 UTC: {after}"
 
 
-def test_every_server_rule_has_a_description() -> None:
-    assert set(PHRASES) == set(RULES), "say in PHRASES (zkdash/alerts/wording.py) what a new rule means"
-    for name in (*RULES, "a {rule} of tomorrow"):
+def test_headline_of_every_rule_is_filled_in() -> None:
+    for name in (*rule_options(), "a {rule} of tomorrow"):
         for resolved_at in (None, T0 + 1):
             one = incident(rule=name, subject="zk1:2181", resolved_at=resolved_at)
-            assert "{server}" not in headline(one, ClusterNames())
+            assert "{subject}" not in headline(one, ClusterNames())
 
 
 def test_test_message_says_that_nothing_is_wrong() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -15,7 +14,7 @@ from zkdash.apps.reading import Follower
 @pytest.mark.parametrize("turns", [0, 1, 2])
 async def test_page_that_is_closed_just_when_its_application_was_read_stops_waiting(turns: int) -> None:
     """Otherwise its task would go on, and the application would be watched until zkdash stops."""
-    follower = Follower(SimpleNamespace(clusters={}), "prod", lambda: None, AsyncMock())
+    follower = Follower({}, None, "prod", lambda: None, AsyncMock())
     waiting = asyncio.create_task(follower.ready())
     await until(lambda: bool(follower._ready._waiters), what="the page to wait")
     follower._ready.set()

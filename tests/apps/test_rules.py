@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,12 +13,13 @@ from tests.support.replay import tree
 from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications, application_types
 from zkdash.apps.model import Rule, Unclear
 from zkdash.apps.reading import DENIED
-from zkdash.apps.rules import ApplicationRules, application_readings
+from zkdash.apps.rule_service import ApplicationRules
+from zkdash.apps.rules import Applications
 from zkdash.apps.systems.locks import Entry, Locks, Queue, QueueKind
 from zkdash.apps.systems.patroni import Patroni
 from zkdash.common.clock import iso
-from zkdash.config.rules import RULE_OPTIONS, RulesConfig, defaults, parse
-from zkdash.ensemble.rule_service import RuleLog
+from zkdash.config.rules import RulesConfig, defaults, parse, rule_options
+from zkdash.rules.engine import RuleEngine, RuleLog
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 SECOND = 1000
@@ -37,11 +39,8 @@ class Judge:
             rules=RulesConfig(defaults(), {}), access=SimpleNamespace(limits_paths=lambda _cluster: not self.named)
         )
         self.log: list[Observation] = []
-        log = RuleLog(self.log.append, self._nothing, now=lambda: self.now)
-        self.rules = ApplicationRules(SimpleNamespace(config=self.config), log)
-
-    async def _nothing(self) -> tuple[()]:
-        return ()
+        engine = RuleEngine(Mock(), lambda: self.config, Mock(), RuleLog(self.log.append, now=lambda: self.now))
+        self.rules = ApplicationRules(Mock(), Mock(), Mock(), engine)
 
     def watch(self, applications: ClusterApplications, seconds: int, *, read: bool = True) -> None:
         """Evaluate the rules every 5 s. Unless `read` is false, the applications are read again each time."""
@@ -53,7 +52,7 @@ class Judge:
             self.now += 5 * SECOND
 
     def configure(self, option: str, text: str) -> None:
-        rule = next(one for one in RULE_OPTIONS if one.key == option)
+        rule = next(one for one in rule_options().values() if one.key == option)
         common = {**self.config.rules.common, rule.name: parse(rule, text)}
         self.config.rules = replace(self.config.rules, common=common)
 
@@ -183,7 +182,7 @@ async def test_events_contain_no_names_if_a_grant_is_limited_to_paths() -> None:
 async def test_worse_of_two_unnamed_applications_decides() -> None:
     down, up = await known("patroni", "patroni"), await known("kafka", "kafka")
     both = ClusterApplications((*up.statuses, *down.statuses), at=1)
-    found = application_readings(both, RulesConfig(defaults(), {}).common, 0, named=False)
+    found = Judge().rules.tracker.read("prod", Applications(both, 0, named=False))
     assert found["app-member-missing", "patroni"].true
     assert found["app-member-missing", "kafka"].true is False
 

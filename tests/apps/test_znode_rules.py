@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
+from tests.support.bus import Bus
 from tests.support.config import Configured
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.znode_rules import ZnodeRules, _Watched, place_of, znode_readings
-from zkdash.config.access import AccessConfig
 from zkdash.config.rules import ZnodeRuleConfig, condition_of
-from zkdash.ensemble.rule_service import RuleLog
-from zkdash.ensemble.rules import PendingRule
+from zkdash.rules.engine import RuleLog
+from zkdash.rules.firing import PendingRule
 from zkdash.zookeeper.states import Cause, Observation
 
 NOW = 1_800_000_000_000
@@ -66,14 +65,12 @@ async def test_znode_rule_ignores_data_from_before_an_outage() -> None:
     now, log = [NOW], list[Observation]()
     unused: Any = None
 
-    async def nothing() -> tuple[()]:
-        return ()
-
     rule = ZnodeRuleConfig("beat", "/beat", condition_of("age > 10m"))
     watched = _Watched(rule, unused, Snapshot(NOW, {"/beat": znode(changed=NOW)}, {}))
     soon = list[PendingRule]()
-    to_log = RuleLog(log.append, nothing, now=lambda: now[0], expect=lambda _cluster, _kind, found: soon.extend(found))
-    rules = ZnodeRules(SimpleNamespace(config=SimpleNamespace(access=AccessConfig())), to_log)
+    to_log = RuleLog(log.append, now=lambda: now[0], expect=lambda _cluster, _kind, found: soon.extend(found))
+    bus = Bus()
+    rules = ZnodeRules(bus, unused, unused, bus.rule_engine(to_log))
     rules._watched["prod", "beat"] = watched
     rules.judge("prod")
     rules._forget("prod")

@@ -53,7 +53,7 @@ async def lose(site: Site, name: str) -> None:
     """Let a cluster be lost, and wait for its incident."""
     site[name].drop()
     site[name].time_out()
-    await until(lambda: bool(site.bus.alerts.current(name).groups))
+    await until(lambda: bool(site.platform.alerts.current(name).groups))
 
 
 async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser: Browser, tmp_path: Path) -> None:
@@ -84,18 +84,18 @@ async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser:
         await page.get_by_label("Reason").fill("new disks")
         await page.get_by_role("button", name="2 h").click()
         await expect(page).to_have_url(re.compile("/clusters/b$"))
-        await until(lambda: site.bus.alerts.current("b").silence is not None)
+        await until(lambda: site.platform.alerts.current("b").silence is not None)
 
 
 async def test_keys_act_on_the_incident_of_an_application(async_browser: Browser, tmp_path: Path) -> None:
     async with site_with_page(async_browser, tmp_path, "a", "b") as (site, page):
         await lose(site, "b")
         fired = EventKind.RULE, Cause.FIRING
-        site.bus.events.record(
+        site.platform.events.record(
             Observation("a", now_ms(), *fired, rule="app-unavailable", severity=Severity.CRITICAL, subject="kafka /")
         )
-        await until(lambda: bool(site.bus.alerts.current("a").groups))
-        incident = site.bus.alerts.current("a").groups[0].first
+        await until(lambda: bool(site.platform.alerts.current("a").groups))
+        incident = site.platform.alerts.current("a").groups[0].first
         await page.goto(str(site.client.make_url(f"/alerts/incidents/{incident.id}")))
         await page.keyboard.press("s")
         await expect(page.get_by_role("dialog", name="Silence a").get_by_label("Reason")).to_be_focused()
@@ -108,7 +108,7 @@ async def test_keys_act_on_the_incident_of_an_application(async_browser: Browser
 async def test_ages_go_on_counting_while_zkdash_does_not_answer(async_browser: Browser, tmp_path: Path) -> None:
     async with site_with_page(async_browser, tmp_path, "a") as (site, page):
         await page.clock.install()
-        site.bus.ensemble.told(serving("zk1:2181"))
+        site.platform.ensemble.told(serving("zk1:2181"))
         await open_live(page, site, "/clusters/a")
         age = page.locator("#sampled time").first
         await expect(age).to_have_text(re.compile("now|s ago"))

@@ -25,7 +25,7 @@ from tests.support.ensembles import serving
 from tests.support.real_metrics import real_metrics, replay
 from tests.support.site import Site, running_site
 from tests.support.until import until
-from zkdash.ensemble import history as server_history
+from zkdash import history as server_history
 from zkdash.ensemble.samples import ServerRole
 
 CLUSTERS = tuple(f"cluster-{number}" for number in range(5))
@@ -64,7 +64,7 @@ class Soak:
         self._began = self._clock.ms()
 
     async def hour(self) -> None:
-        history = self._site.bus.history
+        history = self._site.platform.history
         for passed_s in range(PROBED_EVERY_S, HOUR_S + 1, PROBED_EVERY_S):
             self._clock.move_on(PROBED_EVERY_S)
             self._probe()
@@ -82,7 +82,7 @@ class Soak:
             at = self._clock.ms()
             told = [serving(name, role, at, cluster, **next(self._said[name])) for name, role in roles]
             samples = [replace(one, uptime_ms=at - self._began) for one in told]
-            self._site.bus.ensemble.told(*samples)
+            self._site.platform.ensemble.told(*samples)
 
     async def _lose(self) -> None:
         """Let each cluster lose its connection, and recover."""
@@ -114,7 +114,7 @@ async def soak(folder: Path, hours: int) -> None:
             if hour:
                 await there.hour()
             gc.collect()
-            _say(folder, hour, site.bus.history.size().bytes)
+            _say(folder, hour, site.platform.history.size().bytes)
         reading.cancel()
 
 

@@ -9,8 +9,9 @@ from collections.abc import Iterable
 import pytest
 
 from tests.support.until import until
-from zkdash.common import tasks
-from zkdash.common.tasks import Service, Work
+from zkdash.common import services
+from zkdash.common.services import Service
+from zkdash.common.tasks import Work
 
 
 class Failing(Service):
@@ -31,7 +32,7 @@ class Failing(Service):
 async def test_failed_background_work_is_logged_and_starts_again(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(tasks, "AGAIN_S", 0.0)
+    monkeypatch.setattr(services, "AGAIN_S", 0.0)
     service = Failing()
     with caplog.at_level(logging.ERROR):
         await service.start()

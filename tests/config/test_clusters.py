@@ -234,6 +234,24 @@ def test_a_session_timeout_has_bounds(configured: Configured, written: str) -> N
     )
 
 
+@pytest.mark.parametrize(
+    ("common", "own", "seconds"),
+    [
+        ("timeout = 20s", "", 20),
+        ("timeout = 20s", "session_timeout = 5", 5),
+        ("session_timeout = 20", "timeout = 5s", 5),
+    ],
+)
+def test_timeout_of_asab_is_the_session_timeout(configured: Configured, common: str, own: str, seconds: int) -> None:
+    config = configured(f"[zookeeper]\n{common}\n[zookeeper:a]\nservers = h\n{own}\n")
+    assert config.clusters[0].session_timeout_s == seconds
+
+
+def test_two_different_session_timeouts_are_an_error(configured: Configured) -> None:
+    line = configured.error("[zookeeper]\nservers = h\ntimeout = 20s\nsession_timeout = 5s\n")
+    assert line.endswith("this is another name for session_timeout: write only one of them")
+
+
 def test_session_timeout_in_milliseconds_without_a_unit_is_a_warning(configured: Configured) -> None:
     """ZooKeeper, Kafka and Solr have theirs in milliseconds."""
     config = configured("[zookeeper]\nservers = h\nsession_timeout = 3000\n")

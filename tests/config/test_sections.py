@@ -207,7 +207,7 @@ def test_alert_section_with_defaults_and_with_all_options(configured: Configured
         ("url = http://h\ntype = email", "[alert:ops] type = email: write webhook"),
         ("url = http://h\non = ", "[alert:ops] on = : write LOST, CRITICAL, RECOVERED, warning, and names or"),
         ("url = http://h\non = LOST, RECOVERD", "RECOVERD is unknown; write LOST, CRITICAL, RECOVERED"),
-        ("url = http://h\non = LOST, a+b", "a+b matches no rule: there are server-down"),
+        ("url = http://h\non = LOST, a+b", "a+b matches no rule: there are no-leader"),
         ("url = http://h\non = sevrer-down", "sevrer-down matches no rule: did you mean server-down?"),
         ("url = http://h\nclusters = ,", "[alert:ops] clusters = ,: write names of clusters, or * for all"),
         ("url = http://h\nclusters = prod-*, prd-1", "prd-1 matches no cluster: did you mean prod-1?"),

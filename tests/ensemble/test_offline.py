@@ -17,7 +17,7 @@ from zkdash.config.alerts import AlertConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port
 from zkdash.ensemble import offline, receivers, service
-from zkdash.ensemble.offline import Reachability, connectivity_problem
+from zkdash.ensemble.offline import Reachability, find_own_problem
 from zkdash.ensemble.receivers import any_receiver_answers, receivers_of
 
 NOW = 1_750_000_000_000
@@ -36,7 +36,8 @@ def pulses(*seconds_ago: float | None, silent: bool = True, hosts: int = 3) -> l
 
 
 def said(found: list[Reachability], late_s: float = 0.0, late_ago_s: float = 0.0) -> str:
-    return connectivity_problem(found, late_s=late_s, late_ago_s=late_ago_s)
+    problem = find_own_problem(found, late_s=late_s, late_ago_s=late_ago_s)
+    return "" if problem is None else problem.reason
 
 
 def test_zkdash_is_offline_if_all_clusters_fall_silent_together() -> None:

@@ -27,9 +27,9 @@ from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port
 from zkdash.ensemble import probe, prober, service
 from zkdash.ensemble.probe import AGAIN_S, QUICK_ADMIN_S, Probe, RefusedCommands, mark_never_reached
-from zkdash.ensemble.rolling_restart import advise
 from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.verdict import Health, Verdict, judge
+from zkdash.features.restart.advice import advise
 from zkdash.zookeeper.admin import Command, CommandError, CommandFailure, CommandTarget, FailureReason, Transport
 from zkdash.zookeeper.admin.commands import ProbeClient
 
@@ -128,7 +128,9 @@ async def test_failure_of_a_server_that_was_never_reached_proves_nothing(
         )
         for name, at in (("a", "10.0.0.1"), ("b", ip))
     ]
-    refusal = CommandFailure("b", Command.SRVR, FailureReason.UNREACHABLE, failure)
+    refusal = CommandFailure(
+        "b", Command.SRVR, FailureReason.UNREACHABLE, failure, is_port_closed=failure == "connection refused"
+    )
     samples = {"a": SERVES, "b": Sample("c", "b", 0, ok=False, refusal=refusal)}
     _, sample = mark_never_reached(probes, samples, {"b"} if reached else set())
     assert sample.never_reached is never

@@ -87,7 +87,9 @@ def test_restart_is_detected_despite_cheap_probes_in_between() -> None:
 
 
 def test_a_server_that_was_never_reached_is_not_down() -> None:
-    refusal = CommandFailure("zk1:2181", Command.SRVR, FailureReason.UNREACHABLE, "connection refused")
+    refusal = CommandFailure(
+        "zk1:2181", Command.SRVR, FailureReason.UNREACHABLE, "connection refused", is_port_closed=True
+    )
     refused = sample(1, ok=False, role=ServerRole.UNKNOWN, refusal=refusal)
     never = replace(refused, refusal=replace(refusal, trouble=FailureReason.NEVER_REACHED))
     assert [follow(None, one)[0].state for one in (refused, never)] == [ServerState.DOWN, ServerState.NOT_REACHABLE]

@@ -46,7 +46,15 @@ def sample(name: str, what: What, *, epoch: int = 1, count: int = 9, **more: obj
         LOOKING: (FailureReason.NOT_SERVING, "it is not serving now"),
     }[what]
     role = LOOKING if what is LOOKING else ServerRole.UNKNOWN
-    return Sample("c", name, NOW, False, None, role, refusal=CommandFailure(name, Command.SRVR, trouble, reason))
+    return Sample(
+        "c",
+        name,
+        NOW,
+        False,
+        None,
+        role,
+        refusal=CommandFailure(name, Command.SRVR, trouble, reason, is_port_closed=reason == "connection refused"),
+    )
 
 
 def verdict_on(*whats: What, voters: int | None = -1, observers: int = 0, **more: object) -> Verdict:

@@ -16,7 +16,7 @@ from zkdash.config import load
 from zkdash.config.ini import ConfigError, ConfigProblem
 from zkdash.config.masking import MaskingConfig
 from zkdash.ensemble.facts import facts_of
-from zkdash.sessions.known import KnownSessions
+from zkdash.features.sessions.known import KnownSessions
 from zkdash.znodes.formats.registry import body, detect
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import rules_of

@@ -32,10 +32,10 @@ from tests.support.watching import watched
 from zkdash.access.throttle import GuessThrottle
 from zkdash.common.clock import now_ms
 from zkdash.config.access import GrantConfig, write_users
-from zkdash.sessions.losses import LostSession
-from zkdash.store import losses
+from zkdash.features.sessions import queries
+from zkdash.features.sessions.losses import LostSession
+from zkdash.features.sharing import viewer
 from zkdash.web.live.sessions import SESSIONS
-from zkdash.web.sharing import viewer
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 GRANTS = (
@@ -71,28 +71,28 @@ class Change:
 
 async def put_into(site: Site, folder: Path, *groups: str) -> None:
     write_users(folder / "users", [user("ada", *groups), user("root")])
-    await site.bus.access.sweep()
+    await site.platform.access.sweep()
 
 
 async def deny(site: Site, **what: tuple[str, ...]) -> None:
     denial = GrantConfig("new", role="none", users=("ada",), **what)
-    site.bus.access.reload(replace(site.bus.config.access, grants=(*GRANTS, denial)))
+    site.platform.access.reload(replace(site.platform.config.access, grants=(*GRANTS, denial)))
 
 
 async def revoke_tokens(site: Site) -> None:
-    for token in site.bus.access.tokens.of("ada"):
-        await site.bus.access.revoke(token)
+    for token in site.platform.access.tokens.of("ada"):
+        await site.platform.access.revoke(token)
 
 
 async def mask_colours(site: Site) -> None:
-    masking = site.bus.config.masking
-    site.bus.config = replace(site.bus.config, masking=replace(masking, fields=(*masking.fields, "colour")))
+    masking = site.platform.config.masking
+    site.platform.config = replace(site.platform.config, masking=replace(masking, fields=(*masking.fields, "colour")))
     site.bus.PubSub.publish("Clusters.changed!")  # as a reload does
 
 
 async def restore(site: Site, folder: Path) -> None:
     """Restore ada's initial permissions."""
-    site.bus.access.reload(replace(site.bus.config.access, grants=GRANTS))
+    site.platform.access.reload(replace(site.platform.config.access, grants=GRANTS))
     await put_into(site, folder, "vaults")
 
 
@@ -115,7 +115,7 @@ CHANGES = {
 def fire(site: Site, cluster: str, reason: str) -> None:
     """Make a rule fire for a cluster."""
     firing = Observation(cluster, now_ms(), EventKind.RULE, Cause.FIRING, rule="server-down", subject=reason)
-    site.bus.events.record(replace(firing, severity=Severity.CRITICAL, reason=reason))
+    site.platform.events.record(replace(firing, severity=Severity.CRITICAL, reason=reason))
 
 
 @pytest.fixture
@@ -142,12 +142,12 @@ async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> A
             lost("vault", now - 80_000),
             connected("vault", now - 60_000),
         ):
-            running.bus.events.record(observation)
+            running.platform.events.record(observation)
         gone = f"{running['vault'].config.path}/never/zqnever-session"
         session = LostSession("0x1", "10.0.0.7", "zk1:2181", 9000, None, now - 89_000, now - 80_000, None, 1, (gone,))
         row = {"cluster": "vault", "first": now - 80_000, "last": now - 80_000, "number": 1, "kind": "client"}
         row |= {"subject": "10.0.0.7", "sentence": "10.0.0.7 lost its session", "evidence": "[]", "announced": "client"}
-        await running.bus.store.write(losses.put, 0, row | {"sessions": orjson.dumps([session]).decode()})
+        await running.platform.store.write(queries.put, 0, row | {"sessions": orjson.dumps([session]).decode()})
         fire(running, "vault", "zqvault-reason")
         await until(lambda: any(one.rule for one in running.bus.heard["Event.recorded!"]), what="what happened")
         yield running
@@ -159,8 +159,8 @@ def site_of(site: Site):  # type: ignore[no-untyped-def]  # aiohttp's Applicatio
 
 async def addresses(site: Site) -> list[str]:
     """Return the URLs of every GET route, for each cluster and znode and for the latest records."""
-    records = {"events": [one.id for one in await site.bus.events.find(limit=4)]}
-    incidents = [one.id for one in await site.bus.alerts.incidents()]
+    records = {"events": [one.id for one in await site.platform.events.find(limit=4)]}
+    incidents = [one.id for one in await site.platform.alerts.incidents()]
     urls = []
     for (method, route), (cluster, path) in product(ROLES_OF_ROUTES, PLACES):
         if method != "GET" or route.startswith(("/s/", "/sign-in")):

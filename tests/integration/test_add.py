@@ -105,7 +105,7 @@ async def test_strangers_on_the_network_cannot_make_zkdash_connect_to_addresses(
 
 async def test_name_that_is_taken_is_reported_before_connecting(tmp_path: Path) -> None:
     async with running_site(tmp_path, "prod") as site:
-        site.bus.config = replace(site.bus.config, clusters=(ClusterConfig("prod", (("zk1", 2181),)),))
+        site.platform.config = replace(site.platform.config, clusters=(ClusterConfig("prod", (("zk1", 2181),)),))
         form = {"name": "prod", "servers": "127.0.0.1:1", "path": "", "label": ""}
         async with site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
             assert (answer.status, "A cluster with this name already exists." in await answer.text()) == (400, True)

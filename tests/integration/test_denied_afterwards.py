@@ -21,7 +21,7 @@ import pytest
 from aiohttp import ClientSession
 
 from tests.conftest import Tree
-from tests.integration.test_access_changes import Listener, browser, listening, share, site_of, sockets_of
+from tests.integration.test_access_changes import Listener, browser, listening, share, sockets_of
 from tests.support.alerting import route
 from tests.support.answers import LONG_SESSION_S, extend_timeouts
 from tests.support.deadlines import patience_s
@@ -36,11 +36,11 @@ from tests.support.watching import watched
 from zkdash.access.throttle import GuessThrottle
 from zkdash.alerts.causes import cause_of
 from zkdash.config.access import GrantConfig
-from zkdash.config.rules import RULES, ZNODE_RULE, ZnodeCondition, ZnodeRuleConfig
+from zkdash.config.rules import ZNODE_RULE, ZnodeCondition, ZnodeRuleConfig, rule_options
 from zkdash.config.web import SharingConfig, StatusConfig
-from zkdash.web.forecast.weekly import WEEKLY
-from zkdash.web.sharing import viewer
-from zkdash.web.sharing.pages import STILL_RUNS
+from zkdash.features.forecast.weekly import WeeklyMessages
+from zkdash.features.sharing import viewer
+from zkdash.features.sharing.pages import STILL_RUNS
 from zkdash.zookeeper.states import Cause, EventKind
 
 pytestmark = pytest.mark.zookeeper
@@ -93,7 +93,7 @@ async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> A
     monkeypatch.setattr(viewer, "REFUSED_S", 0.0)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
     monkeypatch.setattr("zkdash.znodes.usage.MANY_CHILDREN", CROWDED)
-    monkeypatch.setattr("zkdash.ensemble.forecast.MAX_BUFFER", 10)
+    monkeypatch.setattr("zkdash.features.forecast.checks.MAX_BUFFER", 10)
     tree.make("/public/notice", b"hello")
     tree.make(f"{HIDDEN}/zqchild", b"zqdata")
     for number in range(CROWDED):
@@ -107,7 +107,9 @@ async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> A
         there.otherwise = status(400, f"can't read {HIDDEN}")
         ops = route(there, group_wait_s=0.0, on=frozenset({"*"}), weekly=True)
         running = await stack.enter_async_context(running_site(tmp_path, access=access, routes=(ops,)))
-        running.bus.config = replace(running.bus.config, znode_rules=(rule,), sharing=SharingConfig(statuses=statuses))
+        running.platform.config = replace(
+            running.platform.config, znode_rules=(rule,), sharing=SharingConfig(statuses=statuses)
+        )
         await stack.enter_async_context(
             watched(running, CLUSTER, tree, record=("/",), session_timeout_s=LONG_SESSION_S)
         )
@@ -216,9 +218,9 @@ async def discover(root: ClientSession) -> dict[str, str]:
 async def write_free_text(site: Site, root: ClientSession) -> None:
     """Let an admin name the hidden znode and the client wherever people can type something."""
     texts = (f"moving {HIDDEN}/zqchild", f"blocking {ADDRESS}", f"the znode {HIDDEN[1:]} again")
-    incidents = [incident for incident in await site.bus.alerts.incidents() if incident.is_open]
+    incidents = [incident for incident in await site.platform.alerts.incidents() if incident.is_open]
     for number, incident in enumerate(incidents):
-        await site.bus.alerts.acknowledge(incident.id, "root", texts[number % len(texts)])
+        await site.platform.alerts.acknowledge(incident.id, "root", texts[number % len(texts)])
 
     for text in texts:
         draft = {"matchers": {"clusters": [CLUSTER]}, "lasts": "1h", "reason": text}
@@ -241,15 +243,15 @@ async def write_free_text(site: Site, root: ClientSession) -> None:
 async def forecast_trouble(site: Site, root: ClientSession) -> None:
     """Let a count find a hidden znode with too many children, and send the weekly message about it."""
     await fetch(root, f"/api/v1/clusters/{CLUSTER}/usage")
-    await site_of(site)[WEEKLY].send()
+    await site.service(WeeklyMessages).send()
 
 
 def deny(site: Site) -> None:
     """Add the grants, and a cluster of another team on the same servers, as a reload does."""
-    access = replace(site.bus.config.access, grants=AFTERWARDS)
-    site.bus.config = replace(site.bus.config, access=access)
-    site.bus.access.reload(access)
-    site.bus.clusters.paths = [CLUSTER, "team"]
+    access = replace(site.platform.config.access, grants=AFTERWARDS)
+    site.platform.config = replace(site.platform.config, access=access)
+    site.platform.access.reload(access)
+    site.platform.clusters.paths = [CLUSTER, "team"]
     site.bus.PubSub.publish("Clusters.changed!")
 
 
@@ -276,10 +278,10 @@ def has_heard_event(listeners: Iterable[Listener], event_id: int) -> bool:
 async def test_nothing_shows_what_was_denied_after_it_was_recorded(site: Site, tree: Tree) -> None:
     planter = Planter(site)
     await planter.plant()
-    events = await site.bus.events.find(limit=1000)
+    events = await site.platform.events.find(limit=1000)
     assert {event.kind for event in events} == set(EventKind)
     assert {event.cause for event in events} == set(Cause)
-    assert {event.rule for event in events} - {""} == {*RULES, ZNODE_RULE}
+    assert {event.rule for event in events} - {""} == {*rule_options(), ZNODE_RULE}
 
     async with AsyncExitStack() as stack:
         root, dana, stranger = [await stack.enter_async_context(browser(site, name)) for name in ("root", "dana", "")]

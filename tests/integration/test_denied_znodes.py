@@ -22,7 +22,8 @@ from tests.support.until import until
 from tests.support.watching import watched
 from zkdash.common.clock import now_ms
 from zkdash.config.access import GrantConfig
-from zkdash.web.sharing.pages import STILL_RUNS
+from zkdash.features.recorder.pages import RECORDER
+from zkdash.features.sharing.pages import STILL_RUNS
 
 pytestmark = pytest.mark.zookeeper
 GRANTS = (
@@ -73,7 +74,7 @@ async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> A
     ):
 
         async def says_what_is_recorded() -> bool:
-            recorder = running.bus.recorder
+            recorder = running.find(RECORDER)
             return bool(recorder.trouble("shop")) or not await recorder.unknown_at("shop", "/", now_ms())
 
         await until(says_what_is_recorded, what="recording to begin, or to be impossible")  # pages say which

@@ -32,10 +32,10 @@ from zkdash.config.clusters import ClusterConfig
 from zkdash.config.masking import MaskingConfig
 from zkdash.config.values import servers as connection_string
 from zkdash.demo import free_port
-from zkdash.recorder import listening
-from zkdash.recorder.listening import ListeningRecorder
-from zkdash.recorder.writers import Writers
-from zkdash.store import Store, znode_changes
+from zkdash.features.recorder import listening, queries
+from zkdash.features.recorder.listening import ListeningRecorder
+from zkdash.features.recorder.writers import Writers
+from zkdash.store import Store
 from zkdash.store.rows import Row
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.zookeeper.admin.stats import version_in
@@ -419,8 +419,8 @@ async def test_dropped_changes_are_found_by_reading_again(
     async def recorded() -> tuple[list[Row], list[Row]]:
         async with store.connect() as connection:
             return (
-                await znode_changes.find(connection, "prod", limit=100),
-                await znode_changes.gaps(connection, "prod", 1, now_ms()),
+                await queries.find(connection, "prod", limit=100),
+                await queries.gaps(connection, "prod", 1, now_ms()),
             )
 
     async def closed_gaps(number: int) -> bool:

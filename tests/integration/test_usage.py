@@ -56,7 +56,7 @@ async def test_count_of_a_limited_visitor_keeps_forecasts_about_what_they_cannot
     tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("zkdash.znodes.usage.MANY_CHILDREN", 4)
-    monkeypatch.setattr("zkdash.ensemble.forecast.MAX_BUFFER", 10)
+    monkeypatch.setattr("zkdash.features.forecast.checks.MAX_BUFFER", 10)
     for parent in ("/hidden/queue", "/partly/queue", "/public/queue"):
         for number in range(4):
             tree.make(f"{parent}/{number}")
@@ -64,10 +64,10 @@ async def test_count_of_a_limited_visitor_keeps_forecasts_about_what_they_cannot
     limited = may(grant(Role.VIEWER, "/public", "/partly"), grant(None, "/partly/queue/0"))
 
     async with looking_at(tmp_path, tree) as site:
-        site.bus.ensemble.told(serving("zk1:2181", cluster="prod"))
+        site.platform.ensemble.told(serving("zk1:2181", cluster="prod"))
 
         async def list_crowded() -> set[str]:
-            site.bus.access.person = everything
+            site.platform.access.person = everything
             forecasts = json.loads(await site.text("/api/v1/forecasts"))["forecasts"]
             return {forecast["path"] for forecast in forecasts if forecast["check"] == "list"}
 
@@ -75,6 +75,6 @@ async def test_count_of_a_limited_visitor_keeps_forecasts_about_what_they_cannot
         assert await list_crowded() == {"/hidden/queue", "/partly/queue", "/public/queue"}
 
         tree.client.delete(f"{tree.root}/public/queue/0")
-        site.bus.access.person = limited
+        site.platform.access.person = limited
         await site.text("/api/v1/clusters/prod/usage")
         assert await list_crowded() == {"/hidden/queue", "/partly/queue"}

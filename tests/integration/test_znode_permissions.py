@@ -49,7 +49,7 @@ async def site_of_file(tmp_path_factory: pytest.TempPathFactory, tree_of_file: T
 @pytest.fixture
 def site(site_of_file: Site) -> Site:
     """The site that the tests of this file share, seen by somebody who may see everything but secrets."""
-    site_of_file.bus.access = Door(site_of_file.bus.access.real)
+    site_of_file.platform.access = Door(site_of_file.platform.access.real)
     return site_of_file
 
 
@@ -150,17 +150,17 @@ async def share(site: Site, of: str, kind: str) -> tuple[int, str]:
         link = re.search(r"/s/[\w-]{43}", await made.text())
     if link is None:
         return made.status, ""
-    maker, site.bus.access.person = site.bus.access.person, None
+    maker, site.platform.access.person = site.platform.access.person, None
     try:
         return made.status, await told(site, link[0])
     finally:
-        site.bus.access.person = maker
+        site.platform.access.person = maker
 
 
 @pytest.mark.parametrize("kind", ["live", "fixed"])
 async def test_shared_view_is_masked_for_everybody(site: Site, kind: str) -> None:
-    site.bus.access.person = maker = may(grant(Role.OPERATOR, unmask=True))
-    site.bus.access.again = lambda *_: maker.permissions
+    site.platform.access.person = maker = may(grant(Role.OPERATOR, unmask=True))
+    site.platform.access.again = lambda *_: maker.permissions
     views = [f"{path}{find}" for path in PATHS for find in ("", "?find=hunter2")]
     views += [f"{path}?tab=children&sort=size" for path in ("/apps", "/apps/shop")]
     for view in (*views, "/apps/shop?tab=acl", "/apps/plain?tab=acl"):
@@ -179,8 +179,8 @@ async def test_downloads_and_plain_text_are_not_shared_as_pages(site: Site, kind
 
 @pytest.mark.parametrize("kind", ["live", "fixed"])
 async def test_shared_view_shows_only_what_its_creator_may_see(site: Site, kind: str) -> None:
-    site.bus.access.person = maker = DENIED
-    site.bus.access.again = lambda *_: maker.permissions
+    site.platform.access.person = maker = DENIED
+    site.platform.access.again = lambda *_: maker.permissions
     for of in ("/clusters/prod/znodes/apps?tab=children", "/clusters/prod/znodes/apps", "/search?name=vault"):
         if kind == "fixed" or not of.startswith("/search"):
             status, text = await share(site, of, kind)
@@ -205,7 +205,7 @@ async def test_search_does_not_match_masked_values(site: Site) -> None:
 
 @pytest.mark.main_way
 async def test_unmasking_requires_a_request_and_is_audited(site: Site) -> None:
-    site.bus.access.person = may(grant(Role.VIEWER, unmask=True))
+    site.platform.access.person = may(grant(Role.VIEWER, unmask=True))
     page = await site.text("/clusters/prod/znodes/apps/shop")
     assert SECRET not in page
     assert "unmask=1" in page
@@ -221,7 +221,7 @@ async def test_unmasking_requires_a_request_and_is_audited(site: Site) -> None:
 async def audited(site: Site) -> list[dict[str, Any]]:
     from sqlalchemy import text
 
-    async with site.bus.store.connect() as connection:
+    async with site.platform.store.connect() as connection:
         found = await connection.execute(text("select action, what from audit where action like 'unmask%'"))
         return [dict(row) for row in found.mappings()]
 
@@ -230,7 +230,7 @@ async def audited(site: Site) -> list[dict[str, Any]]:
     "person", [may(grant()), Person(OPERATOR_OF_ALL), may(grant(), grant(Role.VIEWER, "/other", unmask=True))]
 )
 async def test_unmasking_requires_permission(site: Site, person: Person) -> None:
-    site.bus.access.person = person
+    site.platform.access.person = person
     for url in ("/clusters/prod/znodes/apps/shop?unmask=1", "/api/v1/clusters/prod/export?path=/apps&unmask=1"):
         assert SECRET not in await site.text(url, 403)
 
@@ -240,7 +240,7 @@ async def test_configuration_can_allow_unmasking_without_sign_in(tmp_path: Path,
     async with looking_at(tmp_path, tree, unmask_without_sign_in=True) as site:
         assert SECRET not in await site.text("/clusters/prod/znodes/a")
         assert SECRET in await site.text("/clusters/prod/znodes/a?unmask=1")
-        site.bus.access.person = may(grant())
+        site.platform.access.person = may(grant())
         assert SECRET not in await site.text("/clusters/prod/znodes/a?unmask=1", 403)
 
 
@@ -269,7 +269,7 @@ ONLY_SHOP = may(grant(Role.VIEWER, "/apps/shop"))
 @pytest.mark.main_way
 @pytest.mark.parametrize("person", [DENIED, ONLY_SHOP])
 async def test_no_response_reveals_a_denied_znode(site: Site, person: Person) -> None:
-    site.bus.access.person = person
+    site.platform.access.person = person
     for path in ("/", "/apps", "/apps/shop"):
         for way in WAYS:
             text = await told(site, way.format(p=path))
@@ -287,7 +287,7 @@ async def test_no_response_reveals_a_denied_znode(site: Site, person: Person) ->
 
 
 async def test_ancestors_of_permitted_paths_show_only_their_names(site: Site) -> None:
-    site.bus.access.person = ONLY_SHOP
+    site.platform.access.person = ONLY_SHOP
     answer = await (await site.client.get("/api/v1/clusters/prod/znodes?path=/apps")).json()
     assert (answer["data"], answer["stat"], answer["children"]) == (None, None, [{"name": "shop"}])
     page = await site.text("/clusters/prod/znodes/apps")
@@ -308,7 +308,7 @@ async def test_ancestors_of_permitted_paths_show_only_their_names(site: Site) ->
 
 async def test_hidden_children_are_not_counted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zkdash.znodes.children.STATS_S", patience_s())  # else a slow server's numbers are left out
-    site.bus.access.person = DENIED
+    site.platform.access.person = DENIED
     answer = await (await site.client.get("/api/v1/clusters/prod/znodes?path=/apps")).json()
     assert (answer["stat"]["num_children"], [child["name"] for child in answer["children"]]) == (2, ["plain", "shop"])
     row = re.search(r"<tr>.*>apps</a>.*", await site.text("/clusters/prod/znodes/?tab=children"))
@@ -320,7 +320,7 @@ async def test_hidden_children_are_not_counted(site: Site, monkeypatch: pytest.M
 
 @pytest.mark.parametrize("way", ["clients", "holder?path=/apps/shop", "watchers?path=/apps/shop"])
 async def test_clients_and_sessions_require_permission_for_the_whole_cluster(site: Site, way: str) -> None:
-    site.bus.access.person = ONLY_SHOP
+    site.platform.access.person = ONLY_SHOP
     assert "the whole cluster" in await site.text(f"/clusters/prod/{way}", 403)
 
 
@@ -331,7 +331,7 @@ async def test_cached_pages_are_not_shared_between_permission_levels(tmp_path: P
     whole = Person(OPERATOR_OF_ALL)
     async with looking_at(tmp_path, tree) as site:
         for person, there in ((whole, True), (DENIED, False), (whole, True), (DENIED, False)):
-            site.bus.access.person = person
+            site.platform.access.person = person
             answer = await (await site.client.get("/api/v1/clusters/prod/znodes?path=/apps&limit=1000")).json()
             assert ("zqvault" in [child["name"] for child in answer["children"]]) is there
             assert (await hits(site, name="zqvault") != []) is there
@@ -346,8 +346,8 @@ async def test_quotas_do_not_reveal_denied_znodes(tmp_path: Path, tree: Tree) ->
         tree.client.create(f"{path}/zookeeper_stats", b"count=3,bytes=9")
     try:
         async with running_site(tmp_path) as site, watched(site, "prod", Tree(tree.server, tree.client, "/")):
-            site.bus.access = Door(site.bus.access)
-            site.bus.access.person = may(grant(Role.VIEWER), grant(None, f"{tree.root}/seen/zqvault"))
+            site.platform.access = Door(site.platform.access)
+            site.platform.access.person = may(grant(Role.VIEWER), grant(None, f"{tree.root}/seen/zqvault"))
             found = await hits(site, name="", larger="0B", root=f"/zookeeper/quota{tree.root}")
             assert found == [f"{quotas[2]}/zookeeper_limits", f"{quotas[2]}/zookeeper_stats"]
             for way in WAYS:

@@ -19,7 +19,7 @@ from tests.support.html import Page
 from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.web.znodes.tree import MAX_LIVE_CHILDREN
+from zkdash.features.znodes.tree import MAX_LIVE_CHILDREN
 
 TREE = "/clusters/prod/tree?branch="
 

@@ -38,7 +38,8 @@ from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
-from zkdash.ensemble.forecast import (
+from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.features.forecast.checks import (
     LAST_COUNTER,
     LAST_SEQUENCE,
     MAX_BUFFER,
@@ -47,8 +48,7 @@ from zkdash.ensemble.forecast import (
     forecasts,
     if_lost,
 )
-from zkdash.ensemble.releases import load_releases
-from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.features.versions.releases import load_releases
 
 WITHIN = 0.1
 """How much a forecast may differ from the real moment."""

@@ -17,7 +17,7 @@ from aiohttp import web
 
 from docs.manual.make import whole
 from zkdash.cli.program import main
-from zkdash.web.api.metrics import METRICS
+from zkdash.features.metrics.service import METRICS
 
 Schema = Mapping[str, Any]
 OPTION = re.compile(r"#?(\w+) = ?(.*)")

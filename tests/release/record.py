@@ -23,11 +23,11 @@ from sqlalchemy import Table, delete, insert, select
 import zkdash
 from tests.release import awkward, promises
 from tests.release.rows import ROWS
+from tests.support.routes import api_document
 from tests.support.site import running_site
 from zkdash.config import load
 from zkdash.store import Store
 from zkdash.store.schema import Connection, metadata
-from zkdash.web.api.openapi import build
 
 ROOT = Path(__file__).parents[2]
 RELEASES = ROOT / "tests/data/releases"
@@ -55,7 +55,7 @@ def main() -> None:
         save(target / "values.json.xz", as_json(values(configurations, folder)))
         save(target / "awkward.json.xz", as_json(awkward.record_cases(folder / "awkward")))
         (target / "interface.txt").write_text("\n".join(sorted(asyncio.run(interface(folder)))) + "\n")
-    save(target / "openapi.json.xz", as_json(build()))
+    save(target / "openapi.json.xz", as_json(api_document()))
     save(target / "message.json.xz", (ROOT / "docs/schemas/message.json").read_bytes())
     shutil.copy(ROOT / "etc/zkdash.conf", target)
 

@@ -5,22 +5,20 @@ from __future__ import annotations
 import re
 import sqlite3
 import textwrap
+from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
 
 import pytest
 
+from docs.manual import rules
 from docs.pictures.scene import LABELS, make_history
 from tests.support.config import Configured
 from tests.support.zookeeper import Ensemble
-from zkdash.alerts.causes import CAUSES
-from zkdash.alerts.incidents import STATE_RULES
-from zkdash.config.rules import RULES, ZNODE_RULE
 
 ROOT = Path(__file__).parents[2]
 PAGES = (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), ROOT / "tests/ensemble/decision_table.md")
-CAUSE_WORDS = {"outage": "outage", "slowness": "slowness", "data": "damaged data", "application": "application"}
 
 
 def anchors(page: Path) -> set[str]:
@@ -63,15 +61,8 @@ def test_every_configuration_in_the_documentation_is_accepted(example: str, tmp_
     assert Configured(tmp_path).errors(before + example, {"ZONE": "a"}) == []
 
 
-def test_table_of_rules_is_complete_and_shows_their_defaults_and_causes() -> None:
-    lines = re.findall(r"^\| `([\w-]+)` \|.*?\|(.*?)\|.*\|(.*?)\|$", (ROOT / "docs/rules.md").read_text(), re.MULTILINE)
-    assert sorted(rule for rule, _, _ in lines) == sorted((*STATE_RULES, *RULES, ZNODE_RULE))
-    causes = {rule: CAUSE_WORDS[cause] for cause, rules in CAUSES.items() for rule in rules}
-    for rule, default, cause in lines:
-        option = RULES.get(rule)
-        on = f" (`on`: `{option.on}`)" if option and option.on else ""
-        assert default.strip() == (f"`{option.default}`{on}" if option else ""), rule
-        assert cause.strip() == causes.get(rule, ""), rule
+def test_table_of_rules_is_current() -> None:
+    assert rules.PAGE.read_text() == rules.with_table(rules.PAGE.read_text()), "run make fmt"
 
 
 async def test_the_pictures_have_a_history(tmp_path: Path) -> None:
@@ -83,8 +74,24 @@ async def test_the_pictures_have_a_history(tmp_path: Path) -> None:
     assert recorded == {*LABELS}
 
 
-def test_architecture_lists_all_messages_on_the_bus() -> None:
+def test_public_messages_are_published() -> None:
     source = "".join(file.read_text() for file in (ROOT / "zkdash").rglob("*.py"))
-    own = set(re.findall(r'"((?!Application\.)[A-Z]\w+\.\w+!)"', source))  # the others are asab's, or states
-    listed = set(re.findall(r"`([A-Z]\w+\.\w+!)`", (ROOT / "docs" / "architecture.md").read_text()))
-    assert own == listed
+    topics = set(re.findall(r'= Topic\("(.+!)"\)', source))
+    listed = set(re.findall(r"`([A-Z]\w+\.[\w/]+!)`", (ROOT / "docs/extending.md").read_text()))
+    assert len(listed) > 20
+    assert listed <= topics
+
+
+def test_messages_are_only_named_in_their_topics() -> None:
+    for file in (ROOT / "zkdash").rglob("*.py"):
+        assert not re.findall(r'(?<!Topic\()"[A-Z]\w+\.[\w/]+!"', file.read_text()), file
+
+
+def test_public_names_can_be_imported() -> None:
+    rows = re.findall(r"^\| `(zkdash[\w.]*)` \| (.*) \|$", (ROOT / "docs/extending.md").read_text(), re.MULTILINE)
+    public = {(module, name) for module, names in rows for name in re.findall(r"`(\w+)`", names)}
+    assert [(module, name) for module, name in public if not hasattr(import_module(module), name)] == []
+
+    for file in (ROOT / "tests/data/releases").glob("*/extensions/**/*.py"):
+        for module, names in re.findall(r"^from (zkdash\S*) import (.*)$", file.read_text(), re.MULTILINE):
+            assert {(module, name) for name in names.split(", ")} <= public, file

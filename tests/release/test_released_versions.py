@@ -20,10 +20,10 @@ from sqlalchemy import select
 
 from tests.release import awkward, promises
 from tests.release.record import RELEASES, ROOT, interface, unpack, values_of, versions
+from tests.support.routes import api_document
 from zkdash.config.ini import ConfigError
 from zkdash.store import Store
 from zkdash.store.schema import OLDEST, metadata
-from zkdash.web.api.openapi import build
 
 CHANGES = tomllib.loads((RELEASES / "changes.toml").read_text())
 ADVICE = "Keep what people rely on, or add it with its reason to tests/data/releases/changes.toml."
@@ -115,7 +115,7 @@ def changed_rows(
 
 
 def test_api_keeps_operations_parameters_fields_and_values(version: str) -> None:
-    before, now = json.loads(recorded(version, "openapi.json")), build()
+    before, now = json.loads(recorded(version, "openapi.json")), api_document()
     gone = set(promises.of_api(before)) - set(promises.of_api(now))
     known = set(promises.of_api(before))
     demanded = {

@@ -16,7 +16,6 @@ from tests.support.stores import PostgreSQL
 from tests.support.until import until
 from zkdash.access.audit import AuditLog
 from zkdash.access.service import AccessService
-from zkdash.alerts.service import AlertService
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import now_ms
 from zkdash.replicas import relay
@@ -35,10 +34,10 @@ class Dash:
         self.bus.clusters.names = lambda: ["a"]
         self.store = Store(url)
         await self.store.open()
-        self.access = AccessService(self.bus, self.store, AuditLog(self.store))
+        self.access = AccessService(self.bus, lambda: self.bus.config, self.store, AuditLog(self.store))
         await self.access.start()
         self.events = EventService(self.bus, self.store)
-        self.alerts = AlertService(self.bus, self.store, self.events, (), may_send=lambda: True)
+        self.alerts = self.bus.alert_service(self.store, self.events, (), may_send=lambda: True)
         await (self.events.start() if records else self.events.follow())
         await self.alerts.start(sends=records)
         replicas: Any = SimpleNamespace(id=name, records=records)

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
 from tests.support.alerting import alerting, route
+from tests.support.bus import Bus
 from tests.support.clock import Clock
 from tests.support.observations import T0, connected, lost
 from tests.support.receiver import receiver
 from zkdash.config.alerts import AlertingConfig
-from zkdash.config.rules import RulesConfig, defaults
-from zkdash.ensemble.rule_service import RuleLog
-from zkdash.replicas.zones import UNKNOWN, ZoneRules, ZoneStates, zone_states
+from zkdash.replicas.rule_service import ZoneRules
+from zkdash.replicas.zones import UNKNOWN, ZoneStates, zone_states
+from zkdash.rules.engine import RuleLog
 from zkdash.store import Store
 from zkdash.store.incidents import IncidentFilter
 from zkdash.zookeeper.states import Cause, Observation, Severity, State
@@ -52,16 +53,12 @@ async def test_the_rule_fires_while_zones_disagree_and_resolves_once_every_zone_
     zones = {"prod": ZoneStates(lost=a, connected=b)}
     divided = {"prod": str(zones["prod"])}
 
-    async def firing() -> list[Any]:
-        return []
-
-    app = SimpleNamespace(
-        clusters=SimpleNamespace(get=str, together=lambda name: (name,)),
-        config=SimpleNamespace(rules=RulesConfig(defaults(), {}), alerting=AlertingConfig(lost_from="all")),
-        replicas=SimpleNamespace(divided=divided, zones_of=zones.__getitem__),
-    )
-    log = RuleLog(recorded.append, firing, now=clock.now)
-    rules = ZoneRules(app, log)
+    bus = Bus()
+    bus.config = replace(bus.config, alerting=AlertingConfig(lost_from="all"))
+    clusters = SimpleNamespace(get=str, together=lambda name: (name,))
+    replicas = SimpleNamespace(divided=divided, zones_of=zones.__getitem__)
+    engine = bus.rule_engine(RuleLog(recorded.append, now=clock.now))
+    rules = ZoneRules(bus, lambda: bus.config, clusters, replicas, engine)
     for _ in range(7):
         rules._on_tick("")
         clock.advance(10)
@@ -74,7 +71,7 @@ async def test_the_rule_fires_while_zones_disagree_and_resolves_once_every_zone_
     zones["prod"] = ZoneStates(connected=a + b)
     rules._on_tick("")
     assert recorded[1].cause is Cause.RESOLVED
-    assert rules._held == {}
+    assert rules._rules.held == {"prod": {}}
 
 
 async def test_a_lost_cluster_is_notified_once_enough_zones_have_lost_it(store: Store) -> None:
@@ -82,7 +79,7 @@ async def test_a_lost_cluster_is_notified_once_enough_zones_have_lost_it(store: 
     zones = ZoneStates(lost=("zone a",), connected=("zone b",))
     async with receiver() as there, alerting(store, clock, route(there)) as here:
         here.bus.replicas.counts_as_lost = lambda *_: enough
-        here.bus.replicas.zones_of = lambda _: zones
+        here.bus.replicas.describe_disagreement = lambda _: str(zones)
         await here.record(lost("a", clock.now()))
         await here.rests()
         assert await here.alerts.incidents(IncidentFilter(is_open=True)) == []

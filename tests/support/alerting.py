@@ -12,7 +12,6 @@ from tests.support.receiver import Receiver
 from tests.support.until import until
 from zkdash.alerts.deliveries import Delivery, DeliveryState, MessageType
 from zkdash.alerts.notifiers.webhook import WebhookSettings
-from zkdash.alerts.service import AlertService
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
 from zkdash.timeline.service import EventService
@@ -38,8 +37,8 @@ class AlertingServices:
         times = {"now": self.clock.now, "later": self.clock.later}
         self.events = EventService(self.bus, self.store, **times)
         await self.events.start()
-        self.alerts = AlertService(
-            self.bus, self.store, self.events, self.routes, may_send=lambda: True, chance=lambda: 0.5, **times
+        self.alerts = self.bus.alert_service(
+            self.store, self.events, self.routes, may_send=lambda: True, chance=lambda: 0.5, **times
         )
         await self.alerts.start(sends=not alongside)
         if alongside:

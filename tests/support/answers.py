@@ -8,9 +8,9 @@ from tests.support.deadlines import patience_s
 
 TIMEOUTS = (
     "zkdash.ensemble.prober.FULL_S",
-    "zkdash.web.help.go.ZNODES_S",
+    "zkdash.features.help.go.ZNODES_S",
     "zkdash.web.live.service.MAX_CATCH_UP_S",
-    "zkdash.web.znodes.crawls.AT_ONCE_S",
+    "zkdash.features.znodes.crawls.AT_ONCE_S",
     "zkdash.znodes.children.STATS_S",
     "zkdash.znodes.sorting.AT_ONCE_S",
     "zkdash.zookeeper.admin.commands.ADMIN_SHARE_S",

@@ -15,12 +15,13 @@ from tests.support.answers import LONG_SESSION_S
 from tests.support.deadlines import slowness
 from zkdash.config import Config, load
 from zkdash.config.ini import ConfigError
-from zkdash.config.rules import APPLICATION_RULES, RULE_OPTIONS
+from zkdash.config.rules import rule_options
+from zkdash.rules.catalog import is_about_data
 
 QUIET = "\n".join(
     [
         "[rules]",
-        *(f"{rule.key} = off" for rule in RULE_OPTIONS if rule.unit is not None or rule.name in APPLICATION_RULES),
+        *(f"{rule.key} = off" for rule in rule_options().values() if rule.unit is not None or is_about_data(rule.name)),
     ]
 )
 """Disables the rules that depend on the machine's load or on the applications in sample data."""

@@ -13,7 +13,6 @@ from tests.support.observations import connected, lost, notice, starting
 from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryState, NotificationState
 from zkdash.alerts.notifiers.webhook import WebhookSettings
-from zkdash.alerts.service import AlertService
 from zkdash.common import crashpoints
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
@@ -55,8 +54,7 @@ async def run(store_url: str, hook_url: str, *seen: str) -> None:
     await store.open()
     events = EventService(bus, store)
     await events.start()
-    alerts = AlertService(
-        bus,
+    alerts = bus.alert_service(
         store,
         events,
         (AlertConfig("ops", "webhook", settings=WebhookSettings(hook_url, b"key")),),

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from zkdash.common.clock import now_ms
+from zkdash.common.services import Service
 from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason, Transport
@@ -24,16 +25,17 @@ METRICS = {
 HEALTHY = Verdict(Health.HEALTHY, "3 of 3 serving, leader zk1:2181, 1 more may fail", leader="zk1:2181", serving=3)
 
 
-class Ensembles:
+class Ensembles(Service):
     """`latest` and `offline` are those of the real service; `told` and `judged` publish its messages."""
 
-    def __init__(self, bus: Any) -> None:
+    def __init__(self, bus: Any, _config: object, clusters: Any, _hold: object) -> None:
         self._bus = bus
+        self._clusters = clusters
         self._views: dict[str, EnsembleStatus] = {}
         self.offline = ""
 
     def latest(self, cluster: str) -> EnsembleStatus | None:
-        return self._views.get(cluster) or (EnsembleStatus(cluster) if self._bus.clusters.get(cluster) else None)
+        return self._views.get(cluster) or (EnsembleStatus(cluster) if self._clusters.get(cluster) else None)
 
     def told(self, *samples: Sample) -> None:
         """Publish a round of samples of one cluster. New servers are added."""
@@ -75,5 +77,7 @@ def serving(
 
 def dead(server: str, reason: str = "connection refused", cluster: str = "a") -> Sample:
     """Return the sample of a server whose port refuses connections."""
-    refusal = CommandFailure(server, Command.SRVR, FailureReason.UNREACHABLE, reason)
+    refusal = CommandFailure(
+        server, Command.SRVR, FailureReason.UNREACHABLE, reason, is_port_closed="refused" in reason
+    )
     return Sample(cluster, server, now_ms(), ok=False, refusal=refusal)

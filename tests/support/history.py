@@ -10,7 +10,7 @@ from zkdash.zookeeper.states import Observation
 
 async def record(service: EventService, *observations: Observation) -> list[Event]:
     """Record observations, and return the events after the commit."""
-    heard = service.App.heard["Event.recorded!"]
+    heard = service._bus.heard["Event.recorded!"]
     before = len(heard)
     for observation in observations:
         service.record(observation)

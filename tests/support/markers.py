@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
-from tests.sessions.test_service import following
+from tests.features.sessions.test_service import following
 from tests.support.clock import Clock
 from tests.support.ensembles import serving
 from tests.support.observations import connected, lost, notice, starting, suspended
@@ -16,24 +16,29 @@ from tests.support.site import Site
 from tests.support.until import until
 from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications, application_types
 from zkdash.apps.model import Problem, Rule
-from zkdash.apps.rules import ApplicationRules
+from zkdash.apps.rule_service import ApplicationRules
 from zkdash.apps.systems.locks import Locks
 from zkdash.apps.znode_rules import ZnodeRules
 from zkdash.common.clock import now_ms
-from zkdash.config.rules import RULES, ZONES_RULE, RuleConfig, RulesConfig
-from zkdash.ensemble.forecast import Forecast
-from zkdash.ensemble.rule_service import FiringRules, RuleLog, RuleService
-from zkdash.ensemble.rules import COUNTED, Key, RuleReading, readings
+from zkdash.config.rules import RuleConfig, RulesConfig, rule_options
 from zkdash.ensemble.samples import Counters, ServerRole
-from zkdash.ensemble.slowness import Slowness
-from zkdash.replicas.zones import ZoneRules
+from zkdash.features.forecast.checks import Forecast
+from zkdash.features.forecast.rules import BREAKS_SOON, Outlook
+from zkdash.features.slowness.causes import Slowness
+from zkdash.features.slowness.rules import EXPLAINED, SLOW
+from zkdash.replicas import rules as zone_rules
+from zkdash.rules.engine import RuleEngine, RuleLog, RuleTracker
+from zkdash.rules.firing import Key
+from zkdash.rules.probes import Probes
+from zkdash.rules.rule import RuleReading
+from zkdash.rules.service import ServerRules
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 CLUSTER, SERVER = "prod", "zk1:2181"
 HIDDEN = "/zqhidden"
 ADDRESS = "127.0.66.77"
 MARKER = re.compile(r"zqhidden|zqchild|zqdata|127\.0\.66\.")
-AT_ONCE = dict.fromkeys(RULES, RuleConfig(warning=7.0))
+AT_ONCE = dict.fromkeys(rule_options(), RuleConfig(warning=7.0))
 """All rules, also those that are off by default, without their delays."""
 
 
@@ -47,15 +52,20 @@ class Planter:
     def __init__(self, site: Site) -> None:
         self._site = site
         self._observations: list[Observation] = []
-        self._log = RuleLog(self._observations.append, self._nothing_fires)
+        platform, log = site.platform, RuleLog(self._observations.append)
+        self._engine = RuleEngine(site.bus, lambda: platform.config, platform.clusters, log)
 
     async def plant(self) -> None:
         """Record every kind of event, and each one that has a marker also as released versions have stored it."""
-        bus = self._site.bus
-        bus.config = replace(bus.config, rules=RulesConfig(AT_ONCE, {}))
+        platform = self._site.platform
+        platform.config = replace(platform.config, rules=RulesConfig(AT_ONCE, {}))
+        platform.server_rules.judge = lambda *_: None  # the planter's own instance judges them
         self._change_states()
         self._fire_rules_about_servers()
-        self._fire(ZoneRules(bus, self._log), {(ZONES_RULE, ""): RuleReading(True, saw="It's lost from a zone")})
+        self._fire(
+            self._engine.track(zone_rules.RULES),
+            {("zones-disagree", ""): RuleReading(True, saw="It's lost from a zone")},
+        )
         self._break_application()
         await self._fire_rule_about_znodes()
         await self._lose_sessions()
@@ -68,16 +78,13 @@ class Planter:
         marked = [observation for observation in self._observations if is_marked(observation.reason)]
         firing = {observation.rule: observation for observation in marked if observation.cause is not Cause.RESOLVED}
         await self._record([_with_other_subject(replace(event, at=now_ms()), "later") for event in firing.values()])
-        return int(self._site.bus.events.newest_id)
+        return int(self._site.platform.events.newest_id)
 
     async def _record(self, observations: list[Observation]) -> None:
         before = len(self._site.bus.heard["Event.recorded!"])
         for observation in observations:
-            self._site.bus.events.record(observation)
+            self._site.platform.events.record(observation)
         await self._site.recorded(before + len(observations))
-
-    async def _nothing_fires(self) -> tuple[()]:
-        return ()
 
     def _change_states(self) -> None:
         """Let the cluster have had an outage, so that there is a story about the rules that fire afterwards."""
@@ -90,25 +97,31 @@ class Planter:
         self._observations += [notice(CLUSTER, cause, at) for cause in notices]
         self._observations.append(connected(CLUSTER, at))
 
-    def _fire(self, service: FiringRules, by_key: dict[Key, RuleReading], *, true: bool = True) -> None:
+    def _fire(self, tracker: RuleTracker, by_key: dict[Key, RuleReading], *, true: bool = True) -> None:
         """Let rules fire or resolve, whatever their limits are."""
         forced = {key: replace(reading, true=true, sure=True) for key, reading in by_key.items()}
-        service._evaluate(CLUSTER, forced, AT_ONCE, (), now_ms())
+        tracker.report(CLUSTER, forced, now_ms())
 
     def _fire_rules_about_servers(self) -> None:
-        bus, now = self._site.bus, now_ms()
-        bus.ensemble.told(serving(SERVER, ServerRole.STANDALONE, cluster=CLUSTER))
+        platform, now = self._site.platform, now_ms()
+        platform.ensemble.told(serving(SERVER, ServerRole.STANDALONE, cluster=CLUSTER))
         load = Slowness(
             "reads", (SERVER,), "{client} reads a lot{below}", 9.0, client=ADDRESS, path=HIDDEN, below=" below {path}"
         )
         slow = dict.fromkeys(("", SERVER), (load.to_phrases(), load.advice))
         forecast = Forecast("sequence", "zqchild has no numbers left.", "", at=now, path=f"{HIDDEN}/zqchild")
-        by_key = readings(bus.ensemble.latest(CLUSTER), Counters(COUNTED), AT_ONCE, now, slow, [forecast])
-        self._fire(RuleService(bus, self._log, bus.config.rules, latest=bus.ensemble.latest), by_key)
+        rules = ServerRules(platform.bus, platform.clusters, platform.ensemble, self._engine)
+        rules.add(SLOW, lambda _: slow)
+        rules.add(BREAKS_SOON, lambda _: Outlook([forecast], now))
+        rules.explain(EXPLAINED, lambda _: slow)
+        by_key = rules.tracker.read(CLUSTER, Probes(platform.ensemble.latest(CLUSTER), Counters(()), now))
+        rules._add_causes(CLUSTER, by_key)
+        self._fire(rules.tracker, by_key)
 
     def _break_application(self) -> None:
         """Let an application have a problem of each rule, recover, and have them again."""
-        rules = ApplicationRules(self._site.bus, self._log)
+        platform = self._site.platform
+        rules = ApplicationRules(platform.bus, platform.clusters, platform.apps, self._engine)
         application = Application(application_types()["locks"], f"{HIDDEN}/zqchild:1", ())
         problems = tuple(Problem(rule, f"zqdata has {HIDDEN}/zqchild", rule, Severity.CRITICAL) for rule in Rule)
         for present in (problems, (), problems):
@@ -117,7 +130,9 @@ class Planter:
             rules.judge(CLUSTER, ClusterApplications((status,), at=now_ms()))
 
     async def _fire_rule_about_znodes(self) -> None:
-        rules, before = ZnodeRules(self._site.bus, self._log), len(self._observations)
+        platform = self._site.platform
+        rules = ZnodeRules(platform.bus, platform.clusters, platform.apps, self._engine)
+        before = len(self._observations)
 
         def has_fired() -> bool:
             rules.judge(CLUSTER)
@@ -130,18 +145,19 @@ class Planter:
             await rules.stop()
 
     async def _lose_sessions(self) -> None:
-        bus = self._site.bus
-        async with following(bus.store, Clock(now_ms() - 20_000)) as ensemble:
+        platform = self._site.platform
+        async with following(platform.store, Clock(now_ms() - 20_000), rules=platform.config.rules) as ensemble:
             ensemble.expire(7)
             followed = ensemble.service._followed[CLUSTER]
             followed.known.by_id[7].address = ADDRESS
             followed.known.by_id[7].paths = (f"{self._site[CLUSTER].config.path}{HIDDEN}/zqchild",)
             await ensemble.tick()
             await ensemble.tick(130)
-            by_key = ensemble.service._readings(followed, ensemble.clock.now())
-            self._fire(ensemble.service, by_key)
-            self._fire(ensemble.service, by_key, true=False)
-            self._fire(ensemble.service, by_key)
+            tracker = ensemble.service._rules
+            by_key = tracker.read(CLUSTER, ensemble.service._count_clients(followed, ensemble.clock.now()))
+            self._fire(tracker, by_key)
+            self._fire(tracker, by_key, true=False)
+            self._fire(tracker, by_key)
             self._observations += ensemble.recorded
 
 

@@ -125,7 +125,9 @@ async def watched(*containers: Container | ClusterContainer) -> AsyncIterator[Wa
     bus = Bus("Ensemble.offline!")
     clusters = Clusters({one.name: one for one in containers})
     held: list[str | None] = []
-    service = EnsembleService(bus, clusters, hold=held.append)
+    service = EnsembleService(
+        bus, lambda: bus.config, clusters, lambda problem: held.append(problem and problem.reason)
+    )
     probing = Watched(bus, clusters, service, held)
     await service.start()
     try:

@@ -15,7 +15,6 @@ from tests.support.deadlines import patience_s
 from tests.support.observations import connected, lost
 from tests.support.until import until
 from zkdash.alerts.notifiers.webhook import WebhookSettings
-from zkdash.alerts.service import AlertService
 from zkdash.common.clock import now_ms
 from zkdash.config.alerts import AlertConfig, AlertingConfig
 from zkdash.store import Store
@@ -31,7 +30,7 @@ async def main(store_url: str, hook_url: str, run: int, ready: Callable[[], None
     events = EventService(bus, store)
     await events.start()
     route = AlertConfig("ops", "webhook", settings=WebhookSettings(hook_url), repeat_interval_s=None)
-    alerts = AlertService(bus, store, events, (replace(route, group_interval_s=0.2),), may_send=lambda: True)
+    alerts = bus.alert_service(store, events, (replace(route, group_interval_s=0.2),), may_send=lambda: True)
     await alerts.start()
     ready()
     said = 0

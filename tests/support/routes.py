@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 from unittest.mock import Mock
 from urllib.parse import urlsplit
 
 from zkdash.config import Config
 from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
-from zkdash.web.app import site_of
+from zkdash.features.api_docs.api import DOCUMENT
+from zkdash.platform import Platform
 from zkdash.web.core import LIVE
 
-_SITE = site_of(Mock(config=Config((), WebConfig(), StoreConfig(""))))
+
+async def _build_platform() -> Platform:
+    return Platform(Mock(), Config((), WebConfig(), StoreConfig("sqlite:///never-opened")), Mock())
+
+
+with ThreadPoolExecutor(1) as _thread:  # whoever imports this may have an event loop
+    _SITE = _thread.submit(asyncio.run, _build_platform()).result().site
 ROUTES = tuple(_SITE.routes)
 LIVE_PAGES = [route.name for route in ROUTES if route.is_page and route.name in _SITE.app[LIVE]]
 """The routes of all pages that update themselves."""
@@ -22,6 +32,17 @@ ROLES_OF_ROUTES = {(route.method, route.name): route.role for route in ROUTES}
 
 EXAMPLES = {"address": "127.0.0.1", "page": "access"}
 """Values of the parameters of URLs, with which the tests open each page. `{name}` is always a cluster."""
+
+
+def api_document() -> dict[str, Any]:
+    """Return the OpenAPI document."""
+    return _SITE.app[DOCUMENT].content
+
+
+def feature_of(route) -> str:
+    """Return the name of the feature that has added a route."""
+    handler = getattr(route.handler, "__self__", route).handler  # an operation of the API wraps its handler
+    return handler.__module__.removeprefix("zkdash.features.").partition(".")[0]
 
 
 def pages_without(addresses: Iterable[str]) -> list[str]:

@@ -11,8 +11,8 @@ from tests.support.bus import Bus
 from tests.support.clock import Clock
 from tests.support.until import until
 from zkdash.config.store import SamplesConfig
-from zkdash.ensemble.history import HistoryService
 from zkdash.ensemble.samples import Sample, ServerRole
+from zkdash.history import HistoryService
 from zkdash.store import Store
 from zkdash.zookeeper.admin import Transport
 

@@ -62,4 +62,4 @@ async def actions(site: Site) -> list[tuple[str, str, str]]:
     """Return the audit log, oldest first: (action, who, what)."""
     from zkdash.store.access import AuditFilter as Asked
 
-    return [(one.action, one.who, one.what) for one in reversed(await site.bus.audit.entries(Asked(), 100))]
+    return [(one.action, one.who, one.what) for one in reversed(await site.platform.audit.entries(Asked(), 100))]

@@ -1,4 +1,4 @@
-"""The whole site in one process: real log, alerts and state machine; only the network to ZooKeeper is left out."""
+"""The whole platform with its features in one process. Only the network to ZooKeeper is left out."""
 
 from __future__ import annotations
 
@@ -18,24 +18,19 @@ from tests.support.deadlines import patience_s
 from tests.support.ensembles import Ensembles
 from tests.support.stores import sqlite_store
 from tests.support.until import until
-from zkdash.access.audit import AuditLog
-from zkdash.access.service import AccessService
-from zkdash.alerts.service import AlertService
-from zkdash.apps.service import ApplicationService
 from zkdash.common.clock import now_ms
 from zkdash.config import Config
 from zkdash.config.access import AccessConfig
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.clusters import ClusterConfig
-from zkdash.config.store import SamplesConfig, StoreConfig
+from zkdash.config.rules import RulesConfig, defaults
+from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
-from zkdash.ensemble.history import HistoryService
-from zkdash.ensemble.history.state_log import ServerStateLog
-from zkdash.recorder.service import RecorderService
+from zkdash.features import FEATURES
+from zkdash.features.sessions.service import SessionService
+from zkdash.platform import Platform
 from zkdash.replicas.service import ReplicaService
 from zkdash.store import Store
-from zkdash.timeline.service import EventService
-from zkdash.web.app import site_of
 from zkdash.zookeeper.states import (
     NOT_CHECKED,
     ClusterStatus,
@@ -52,6 +47,8 @@ from zkdash.zookeeper.states import (
 )
 
 SERVER = "zk1.example:2181"
+QUIET_RULES = RulesConfig({"disk-use": defaults()["disk-use"]}, {})
+"""The other rules are off, because they would fire in slow runs only. Forecasts need this one's limit."""
 READS = pytest.mark.asyncio(loop_scope="module")
 """For tests that change nothing that others would notice: they share the site of their file, and its event loop."""
 
@@ -60,7 +57,7 @@ class Cluster:
     """Replaces a ClusterContainer: the same state machine, with signals from the test."""
 
     def __init__(self, bus: Bus, config: ClusterConfig) -> None:
-        self.App, self.config, self.name, self.label = bus, config, config.name, config.label or config.name
+        self.bus, self.config, self.name, self.label = bus, config, config.name, config.label or config.name
         self.observation: Observation | None = None
         self.writes, self.has_worked, self.members = NOT_CHECKED, False, None
         self._status: ConnectionStatus | None = None
@@ -70,7 +67,14 @@ class Cluster:
     def status(self) -> ClusterStatus:
         now = self._status or ConnectionStatus()
         return ClusterStatus(
-            now.state, now.cause, self._since, now.session_id, now.server, now.reason, self.config.session_timeout_s
+            now.state,
+            now.cause,
+            self._since,
+            now.session_id,
+            now.server,
+            now.reason,
+            self.config.session_timeout_s,
+            diagnosis=now.diagnosis,
         )
 
     def is_connected(self) -> bool:
@@ -94,9 +98,10 @@ class Cluster:
                 observation.server,
                 lasted_ms,
                 observation.reason,
+                diagnosis=observation.diagnosis,
             )
             message = "notice" if observation.kind is EventKind.NOTICE else f"state/{observation.to_state}"
-            self.App.PubSub.publish(f"ZooKeeperContainer.{message}!", self)
+            self.bus.PubSub.publish(f"ZooKeeperContainer.{message}!", self)
 
     def connect(self, session_id: int = 1) -> None:
         self.signal(Connected(session_id, SERVER))
@@ -119,6 +124,12 @@ class Clusters:
     def __iter__(self) -> Iterator[Cluster]:
         return iter(list(self.all.values()))
 
+    def __len__(self) -> int:
+        return len(self.all)
+
+    async def stop(self) -> None:
+        """Do nothing."""
+
     def names(self) -> list[str]:
         return list(self.all)
 
@@ -130,27 +141,38 @@ class Clusters:
 
 
 class Site:
-    """A running site: its dashboard's parts, and a client for its pages."""
+    """A running site: its services, its bus with the messages that were heard, and a client for its pages."""
 
-    def __init__(self, bus: Any, client: TestClient[Any, Any]) -> None:
-        self.bus = bus
+    def __init__(self, platform: Any, client: TestClient[Any, Any]) -> None:
+        self.platform = platform
+        self.bus = platform.bus
         self.client = client
 
+    def find(self, key: Any) -> Any:
+        """Return what a feature provides under an AppKey."""
+        return self.platform.site.app[key]
+
+    def service(self, kind: type) -> Any:
+        """Return a feature's service of this class."""
+        services = self.platform.services
+        (found,) = (each for each in (*services.in_every_replica, *services.in_active_replica) if type(each) is kind)
+        return found
+
     def __getitem__(self, name: str) -> Cluster:
-        cluster: Cluster = self.bus.clusters.all[name]
+        cluster: Cluster = self.platform.clusters.all[name]
         return cluster
 
     def add(self, *configs: ClusterConfig) -> None:
         """Start watching a cluster, as a reload does."""
         for config in configs:
-            self.bus.clusters.all[config.name] = Cluster(self.bus, config)
+            self.platform.clusters.all[config.name] = Cluster(self.bus, config)
         for config in configs:
             self[config.name].signal(Started())
         self.bus.PubSub.publish("Clusters.changed!")
 
     def remove(self, name: str) -> None:
         """Stop watching a cluster, as a reload does."""
-        del self.bus.clusters.all[name]
+        del self.platform.clusters.all[name]
         self.bus.PubSub.publish("Clusters.changed!")
 
     async def recorded(self, count: int) -> None:
@@ -227,6 +249,14 @@ def config_of(name: str, **options: Any) -> ClusterConfig:
     return replace(ClusterConfig(name, (("zk1.example", 2181),)), **options)
 
 
+def stop_polling(platform: Platform) -> None:
+    """Let no service ask clusters by itself, so that a site only changes when its test wants that."""
+    for service in (platform.apps, platform.app_rules, platform.znode_rules):
+        service.background = tuple
+    active = platform.services.in_active_replica
+    active[:] = [service for service in active if not isinstance(service, SessionService)]
+
+
 @asynccontextmanager
 async def running_site(
     folder: Path,
@@ -234,33 +264,24 @@ async def running_site(
     web: WebConfig | None = None,
     access: AccessConfig | None = None,
     routes: tuple[AlertConfig, ...] = (),
+    features: tuple[str, ...] = FEATURES,
 ) -> AsyncIterator[Site]:
     """Run a site that watches clusters with these names, all of them connected."""
-    bus: Any = Bus("Event.recorded!", "Delivery.changed!")
-    bus.config = replace(bus.config, web=web or WebConfig(), access=access or AccessConfig(), alerts=routes)
-    bus.clusters, bus.reload_trouble = Clusters(), ""
-    url = sqlite_store(folder)
-    store = Store(url)
-    await store.open()
-    bus.audit = AuditLog(store)
-    access_service = bus.access = AccessService(bus, store, bus.audit)
-    await access_service.start()
-    bus.store, bus.events = store, EventService(bus, store)
-    await bus.events.start()
-    bus.alerts = AlertService(bus, store, bus.events, routes, may_send=lambda: True)
-    await bus.alerts.start()
-    bus.ensemble, bus.server_states = Ensembles(bus), ServerStateLog(bus, store)
-    bus.apps = ApplicationService(bus)
-    bus.history = HistoryService(bus, store, SamplesConfig())
-    await bus.server_states.start()
-    await bus.history.start()
-    bus.recorder = RecorderService(bus, store, bus.events)
-    await bus.recorder.start()
-    bus.replicas = lone_replica(store)
-    await bus.replicas.start()
-    client = TestClient(TestServer(site_of(bus).app))
-    site = Site(bus, client)
+    config = Config(
+        clusters=(),
+        web=web or WebConfig(),
+        store=StoreConfig(sqlite_store(folder)),
+        access=access or AccessConfig(),
+        alerts=routes,
+        rules=QUIET_RULES,
+    )
+    bus = Bus("Event.recorded!", "Delivery.changed!")
+    platform = Platform(bus, config, Clusters(), ensemble_type=Ensembles, features=features)
+    stop_polling(platform)
+    client = TestClient(TestServer(platform.site.app))
+    site = Site(platform, client)
     try:
+        await platform.start()
         await client.start_server()
         site.add(*(config_of(name) for name in names))
         for name in names:
@@ -269,10 +290,4 @@ async def running_site(
         yield site
     finally:
         await client.close()
-        await bus.recorder.stop()
-        await bus.history.stop()
-        await bus.server_states.stop()
-        await bus.alerts.stop()
-        await bus.events.stop()
-        await access_service.stop()
-        await store.close()
+        await platform.stop()

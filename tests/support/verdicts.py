@@ -7,9 +7,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from zkdash.config.rules import defaults
-from zkdash.ensemble.rules import readings
 from zkdash.ensemble.samples import Counters, MemberType, Sample, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, judge, with_writes
+from zkdash.rules import ensemble as ensemble_rules
+from zkdash.rules import metrics as metric_rules
+from zkdash.rules.probes import Probes
+from zkdash.rules.rule import RuleReading
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 from zkdash.zookeeper.states import CheckStatus, WriteStatus
 
@@ -63,7 +66,15 @@ def sample(name: str, word: str) -> Sample:
         return Sample("c", name, NOW, True, None, role, "3.8.4", 1 << 32)
     trouble, reason = FAILURES[word]
     role = ServerRole.LOOKING if word == "not serving" else ServerRole.UNKNOWN
-    return Sample("c", name, NOW, False, None, role, refusal=CommandFailure(name, Command.SRVR, trouble, reason))
+    return Sample(
+        "c",
+        name,
+        NOW,
+        False,
+        None,
+        role,
+        refusal=CommandFailure(name, Command.SRVR, trouble, reason, is_port_closed=reason == "connection refused"),
+    )
 
 
 def view_of(words: str, known: str = "") -> EnsembleStatus:
@@ -123,7 +134,18 @@ def view_of(words: str, known: str = "") -> EnsembleStatus:
     return EnsembleStatus("c", tuple(servers), samples, full, with_writes(verdict, writes), writes=writes)
 
 
+def readings(view: EnsembleStatus, counters: Counters, now: int) -> dict[tuple[str, str], RuleReading]:
+    """Return the readings of the rules about servers with their default settings, by rule and subject."""
+    probes, settings = Probes(view, counters, now), defaults()
+    return {
+        (rule.name, subject): reading
+        for rule in (*ensemble_rules.RULES, *metric_rules.RULES)
+        if settings[rule.name] is not None
+        for subject, reading in rule.condition(probes, settings[rule.name]).items()
+    }
+
+
 def incidents(view: EnsembleStatus) -> set[str]:
     """Return the incidents ("rule severity") that open if nothing changes."""
-    found = readings(view, Counters(frozenset()), defaults(), NOW)
+    found = readings(view, Counters(frozenset()), NOW)
     return {f"{rule} {one.severity}" for (rule, _), one in found.items() if rule in JUDGED and one.true and one.sure}

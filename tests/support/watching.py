@@ -24,7 +24,7 @@ async def watched(site: Site, name: str, tree: Tree, below: str = "", **options:
     config = ClusterConfig(name, ((host, int(port)),), path=tree.root + below, **{"admin": ()} | options)
     container = ClusterContainer(SimpleNamespace(App=site.bus, ProactorService=None), config)  # type: ignore[arg-type]  # all it needs
     container.start()
-    site.bus.clusters.all[name] = container
+    site.platform.clusters.all[name] = container
     site.bus.PubSub.publish("Clusters.changed!")
     try:
         await until(container.is_connected, 20, "a session")
@@ -35,9 +35,9 @@ async def watched(site: Site, name: str, tree: Tree, below: str = "", **options:
 
 @asynccontextmanager
 async def looking_at(tmp_path: Path, tree: Tree, **masking: Any) -> AsyncIterator[Site]:
-    """Run a site that watches a real tree as the cluster "prod". Its visitor is `site.bus.access.person`."""
+    """Run a site that watches a real tree as the cluster "prod". Its visitor is `site.platform.access.person`."""
     async with running_site(tmp_path) as site:
-        site.bus.config = replace(site.bus.config, masking=replace(site.bus.config.masking, **masking))
-        site.bus.access = Door(site.bus.access)
+        site.platform.config = replace(site.platform.config, masking=replace(site.platform.config.masking, **masking))
+        site.platform.access = Door(site.platform.access)
         async with watched(site, "prod", tree, session_timeout_s=30.0):  # it outlasts a pause of the server
             yield site

@@ -21,7 +21,9 @@ from tests.support.until import until
 from zkdash.common.spans import DAY_MS
 from zkdash.config.store import StoreConfig
 from zkdash.store import Store
+from zkdash.store import events as event_rows
 from zkdash.store.errors import StoreUnavailable
+from zkdash.store.retention import Retention
 from zkdash.store.schema import Connection
 from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
@@ -259,13 +261,15 @@ async def test_failing_store_does_not_delay_the_exit(
 
 
 async def test_old_events_are_deleted_except_the_last_of_each_cluster(
-    service: EventService, bus: Bus, clock: Clock
+    service: EventService, bus: Bus, clock: Clock, store: Store
 ) -> None:
     bus.config = replace(bus.config, store=StoreConfig("", keep_events_days=2))
+    retention = Retention(bus, store, lambda: bus.config, now=clock.now)
+    retention.add(event_rows.prune, days=lambda config: config.store.keep_events_days)
     old, last_of_a, last_of_b, young = await record(
         service, lost("b", T0 - 9 * DAY_MS), lost("a", T0 - 8 * DAY_MS), lost("b", T0 - 7 * DAY_MS), connected("c")
     )
-    await service._on_housekeeping("Application.housekeeping!")
+    await retention._on_housekeeping("Application.housekeeping!")
     assert await service.find(after=0) == [last_of_a, last_of_b, young]
     assert await service.get(old.id) is None
 
@@ -287,7 +291,7 @@ async def test_replica_that_started_after_the_last_one_died_records_what_it_saw_
     service.record(replace(connected("a"), at=T0 - 20))
     service.record(replace(lost("a"), at=T0 - 10))
 
-    await service.start(alongside=False)
+    await service.start_recording(alongside=False)
     await until(lambda: len(bus.heard["Event.recorded!"]) == 2)
     assert [event.to_state for event in await service.find()] == [State.LOST, State.CONNECTED]
     await service.stop()
@@ -307,12 +311,12 @@ async def test_replica_that_records_again_compares_the_log_with_the_present(post
         service.record(replace(connected("a"), at=now))
     await until(lambda: first.newest_id)
     await first.follow()
-    await second.start(alongside=True)
+    await second.start_recording(alongside=True)
     await record(second, replace(lost("a"), at=now + 10))  # only this one has lost the cluster
     await second.follow()
-    (again,) = await first.start(alongside=True)
+    (again,) = await first.start_recording(alongside=True)
     assert (again.from_state, again.to_state) == (State.LOST, State.CONNECTED)
-    await until(lambda: len(first.App.heard["Event.recorded!"]) == 2)
+    await until(lambda: len(first._bus.heard["Event.recorded!"]) == 2)
     assert [event.to_state for event in await first.find()] == [State.CONNECTED, State.LOST, State.CONNECTED]
     for service, store in zip((first, second), stores, strict=True):
         await service.stop()

@@ -20,7 +20,7 @@ from zkdash.web.server import WebServer, load_templates, why
 
 
 async def server_of(site: Site, *listen: tuple[str, int]) -> WebServer:
-    server = WebServer(site.bus, WebConfig(listen=listen))
+    server = WebServer(site.platform.site, WebConfig(listen=listen))
     await server.start()
     return server
 

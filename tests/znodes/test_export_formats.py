@@ -16,7 +16,7 @@ from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL, make_acl, make_digest_acl
 
 from tests.support.site import running_site
-from zkdash.web.api.znodes import EXPORTS, MAX_EXPORTS
+from zkdash.features.znodes.api import EXPORTS, MAX_EXPORTS
 from zkdash.znodes.export import ExportFormat, ExportOptions, export
 from zkdash.znodes.walk import AHEAD_BYTES, BATCH_BYTES, TreeWalk
 from zkdash.zookeeper import ClusterUnavailable

@@ -11,7 +11,7 @@ import pytest
 import zkdash
 from tests.zookeeper.test_admin_answers import CONS, DUMP, FIRST, SECOND, said, signed
 from zkdash.common.worker import run_limited
-from zkdash.sessions.known import KnownSessions
+from zkdash.features.sessions.known import KnownSessions
 from zkdash.zookeeper.admin import Command, sessions
 from zkdash.zookeeper.admin.sessions import (
     ConnectedSession,
@@ -112,7 +112,7 @@ def test_nonsense_is_parsed_within_the_limits_of_a_process() -> None:
 
 def test_parsers_of_answers_do_not_use_patterns_that_backtrack() -> None:
     root = Path(zkdash.__file__).parent
-    for module in [*root.glob("zookeeper/admin/*.py"), root / "sessions/known.py"]:
+    for module in [*root.glob("zookeeper/admin/*.py"), root / "features/sessions/known.py"]:
         for node in ast.walk(ast.parse(module.read_text())):
             if isinstance(node, ast.Import):
                 assert "re" not in [alias.name for alias in node.names], module

@@ -29,7 +29,16 @@ from zkdash.zookeeper.connection import summary
 from zkdash.zookeeper.handshake import tls_failure
 from zkdash.zookeeper.protocol import OWN_MS
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
-from zkdash.zookeeper.states import AuthFailed, Connected, Dropped, Expired, Signal, SwitchedServer, Unreachable
+from zkdash.zookeeper.states import (
+    AuthFailed,
+    Connected,
+    Diagnosis,
+    Dropped,
+    Expired,
+    Signal,
+    SwitchedServer,
+    Unreachable,
+)
 from zkdash.zookeeper.write_checks import CheckSession
 
 
@@ -143,7 +152,9 @@ async def test_closed_port_does_not_hide_the_reason_of_another_server(
     monkeypatch.setattr(connection, "resolve", resolve)
     async with scripted_server(web) as server, watching(server.port, "localhost") as (_, signals):
         await until(seen(signals, Unreachable))
-        assert signals[0] == Unreachable(f"localhost:{server.port}: an HTTP server answers on this port")
+        assert signals[0] == Unreachable(
+            f"localhost:{server.port}: an HTTP server answers on this port", Diagnosis.NOT_ZOOKEEPER
+        )
 
 
 async def test_closed_port_is_named_in_the_reason() -> None:
@@ -196,7 +207,8 @@ async def test_another_protocol_is_named(first: bytes, protocol_name: str) -> No
 
     async with scripted_server(talk) as server, watching(server.port) as (_, signals):
         await until(seen(signals, Unreachable))
-        assert signals[0] == Unreachable(f"127.0.0.1:{server.port}: {protocol_name}")
+        diagnosis = Diagnosis.TLS_MISMATCH if "TLS" in protocol_name else Diagnosis.NOT_ZOOKEEPER
+        assert signals[0] == Unreachable(f"127.0.0.1:{server.port}: {protocol_name}", diagnosis)
 
 
 @pytest.mark.slow

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.verdicts import NOW, ensemble
-from zkdash.config.rules import defaults
-from zkdash.ensemble.rules import readings
+from tests.support.verdicts import NOW, ensemble, readings
 from zkdash.ensemble.samples import Counters
 from zkdash.ensemble.verdict import EnsembleStatus, Health, judge, with_writes
-from zkdash.zookeeper.states import NOT_CHECKED, SWITCHED_OFF, CheckStatus, Severity, WriteStatus
+from zkdash.zookeeper.states import NOT_CHECKED, CheckStatus, Severity, WriteStatus
 
 NEW = CheckStatus()
 
@@ -52,7 +50,7 @@ def test_cluster_with_stuck_writes_is_not_healthy() -> None:
 @pytest.mark.slow
 def test_each_check_has_a_critical_rule_and_both_together_are_one_incident() -> None:
     def rules(writes: WriteStatus) -> dict[str, bool | None]:
-        found = readings(EnsembleStatus("c", writes=writes), Counters(()), defaults(), NOW)
+        found = readings(EnsembleStatus("c", writes=writes), Counters(()), NOW)
         both = {name: found[name, ""] for name in ("sync-timeout", "commit-timeout")}
         assert {one.severity for one in both.values() if one.true} <= {Severity.CRITICAL}
         return {name: one.true for name, one in both.items()}
@@ -63,4 +61,4 @@ def test_each_check_has_a_critical_rule_and_both_together_are_one_incident() -> 
     assert rules(WriteStatus(well, silent)) == {"sync-timeout": False, "commit-timeout": True}
     assert rules(WriteStatus(silent, silent)) == {"sync-timeout": True, "commit-timeout": None}
     assert rules(NOT_CHECKED) == {"sync-timeout": None, "commit-timeout": None}
-    assert rules(WriteStatus(CheckStatus(reason=SWITCHED_OFF), NEW))["sync-timeout"] is False  # else it'd fire forever
+    assert rules(WriteStatus(CheckStatus(is_switched_off=True), NEW))["sync-timeout"] is False  # else it'd fire forever

@@ -12,8 +12,7 @@ from zkdash.access.permissions import Person
 from zkdash.access.throttle import RateLimit
 from zkdash.common.clock import now_ms
 from zkdash.common.log import RepeatedWarning, get_logger
-from zkdash.common.spans import DAY_MS
-from zkdash.store import Store, access, prune, schema
+from zkdash.store import Store, access, schema
 from zkdash.store.access import AuditFilter
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.queries import insert_one
@@ -94,8 +93,3 @@ class AuditLog:
             if len(entries) < BATCH:
                 return
             asked = replace(asked, before=entries[-1].id)
-
-    async def prune(self, keep_days: int) -> None:
-        """Delete audit entries older than `keep_days` days, and share links that expired before then."""
-        before = now_ms() - keep_days * DAY_MS
-        await prune(self._store, before, access.prune_audit_entries, access.prune_shares)

@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from functools import lru_cache, partial
-from typing import Any, Protocol
 
 import orjson
 from aiohttp import web
@@ -27,10 +26,13 @@ from zkdash.access.permissions import (
 )
 from zkdash.access.sessions import PREFIX, Session, Sessions, Token, Tokens
 from zkdash.access.throttle import RateLimit, Throttle
+from zkdash.access.topics import ACCESS_CHANGED, USERS_TROUBLE
 from zkdash.common import StartError
+from zkdash.common.bus import Bus
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
-from zkdash.common.tasks import Service, Work
+from zkdash.common.services import Service
+from zkdash.common.tasks import Work
 from zkdash.config import Config
 from zkdash.config.access import AccessConfig, GrantConfig, Network
 from zkdash.config.lists import add_unlikely
@@ -144,21 +146,15 @@ def user_in(request: web.Request, config: AccessConfig) -> tuple[str, tuple[str,
     return name, groups_of(listed.split(","))
 
 
-class App(Protocol):
-    """The parts of the application that this service uses."""
-
-    config: Config
-    PubSub: Any  # asab is not typed
-
-
 class AccessService(Service):
     """Identifies people and returns their permissions according to the current configuration.
 
-    Publishes "Access.changed!" when somebody's permissions may have changed.
+    Publishes ACCESS_CHANGED when somebody's permissions may have changed.
     """
 
-    def __init__(self, app: App, store: Store, audit: AuditLog) -> None:
-        self._app = app
+    def __init__(self, bus: Bus, config: Callable[[], Config], store: Store, audit: AuditLog) -> None:
+        self._bus = bus
+        self._config = config
         self.audit = audit
         self._store = store
         self._named_groups: dict[str, tuple[str, ...]] = {}
@@ -172,7 +168,7 @@ class AccessService(Service):
         self._revoked_for: int | None = None
         """The change time (UTC ms) of the last users file for which `_revoke_of_removed_users` has run."""
         self.provider: Provider | None = None
-        self._take(app.config.access)
+        self._take(config().access)
 
     def background(self) -> Iterable[Work]:
         return (self._sweep_on,)
@@ -197,7 +193,7 @@ class AccessService(Service):
     def reload(self, config: AccessConfig) -> None:
         """Apply changed grants, users and sign-in settings."""
         self._take(config)
-        self._app.PubSub.publish("Access.changed!")
+        self._bus.publish(ACCESS_CHANGED)
 
     def _take(self, config: AccessConfig) -> None:
         self.config = config
@@ -261,7 +257,7 @@ class AccessService(Service):
     @property
     def anonymous(self) -> Person:
         """The `Person` for every visitor when sign-in is off."""
-        return ANONYMOUS if self._app.config.web.anonymous_role == "operator" else ANONYMOUS_VIEWER
+        return ANONYMOUS if self._config().web.anonymous_role == "operator" else ANONYMOUS_VIEWER
 
     async def identify(self, request: web.Request) -> Person | None:
         """Return the person who sent a request, or None if they aren't signed in."""
@@ -326,11 +322,11 @@ class AccessService(Service):
         """Return the name of the session cookie. With TLS, its prefix makes browsers reject it over plain HTTP."""
         if not self.is_secure(request):
             return "zkdash-session"
-        return "__Secure-zkdash-session" if self._app.config.web.base_path else "__Host-zkdash-session"
+        return "__Secure-zkdash-session" if self._config().web.base_path else "__Host-zkdash-session"
 
     def is_secure(self, request: web.Request) -> bool:
         """Return whether the browser uses TLS, as far as zkdash knows."""
-        return request.secure or self._app.config.web.public_url.startswith("https://")
+        return request.secure or self._config().web.public_url.startswith("https://")
 
     def holds(self, person: Person) -> bool:
         """Return whether a person is still signed in and has the same permissions as when they were identified."""
@@ -379,12 +375,12 @@ class AccessService(Service):
     async def end(self, sessions: Collection[Session]) -> None:
         """End sessions. Their websockets are closed soon afterwards."""
         await self.sessions.end(sessions)
-        self._app.PubSub.publish("Access.changed!")
+        self._bus.publish(ACCESS_CHANGED)
 
     async def revoke(self, token: Token) -> None:
         """Revoke a token."""
         await self.tokens.end([token])
-        self._app.PubSub.publish("Access.changed!")
+        self._bus.publish(ACCESS_CHANGED)
 
     async def _revoke_of_removed_users(self) -> None:
         """Revoke the tokens and share links of users who were removed from the users file.
@@ -429,16 +425,16 @@ class AccessService(Service):
             config = self.config.with_users(self.users.all)
             if config.apart != self.config.apart:
                 self._take(config)
-            self._app.PubSub.publish("Access.changed!")
+            self._bus.publish(ACCESS_CHANGED)
         if self.users.trouble != trouble:
-            self._app.PubSub.publish("Users.trouble!")
+            self._bus.publish(USERS_TROUBLE)
         await self._write()
 
     async def _write(self) -> None:
         """Remove ended sessions, and save the last-used times of the others."""
         try:
             if not self._store.is_file and await self.sessions.refresh() | await self.tokens.refresh():
-                self._app.PubSub.publish("Access.changed!")
+                self._bus.publish(ACCESS_CHANGED)
             over = [session for session in self.sessions.of() if not self._goes_on(session)]
             if over and not self._store.is_file:
                 # They may be in use at another replica, or it may have read a newer users file.

@@ -14,6 +14,7 @@ import orjson
 from zkdash.access.passwords import hashed
 from zkdash.access.permissions import NO_PERMISSIONS, Grant, Permissions, Person, Role, sees_no_less
 from zkdash.access.sessions import digest, new_secret
+from zkdash.common import released_texts
 from zkdash.common.clock import now_ms
 from zkdash.config.masking import MaskingConfig
 from zkdash.store import Store, access, schema
@@ -103,6 +104,14 @@ class ShareLink:
     revoked_by: str
     opened: int
     opened_at: int | None
+    title_follows_outage: bool | None = None
+
+    @property
+    def has_live_title(self) -> bool:
+        """Whether its title is zkdash's own for an outage, and so changes when that ends."""
+        if self.title_follows_outage is None:
+            return released_texts.is_title_of_ongoing_outage(self.title)
+        return self.title_follows_outage
 
     def is_over(self, now: int) -> bool:
         """Return whether the link has expired or been revoked."""
@@ -142,6 +151,7 @@ class NewShareLink:
     lasts_ms: int
     password: str = ""
     content: str | None = None
+    title_follows_outage: bool = False
     clusters: tuple[str, ...] = ()
     seen: Permissions = NO_PERMISSIONS
     masking: MaskingConfig = field(default_factory=MaskingConfig)
@@ -160,6 +170,7 @@ class ShareLinks:
         row = {
             "token_hash": digest(token),
             "title": draft.title,
+            "title_follows_outage": draft.title_follows_outage,
             "address": draft.address,
             "made_at": now,
             "made_by": maker.name,

@@ -6,17 +6,13 @@ silence all of that as one entry.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER, STATE_RULES, ClusterNames, Incident
-from zkdash.common.files import read_table
-from zkdash.config.rules import APPLICATION_RULES, ZNODE_RULE
+from zkdash.config.rules import ZNODE_RULE
+from zkdash.rules.catalog import incident_types, is_about_data
 
-CAUSES: Mapping[str, Sequence[str]] = read_table(__file__, "causes.toml")
-"""The rules of each shared cause, most significant first. Every other rule is its own cause."""
-_CAUSE_OF = {rule: cause for cause, rules in CAUSES.items() for rule in rules}
-_WEIGHT = {rule: weight for rules in CAUSES.values() for weight, rule in enumerate(rules)}
 AFTERWARDS_MS = 60_000
 """How long after a group's last incident a new one, such as a restart, still joins the group."""
 
@@ -27,10 +23,16 @@ def cause_of(rule: str, subject: str = "") -> str:
     For rules about the content of a cluster, each application and each `[rule:NAME]` is a cause of its own. It's named
     after the subject or its start: "application kafka /kafka", "znode lease".
     """
-    cause = _CAUSE_OF.get(rule, rule)
-    if rule in APPLICATION_RULES:
+    declared = incident_types().get(rule)
+    cause = rule if declared is None or declared.cause is None else declared.cause.value
+    if is_about_data(rule):
         return f"{cause} {subject.partition(' ')[0] if rule == ZNODE_RULE else subject}".rstrip()
     return cause
+
+
+def _rank_in_cause(rule: str) -> int:
+    declared = incident_types().get(rule)
+    return 0 if declared is None else declared.rank_in_cause
 
 
 def group_of(incident: Incident, names: ClusterNames) -> str:
@@ -38,7 +40,7 @@ def group_of(incident: Incident, names: ClusterNames) -> str:
 
     Clusters that are paths of one ensemble share the key, except for rules about a cluster's content.
     """
-    shared = () if incident.rule in APPLICATION_RULES else names.together(incident.cluster)
+    shared = () if is_about_data(incident.rule) else names.together(incident.cluster)
     return f"{next(iter(shared), incident.cluster)}/{cause_of(incident.rule, incident.subject)}"
 
 
@@ -56,7 +58,7 @@ def follows(incident: Incident, other: Incident, names: ClusterNames) -> bool:
     So a dead broker needs one message and one acknowledgement, although its rules fire minutes apart. Another server
     that fails, or anything more severe, is news.
     """
-    is_less = _WEIGHT.get(incident.rule, 0) > _WEIGHT.get(other.rule, 0) and is_covered(incident, other, names)
+    is_less = _rank_in_cause(incident.rule) > _rank_in_cause(other.rule) and is_covered(incident, other, names)
     return is_less and (incident.subject in ("", other.subject) or other.rule in CLUSTER_IS_GONE)
 
 
@@ -123,5 +125,5 @@ def by_cause(incidents: Iterable[Incident], names: ClusterNames) -> list[Inciden
 
 def _telling(incident: Incident) -> tuple[bool, int, int, int, int]:
     """Return the sort key of an incident: open ones first, then by severity, significance and age."""
-    weight = _WEIGHT.get(incident.rule, 0)
+    weight = _rank_in_cause(incident.rule)
     return not incident.is_open, incident.severity.rank, weight, incident.opened_at, incident.id

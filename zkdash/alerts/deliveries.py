@@ -6,6 +6,7 @@ import enum
 import uuid
 from dataclasses import dataclass
 
+from zkdash.common import released_texts
 from zkdash.store.rows import Row, words
 
 
@@ -42,8 +43,8 @@ class DeliveryState(enum.StrEnum):
 
 
 _ACKNOWLEDGED = '{"type": "incidents.acknowledged"'
-WEEKLY_TITLE = "What breaks next:"
-"""How the title of the weekly message begins. It's the only test message that names clusters."""
+WEEKLY_PREFIX = "weekly-"
+"""How the id of the weekly message begins, also if it's sent again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +84,13 @@ class Delivery:
         """The delivery as a row. Version 1.0 must be able to read it, and doesn't know acknowledgements."""
         kind = DeliveryKind.REPEAT if self.kind is DeliveryKind.ACKNOWLEDGED else self.kind
         return {**words(self), "kind": kind.value}
+
+    @property
+    def is_weekly(self) -> bool:
+        """Whether it's the weekly message, the only one of the kind TEST that names clusters."""
+        if self.kind is not DeliveryKind.TEST:
+            return False
+        return self.id.startswith(WEEKLY_PREFIX) or released_texts.is_weekly_message(self.payload)
 
     @property
     def what(self) -> MessageType:

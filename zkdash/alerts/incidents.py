@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
 
+from zkdash.common import released_texts
+from zkdash.common.sentences import Sentence
 from zkdash.common.words import listed
 from zkdash.config.alerts import AlertingConfig
-from zkdash.config.rules import APPLICATION_RULES
 from zkdash.ensemble.failures import QuorumLoss
+from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import Cause, EventKind, Severity, State
 
@@ -24,12 +24,9 @@ SESSION_REPLACED = "session-replaced"
 CLUSTER_IS_GONE = (LOST, NO_ANSWER, NEVER_CONNECTED)
 """Only one of these rules can be open for a cluster at a time, and it inhibits all others of the cluster."""
 STATE_RULES = (LOST, NO_ANSWER, NEVER_CONNECTED, SUSPENDED, SESSION_REPLACED)
-OWN_RULES = (*STATE_RULES, *APPLICATION_RULES)
-"""The rules that concern a single cluster. Others concern the servers, and therefore all paths of the same ensemble."""
 # When zkdash starts or stops watching a cluster, the cluster isn't lost.
 _OWN_DOING = (Cause.STARTING, Cause.STOPPED)
 _OF_NOTICES = {Cause.NEVER_CONNECTED: NEVER_CONNECTED, Cause.NO_ANSWER: NO_ANSWER, Cause.AUTH_FAILED: LOST}
-_SINCE = re.compile(r", since (\d{4}-\S+Z)\.")
 _MOST_CHANGES = 100
 _SHORTEST_PROBLEM_MS = 60_000
 _SHORTEST_LOSS_MS = 2_000
@@ -108,9 +105,24 @@ class Incident:
     @property
     def began_at(self) -> int:
         """The time (UTC ms) when the condition began. If the rule has a delay, the incident opened later."""
-        since = _SINCE.search(self.reason)
-        began_at = round(datetime.fromisoformat(since[1]).timestamp() * 1000) if since else self.opened_at
-        return min(began_at, self.opened_at)
+        if self.reason_phrases:
+            since = Sentence.from_json(self.reason_phrases).since
+        else:
+            since = released_texts.find_since(self.reason)
+        return self.opened_at if since is None else min(since, self.opened_at)
+
+    def split_reason(self) -> tuple[str, str]:
+        """Return what was seen, and what the rule says to check; that's "" if it says nothing."""
+        if not self.reason_phrases:
+            return released_texts.split_advice(self.reason)
+        sentence = Sentence.from_json(self.reason_phrases)
+        ending = "".join(phrase.text for phrase in sentence.phrases if phrase.is_advice)
+        return self.reason.removesuffix(ending), f"{sentence.advice}." if sentence.advice else ""
+
+
+def is_about_one_cluster(rule: str) -> bool:
+    """Return whether a rule concerns a single cluster. Others concern the servers, and so all paths of an ensemble."""
+    return rule in STATE_RULES or is_about_data(rule)
 
 
 MOST_NAMED = 3
@@ -139,7 +151,7 @@ class ClusterNames:
 
     def of(self, incident: Incident) -> Sequence[str]:
         """Return the clusters that an incident affects. A problem with servers affects all paths to them."""
-        own = incident.rule in OWN_RULES and not incident.all_paths
+        own = is_about_one_cluster(incident.rule) and not incident.all_paths
         return (incident.cluster,) if own else self.together(incident.cluster)
 
     def where(self, incident: Incident) -> str:

@@ -233,3 +233,10 @@ def _with_short_times(text: str, now: int) -> str:
 
 def _url(context: Context, path: str) -> str | None:
     return f"{context.public_url.rstrip('/')}{path}" if context.public_url else None
+
+
+def payload_of_weekly(route: str, now: int, *, title: str, text: str, url: str | None) -> str:
+    """Return the body of the weekly message. For receivers, it's a test: it opens no incident."""
+    data: dict[str, object] = {"kind": "test", "route": route, "title": title, "doubt": None}
+    data |= {"text": text, "url": url, "incidents": []}
+    return json.dumps({"type": "test", "timestamp": iso(now), "data": data})

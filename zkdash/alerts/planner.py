@@ -14,8 +14,9 @@ from zkdash.alerts.deliveries import LIVE, DeliveryKind, Notification, Notificat
 from zkdash.alerts.incidents import LOST, NEVER_CONNECTED, NO_ANSWER, SESSION_REPLACED, ClusterNames, Incident, Key
 from zkdash.alerts.notifiers import can_acknowledge, keeps_incidents
 from zkdash.alerts.silences import HELD, INHIBITED, OFF_HOURS, MuteReason, PlanningContext, mute
+from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.config.alerts import AlertConfig
-from zkdash.config.rules import APPLICATION_RULES
+from zkdash.rules.catalog import is_about_data
 from zkdash.zookeeper.states import Severity
 
 FIRST_MS = 1_000
@@ -219,7 +220,7 @@ def _judge(
     step = _Step(notification, incident, silence_id=reason.silence_id if reason and incident.is_open else None)
     is_waiting = notification.state is NotificationState.WAITING
     # One dead broker is one message, although its rules fire minutes apart.
-    is_known = incident.rule in APPLICATION_RULES and any(follows(incident, each, context.names) for each in notified)
+    is_known = is_about_data(incident.rule) and any(follows(incident, each, context.names) for each in notified)
     if is_known and is_waiting and incident.is_open and not reason and not notification.escalation:
         reason = MuteReason(INHIBITED, "a worse problem with the same cause is open", context.now + _FOLLOWS_MS)
     if is_waiting and not incident.is_open and (reason or notification.muted):
@@ -237,6 +238,16 @@ def _judge(
     resolved_at = incident.resolved_at or 0
     due = round(route.group_interval_s * 1000) + (resolved_at if resolved_at <= context.now + _CLOCK_MS else 0)
     return replace(step, kind=DeliveryKind.RESOLVED, due=due, related=notification.group_id)
+
+
+def _as_late(incident: Incident) -> Incident:
+    """Return a resolved incident that says why nobody has heard of it, also after names have been left out."""
+    note = ". zkdash couldn't notify you earlier"
+    phrases = incident.resolved_why_phrases
+    if phrases:
+        sentence = Sentence.from_json(phrases)
+        phrases = replace(sentence, phrases=to_phrases(sentence.phrases, note)).to_json()
+    return replace(incident, resolved_why=incident.resolved_why + note, resolved_why_phrases=phrases)
 
 
 def _skipped(step: _Step, why: str) -> _Step:
@@ -266,8 +277,7 @@ def _judge_waiting(step: _Step, route: AlertConfig, context: PlanningContext) ->
         if incident.resolved_at <= (context.recovered_at or 0) + SETTLE_MS:
             return _skipped(step, "it resolved while zkdash itself had a problem")
         if not keeps_incidents(route):  # they would ignore the end of an incident that they don't know
-            why = f"{incident.resolved_why}. zkdash couldn't notify you earlier"
-            return replace(step, incident=replace(incident, resolved_why=why), kind=DeliveryKind.RESOLVED, due=now)
+            return replace(step, incident=_as_late(incident), kind=DeliveryKind.RESOLVED, due=now)
     if notification.since + for_ms > now:
         return step.wait(notification.since + for_ms, "it hasn't lasted long enough yet")
     kind = DeliveryKind.FIRING if incident.flapping_since is None else DeliveryKind.FLAPPING

@@ -10,15 +10,19 @@ import json
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from urllib.parse import quote
 
 from zkdash.alerts.causes import acknowledged_with, is_covered
 from zkdash.alerts.deliveries import (
+    WEEKLY_PREFIX,
     Delivery,
     DeliveryKind,
     DeliveryState,
     Notification,
     NotificationState,
     new_delivery,
+    new_id,
 )
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterNames, Condition, Incident, Tracker
 from zkdash.alerts.message import payload_of_test
@@ -275,6 +279,18 @@ def delivery_of_test(route: str, by: str, now: int, public_url: str, number: int
     return new_delivery(number, DeliveryKind.TEST, route, payload_of_test(route, by, now, public_url), now)
 
 
+async def add_weekly(connection: Connection, route: str, payload: str, now: int) -> Delivery | None:
+    """Create this week's message for a route. Returns None if it exists already."""
+    week = f"{datetime.fromtimestamp(now / 1000, UTC):%G-%V}"
+    delivery_id = f"{WEEKLY_PREFIX}{week}-{quote(route)}"
+    if await delivery_rows.by_id(connection, [delivery_id]):
+        return None
+    number = 1 + await delivery_rows.last_number(connection)
+    made = new_delivery(number, DeliveryKind.TEST, route, payload, now, delivery_id)
+    await delivery_rows.add(connection, [made.row], [])
+    return made
+
+
 async def resend(
     connection: Connection, delivery_id: str, routes: Collection[str], now: int
 ) -> tuple[Delivery, Delivery]:
@@ -287,7 +303,8 @@ async def resend(
         raise LookupError(f"the route {before.route} no longer exists")
     if before.state is DeliveryState.SENT:
         number = 1 + await delivery_rows.last_number(connection)
-        again = new_delivery(number, before.kind, before.route, before.payload, now)
+        prefix = WEEKLY_PREFIX if before.is_weekly else ""
+        again = new_delivery(number, before.kind, before.route, before.payload, now, prefix + new_id())
         queued = replace(again, incident_id=before.incident_id, event_id=before.event_id, cluster=before.cluster)
         contents = [{**row, "delivery_id": queued.id} for row in await delivery_rows.contents_of(connection, before.id)]
         await delivery_rows.add(connection, [queued.row], contents)

@@ -7,9 +7,10 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryState, Notification
-from zkdash.alerts.incidents import OWN_RULES, ClusterNames, Incident
+from zkdash.alerts.incidents import ClusterNames, Incident, is_about_one_cluster
 from zkdash.alerts.silences import Silence, silence_of
 from zkdash.common.clock import now_ms
+from zkdash.rules.catalog import incident_types
 from zkdash.store import Store
 from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
@@ -89,7 +90,7 @@ class AlertQueries:
             wanted,
             limit,
             together=self.names.together,
-            own_rules=OWN_RULES,
+            own_rules=[rule for rule in incident_types() if is_about_one_cluster(rule)],
             open_first=open_first,
         )
         return [_as_wanted(of_row(Incident, row), wanted, self.names) for row in rows]

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from zkdash.alerts.incidents import Incident
 from zkdash.common.sentences import Sentence
-from zkdash.config.rules import APPLICATION_RULES
+from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import EventKind
 
@@ -35,7 +35,7 @@ class Redactor:
         for event in events:
             if self.may_send_names(self.together(event.cluster)):
                 history.append(event)
-            elif event.rule in APPLICATION_RULES and not self.may_send_names([event.cluster]):
+            elif is_about_data(event.rule) and not self.may_send_names([event.cluster]):
                 history.append(replace(event, subject=event.subject.partition(" ")[0]))
             elif event.kind is not EventKind.APPLICATION:
                 history.append(event)

@@ -10,9 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any
-
-import asab
+from typing import Protocol
 
 from zkdash.alerts import processing
 from zkdash.alerts import silences as alerts_silences
@@ -20,22 +18,29 @@ from zkdash.alerts.current import NOTHING, ClusterAlerts, alerts_by_cluster, exp
 from zkdash.alerts.deliveries import Delivery, DeliveryState
 from zkdash.alerts.dispatcher import Dispatcher
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, ClusterNames, Incident
+from zkdash.alerts.message import payload_of_weekly
 from zkdash.alerts.planner import NEVER
 from zkdash.alerts.processing import AlertSettings, context_of
 from zkdash.alerts.queries import AlertQueries
 from zkdash.alerts.redaction import Redactor
 from zkdash.alerts.sender import Refresher, Sender
 from zkdash.alerts.silences import AlertHold, Silence, SilenceDraft, checked, silence_of
+from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HOLD_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
 from zkdash.common import StartError
+from zkdash.common.bus import HOUSEKEEPING, Bus
 from zkdash.common.clock import now_ms
 from zkdash.common.log import NOTICE, get_logger
+from zkdash.common.services import Service
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tasks import Later, later
+from zkdash.config import Config
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.failures import quorum_loss
 from zkdash.ensemble.notifications import may_send_names
-from zkdash.ensemble.rules import PendingRule
+from zkdash.ensemble.offline import OwnProblem
+from zkdash.ensemble.service import EnsembleService
+from zkdash.rules.firing import PendingRule
 from zkdash.store import Store, prune
 from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
@@ -46,21 +51,30 @@ from zkdash.store.schema import Connection
 from zkdash.store.workers import Worker
 from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
+from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.zookeeper.container import NO_ANSWER_S
+from zkdash.zookeeper.facts import Clusters
 from zkdash.zookeeper.states import Cause, EventKind, Severity, State
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 L = get_logger(__name__)
-PAUSED = "zkdash is overloaded, or was stopped"
-"""How the reason for holding back alerts begins if the process itself was paused; see ensemble/offline.py."""
 _APART_S = 0.2
 """Changes come in bursts; this delay lets one read cover a whole burst."""
 
 
-class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab has no types
-    """Connects the steps from event to message.
+class Replicas(Protocol):
+    """What alerts must know about the other replicas."""
 
-    Publishes "Incident.changed!" and "Delivery.changed!" with each new or changed one, and "Silence.changed!".
-    "Alerts.changed!" comes after them, with the clusters whose `current` alerts have changed.
+    @property
+    def differed_lately(self) -> bool: ...
+
+    def counts_as_lost(self, cluster: str, at: int, /) -> bool: ...
+
+    def describe_disagreement(self, cluster: str, /) -> str: ...
+
+
+class AlertService(AlertQueries, Service):
+    """Connects the steps from event to message.
 
     Notifications are written in the transaction of the event that causes them, so none can be lost. Every coroutine
     raises StoreUnavailable; actions on something that doesn't exist raise LookupError.
@@ -70,17 +84,25 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
 
     def __init__(
         self,
-        app: Any,
+        bus: Bus,
         store: Store,
         events: EventService,
         routes: tuple[AlertConfig, ...],
         *,
+        config: Callable[[], Config],
+        clusters: Clusters,
+        ensemble: EnsembleService,
+        replicas: Replicas,
         may_send: Callable[[], bool],
         now: Callable[[], int] = now_ms,
         later: Later = later,
         chance: Callable[[], float] = random.random,
     ) -> None:
-        super().__init__(app, "zkdash.AlertService")
+        self._bus = bus
+        self._config = config
+        self._clusters = clusters
+        self._ensemble = ensemble
+        self._replicas = replicas
         self._store = store
         self._now = now
         self._counts: Counter[str] = Counter()
@@ -89,7 +111,7 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         """The incidents changed by the last event transaction, until they are published."""
         self._due_at = math.inf
         """When something may be due because of that transaction (UTC ms)."""
-        self._pending: dict[tuple[str, str], tuple[PendingRule, ...]] = {}
+        self._pending: dict[tuple[str, object], tuple[PendingRule, ...]] = {}
         self._refresher = Refresher(store, may_send=may_send, now=now, later=later)
         self._sender = Sender(store, changed=self._on_attempted, may_send=may_send, now=now, later=later, chance=chance)
         self._dispatcher = Dispatcher(
@@ -105,10 +127,9 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         self._reader = Worker("read the open incidents", self._read_current, later, _APART_S)
         self.reload(routes)
         events.consequences.append(self._consequence)
-        app.PubSub.subscribe("Event.recorded!", self._on_recorded)
-        app.PubSub.subscribe("Application.housekeeping!", self._on_housekeeping)
-        app.PubSub.subscribe("Clusters.changed!", self._recheck)
-        app.PubSub.subscribe("Replicas.changed!", self._recheck)
+        self._bus.subscribe(EVENT_RECORDED, self._on_recorded)
+        self._bus.subscribe(HOUSEKEEPING, self._on_housekeeping)
+        self._bus.subscribe(CLUSTERS_CHANGED, self.recheck)
 
     async def start(self, *, sends: bool = True) -> None:
         """Start reading open incidents and, with `sends`, start sending. Raises StartError."""
@@ -139,8 +160,8 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         self._dispatcher.wake(everything=True)
         self._sender.wake()
         self._on_incidents(incidents)
-        self.App.PubSub.publish("Delivery.changed!", None)
-        self.App.PubSub.publish("Silence.changed!")
+        self._bus.publish(DELIVERY_CHANGED, None)
+        self._bus.publish(SILENCE_CHANGED)
 
     async def stop_sending(self) -> None:
         """Stop within a second. Deliveries that weren't accepted stay pending."""
@@ -158,16 +179,16 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
 
         Pending deliveries of removed routes are dropped, and new routes are notified of open incidents.
         """
-        config = self.App.config
+        config = self._config()
         names = ClusterNames(
             self._label,
-            lambda cluster: self.App.clusters.together(cluster),
+            self._clusters.together,
             self._is_connected,
             self._is_alone,
-            lambda cluster, at: self.App.replicas.counts_as_lost(cluster, at),
-            self._divided,
+            self._replicas.counts_as_lost,
+            self._replicas.describe_disagreement,
             self._help_for,
-            lambda cluster: quorum_loss(self.App.ensemble.latest(cluster)),
+            lambda cluster: quorum_loss(self._ensemble.latest(cluster)),
         )
         self._dispatcher.configure(
             replace(
@@ -178,7 +199,7 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
                 public_url=config.web.public_url,
                 names=names,
                 redactor=Redactor(partial(may_send_names, config.access), names.together),
-                replicas_differ=lambda: self.App.replicas.differed_lately,
+                replicas_differ=lambda: self._replicas.differed_lately,
             )
         )
         self._sender.reload(routes)
@@ -188,7 +209,7 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         """Recheck everything that is scheduled, after the clock was set."""
         self._sender.clock_was_set()
         self._refresher.worker.wake()
-        self._recheck()
+        self.recheck()
 
     def watch_only(self, clusters: Iterable[str]) -> None:
         """Close the incidents of clusters that are no longer watched: nobody will see them recover."""
@@ -269,6 +290,18 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         self._on_created(made)
         return made
 
+    async def send_weekly(self, route: str, at: int, *, title: str, text: str, path: str) -> None:
+        """Queue a message about all clusters, unless the route has got one in the calendar week of `at` (UTC ms).
+
+        `path` is the page that it links to.
+        """
+        public_url = self.settings.public_url
+        url = f"{public_url.rstrip('/')}{path}" if public_url else None
+        payload = payload_of_weekly(route, at, title=title, text=text, url=url)
+        made = await self._store.write(processing.add_weekly, route, payload, at)
+        if made is not None:
+            self._on_created(made)
+
     async def resend(self, delivery_id: str, by: str) -> Delivery:
         """Retry a pending or failed delivery now, or send an accepted one again with a new id.
 
@@ -282,20 +315,21 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         self._on_created(queued)
         return queued
 
-    def hold(self, reason: str | None) -> None:
+    def hold(self, problem: OwnProblem | None) -> None:
         """Hold back all alerts for at most 5 minutes, because zkdash may have a problem. None ends the hold."""
         before = self.settings.hold
-        hold = None if reason is None else AlertHold(reason, self._now() if before is None else before.since)
+        since = self._now() if before is None else before.since
+        hold = None if problem is None else AlertHold(problem.reason, since, is_pause=problem.is_pause)
         recovered_at = self.settings.recovered_at
         if before is not None and hold is None:
             # After a pause, zkdash has watched again since the hold began.
-            recovered_at = before.since if before.reason.startswith(PAUSED) else self._now()
+            recovered_at = before.since if before.is_pause else self._now()
         self._dispatcher.configure(replace(self.settings, hold=hold, recovered_at=recovered_at))
-        self.App.PubSub.publish("Alerts.held!")
+        self._bus.publish(HOLD_CHANGED)
 
-    def expect(self, cluster: str, kind: str, pending: tuple[PendingRule, ...]) -> None:
-        """Remember which rules of this kind will fire if nothing changes, to show who will be notified."""
-        self._pending[cluster, kind] = pending
+    def expect(self, cluster: str, tracker: object, pending: tuple[PendingRule, ...]) -> None:
+        """Remember which of a tracker's rules will fire if nothing changes, to show who will be notified."""
+        self._pending[cluster, tracker] = pending
         self._reader.wake()
 
     # Consequences of events
@@ -318,7 +352,7 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
 
     def _on_incidents(self, incidents: list[Incident]) -> None:
         for incident in incidents:
-            self.App.PubSub.publish("Incident.changed!", incident)
+            self._bus.publish(INCIDENT_CHANGED, incident)
         self._sender.wake()  # an escalation may no longer hold
         self._reader.wake()
 
@@ -340,7 +374,7 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         self._on_delivery(delivery)
 
     def _on_delivery(self, delivery: Delivery) -> None:
-        self.App.PubSub.publish("Delivery.changed!", delivery)
+        self._bus.publish(DELIVERY_CHANGED, delivery)
         self._reader.wake()
 
     async def _acknowledged(
@@ -352,10 +386,10 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         return changed[0]
 
     def _silences_changed(self) -> None:
-        self._recheck()
-        self.App.PubSub.publish("Silence.changed!")
+        self.recheck()
+        self._bus.publish(SILENCE_CHANGED)
 
-    def _recheck(self, _message: str = "") -> None:
+    def recheck(self, _message: str = "") -> None:
         """Check everything again that is scheduled or shown.
 
         After a change of the clusters or replicas, it may only now be known which clusters share an ensemble, or that
@@ -375,12 +409,10 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         expected = expected_notifications(settings, incidents, sent, coming, context) if incidents else {}
         worsens = worsening(coming, incidents, settings.names)
         before = self._current
-        self._current = alerts_by_cluster(
-            self.App.clusters.names(), incidents, sent, progress, expected, context, worsens
-        )
+        self._current = alerts_by_cluster(self._clusters.names(), incidents, sent, progress, expected, context, worsens)
         names = before.keys() | self._current.keys()
         if changed := frozenset(name for name in names if before.get(name, NOTHING) != self.current(name)):
-            self.App.PubSub.publish("Alerts.changed!", changed)
+            self._bus.publish(ALERTS_CHANGED, changed)
         edges = [
             at for each in context.silences for at in (each.until(now), each.starts_at) if at is not None and at > now
         ]
@@ -389,7 +421,7 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
     def _coming(self) -> list[Incident]:
         """Return the incidents that will open if nothing changes, with negative ids."""
         coming: list[tuple[str, PendingRule, int]] = []
-        for cluster in self.App.clusters:
+        for cluster in self._clusters:
             status = cluster.status
             if status.state is State.SUSPENDED:
                 after_s = min(status.session_timeout_s, NO_ANSWER_S if self.settings.alerting.no_answer else math.inf)
@@ -408,8 +440,8 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
 
     def _config_of(self, cluster: str) -> ClusterConfig | None:
         # Alerts start before the clusters are watched.
-        configured = {config.name: config for config in self.App.config.clusters}
-        container = self.App.clusters.get(cluster)
+        configured = {config.name: config for config in self._config().clusters}
+        container = self._clusters.get(cluster)
         return container.config if container is not None else configured.get(cluster)
 
     def _label(self, cluster: str) -> str:
@@ -422,20 +454,16 @@ class AlertService(AlertQueries, asab.Service):  # type: ignore[misc]  # asab ha
         return [f"{name}: {text}" for name, text in lines.items() if text]
 
     def _is_connected(self, cluster: str) -> bool:
-        container = self.App.clusters.get(cluster)
+        container = self._clusters.get(cluster)
         return container is not None and container.is_connected()
 
     def _is_alone(self, cluster: str) -> bool:
-        view = self.App.ensemble.latest(cluster)
+        view = self._ensemble.latest(cluster)
         return view is not None and len(view.servers) == 1 and view.verdict.servers <= 1
-
-    def _divided(self, cluster: str) -> str:
-        zones = self.App.replicas.zones_of(cluster)
-        return str(zones) if zones.differ else ""
 
     async def _on_housekeeping(self, message: str) -> None:
         """Delete old deliveries, incidents, silences and conditions."""
-        keep, now = self.App.config.store, self._now()
+        keep, now = self._config().store, self._now()
         await prune(self._store, now - keep.keep_deliveries_days * DAY_MS, delivery_rows.prune)
         events_before = now - keep.keep_events_days * DAY_MS
         await prune(self._store, events_before, incident_rows.prune_incidents, silence_rows.prune)

@@ -35,6 +35,7 @@ class AlertHold:
 
     reason: str
     since: int
+    is_pause: bool = False
 
 
 @dataclass(frozen=True, slots=True)

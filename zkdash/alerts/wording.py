@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from zkdash.alerts import incidents
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterNames, Incident
 from zkdash.common.clock import iso
-from zkdash.common.files import read_table
 from zkdash.common.words import capitalised
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.ensemble.failures import QuorumLoss
+from zkdash.rules.catalog import incident_types
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, explain
 
@@ -27,31 +26,29 @@ class Wording:
     look_at: str
 
 
-_TABLES = read_table(__file__, "wording.toml")
-PHRASES: Mapping[str, tuple[str, str]] = _TABLES["phrases"]
-"""What to say when a rule fires, and when it resolves, after the cluster's name. {server} is the affected server."""
-_OF_RULE = {rule: Wording(**texts) for rule, texts in _TABLES["states"].items()}
 COMES_AND_GOES = "It comes and goes, and isn't there at the moment. Last time: "
 """Precedes the reason of a flapping incident while its condition isn't true."""
 _ITS_PAGE = "The cluster's page, with its servers and their metrics."
-_LOOK_AT = " Look at "
 
 
 def wording(incident: Incident) -> Wording:
-    of_rule = _OF_RULE.get(incident.rule)
-    if of_rule is not None:
-        return of_rule
+    declared = incident_types().get(incident.rule)
     affected = f"Clients of {incident.subject}." if incident.subject else "Clients of the cluster."
-    if incident.rule in PHRASES:
-        wrong, over = (words.format(server=incident.subject or "a server") for words in PHRASES[incident.rule])
-    elif incident.rule == ZNODE_RULE:
-        name, _, path = incident.subject.partition(" ")
-        fires = f"has the rule {name} firing{f' for {path}' if path else ''}"
-        wrong, over = fires, f"no longer {fires}"
-    else:
+    look_at = capitalised(incident.split_reason()[1]) or _ITS_PAGE
+    if declared is None:
         where = f" of {incident.subject}" if incident.subject else ""
-        wrong, over = f"has {incident.rule}{where}", f"has no {incident.rule}{where} any more"
-    return Wording(wrong, over, affected, _next(incident.reason) or _ITS_PAGE)
+        return Wording(f"has {incident.rule}{where}", f"has no {incident.rule}{where} any more", affected, look_at)
+
+    subject, place = incident.subject or "a server", ""
+    if incident.rule == ZNODE_RULE:
+        subject, _, path = incident.subject.partition(" ")
+        place = f" for {path}" if path else ""
+    return Wording(
+        wrong=declared.firing.format(subject=subject) + place,
+        over=declared.resolved.format(subject=subject) + place,
+        affected=declared.affected or affected,
+        look_at=declared.advice or look_at,
+    )
 
 
 def known_loss(incident: Incident, names: ClusterNames) -> QuorumLoss | None:
@@ -75,29 +72,29 @@ def advice(incident: Incident, names: ClusterNames) -> str:
     return wording(incident).look_at
 
 
-def _next(reason: str) -> str:
-    """Return the rule's advice on what to look at next, as a sentence; empty if there is none."""
-    return capitalised(reason.rpartition(_LOOK_AT)[2]) if _LOOK_AT in reason else ""
-
-
 def headline(incident: Incident, names: ClusterNames, *, back: bool = False) -> str:
     """Describe an incident in one line. `back`: it has resolved, but the problem has already come back."""
-    where = names.where(incident)
+    colon = "" if incident.flapping_since is None else ":"
+    return f"{names.where(incident)}{colon} {_describe(incident, names, back=back)}"
+
+
+def _describe(incident: Incident, names: ClusterNames, *, back: bool = False) -> str:
+    """Return the part of a headline that follows the cluster's name."""
     phrases = wording(incident)
     if incident.rule == "no-leader" and names.alone(incident.cluster):
         phrases = replace(phrases, wrong="isn't serving", over="is serving again")
     if incident.flapping_since is not None:
-        return f"{where}: {incident.rule} is flapping"
+        return f"{incident.rule} is flapping"
     if back and not incident.is_open:
-        return f"{where} {phrases.wrong} again, after a recovery"
-    return f"{where} {phrases.wrong if incident.is_open else phrases.over}"
+        return f"{phrases.wrong} again, after a recovery"
+    return phrases.wrong if incident.is_open else phrases.over
 
 
 def seen(incident: Incident) -> str:
     """Describe the observation behind an incident."""
     past = COMES_AND_GOES if incident.is_open and not incident.firing else ""
     if incident.cause is Cause.FIRING:
-        return past + (incident.reason.rpartition(_LOOK_AT)[0] or incident.reason)
+        return past + incident.split_reason()[0]
     return past + explain(incident.cause, incident.reason)
 
 
@@ -144,5 +141,6 @@ def lines(
 
 def _shortly(incident: Incident, first: Incident, names: ClusterNames) -> str:
     """Describe a further incident of a group, without repeating the cluster's name."""
-    line = headline(incident, names)
-    return line.removeprefix(names.where(incident)).strip(" :") if incident.cluster == first.cluster else line
+    if incident.cluster != first.cluster:
+        return headline(incident, names)
+    return _describe(incident, names)

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
@@ -20,6 +20,7 @@ from zkdash.znodes.walk import DENIED
 from zkdash.zookeeper import ClusterUnavailable, paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 from zkdash.zookeeper.container import watch
+from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.watches import ChangeKind, Subscription, ZnodeChange
 
 if TYPE_CHECKING:
@@ -154,7 +155,8 @@ class Follower:
 
     def __init__(
         self,
-        app: Any,
+        clusters: ClusterService,
+        reads: Callable[[ClusterContainer], BulkReads],
         cluster: str,
         application: Callable[[], Application | None],
         read: Callable[[Snapshot], Awaitable[None]],
@@ -162,7 +164,8 @@ class Follower:
         self.viewers = 0
         self.current = False
         """Whether the data is current: the server would have reported a change since the last read."""
-        self._app = app
+        self._clusters = clusters
+        self._reads = reads
         self._cluster = cluster
         self._application = application
         self._read = read
@@ -182,7 +185,7 @@ class Follower:
 
     async def _work(self) -> None:
         while True:
-            container, application = self._app.clusters.get(self._cluster), self._application()
+            container, application = self._clusters.get(self._cluster), self._application()
             if container is not None and application is not None:
                 try:
                     await self._follow(container, application)
@@ -197,7 +200,7 @@ class Follower:
         subscriptions = [watch(container, path, recursive=True) for path in watched]
         listening = [asyncio.create_task(self._listen(subscription)) for subscription in subscriptions]
         try:
-            while self._app.clusters.get(self._cluster) is container and self._application() == application:
+            while self._clusters.get(self._cluster) is container and self._application() == application:
                 await self._changed.sleep(POLL_S)
                 changes, self._changes = self._changes, []
                 if not changes:
@@ -208,7 +211,7 @@ class Follower:
                     reader.forget(change)
                 began = time.monotonic()
                 try:
-                    await self._read(await reader.read(self._app.apps.reads(container)))
+                    await self._read(await reader.read(self._reads(container)))
                     self._ready.set()
                     self.current = not self._changes and not any(subscription.shallow for subscription in subscriptions)
                 except ClusterUnavailable:

@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from zkdash.apps.application import (
     Application,
@@ -20,14 +20,21 @@ from zkdash.apps.application import (
 )
 from zkdash.apps.model import Snapshot, reading_of
 from zkdash.apps.reading import ApplicationReader, Follower
+from zkdash.apps.topics import APPLICATIONS_CHANGED
+from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
-from zkdash.common.tasks import Service, Work
+from zkdash.common.services import Service
+from zkdash.common.tasks import Work
+from zkdash.config import Config
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 from zkdash.zookeeper.container import watch
+from zkdash.zookeeper.facts import ClusterFacts
+from zkdash.zookeeper.service import ClusterService
+from zkdash.zookeeper.topics import STATE_CHANGES
 from zkdash.zookeeper.watches import Subscription
 
 if TYPE_CHECKING:
@@ -50,8 +57,6 @@ AT_ONCE = 4
 """The maximum number of clusters that are read at the same time."""
 IN_A_THREAD = 1000
 """Applications with more znodes than this are parsed outside the event loop."""
-STATES = ("CONNECTED", "SUSPENDED", "LOST")
-CHANGED = "Applications.changed!"
 
 
 @dataclass(slots=True)
@@ -82,17 +87,20 @@ class ApplicationService(Service):
     """Finds and reads applications every minute, or as configured, and soon after a member has left or joined. Followed
     ones are read after each change.
 
-    After each change it publishes "Applications.changed!" with the cluster's name.
+    After each change it publishes APPLICATIONS_CHANGED with the cluster's name.
     """
 
-    def __init__(self, app: Any) -> None:
-        self.App = app
+    def __init__(self, bus: Bus, config: Callable[[], Config], clusters: ClusterService) -> None:
+        self._bus = bus
+        self._config = config
+        self._clusters = clusters
         self._known: dict[str, _Cluster] = {}
         self._followers: dict[tuple[str, str, str], Follower] = {}
         self._reading: dict[str, asyncio.Task[None]] = {}
 
-    def heard(self) -> Iterable[tuple[str, Callable[..., object]]]:
-        return ((f"ZooKeeperContainer.state/{state}!", self._on_state) for state in STATES)
+    def subscribers(self) -> Iterable[Subscriber]:
+        for topic in STATE_CHANGES:
+            yield self._bus.on(topic, self._on_state)
 
     def background(self) -> Iterable[Work]:
         return (self._work,)
@@ -108,12 +116,12 @@ class ApplicationService(Service):
 
     def latest(self, cluster: str) -> ClusterApplications:
         """Return the last known applications of a cluster, without sending any requests."""
-        container = self.App.clusters.get(cluster)
+        container = self._clusters.get(cluster)
         return ClusterApplications() if container is None else self._of(container).known
 
     async def look(self, cluster: str, max_age_s: float = 0.0) -> ClusterApplications:
         """Find and read a cluster's applications, or return data up to `max_age_s` old. `trouble` has any error."""
-        container = self.App.clusters.get(cluster)
+        container = self._clusters.get(cluster)
         if container is None:
             return ClusterApplications()
         state = self._of(container)
@@ -133,10 +141,10 @@ class ApplicationService(Service):
             state = self._known[container.name] = _Cluster(container.config, time.monotonic() + FIRST_S)
         return state
 
-    def _on_state(self, _message: str, container: ClusterContainer) -> None:
+    def _on_state(self, _message: str, cluster: ClusterFacts) -> None:
         """Mark the data as outdated when a cluster disconnects, and read it again after it reconnects."""
-        state = self._known.get(container.name)
-        if state is None or self.App.clusters.get(container.name) is not container:
+        state, container = self._known.get(cluster.name), self._clusters.get(cluster.name)
+        if state is None or container is None or container is not cluster:
             return  # not read yet, or being removed by a reload
         if container.is_connected():
             state.due, state.looked = time.monotonic() + FIRST_S, LONG_AGO
@@ -147,7 +155,7 @@ class ApplicationService(Service):
         """Replace the data of a cluster, and publish a message if it has changed."""
         before, state.known = state.known, known if container.is_connected() else known.outdated()
         if shown(state.known) != shown(before):
-            self.App.PubSub.publish(CHANGED, container.name)
+            self._bus.publish(APPLICATIONS_CHANGED, container.name)
 
     # Reading
 
@@ -157,16 +165,14 @@ class ApplicationService(Service):
         await asyncio.to_thread(application_types)
         while True:
             await asyncio.sleep(STEP_S)
-            for container in self.App.clusters:
+            for container in self._clusters:
                 state, now = self._of(container), time.monotonic()
                 if any([subscription.take() for subscription in state.members.values()]):
                     state.due = min(state.due, now + SETTLE_S)
                 every_s, name = container.config.applications_every_s, container.name
                 if every_s and container.is_connected() and state.due <= now and name not in self._reading:
                     self._reading[name] = asyncio.create_task(self._read(name, state, every_s, turns))
-            self._known = {
-                name: known for name, known in self._known.items() if self.App.clusters.get(name) is not None
-            }
+            self._known = {name: known for name, known in self._known.items() if self._clusters.get(name) is not None}
 
     async def _read(self, name: str, state: _Cluster, every_s: float, turns: asyncio.Semaphore) -> None:
         """Read a cluster's applications, and decide when to read them again."""
@@ -187,7 +193,7 @@ class ApplicationService(Service):
 
     def reads(self, container: ClusterContainer) -> BulkReads:
         """Return an object that reads all of a cluster's znodes, with secrets masked."""
-        return ClusterReader(container, EVERYTHING, self.App.config.masking).bulk(beside_crawls=True)
+        return ClusterReader(container, EVERYTHING, self._config().masking).bulk(beside_crawls=True)
 
     async def _refresh(self, container: ClusterContainer, state: _Cluster) -> None:
         """Look for the cluster's applications, and read those that no follower keeps current."""
@@ -240,7 +246,11 @@ class ApplicationService(Service):
         follower = self._followers.get(key)
         if follower is None:
             follower = self._followers[key] = Follower(
-                self.App, cluster, lambda: self._application(key), lambda snapshot: self._take(key, snapshot)
+                self._clusters,
+                self.reads,
+                cluster,
+                lambda: self._application(key),
+                lambda snapshot: self._take(key, snapshot),
             )
         follower.viewers += 1
         try:
@@ -266,7 +276,7 @@ class ApplicationService(Service):
         """Store the data from a follower, and publish a message if it has changed."""
         cluster, before = key[0], self.find(*key)
         status = None if before is None else await understand(before.application, snapshot, before)
-        state, container = self._known.get(cluster), self.App.clusters.get(cluster)
+        state, container = self._known.get(cluster), self._clusters.get(cluster)
         if status is not None and state is not None and container is not None:
             statuses = [status if other.application.key == key[1:] else other for other in state.known.statuses]
             self._keep(container, state, replace(state.known, statuses=worst_first(statuses)))

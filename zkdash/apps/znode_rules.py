@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import re2
 
 from zkdash.apps.application import Application, ApplicationType, Place
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.reading import Follower
-from zkdash.apps.rules import RENAMED, ContentRules, worst_of
+from zkdash.apps.rule_service import RENAMED, ContentRules
+from zkdash.apps.rules import worst_of
+from zkdash.apps.service import ApplicationService
+from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import duration
 from zkdash.common.sentences import Phrase, to_full_text, to_phrases
 from zkdash.common.words import count
 from zkdash.config.rules import ZNODE_RULE, RuleConfig, ZnodeCondition, ZnodeRuleConfig
-from zkdash.ensemble.rule_service import RuleLog
-from zkdash.ensemble.rules import Key, RuleReading, RuleTransition
+from zkdash.rules.engine import RuleEngine, RuleTracker
+from zkdash.rules.firing import Key, RuleTransition, Settings
+from zkdash.rules.rule import RuleReading
+from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.states import Severity
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
@@ -94,15 +100,57 @@ class _Watched:
     snapshot: Snapshot | None = None
 
 
+def to_subject(rule: str, path: str) -> str:
+    """Return the subject of a section's incidents: its name, and the znode unless that must not be named."""
+    return f"{rule} {path}".rstrip()
+
+
+class _ZnodeTracker(RuleTracker[None]):
+    """Keeps track of all `[rule:NAME]` sections, which have their own settings and share one name in events."""
+
+    def __init__(self, engine: RuleEngine, watched: Mapping[tuple[str, str], _Watched]) -> None:
+        super().__init__(engine, rules=())
+        self._watched = watched
+
+    def tracks(self, name: str) -> bool:
+        return name == ZNODE_RULE
+
+    def settings_in(self, cluster: str) -> Settings:
+        def settings_of(key: Key) -> RuleConfig | None:
+            watched = self._watched.get((cluster, key[1].partition(" ")[0]))
+            return None if watched is None else RuleConfig(for_s=watched.rule.for_s)
+
+        return settings_of
+
+    def record_change(self, cluster: str, change: RuleTransition, now: int) -> None:
+        phrases = to_phrases(change.reason)
+        if RENAMED not in phrases:  # the rule hasn't resolved then, and no znode is named
+            name, _, path = change.subject.partition(" ")
+            instead = f"The rule {name} is firing." if change.firing else f"The rule {name} has resolved."
+            reason = Phrase(to_full_text(phrases), instead, path or self._find_root(cluster, name))
+            change = replace(change, reason=reason)
+        super().record_change(cluster, change, now)
+
+    def _find_root(self, cluster: str, rule: str) -> str:
+        """Return the znode at or below which all are that a rule can match."""
+        watched = self._watched.get((cluster, rule))
+        if watched is None:
+            return "/"
+        names = watched.rule.path.strip("/").split("/")
+        return "/" + "/".join(takewhile(lambda name: not set(name) & set("*?["), names))
+
+
 class ZnodeRules(ContentRules):
     """Watches the znodes of all rules, and logs when rules fire and resolve."""
 
-    def __init__(self, app: Any, log: RuleLog) -> None:
-        super().__init__(app, log)
+    def __init__(self, bus: Bus, clusters: ClusterService, apps: ApplicationService, engine: RuleEngine) -> None:
         self._watched: dict[tuple[str, str], _Watched] = {}
+        self._apps = apps
+        super().__init__(bus, clusters, engine, _ZnodeTracker(engine, self._watched))
+        engine.add(self.tracker)
 
-    def heard(self) -> Iterable[tuple[str, Callable[..., object]]]:
-        return (("Clusters.changed!", self._on_clusters),)
+    def subscribers(self) -> Iterable[Subscriber]:
+        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
 
     async def stop(self) -> None:
         await super().stop()
@@ -113,8 +161,8 @@ class ZnodeRules(ContentRules):
         """Update the watches after the rules or the clusters have changed."""
         wanted = {
             (cluster, rule.name): rule
-            for cluster in self.App.clusters.names()
-            for rule in self.App.config.znode_rules
+            for cluster in self._clusters.names()
+            for rule in self._engine.config().znode_rules
             if any(fnmatchcase(cluster, pattern) for pattern in rule.clusters)
         }
         for key, watched in list(self._watched.items()):
@@ -131,7 +179,7 @@ class ZnodeRules(ContentRules):
             if key in self._watched:
                 self._watched[key].snapshot = snapshot
 
-        follower = Follower(self.App, key[0], lambda: application, keep)
+        follower = Follower(self._clusters, self._apps.reads, key[0], lambda: application, keep)
         self._watched[key] = _Watched(rule, follower)
 
     def _look(self, container: ClusterContainer) -> None:
@@ -156,30 +204,7 @@ class ZnodeRules(ContentRules):
                 of_rule = dict(znode_readings(entry.rule, entry.snapshot, now))
                 if not self._named(cluster):
                     of_rule = {"": worst_of([*of_rule.values()] or [RuleReading(False, saw=gone)])}
-                readings |= {(entry.rule.name, path): reading for path, reading in of_rule.items()}
+                for path, reading in of_rule.items():
+                    readings[ZNODE_RULE, to_subject(entry.rule.name, path)] = reading
         read = {entry.rule.name for entry in watched if entry.snapshot is not None}
-        rules = {entry.rule.name: RuleConfig(for_s=entry.rule.for_s) for entry in watched}
-        self._conclude(cluster, readings, rules, lambda key: gone if key[0] in read else "")
-
-    def _key_of(self, rule: str, subject: str) -> Key | None:
-        name, _, path = subject.partition(" ")
-        return (name, path) if rule == ZNODE_RULE else None
-
-    def _in_log(self, rule: str, subject: str) -> Key:
-        return ZNODE_RULE, f"{rule} {subject}".rstrip()
-
-    def _record_change(self, cluster: str, change: RuleTransition, now: int) -> None:
-        phrases = to_phrases(change.reason)
-        if RENAMED not in phrases:  # the rule hasn't resolved then, and no znode is named
-            word = "is firing" if change.firing else "has resolved"
-            path = change.subject or self._find_root(cluster, change.rule)
-            change = replace(change, reason=Phrase(to_full_text(phrases), f"The rule {change.rule} {word}.", path))
-        super()._record_change(cluster, change, now)
-
-    def _find_root(self, cluster: str, rule: str) -> str:
-        """Return the znode at or below which all are that a rule can match."""
-        watched = self._watched.get((cluster, rule))
-        if watched is None:
-            return "/"
-        names = watched.rule.path.strip("/").split("/")
-        return "/" + "/".join(takewhile(lambda name: not set(name) & set("*?["), names))
+        self._conclude(cluster, readings, lambda key: gone if key[1].partition(" ")[0] in read else "")

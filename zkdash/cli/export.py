@@ -24,8 +24,8 @@ from zkdash.config import Config
 from zkdash.config.alerts import moment
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.masking import MaskingConfig
-from zkdash.recorder.restore import only_counted, past_znodes
-from zkdash.recorder.service import RecordedChanges
+from zkdash.features.recorder.restore import only_counted, past_znodes
+from zkdash.features.recorder.service import RecordedChanges
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 from zkdash.znodes.export import ExportOptions, export, export_known

@@ -8,7 +8,8 @@ import time
 from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
 
-from zkdash.common.tasks import Service, Work
+from zkdash.common.services import Service
+from zkdash.common.tasks import Work
 
 TICK_S = 0.1
 """Periodic tasks start at multiples of this, because waking up once for several of them uses less CPU time."""

@@ -9,6 +9,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from zkdash.common.services import Service
+
 SETTLED_S = 20.0
 """How long after the start the baseline for growth is measured."""
 LOOKED_S = 600.0
@@ -28,7 +30,7 @@ def resident() -> int:
     return 0
 
 
-class GarbageTuner:
+class GarbageTuner(Service):
     """Freezes objects that have survived a collection, so that later ones only cover new objects.
 
     When the number of objects or the memory has grown by a quarter, all objects are collected again. `clock` returns
@@ -43,7 +45,10 @@ class GarbageTuner:
         self._whole = False
         self._thresholds = gc.get_threshold()
 
-    def start(self) -> None:
+    async def start(self) -> None:
+        self.begin()
+
+    def begin(self) -> None:
         """Freeze all existing objects, and let Python collect new ones. The baseline is taken SETTLED_S later."""
         gc.freeze()
         gc.enable()

@@ -58,7 +58,10 @@ def color_only_terminals(handler: logging.StreamHandler[TextIO] | None) -> None:
 class RepeatedWarning:
     """A warning that may occur thousands of times. It's logged immediately, then at most once a minute with a count."""
 
-    def __init__(self, logger: Logger, message: str, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self, logger: Logger, message: str, clock: Callable[[], float] = time.monotonic, *, with_traceback: bool = False
+    ) -> None:
+        self._with_traceback = with_traceback
         self._logger = logger
         self._message = message
         self._clock = clock
@@ -69,5 +72,7 @@ class RepeatedWarning:
         self._times += 1
         now = self._clock()
         if now >= self._next_at:
-            self._logger.warning(self._message, struct_data={**struct_data, "times": self._times})
+            self._logger.warning(
+                self._message, struct_data={**struct_data, "times": self._times}, exc_info=self._with_traceback
+            )
             self._next_at, self._times = now + REPEAT_S, 0

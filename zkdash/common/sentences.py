@@ -8,6 +8,8 @@ from dataclasses import asdict, dataclass, replace
 from typing import TypeAlias
 
 MAX_PHRASE_CHARS = 2_000
+MaySee = Callable[[tuple[str, ...], str], bool]
+"""Returns whether a reader sees all below a path in each of some clusters."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +24,8 @@ class Phrase:
     instead: str = ""
     path: str = ""
     is_shared: bool = False
+    is_advice: bool = False
+    """Whether it says what to check, which some pages and messages show apart from the rest."""
 
     @classmethod
     def about_clients(cls, text: str, instead: str) -> Phrase:
@@ -58,15 +62,22 @@ class Sentence:
     phrases: tuple[Phrase, ...]
     cluster: str
     together: tuple[str, ...] = ()
+    since: int | None = None
+    """When the condition began that it describes (UTC ms)."""
+    advice: str = ""
+    """What to check, such as "the server's log"."""
 
-    def to_text(self, may_see: Callable[[tuple[str, ...], str], bool]) -> str:
-        """Word it for a reader. `may_see` returns whether they see all below a path in each of some clusters."""
-        words = []
+    def to_text(self, may_see: MaySee) -> str:
+        return to_full_text(self.for_reader(may_see).phrases)
+
+    def for_reader(self, may_see: MaySee) -> Sentence:
+        """Return it with only what a reader may see."""
+        phrases = []
         for phrase in self.phrases:
             clusters = (self.cluster, *self.together) if phrase.is_shared else (self.cluster,)
             is_readable = not phrase.path or may_see(clusters, phrase.path)
-            words.append(phrase.text if is_readable else phrase.instead)
-        return "".join(words)
+            phrases.append(Phrase(phrase.text if is_readable else phrase.instead, is_advice=phrase.is_advice))
+        return replace(self, phrases=tuple(phrases), together=())
 
     def to_json(self) -> str:
         """Return it as it's stored."""
@@ -78,4 +89,4 @@ class Sentence:
         """Return a sentence that `to_json` has written."""
         fields = json.loads(stored)
         phrases = tuple(Phrase(**phrase) for phrase in fields["phrases"])
-        return cls(phrases, fields["cluster"], tuple(fields["together"]))
+        return cls(phrases, fields["cluster"], tuple(fields["together"]), fields.get("since"), fields.get("advice", ""))

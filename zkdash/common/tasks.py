@@ -1,4 +1,4 @@
-"""Async helpers: services, wake-ups, minimum intervals, fair use of the event loop, caching, and child processes."""
+"""Async helpers: wake-ups, minimum intervals, fair use of the event loop, caching, and child processes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import os
 import signal
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from functools import partial
 from typing import Any, Generic, TypeAlias, TypeVar
 
@@ -22,8 +22,6 @@ _END_S = 1.0
 Later = Callable[[float, Callable[[], object]], asyncio.TimerHandle]
 """A function that calls `callback` after a number of seconds. Tests replace it to control time."""
 GRACE_S = 0.5
-AGAIN_S = 10.0
-"""How long a service waits before it starts failed background work again."""
 STEP_S = 0.0002
 """The estimated time that a task runs after `TimeSlicedQueue.turn` returns."""
 SLICE_S = 0.005
@@ -61,40 +59,6 @@ async def cancel(*tasks: asyncio.Task[Any], at_most_s: float | None = None) -> N
         task.cancel()
     if tasks:
         await asyncio.wait(tasks, timeout=at_most_s)
-
-
-class Service:
-    """Handles messages on the bus of `App`, and runs background tasks, from start() to stop()."""
-
-    App: Any = None
-    _tasks: Sequence[asyncio.Task[None]] = ()
-
-    def heard(self) -> Iterable[tuple[str, Callable[..., object]]]:
-        """Return the messages to subscribe to, each with its handler."""
-        return ()
-
-    def background(self) -> Iterable[Work]:
-        """Return what to run in the background. It's started again if it fails."""
-        return ()
-
-    async def start(self) -> None:
-        for message, method in self.heard():
-            self.App.PubSub.subscribe(message, method)
-        name = f"zkdash: {type(self).__name__}"
-        self._tasks = [asyncio.create_task(self._keep_running(work), name=name) for work in self.background()]
-
-    async def _keep_running(self, work: Work) -> None:
-        while True:
-            try:
-                return await work()
-            except Exception:
-                L.exception("Background work failed, and starts again.", struct_data={"service": type(self).__name__})
-                await asyncio.sleep(AGAIN_S)
-
-    async def stop(self) -> None:
-        for message, method in self.heard():
-            self.App.PubSub.unsubscribe(message, method)
-        await cancel(*self._tasks)
 
 
 async def rest_after(began: float, times: float, at_least_s: float = 0.0, at_most_s: float = math.inf) -> None:

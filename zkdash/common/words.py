@@ -40,3 +40,8 @@ def listed(names: Iterable[object], most: int | None = None) -> str:
     if most is not None and len(texts) > most:
         texts = [*texts[: most - 1], f"{len(texts) - most + 1:,} more"]
     return f"{', '.join(texts[:-1])} and {texts[-1]}" if len(texts) > 1 else "".join(texts)
+
+
+def first_sentence(text: str) -> str:
+    """Shorten a text to its first sentence, without the full stop."""
+    return text.partition(". ")[0].rstrip(".")

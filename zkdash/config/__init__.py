@@ -14,7 +14,8 @@ from functools import partial
 from pathlib import Path
 
 from zkdash.common.log import RepeatedWarning, get_logger
-from zkdash.common.tasks import Service, Work
+from zkdash.common.services import Service
+from zkdash.common.tasks import Work
 from zkdash.config import values
 from zkdash.config.access import AccessConfig, access_config, users_path
 from zkdash.config.alerts import AlertConfig, AlertingConfig, SilenceConfig, alert_configs, silence_configs

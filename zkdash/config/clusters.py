@@ -140,6 +140,9 @@ def _user_password(text: str) -> tuple[str, str]:
     return user, password
 
 
+_session_timeout = partial(values.seconds, low=1, high=HOUR_S)
+
+
 @dataclass(frozen=True, slots=True)
 class TlsConfig:
     """TLS settings for a cluster's servers."""
@@ -205,9 +208,17 @@ class ClusterConfig:
     and messages about it link to it. {cluster} stands for its name."""
     owner: str = option("owner", "", values.one_line)
     """Who is responsible for the cluster, such as a team or a chat channel. Its page and messages name it."""
-    session_timeout_s: float = option("session_timeout", "10s", partial(values.seconds, low=1, high=HOUR_S))
-    """How long servers may be silent until the cluster counts as lost, 1s to 1h: 500ms, 10s, 2m, or seconds. The
-    servers may grant a different session timeout, which then applies."""
+    session_timeout_s: float = combined(
+        Option(
+            "session_timeout",
+            "10s",
+            _session_timeout,
+            "How long servers may be silent until the cluster counts as lost, 1s to 1h: 500ms, 10s, 2m, or seconds. "
+            "The servers may grant a different session timeout, which then applies.",
+        ),
+        Option("timeout", "10s", _session_timeout, "asab's name for session_timeout."),
+        default=10.0,
+    )
     tls: TlsConfig | None = combined(
         Option("tls", "no", yes_no, "Connect to the servers with TLS: yes or no."), *options_of(TlsConfig), default=None
     )
@@ -404,7 +415,7 @@ def _cluster(reader: SectionReader, *, exists: bool = True) -> ClusterConfig | N
     config = ClusterConfig(
         name, servers, label=reader.own().read("label"), tls=tls if reader.read("tls") else None,
         observer_tls=tls if reader.read("observer_tls") else None, section=reader.section, srv=srv,
-        **reader.fields(ClusterConfig),
+        session_timeout_s=reader.read_either("session_timeout", "timeout"), **reader.fields(ClusterConfig),
     )  # fmt: skip
     if srv and importlib.util.find_spec("dns") is None:
         reader.error("", "SRV records of DNS need another package: pip install 'zkdash[dns]'")
@@ -415,9 +426,9 @@ def _cluster(reader: SectionReader, *, exists: bool = True) -> ClusterConfig | N
         reader.error("admin", f"write one URL with {{host}} in it, or as many as servers ({len(servers)})")
     if config.probe_full_every_s < config.probe_every_s and not reader.invalid & {"probe_every", "probe_full_every"}:
         reader.error("probe_full_every", "full probes can't be more often than the others (probe_every)")
-    if reader.has("session_timeout") and re.fullmatch("[0-9]{4}", timeout := reader.text("session_timeout")):
-        advice = f"this is in seconds: write {timeout}s, or {timeout}ms"
-        reader.document.warning(reader.section, "session_timeout", advice)
+    for key in ("session_timeout", "timeout"):
+        if reader.has(key) and re.fullmatch("[0-9]{4}", timeout := reader.text(key)):
+            reader.document.warning(reader.section, key, f"this is in seconds: write {timeout}s, or {timeout}ms")
     if not reader.is_valid or not servers:
         return None
     return replace(config, applications_every_s=0.0) if config.applications is None else config

@@ -148,6 +148,16 @@ class SectionReader:
         """Return an option's unparsed value; "" if it's missing."""
         return next((own[key] or "" for own in map(self.document.section, self._chain) if key in own), "")
 
+    def read_either(self, key: str, other_name: str) -> Any:
+        """Return the value of an option with two names, from the nearest section that has one of them."""
+        for section in self._chain:
+            own = self.document.section(section)
+            if key in own and other_name in own and self.read(key) != self.read(other_name):
+                self.error(other_name, f"this is another name for {key}: write only one of them", section=section)
+            if key in own or other_name in own:
+                return self.read(key if key in own else other_name)
+        return self.read(key)
+
     def read(self, key: str) -> Any:
         """Return the value of an option, or of its default if it isn't set or is invalid."""
         declared, file_key = self._options[key], f"{key}_file"

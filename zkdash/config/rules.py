@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import enum
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
+from importlib import import_module
 
 import re2
 
-from zkdash.common.files import read_table
 from zkdash.config import values
 from zkdash.config.cleaning import QUOTES_STAY, Form
 from zkdash.config.ini import Document
@@ -22,9 +23,20 @@ ZNODE_RULE = "znode"
 """The rule name in events of all `[rule:NAME]` sections; their subject starts with NAME."""
 
 
+class Unit(enum.StrEnum):
+    """The unit of a rule's limits."""
+
+    NUMBER = ""
+    MS = "ms"
+    PERCENT = "%"
+    DAYS = "days"
+    BYTES = "bytes"
+    DURATION = "duration"
+
+
 @dataclass(frozen=True, slots=True)
 class RuleOption:
-    """A monitoring rule. The `unit` of its limit is "", "ms", "%", "days", "bytes" or "duration", None without one.
+    """The option of a monitoring rule. Its `unit` is None if it has no limit.
 
     If `below` is True, it fires when the value is below the limit instead of above it. `on` are the settings that "on"
     stands for if the rule is off by default.
@@ -33,7 +45,7 @@ class RuleOption:
     key: str
     default: str
     words: str
-    unit: str | None = None
+    unit: Unit | None = None
     below: bool = False
     on: str = ""
 
@@ -48,14 +60,16 @@ class RuleOption:
         return self.on or self.default
 
 
-RULE_OPTIONS = tuple(RuleOption(key, **fields) for key, fields in read_table(__file__, "rules.toml").items())
-SESSION_RULES = ("sessions-lost", "sessions-silent")
-"""The rules about clients that lose their sessions, or soon will."""
-RULES: Mapping[str, RuleOption] = {rule.name: rule for rule in RULE_OPTIONS}
-ZONES_RULE = "zones-disagree"
-"""The rule that fires when replicas of zkdash in different zones disagree on whether a cluster is connected."""
-APPLICATION_RULES = (ZNODE_RULE, *(name for name in RULES if name.startswith("app-")))
-"""The rules about the data in a cluster. All others are about the servers of an ensemble."""
+@cache
+def rule_options() -> Mapping[str, RuleOption]:
+    """Return the options of all rules, by the rule's name.
+
+    Rules are declared beside what they judge, above this package. They're looked up like the types of notifiers,
+    because the public `load` has no argument for them.
+    """
+    return {rule.name: rule for rule in import_module("zkdash.rules.catalog").rule_options()}
+
+
 _HOW = "off, on, or LIMIT for DURATION, such as"
 
 
@@ -101,17 +115,17 @@ def rules_config(document: Document, clusters: Iterable[str]) -> RulesConfig:
         if prefix == RULES_SECTION and colon:
             if name not in names:
                 document.error(section, "", f"there is no cluster {name}; there are {', '.join(names[:20]) or 'none'}")
-            own[name] = _rules(SectionReader(document, section, RULES_TABLE, RULES_SECTION))
-    return RulesConfig(_rules(SectionReader(document, RULES_SECTION, RULES_TABLE)), own)
+            own[name] = _rules(SectionReader(document, section, rules_table(), RULES_SECTION))
+    return RulesConfig(_rules(SectionReader(document, RULES_SECTION, rules_table())), own)
 
 
 def _rules(reader: SectionReader) -> dict[str, RuleConfig | None]:
-    return {rule.name: reader.read(rule.key) for rule in RULE_OPTIONS}
+    return {rule.name: reader.read(rule.key) for rule in rule_options().values()}
 
 
 def defaults() -> dict[str, RuleConfig | None]:
     """Return the default settings of all rules, keyed by name."""
-    return {rule.name: parse(rule, rule.default) for rule in RULE_OPTIONS}
+    return {rule.name: parse(rule, rule.default) for rule in rule_options().values()}
 
 
 def parse(rule: RuleOption, text: str) -> RuleConfig | None:
@@ -144,18 +158,20 @@ def _limits(rule: RuleOption, text: str, for_s: float) -> RuleConfig:
 def _limit(rule: RuleOption, text: str) -> float | None:
     if text.lower() == "off":
         return None
-    if rule.unit == "duration":
+    if rule.unit is Unit.DURATION:
         return values.seconds(text, 1, 100 * LONGEST_FOR_S)
-    if rule.unit == "bytes":
+    if rule.unit is Unit.BYTES:
         return float(values.size(text, 0, 1 << 60))
     match = re.fullmatch(rf"([0-9]{{1,15}}(?:\.[0-9]{{1,6}})?)\s*(?:{re.escape(rule.unit or '')})?", text)
-    if not match or (rule.unit == "%" and float(match[1]) > 100):
+    if not match or (rule.unit is Unit.PERCENT and float(match[1]) > 100):
         raise ValueError(f"write {_HOW} {rule.usual}")
     return float(match[1])
 
 
-RULES_TABLE = tuple(Option(rule.key, rule.default, partial(parse, rule), rule.words) for rule in RULE_OPTIONS)
-"""The options of [rules]."""
+@cache
+def rules_table() -> tuple[Option, ...]:
+    """Return the options of [rules]."""
+    return tuple(Option(rule.key, rule.default, partial(parse, rule), rule.words) for rule in rule_options().values())
 
 
 def condition_of(text: str) -> ZnodeCondition:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from zkdash.config import alerts, values
@@ -17,7 +17,7 @@ from zkdash.config.ini import Document
 from zkdash.config.kubernetes import KubernetesConfig
 from zkdash.config.masking import MaskingConfig
 from zkdash.config.options import Option, keys_of, options_of
-from zkdash.config.rules import RULES, RULES_TABLE, ZNODE_RULE, ZnodeRuleConfig
+from zkdash.config.rules import ZNODE_RULE, ZnodeRuleConfig, rule_options, rules_table
 from zkdash.config.store import ReplicasConfig, StoreConfig
 from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
 
@@ -26,8 +26,13 @@ from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
 class Section:
     """The options of a section. If `restart` is True, changes need a restart; otherwise SIGHUP applies them."""
 
-    options: tuple[Option, ...] = ()
+    table: tuple[Option, ...] | Callable[[], tuple[Option, ...]] = ()
+    """A function if the options can't be imported yet."""
     restart: bool = False
+
+    @property
+    def options(self) -> tuple[Option, ...]:
+        return self.table() if callable(self.table) else self.table
 
 
 SECTIONS: Mapping[str, Section] = {
@@ -46,7 +51,7 @@ SECTIONS: Mapping[str, Section] = {
     "alert:NAME": Section(options_of(AlertConfig)),
     "alerts": Section(options_of(AlertingConfig)),
     "silence:NAME": Section(options_of(SilenceConfig)),
-    "rules": Section(RULES_TABLE),
+    "rules": Section(rules_table),
     "rule:NAME": Section(options_of(ZnodeRuleConfig)),
     "logging": Section(ASAB_OPTIONS["logging"], restart=True),
     "logging:console": Section(ASAB_OPTIONS["logging:console"], restart=True),
@@ -112,7 +117,7 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
     Elsewhere, and for labels, that's a warning, because the cluster may have been removed, or be added later.
     [grant:NAME] has its own warnings. `clusters` are the names of all configured clusters.
     """
-    rules = [*RULES, *alerts.STATE_RULES, ZNODE_RULE]
+    rules = [*rule_options(), *alerts.STATE_RULES, ZNODE_RULE]
     known = {
         "clusters": ("cluster", list(dict.fromkeys(clusters))),
         "rules": ("rule", rules),

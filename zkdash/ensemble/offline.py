@@ -32,13 +32,27 @@ class Reachability:
     hosts: frozenset[str]
 
 
-def connectivity_problem(pulses: Collection[Reachability], *, late_s: float, late_ago_s: float) -> str:
-    """Return the reason why zkdash can't judge the clusters, or "" if it can.
+@dataclass(frozen=True, slots=True)
+class OwnProblem:
+    """Why zkdash can't judge the clusters. If it `is_pause`, the process stood still, and has watched again since."""
+
+    reason: str
+    is_pause: bool = False
+
+
+def find_own_problem(pulses: Collection[Reachability], *, late_s: float, late_ago_s: float) -> OwnProblem | None:
+    """Return why zkdash can't judge the clusters, or None if it can.
 
     `late_s` is the last long delay of the event loop, which ended `late_ago_s` ago.
     """
     if late_s > LATE_S and late_ago_s < CALM_S:
-        return f"zkdash is overloaded, or was stopped: it was late by {late_s:.0f} s"
+        return OwnProblem(f"zkdash is overloaded, or was stopped: it was late by {late_s:.0f} s", is_pause=True)
+    reason = connectivity_problem(pulses)
+    return OwnProblem(reason) if reason else None
+
+
+def connectivity_problem(pulses: Collection[Reachability]) -> str:
+    """Return why zkdash seems to be offline, or "" if it doesn't."""
     if len(pulses) < MIN_CLUSTERS or not all(pulse.silent for pulse in pulses):
         return ""
     if len(frozenset().union(*(pulse.hosts for pulse in pulses))) < MIN_HOSTS:

@@ -26,6 +26,7 @@ from zkdash.zookeeper.admin import (
     Command,
     CommandError,
     CommandFailure,
+    CommandRejected,
     CommandTarget,
     FailureReason,
     Transport,
@@ -350,10 +351,8 @@ class Probe:
         """Return AdminServer's answer to a command, {} if its version doesn't support it."""
         try:
             return await self._questions.admin(self.target, command)
-        except CommandError as failure:
-            if failure.trouble is FailureReason.NO_ADMIN_SERVER and "says" in failure.reason:
-                return {}
-            raise
+        except CommandRejected:
+            return {}
 
     # Samples
 

@@ -161,7 +161,7 @@ def state_of(sample: Sample) -> ServerState:
             return ServerState.NOT_REACHABLE
         case FailureReason.NOT_SERVING:
             return ServerState.NOT_SERVING
-        case FailureReason.UNREACHABLE if "refused" in sample.refusal.reason:
+        case FailureReason.UNREACHABLE if sample.refusal.is_port_closed:
             return ServerState.DOWN
         case FailureReason.HUNG_UP:
             return ServerState.CLOSING

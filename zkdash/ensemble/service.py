@@ -13,21 +13,23 @@ import time
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-import asab
-
 from zkdash.common import local_shortage
+from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import NOTICE, get_logger
-from zkdash.common.tasks import Service, TimedCache, Work, add_task
-from zkdash.ensemble.offline import LATE_S, Reachability, connectivity_problem
+from zkdash.common.services import Service
+from zkdash.common.tasks import TimedCache, Work, add_task
+from zkdash.config import Config
+from zkdash.ensemble.offline import LATE_S, OwnProblem, Reachability, connectivity_problem, find_own_problem
 from zkdash.ensemble.prober import EnsembleProber
 from zkdash.ensemble.receivers import any_receiver_answers
 from zkdash.ensemble.samples import Sample
+from zkdash.ensemble.topics import OFFLINE_CHANGED, SERVERS_SAMPLED, VERDICT_CHANGED
 from zkdash.ensemble.verdict import NOT_PROBED, EnsembleStatus, with_writes
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.states import WriteStatus
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED, WRITES_CHECKED
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
@@ -45,22 +47,20 @@ SPREAD_S = 0.005
 class EnsembleService(Service):
     """Probes the servers of every cluster, each ensemble in its own loop.
 
-    Publishes `Ensemble.sampled!` (clusters, samples) after each round, once for all clusters that are paths of the same
-    ensemble; `Ensemble.verdict!` (cluster, view) when a verdict changes; and `Ensemble.offline!` (reason) when zkdash
-    itself seems to have a problem, with "" once it's solved. `hold` is called with the same reason, or None. `restarts`
-    are recent restarts of servers, recorded before zkdash started: cluster -> server -> UTC ms.
+    `hold` is called when zkdash itself seems to have a problem, and with None once it's solved.
     """
 
     def __init__(
         self,
-        app: asab.Application,
+        bus: Bus,
+        config: Callable[[], Config],
         clusters: ClusterService,
-        *,
-        hold: Callable[[str | None], None],
-        restarts: Mapping[str, Mapping[str, int]] = MappingProxyType({}),
+        hold: Callable[[OwnProblem | None], None],
     ) -> None:
-        self.App = app
-        self._restarts = restarts
+        self._bus = bus
+        self._config = config
+        self.earlier_restarts: Mapping[str, Mapping[str, int]] = {}
+        """Recent restarts of servers, recorded before zkdash started: cluster -> server -> UTC ms."""
         self.offline = ""
         """Why zkdash can't judge the clusters, such as being offline or overloaded. Empty if it can."""
         self._clusters = clusters
@@ -74,8 +74,9 @@ class EnsembleService(Service):
         self._shortage = ""
         self._receivers = TimedCache[bool]()
 
-    def heard(self) -> Iterable[tuple[str, Callable[..., object]]]:
-        return ("Clusters.changed!", self._on_clusters), ("Cluster.writes!", self._on_writes)
+    def subscribers(self) -> Iterable[Subscriber]:
+        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
+        yield self._bus.on(WRITES_CHECKED, self._on_writes)
 
     def background(self) -> Iterable[Work]:
         return (self._check_regularly,)
@@ -122,7 +123,7 @@ class EnsembleService(Service):
             # zkdash's session connects first, because it reads the list of servers.
             first_s = 0.1 + started * SPREAD_S % (clusters[0].config.probe_every_s * 2)
             prober = EnsembleProber(clusters, self._client, self._on_sampled, first_s=first_s)
-            prober.view = replace(prober.view, restarts=self._restarts.get(prober.name, {}))
+            prober.view = replace(prober.view, restarts=self.earlier_restarts.get(prober.name, {}))
             self._probers[ensemble] = prober
             started += 1
         self._by_cluster = {cluster.name: prober for prober in self._probers.values() for cluster in prober.clusters}
@@ -130,7 +131,7 @@ class EnsembleService(Service):
     def _on_writes(self, _message: str, clusters: Sequence[str], writes: WriteStatus) -> None:
         prober = self._by_cluster.get(clusters[0])
         if prober is None:
-            self.App.PubSub.publish("Ensemble.sampled!", clusters, [])
+            self._bus.publish(SERVERS_SAMPLED, clusters, [])
         elif (prober.view.writes.stuck_since or writes.stuck_since) and (
             prober.view.writes.stuck_since != prober.writes.stuck_since  # looks at all clusters of the ensemble
         ):
@@ -140,17 +141,17 @@ class EnsembleService(Service):
         if self._by_cluster.get(prober.clusters[0].name) is not prober:
             return  # it has been removed
         names = [cluster.name for cluster in prober.clusters]
-        self.App.PubSub.publish("Ensemble.sampled!", names, samples)
+        self._bus.publish(SERVERS_SAMPLED, names, samples)
         for name in names if changed else ():
-            self.App.PubSub.publish("Ensemble.verdict!", name, replace(prober.view, cluster=name))
+            self._bus.publish(VERDICT_CHANGED, name, replace(prober.view, cluster=name))
 
     async def _check_regularly(self) -> None:
         while True:
             has_started, before = len(self._clusters) > 0, time.monotonic()
             await asyncio.sleep(PULSE_S)
             late_s = time.monotonic() - before - PULSE_S if has_started else 0.0  # delays during startup don't matter
-            is_silent = connectivity_problem(self._pulses(), late_s=0, late_ago_s=0) != ""
-            receivers = partial(any_receiver_answers, self.App.config.alerts)
+            is_silent = connectivity_problem(self._pulses()) != ""
+            receivers = partial(any_receiver_answers, self._config().alerts)
             self.check_itself(late_s, is_silent and await self._receivers.get("", receivers, RECEIVERS_AGAIN_S))
 
     def _pulses(self) -> list[Reachability]:
@@ -165,13 +166,16 @@ class EnsembleService(Service):
             self._late = late_s, time.monotonic()
         shortage = file_shortage()
         pulses, late_ago_s = [] if receiver_answers else self._pulses(), time.monotonic() - self._late[1]
-        reason = shortage or connectivity_problem(pulses, late_s=self._late[0], late_ago_s=late_ago_s)
+        problem = find_own_problem(pulses, late_s=self._late[0], late_ago_s=late_ago_s)
+        if shortage:
+            problem = OwnProblem(shortage)
+        reason = "" if problem is None else problem.reason
         if bool(reason) == bool(self.offline) and shortage == self._shortage:
             return  # keep the first reason, unless a shortage of open files begins or ends
         self.offline, self._shortage = reason, shortage
         L.log(NOTICE, reason or "zkdash can reach the clusters again.")
-        self.App.PubSub.publish("Ensemble.offline!", reason)
-        self._hold(reason or None)
+        self._bus.publish(OFFLINE_CHANGED, reason)
+        self._hold(problem)
 
 
 def file_shortage() -> str:

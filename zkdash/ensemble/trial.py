@@ -19,8 +19,8 @@ from zkdash.zookeeper.addresses import server_name
 from zkdash.zookeeper.admin import ADMIN_SERVER
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.container import ClusterContainer
-from zkdash.zookeeper.handshake import names_another_server
 from zkdash.zookeeper.service import temporary_container
+from zkdash.zookeeper.states import Diagnosis
 
 CONNECT_S = 6.0
 PROBE_S = 6.0
@@ -67,7 +67,7 @@ async def try_cluster(config: ClusterConfig) -> Trial:
         host, port = config.servers[0]
         reason = (error.reason or "no server answered").rstrip(".")
         advice = "This isn't ZooKeeper. Use the port for ZooKeeper's clients, usually 2181."
-        if not names_another_server(reason):
+        if error.diagnosis is not Diagnosis.NOT_ZOOKEEPER:
             advice = f"To check the network from this machine, run: nc -vz {host} {port}. "
             advice += f"If {server_name(host, port)} expects TLS or authentication, add the option tls, auth or sasl."
         return Trial(config, problems=(f"No connection: {reason}.", advice))

@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
+from zkdash.access.topics import ACCESS_CHANGED
+from zkdash.alerts.incidents import Incident
+from zkdash.alerts.topics import DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
+from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import get_logger
-from zkdash.common.tasks import MinInterval, Service, Wakeup, Work, later
+from zkdash.common.services import Service
+from zkdash.common.tasks import MinInterval, Wakeup, Work, later
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.notices import LONGEST, NoticeChannel
+from zkdash.timeline.topics import EVENT_RECORDED
 
 if TYPE_CHECKING:
     from zkdash.access.service import AccessService
@@ -23,8 +30,8 @@ POLL_S = 2.0
 TOGETHER_S = 0.05
 """Changes within this time are combined into one notice."""
 READ = 1_000
-ALERTS = ("Incident.changed!", "Delivery.changed!", "Silence.changed!")
-MAY_BE_MISSED = ("Silence.changed!", "Access.changed!")
+ALERT_TOPICS = (INCIDENT_CHANGED, DELIVERY_CHANGED, SILENCE_CHANGED)
+MAY_BE_MISSED = (SILENCE_CHANGED.name, ACCESS_CHANGED.name)
 """Messages to publish after reconnecting, because notices may have been missed."""
 
 
@@ -35,10 +42,15 @@ class Relay(Service):
     """
 
     def __init__(
-        self, app: Any, url: str, replicas: ReplicaService, events: EventService, alerts: AlertService,
+        self,
+        bus: Bus,
+        url: str,
+        replicas: ReplicaService,
+        events: EventService,
+        alerts: AlertService,
         access: AccessService,
-    ) -> None:  # fmt: skip
-        self.App = app
+    ) -> None:
+        self._bus = bus
         self._replicas = replicas
         self._events = events
         self._alerts = alerts
@@ -50,8 +62,12 @@ class Relay(Service):
         """Whether the message that is being published comes from another replica."""
         self._wake = Wakeup(later)
 
-    def heard(self) -> Iterable[tuple[str, Callable[..., object]]]:
-        return ((message, self._on_own) for message in (*ALERTS, "Event.recorded!", "Access.changed!"))
+    def subscribers(self) -> Iterable[Subscriber]:
+        yield self._bus.on(INCIDENT_CHANGED, self._on_incident)
+        yield self._bus.on(DELIVERY_CHANGED, self._on_own)
+        yield self._bus.on(SILENCE_CHANGED, self._on_own)
+        yield self._bus.on(EVENT_RECORDED, self._on_own)
+        yield self._bus.on(ACCESS_CHANGED, self._on_own)
 
     def background(self) -> Iterable[Work]:
         return (self._work,)
@@ -66,11 +82,14 @@ class Relay(Service):
         await super().stop()
         await self._channel.close()
 
-    def _on_own(self, message: str, what: Any = None) -> None:
+    def _on_incident(self, message: str, incident: Incident) -> None:
+        self._on_own(f"{message}{incident.id}")
+
+    def _on_own(self, change: str, *_: object) -> None:
         """Queue a notice about a change by this replica."""
         if self._repeats:
             return
-        self._own[f"{message}{what.id}" if message == "Incident.changed!" else message] = None
+        self._own[change] = None
         self._wake.wake()
 
     def _on_notice(self, notice: str) -> None:
@@ -108,23 +127,28 @@ class Relay(Service):
             events = await self._events.find(after=self._events.newest_id, limit=READ)
             for event in events:
                 self._events.newest_id = max(self._events.newest_id, event.id)
-                self._repeat(self.App.PubSub.publish, "Event.recorded!", event)
+                with self._repeating():
+                    self._bus.publish(EVENT_RECORDED, event)
                 await asyncio.sleep(0)  # subscribers render on this loop, so let other tasks run
             if len(events) < READ:
                 break
-        if "Access.changed!" in heard:
+        if ACCESS_CHANGED.name in heard:
             await self._access.sweep()
-            self._repeat(self.App.PubSub.publish, "Access.changed!")  # also for links that were revoked
-        if any(change.startswith(ALERTS) for change in heard):
-            ids = [int(change.partition("!")[2]) for change in heard if change.startswith("Incident.changed!")]
+            with self._repeating():
+                self._bus.publish(ACCESS_CHANGED)  # also for links that were revoked
+        if any(change.startswith(topic.name) for change in heard for topic in ALERT_TOPICS):
+            prefix = INCIDENT_CHANGED.name
+            ids = [int(change.removeprefix(prefix)) for change in heard if change.startswith(prefix)]
             incidents = await self._alerts.read(ids)
-            self._repeat(self._alerts.changed_elsewhere, incidents)
+            with self._repeating():
+                self._alerts.changed_elsewhere(incidents)
 
-    def _repeat(self, publish: Callable[..., None], *arguments: object) -> None:
-        """Publish a change from another replica, without sending a notice about it."""
+    @contextmanager
+    def _repeating(self) -> Iterator[None]:
+        """Send no notices about what is published meanwhile, because it comes from another replica."""
         self._repeats = True
         try:
-            publish(*arguments)
+            yield
         finally:
             self._repeats = False
 

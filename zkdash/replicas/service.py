@@ -25,6 +25,7 @@ import zkdash
 from zkdash.common import StartError
 from zkdash.common.clock import now_ms
 from zkdash.common.log import NOTICE, get_logger
+from zkdash.common.services import Service
 from zkdash.common.tasks import GRACE_S, cancel
 from zkdash.config import Config
 from zkdash.replicas.lease import LEASE_S, TRUST_S, TURN_S, Signs, agreed_ahead_ms, signs_of_life, slewed_ms
@@ -116,7 +117,7 @@ class ReplicaHost(Protocol):
         """Called when replicas start, stop or change, or when another one starts to record."""
 
 
-class ReplicaService:
+class ReplicaService(Service):
     """Decides whether this replica records events and sends alerts, and tells its `host`."""
 
     def __init__(self, store: Store, name: str, host: ReplicaHost) -> None:
@@ -187,6 +188,11 @@ class ReplicaService:
     def blind(self) -> list[Replica]:
         """The other replicas that can't check the clusters at the moment."""
         return [replica for replica in self.present if replica.offline and replica.id != self.id]
+
+    def describe_disagreement(self, cluster: str) -> str:
+        """Say from which zones a cluster is lost and from which it's connected; "" if they agree."""
+        zones = self.zones_of(cluster)
+        return str(zones) if zones.differ else ""
 
     def zones_of(self, cluster: str, own: str | None = None) -> ZoneStates:
         """Return the zones by the cluster's state there. `own` replaces the state as seen by this replica."""

@@ -1,16 +1,13 @@
-"""Compare a cluster's states as seen from several zones, and fire a rule when they disagree."""
+"""Compare a cluster's states as seen from several zones."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from zkdash.config.rules import ZONES_RULE
-from zkdash.ensemble.rule_service import FiringRules
-from zkdash.ensemble.rules import Key, RuleReading
-from zkdash.zookeeper.states import Cause, Severity, State
+from zkdash.zookeeper.states import Cause, State
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
@@ -61,38 +58,3 @@ def state_of(container: ClusterContainer | None) -> str:
     if container is None or container.status.cause in (Cause.STARTING, Cause.STOPPED):
         return UNKNOWN
     return container.status.state
-
-
-class ZoneRules(FiringRules):
-    """Fires a rule while zones disagree about a cluster, once for all clusters on the same ensemble."""
-
-    def heard(self) -> Iterable[tuple[str, Callable[..., object]]]:
-        return (("Application.tick!", self._on_tick),)
-
-    def _key_of(self, rule: str, subject: str) -> Key | None:
-        return (rule, subject) if rule == ZONES_RULE else None
-
-    def _on_tick(self, _message: str) -> None:
-        if self._log.offline():
-            return
-        clusters = self.App.clusters
-        divided = {clusters.together(path)[0]: path for path in self.App.replicas.divided}
-        for name in {*self._held, *divided}:
-            if clusters.get(name) is None:
-                self._held.pop(name, None)  # the alerts have closed its incidents
-                continue
-            reading = {(ZONES_RULE, ""): self._read(divided.get(name, name))}
-            self._evaluate(name, reading, self.App.config.rules.of(name), (), self._log.now())
-            if not self._held[name]:
-                del self._held[name]
-
-    def _read(self, cluster: str) -> RuleReading:
-        zones, words = self.App.replicas.zones_of(cluster), self.App.replicas.divided.get(cluster)
-        if words is None:  # if the zones differ, it isn't known yet whether that will last
-            return RuleReading(None if zones.differ or zones.unknown else False, saw="The zones no longer disagree")
-        return RuleReading(
-            True,
-            Severity.CRITICAL if zones.count_as_lost(self.App.config.alerting.lost_from) else Severity.WARNING,
-            f"The cluster is {words}",
-            next="the network between the zones",
-        )

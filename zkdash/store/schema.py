@@ -80,7 +80,7 @@ samples = Table(
     *(Column(name, sa.Float) for name in FRACTIONS),
     Column("rest", LargeBinary),  # earlier versions kept all other metrics here
 )
-# Roll-ups: one row per server and hour (1-minute steps) or day (15-minute steps). See zkdash.ensemble.history.rollups.
+# Roll-ups: one row per server and hour (1-minute steps) or day (15-minute steps). See zkdash.history.rollups.
 sample_blocks = Table(
     "sample_blocks",
     metadata,
@@ -163,6 +163,7 @@ events = _numbered(
     Column("subject", Text, nullable=False),
     Column("severity", Text),
     _phrases("reason_phrases"),
+    Column("diagnosis", Text),  # why no server accepted a session, if that's known
     sa.UniqueConstraint("run_id", "seq"),
     Index(None, "cluster", "at", "id"),
     Index(None, "cluster", "id"),
@@ -288,7 +289,7 @@ server_changes = _numbered(
     *_columns(Text, "version", "why"),
     Index(None, "cluster", "server", "at"),
 )
-# Each recorded change of a znode, with the value after it. See zkdash.recorder.changes.
+# Each recorded change of a znode, with the value after it. See zkdash.features.recorder.changes.
 znode_changes = _numbered(
     "znode_changes",
     *_columns(Text, "cluster", "path", "operation"),
@@ -322,7 +323,7 @@ recorder_positions = Table(
     Column("paths", Text, nullable=False),
     *_columns(BigInteger, "zxid", "at"),
 )
-# Sessions that were lost together, and why. See zkdash.sessions.
+# Sessions that were lost together, and why. See zkdash.features.sessions.
 losses = _numbered(
     "losses",
     Column("first", BigInteger, nullable=False),  # when the first of them ended
@@ -332,6 +333,7 @@ losses = _numbered(
     Column("evidence", Text, nullable=False),  # JSON
     Column("sessions", Text, nullable=False),  # the first of them: JSON
     Column("announced", Text, nullable=False),  # the kind that is in the event log; empty before it's there
+    Column("finding", Text),  # null in rows of versions up to 1.1
     Index(None, "cluster", "last"),
 )
 shares = _numbered(
@@ -352,6 +354,7 @@ shares = _numbered(
     Column("revoked_by", Text, nullable=False),
     Column("opened", Integer, nullable=False),
     Column("opened_at", BigInteger),
+    Column("title_follows_outage", Boolean),  # null in rows of versions up to 1.1
 )
 sessions = Table(
     "sessions",

@@ -52,6 +52,8 @@ def mark_of(row: Row) -> Transition:
     return Transition(row["id"], row["run_id"], row["at"], Cause(row["cause"]), state, bool(row["moved"]))
 
 
+SESSIONS_SUBJECT = "sessions"
+"""The subject of events about lost sessions."""
 ALIVE_MS = 15_000
 """A process counts as running if its last sign of life is at most this old, which is three intervals."""
 

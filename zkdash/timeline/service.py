@@ -13,20 +13,20 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Protocol, Unpack
 
-import asab
-
 from zkdash.common import StartError, crashpoints
+from zkdash.common.bus import Bus
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
-from zkdash.common.spans import DAY_MS
+from zkdash.common.services import Service
 from zkdash.common.tasks import Later, MinInterval, later
-from zkdash.store import Store, prune
+from zkdash.store import Store
 from zkdash.store import events as event_rows
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.events import EventFilter
 from zkdash.store.queries import change, get, insert_one
 from zkdash.store.rows import Row, of_row, words
 from zkdash.store.schema import Connection, events, runs
+from zkdash.store.topics import HISTORY_TROUBLE
 from zkdash.store.workers import BatchWriter
 from zkdash.timeline.events import (
     ALIVE_MS,
@@ -43,8 +43,10 @@ from zkdash.timeline.events import (
     segments,
 )
 from zkdash.timeline.takeover import LATE_MS, Key, Known, missing_in_log, without_recorded
-from zkdash.znodes.reader import ClusterFacts
-from zkdash.zookeeper.states import STATE_CHANGES, Cause, EventKind, Observation, State
+from zkdash.timeline.topics import EVENT_RECORDED
+from zkdash.zookeeper.facts import ClusterFacts
+from zkdash.zookeeper.states import Cause, EventKind, Observation, State
+from zkdash.zookeeper.topics import CLUSTER_NOTICE, STATE_CHANGES
 
 L = get_logger(__name__)
 
@@ -59,8 +61,8 @@ NO_RUN = ProcessRun(id=0, started_at=0, alive_at=0)
 _STOP_DEADLINE_S = 3.5  # and half a second more for a store that hangs
 
 
-class EventService(asab.Service):  # type: ignore[misc]  # asab has no types
-    """Records what the clusters' containers observe, and publishes "Event.recorded!" after each commit.
+class EventService(Service):
+    """Records what the clusters' containers observe, and publishes EVENT_RECORDED after each commit.
 
     If the store fails, observations are kept in memory, in order, and `trouble` describes the problem. Every reading
     method raises StoreUnavailable. `ahead_ms` returns how far the log's time is ahead of this machine's clock, and
@@ -69,7 +71,7 @@ class EventService(asab.Service):  # type: ignore[misc]  # asab has no types
 
     def __init__(
         self,
-        app: Any,
+        bus: Bus,
         store: Store,
         *,
         now: Callable[[], int] = now_ms,
@@ -77,7 +79,7 @@ class EventService(asab.Service):  # type: ignore[misc]  # asab has no types
         trouble_elsewhere: Callable[[], str] = str,
         later: Later = later,
     ) -> None:
-        super().__init__(app, "zkdash.EventService")
+        self._bus = bus
         self.consequences: list[TransactionHook] = []
         """Hooks that write more data in an event's transaction: `async def (connection, events)`."""
         self.last_alive: int | None = None
@@ -99,7 +101,7 @@ class EventService(asab.Service):  # type: ignore[misc]  # asab has no types
             gather=MinInterval(TOGETHER_S).turn,
             saved=self._publish,
             idle_s=BEAT_S,
-            problem_changed=lambda: app.PubSub.publish("History.trouble!"),
+            problem_changed=lambda: self._bus.publish(HISTORY_TROUBLE),
             now=now,
             later=later,
         )
@@ -108,9 +110,8 @@ class EventService(asab.Service):  # type: ignore[misc]  # asab has no types
         self._unpublished: list[Event] = []
         self._late = 0
         """The number of observations from an outage of the store that are still to be saved, now that it works."""
-        for message in (*STATE_CHANGES, "ZooKeeperContainer.notice!"):
-            app.PubSub.subscribe(message, self._on_observation)
-        app.PubSub.subscribe("Application.housekeeping!", self._on_housekeeping)
+        for topic in (*STATE_CHANGES, CLUSTER_NOTICE):
+            self._bus.subscribe(topic, self._on_observation)
 
     @property
     def trouble(self) -> str:
@@ -136,7 +137,10 @@ class EventService(asab.Service):  # type: ignore[misc]  # asab has no types
         if not self._follows:
             self._writer.add([observation])
 
-    async def start(self, *, alongside: bool = False) -> tuple[Observation, ...]:
+    async def start(self) -> None:
+        await self.start_recording()
+
+    async def start_recording(self, *, alongside: bool = False) -> tuple[Observation, ...]:
         """Record the start of this process, and start writing. Raises StartError.
 
         After `follow`, the observations missing in the log are written first, and returned. If this process was
@@ -268,7 +272,7 @@ class EventService(asab.Service):  # type: ignore[misc]  # asab has no types
         events, self._unpublished = self._unpublished, []
         for event in events:
             self.newest_id = event.id
-            self.App.PubSub.publish("Event.recorded!", event)
+            self._bus.publish(EVENT_RECORDED, event)
             await asyncio.sleep(0)  # subscribers render on this loop, so let other tasks run
 
     async def get(self, event_id: int) -> Event | None:
@@ -312,13 +316,9 @@ class EventService(asab.Service):  # type: ignore[misc]  # asab has no types
         subjects = await self._store.read(event_rows.applications_of, cluster, since)
         return sorted({subject.partition(" ")[0] for subject in subjects})
 
-    def _on_observation(self, message: str, container: Any) -> None:
+    def _on_observation(self, message: str, container: ClusterFacts) -> None:
         if container.observation is not None:
             self.record(container.observation)
-
-    async def _on_housekeeping(self, message: str) -> None:
-        before = self._now() - self.App.config.store.keep_events_days * DAY_MS
-        await prune(self._store, before, event_rows.prune, event_rows.prune_runs)
 
 
 class LaneReader(Protocol):

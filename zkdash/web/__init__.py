@@ -1,10 +1,11 @@
-"""The website: pages, JSON API and live updates.
+"""The framework of the website, on which features build their pages and their API.
 
-Each feature is a package that imports `core/`, `components/` and `live.py`, but no other feature. Its `setup(site)`
-adds its URLs, each with its handler and the required role, which `core/permissions.py` checks before the handler runs.
+    site.py       what a feature adds its URLs to, each with the role that `core/permissions.py` checks
+    api/          how operations of the JSON API are declared
+    components/   parts of pages that several features show, and slots for sections
+    live/         updates of open pages
+    core/         requests, permissions and templates
+
 Handlers access clusters, events and alerts only through `core/visibility.py`, which removes what the user has no
-permission to see.
-
-A page, its refresh and its live updates use the same templates. Content that is the same for several users is rendered
-only once.
+permission to see. A page, its refresh and its live updates use the same templates.
 """

@@ -18,14 +18,15 @@ from zkdash.access.service import is_among
 from zkdash.access.throttle import network_of
 from zkdash.common import StartError
 from zkdash.common.log import NOTICE, RepeatedWarning, get_logger
+from zkdash.common.services import Service
 from zkdash.common.tasks import rest_after
 from zkdash.config import Config
 from zkdash.config.web import WebConfig
-from zkdash.web.app import site_of
 from zkdash.web.core import Dashboard
 from zkdash.web.core.assets import shipped
 from zkdash.web.core.rendering import environment
 from zkdash.web.core.urls import at
+from zkdash.web.site import Site
 from zkdash.zookeeper.addresses import server_name
 
 L = get_logger("zkdash.web.app")  # its name in released versions, which filters of logs may rely on
@@ -55,14 +56,14 @@ STOP_S = 1.0
 """How long zkdash waits for running requests when it stops."""
 
 
-class WebServer:
+class WebServer(Service):
     """Serves the website on the configured addresses. `urls` are the URLs to open in a browser."""
 
-    def __init__(self, dashboard: Dashboard, config: WebConfig) -> None:
-        self._dashboard = dashboard
+    def __init__(self, site: Site, config: WebConfig) -> None:
+        self._site = site
         self._config = config
         self._runner: web.AppRunner | None = None
-        self._limits = ConnectionLimits(dashboard, resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+        self._limits = ConnectionLimits(site.dashboard, resource.getrlimit(resource.RLIMIT_NOFILE)[0])
         self._listening: list[asyncio.Server] = []
         self._loading: asyncio.Task[None] | None = None
         self.urls: list[str] = []
@@ -70,7 +71,7 @@ class WebServer:
     async def start(self) -> None:
         """Listen on every address. Raises StartError if one isn't available, or if static files are missing."""
         shipped()
-        runner = web.AppRunner(site_of(self._dashboard).app, access_log=None, shutdown_timeout=STOP_S)
+        runner = web.AppRunner(self._site.app, access_log=None, shutdown_timeout=STOP_S)
         await runner.setup()
         self._runner = runner
         try:
@@ -96,7 +97,7 @@ class WebServer:
             self._loading.cancel()
         for listening in self._listening:
             listening.close()
-        self._dashboard.access.passwords.close()
+        self._site.dashboard.access.passwords.close()
         runner, self._runner = self._runner, None
         if runner is not None:
             await runner.cleanup()

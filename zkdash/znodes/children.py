@@ -13,6 +13,7 @@ from urllib.parse import parse_qsl, urlsplit
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
 
+from zkdash.common.services import Service
 from zkdash.znodes.pages import (
     PAGE_SIZE,
     ChildrenQuery,
@@ -61,7 +62,7 @@ class ChildrenPage:
     sorted_at: int | None = None
 
 
-class ChildrenLister:
+class ChildrenLister(Service):
     """Lists children for pages, and reuses what it has read for the next page."""
 
     def __init__(self, reader: ChildrenReader) -> None:

@@ -15,6 +15,7 @@ from typing import Any, cast
 from kazoo.exceptions import NoNodeError
 
 from zkdash.common.paths import relative
+from zkdash.common.services import Service
 from zkdash.common.tasks import TimedCache
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import is_ephemeral, kind_of
@@ -40,7 +41,7 @@ MAX_OTHERS = 200
 MAX_WATCHERS = 500
 
 
-class Holders:
+class Holders(Service):
     """Queries the servers, and caches their answers for KEEP_S."""
 
     def __init__(self, keep_s: float = KEEP_S) -> None:

@@ -7,7 +7,7 @@ return anything that the person may not see.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncGenerator, Hashable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Hashable, Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Protocol, TypeVar
@@ -24,11 +24,11 @@ from zkdash.zookeeper.addresses import server_name
 from zkdash.zookeeper.bulk_reads import BulkReads, read_stats
 from zkdash.zookeeper.container import watch
 from zkdash.zookeeper.crawl import Batch, CrawlStopped, crawl
+from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.frontier import Frontier
 from zkdash.zookeeper.members import members_of
 
 if TYPE_CHECKING:
-    from zkdash.config.clusters import ClusterConfig
     from zkdash.config.masking import MaskingConfig
     from zkdash.zookeeper.admin import Members
     from zkdash.zookeeper.container import ClusterContainer
@@ -42,43 +42,6 @@ IN_A_THREAD_BYTES = 16 * 1024
 ON_THE_LOOP_BYTES = 512 * 1024
 """Checking this much data for possible secrets takes well below a millisecond."""
 T = TypeVar("T")
-
-
-class ClusterFacts(Protocol):
-    """What pages may show of a cluster without reading its znodes."""
-
-    name: str
-    label: str
-    config: ClusterConfig
-
-    @property
-    def status(self) -> ClusterStatus: ...
-
-    @property
-    def writes(self) -> WriteStatus: ...
-
-    @property
-    def has_worked(self) -> bool: ...
-
-    @property
-    def observation(self) -> Observation | None: ...
-
-    def is_connected(self) -> bool: ...
-
-
-class Clusters(Protocol):
-    """All watched clusters, in the order of the configuration. `ClusterService` without their reads."""
-
-    def __iter__(self) -> Iterator[ClusterFacts]: ...
-
-    def __len__(self) -> int: ...
-
-    def names(self) -> list[str]: ...
-
-    def get(self, name: str) -> ClusterFacts | None: ...
-
-    def together(self, name: str) -> Sequence[str]:
-        """Return the names of all clusters on the same ensemble as this one."""
 
 
 class ZnodeFilter(Protocol):

@@ -7,12 +7,13 @@ than KEPT, the smallest are combined, starting with leaf znodes.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
 
 from kazoo.protocol.states import ZnodeStat
 
+from zkdash.common.bus import Topic
 from zkdash.znodes.jobs import CrawlJob, Part, Phase
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import SEQUENTIAL, is_ephemeral
@@ -24,6 +25,21 @@ SHOWN = 100
 MANY_CHILDREN, MANY_CREATED = 3_000, 1 << 30
 """A parent is crowded if it has, or has ever had, at least so many children."""
 TOP = 20
+USAGE_COUNTED: Topic[[str, str, Iterable[CrowdedParent]]] = Topic("Usage.counted!")
+"""A subtree was counted: the cluster, its root, and its znodes with very many children."""
+
+
+@dataclass(frozen=True, slots=True)
+class CountedSubtree:
+    """A count of somebody who may not see everything. `is_seen` returns whether they saw all children of a znode."""
+
+    cluster: str
+    root: str
+    crowded: tuple[CrowdedParent, ...]
+    is_seen: Callable[[str], bool]
+
+
+SUBTREE_COUNTED: Topic[[CountedSubtree]] = Topic("Usage.seen!")
 
 
 class UsageJob(CrawlJob):
@@ -49,9 +65,11 @@ class UsageJob(CrawlJob):
     async def work(self) -> None:
         await super().work()
         for part in self.parts if self.phase is Phase.DONE else ():
-            bus = part.cluster._cluster.App.PubSub
+            bus = part.cluster._cluster.bus
             crowded = tuple(self.usage.crowded.values())
-            bus.publish("Usage.counted!", part.cluster.name, self.root, crowded, partial(_sees_children, part.cluster))
+            is_seen = partial(_sees_children, part.cluster)
+            bus.publish(USAGE_COUNTED, part.cluster.name, self.root, crowded)
+            bus.publish(SUBTREE_COUNTED, CountedSubtree(part.cluster.name, self.root, crowded, is_seen))
 
 
 def _sees_children(cluster: ClusterReader, path: str) -> bool:

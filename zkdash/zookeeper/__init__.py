@@ -28,7 +28,7 @@ commands on an allowlist are sent, and a failure names the ZooKeeper setting tha
 
 from __future__ import annotations
 
-from zkdash.zookeeper.states import State
+from zkdash.zookeeper.states import Diagnosis, State
 
 
 class ClusterUnavailable(Exception):
@@ -39,7 +39,15 @@ class ClusterUnavailable(Exception):
     """
 
     def __init__(
-        self, cluster: str, state: State, since: int, reason: str, *, starting: bool = False, label: str = ""
+        self,
+        cluster: str,
+        state: State,
+        since: int,
+        reason: str,
+        *,
+        starting: bool = False,
+        label: str = "",
+        diagnosis: Diagnosis | None = None,
     ) -> None:
         word = "connecting" if starting else state
         self.label = label or cluster
@@ -47,6 +55,7 @@ class ClusterUnavailable(Exception):
         self.cluster = cluster
         self.state = state
         self.since = since
+        self.diagnosis = diagnosis
         self.reason = reason
         self.starting = starting
 
@@ -66,7 +75,16 @@ class BlockingCall(RuntimeError):
     """The call would block the event loop."""
 
     def __init__(self) -> None:
-        super().__init__("this client lives on the event loop: use the call that ends in _async and await it")
+        super().__init__(
+            "this client lives on the event loop: await the call that ends in _async, or read through ProactorService"
+        )
+
+
+class WrongThread(RuntimeError):
+    """A call that ends in _async was made outside the event loop."""
+
+    def __init__(self) -> None:
+        super().__init__("this client lives on the event loop: on other threads, use the call without _async")
 
 
 class InvalidReply(Exception):

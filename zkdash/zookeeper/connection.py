@@ -15,6 +15,7 @@ import random
 import struct
 import time
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any
 
@@ -32,6 +33,7 @@ from zkdash.zookeeper.admin import CommandError, FailureReason, four_letter
 from zkdash.zookeeper.admin.stats import ServerStats, of_srvr
 from zkdash.zookeeper.frames import MAX_FRAME_BYTES, Frames
 from zkdash.zookeeper.handshake import (
+    DIAGNOSES,
     TLS_HUNG_UP,
     ConnectFailed,
     Credentials,
@@ -40,7 +42,16 @@ from zkdash.zookeeper.handshake import (
     plain,
     tls_advice,
 )
-from zkdash.zookeeper.states import AuthFailed, Connected, Dropped, Expired, Signal, SwitchedServer, Unreachable
+from zkdash.zookeeper.states import (
+    AuthFailed,
+    Connected,
+    Diagnosis,
+    Dropped,
+    Expired,
+    Signal,
+    SwitchedServer,
+    Unreachable,
+)
 
 L = get_logger(__name__)
 AUTH_RETRY_S = 30.0
@@ -54,7 +65,18 @@ CLOSES_EVERYTHING = (
     "closes every new connection: it has too many from this machine (raise maxClientCnxns), "
     "or it's a relay in front of a server that is down"
 )
-Failure = tuple[bool, bool, str]
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Failure:
+    """Why an attempt has failed. Of those at a server's addresses, the greatest is reported."""
+
+    is_informative: bool
+    is_ipv4: bool
+    reason: str
+    diagnosis: Diagnosis | None = field(default=None, compare=False)
+
+
 Failures = dict[str, Failure]
 """The failure of each server: whether it answered, whether over IPv4, and the reason. If a server has several
 addresses, the most informative failure is kept.
@@ -188,20 +210,20 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
                 if isinstance(error, TimeoutError) and lookup_s < MAX_ATTEMPT_S:
                     left.append((host, port, MAX_ATTEMPT_S))
                 else:
-                    failures[server_name(host, port)] = False, False, str(error)
+                    failures[server_name(host, port)] = Failure(False, False, str(error))
                 continue
             # One name may stand for all servers, as that of a headless service in Kubernetes does.
             attempt_s = self._limit_attempt_s(max(len(hosts), len(addresses)))
             for address in sorted(addresses, key=lambda address: address in silent):
                 if (address.ip, address.port) in self.avoided:
-                    failures[address.server] = True, False, OTHER_ENSEMBLE
+                    failures[address.server] = Failure(True, False, OTHER_ENSEMBLE)
                 elif await self._attempt_beside_last(address, attempt_s, failures, silent.get(address)):
                     return True
         attempt_s = self._limit_attempt_s(len(hosts))
         for address in random.sample(self.others, len(self.others)):
             if (address.ip, address.port) not in self.avoided and await self._attempt(address, attempt_s, {}):
                 return True
-        self._listener(Unreachable(summary({server: reason for server, (*_, reason) in failures.items()})))
+        self._listener(_to_signal(failures))
         return False
 
     def _limit_attempt_s(self, servers: int) -> float:
@@ -244,9 +266,10 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
                 return False
             reason = await self._reason(address, error)
             informative = error.answered or reason != str(error)
+            diagnosis = DIAGNOSES.get(reason)
             if address.outdated:
                 reason = f"{address.outdated}; at its last known address {address.ip}: {reason}"
-            failure = informative, ":" not in address.ip, reason
+            failure = Failure(informative, ":" not in address.ip, reason, diagnosis)
             failures[address.server] = max(failure, failures.get(address.server, failure))
             if error.silent:
                 self._silent_servers[address] = failures[address.server]
@@ -537,6 +560,12 @@ def pause_s(failed_rounds: int, failing_s: float) -> float:
     cap = PAUSE_CAP_S if failing_s < LONG_OUTAGE_S else LONG_OUTAGE_PAUSE_CAP_S
     longest: float = min(cap, FIRST_PAUSE_S * 2 ** min(failed_rounds, 10))
     return longest * random.uniform(0.5, 1.0)  # noqa: S311 - jitter, no secret
+
+
+def _to_signal(failures: Failures) -> Unreachable:
+    found = {failure.diagnosis for failure in failures.values()}
+    diagnosis = next((diagnosis for diagnosis in Diagnosis if diagnosis in found), None)
+    return Unreachable(summary({server: failure.reason for server, failure in failures.items()}), diagnosis)
 
 
 def summary(failures: dict[str, str]) -> str:

@@ -19,6 +19,7 @@ from asab.zookeeper.wrapper import KazooWrapper
 from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL
 
+from zkdash.common.bus import Bus
 from zkdash.common.clock import next_tick, now_ms
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.tasks import TimeSlicedQueue, timeout_while
@@ -45,6 +46,7 @@ from zkdash.zookeeper.states import (
     WriteStatus,
     step,
 )
+from zkdash.zookeeper.topics import CLUSTER_NOTICE, REASON_CHANGED, TOPIC_OF_STATE, WRITES_CHECKED
 from zkdash.zookeeper.watches import BROKEN, MOST_WAITING, Subscription
 from zkdash.zookeeper.write_checks import COMMIT_SESSION_TIMEOUT_S, CheckSession, WriteChecks
 
@@ -68,8 +70,8 @@ again.
 class ClusterContainer(ZooKeeperContainer):  # type: ignore[misc]  # asab has no types
     """asab's container, adapted to watch clusters that zkdash must not change.
 
-    It supports these parts of asab's API: `Path`, `ZooKeeper.Client`, `is_connected()` and the three messages
-    `ZooKeeperContainer.state/…!`. While a message is published, `observation` contains its details.
+    It supports these parts of asab's API: `Path`, the reads of `ZooKeeper` and its `Client`, `is_connected()` and the
+    three messages `ZooKeeperContainer.state/…!`. While a message is published, `observation` contains its details.
     Unlike asab's container, it creates no znodes, starts no thread, and reports LOST when the session timeout has
     passed. All clusters share one `turns` queue.
     """
@@ -78,6 +80,7 @@ class ClusterContainer(ZooKeeperContainer):  # type: ignore[misc]  # asab has no
         # asab's own __init__ would start a blocking KazooClient on a thread, so only its base class's is called.
         asab.Configurable.__init__(self, config_section_name=config.section or "zookeeper", config={})
         self.App = service.App
+        self.bus = Bus(service.App.PubSub)
         self.ConfigSectionName = config.section
         self.ProactorService = service.ProactorService
         self.Advertisments: dict[str, object] = {}
@@ -154,6 +157,7 @@ class ClusterContainer(ZooKeeperContainer):  # type: ignore[misc]  # asab has no
             now.reason,
             self.connection.session_timeout_s,
             self.config.path if self._path_is_missing and now.state is State.CONNECTED else "",
+            now.diagnosis,
         )
 
     @property
@@ -179,7 +183,7 @@ class ClusterContainer(ZooKeeperContainer):  # type: ignore[misc]  # asab has no
         if observations:
             self._arm_timer(signal)
         elif before is not None and self._status is not None and before.reason != self._status.reason:
-            self.App.PubSub.publish("Cluster.reason!", self)
+            self.bus.publish(REASON_CHANGED, self)
 
     def _say(self, observation: Observation) -> None:
         now, now_monotonic = now_ms(), time.monotonic()
@@ -189,8 +193,10 @@ class ClusterContainer(ZooKeeperContainer):  # type: ignore[misc]  # asab has no
         subject = self._servers if observation.cause is Cause.STARTING else ""
         self.observation = replace(observation, cluster=self.name, at=now, lasted_ms=lasted_ms, subject=subject)
         self._log(observation)
-        message = "notice" if observation.kind is EventKind.NOTICE else f"state/{observation.to_state}"
-        self.App.PubSub.publish(f"ZooKeeperContainer.{message}!", self)
+        if observation.kind is EventKind.STATE and observation.to_state is not None:
+            self.bus.publish(TOPIC_OF_STATE[observation.to_state], self)
+        else:
+            self.bus.publish(CLUSTER_NOTICE, self)
         if self._write_checks is not None and observation.to_state is not None:
             self._write_checks.connected(observation.to_state is State.CONNECTED)
             if observation.to_state is State.CONNECTED:
@@ -232,7 +238,7 @@ class ClusterContainer(ZooKeeperContainer):  # type: ignore[misc]  # asab has no
         is_missing = answer.value is None
         if is_missing != self._path_is_missing:
             self._path_is_missing = is_missing
-            self.App.PubSub.publish("Cluster.reason!", self)
+            self.bus.publish(REASON_CHANGED, self)
 
     @property
     def writes(self) -> WriteStatus:
@@ -252,7 +258,7 @@ class ClusterContainer(ZooKeeperContainer):  # type: ignore[misc]  # asab has no
         for checks in [cluster._write_checks for cluster in concerned]:
             if checks is not None:
                 checks.status = writes
-        self.App.PubSub.publish("Cluster.writes!", [cluster.name for cluster in concerned], writes)
+        self.bus.publish(WRITES_CHECKED, [cluster.name for cluster in concerned], writes)
 
     def _arm_timer(self, signal: Signal) -> None:
         if isinstance(signal, (Started, Dropped)):

@@ -21,6 +21,7 @@ from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.frames import Frames, NotAFrame
 from zkdash.zookeeper.protocol import OWN_MS
+from zkdash.zookeeper.states import Diagnosis
 
 HOST = "zk-sasl-md5"
 """ZooKeeper's servers use this name in place of a host name in DIGEST-MD5."""
@@ -45,11 +46,13 @@ OTHER_PROTOCOLS = {
 """The first bytes sent by servers that don't speak ZooKeeper's protocol, and what they mean."""
 
 
-def names_another_server(reason: str) -> bool:
-    """Return whether a connection failed because the server isn't ZooKeeper, judging by the error message."""
-    return any(words in reason for words in OTHER_PROTOCOLS.values() if words != EXPECTS_TLS)
-
-
+NOT_SERVING = "closed the connection, not serving"
+DIAGNOSES = dict.fromkeys(OTHER_PROTOCOLS.values(), Diagnosis.NOT_ZOOKEEPER) | {
+    EXPECTS_TLS: Diagnosis.TLS_MISMATCH,
+    EXPECTS_NO_TLS: Diagnosis.TLS_MISMATCH,
+    NOT_SERVING: Diagnosis.NOT_SERVING,
+}
+"""What each of these reasons for a failed attempt means."""
 TLS_HUNG_UP = "TLS failed: the server hung up"
 TLS_REASONS = {
     "CERTIFICATE_REQUIRED": "the server requires a client certificate: set cert and key",
@@ -117,7 +120,7 @@ async def open_session(
     except TimeoutError:
         raise ConnectFailed(f"no answer within {attempt_s:.1f} s", silent=True, answered=False) from None
     except asyncio.IncompleteReadError:
-        raise ConnectFailed("closed the connection, not serving", hung_up=True) from None
+        raise ConnectFailed(NOT_SERVING, hung_up=True) from None
     except ssl.SSLError as error:
         raise ConnectFailed(f"TLS failed: {tls_failure(error)}") from None
     except (ConnectionResetError, ConnectionAbortedError, BrokenPipeError):

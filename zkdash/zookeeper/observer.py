@@ -15,13 +15,14 @@ import asyncio
 import random
 import ssl
 import struct
-from collections.abc import AsyncGenerator, Collection, Iterator
+from collections.abc import AsyncGenerator, Collection, Iterator, Sequence
 from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 import re2
 from kazoo.exceptions import AuthFailedError, KazooException
 
+from zkdash.common.bus import Topic
 from zkdash.config.clusters import tls_context
 from zkdash.zookeeper import InvalidReply, WriteRefused
 from zkdash.zookeeper.addresses import Address, server_name
@@ -126,6 +127,10 @@ class Transaction(NamedTuple):
     size: int
     timeout: int | None = None
     closed_by: int | None = None
+
+
+SESSIONS_HEARD: Topic[[str, Sequence[Transaction]]] = Topic("Sessions.heard!")
+"""The observer of this cluster has received transactions that open and close sessions."""
 
 
 class NewTransactions(NamedTuple):

@@ -7,17 +7,19 @@ import ssl
 import threading
 import time
 from collections.abc import Callable, Generator
+from functools import partial
 from typing import Any, cast
 
 from kazoo.client import KazooClient
+from kazoo.exceptions import OperationTimeoutError
 from kazoo.handlers.threading import KazooTimeoutError
-from kazoo.protocol.serialization import Exists, GetACL, GetChildren, GetChildren2, GetData, Sync
+from kazoo.protocol.serialization import Create, Exists, GetACL, GetChildren, GetChildren2, GetData, Sync
 from kazoo.protocol.states import Callback
 
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import TimeSlicedQueue
 from zkdash.config.clusters import SaslConfig
-from zkdash.zookeeper import BlockingCall, WriteRefused
+from zkdash.zookeeper import BlockingCall, WriteRefused, WrongThread
 from zkdash.zookeeper.connection import LoopConnection
 from zkdash.zookeeper.features import FeatureFinder
 from zkdash.zookeeper.handshake import Credentials
@@ -141,9 +143,10 @@ class LoopHandler:
 class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
     """A KazooClient that refuses all requests except reads, and neither blocks nor starts threads.
 
-    `listener` receives each signal of the connection (states.Signal) on the event loop. Use kazoo's `…_async`
-    methods and await their results; the blocking ones raise BlockingCall. Clients share `turns`, so that they don't
-    block the event loop if they all lose their connections at once.
+    `listener` receives each signal of the connection (states.Signal) on the event loop. There, await kazoo's `…_async`
+    methods; the blocking ones raise BlockingCall. Blocking reads work on other threads, such as those of asab's
+    ProactorService. Clients share `turns`, so that they don't block the event loop if they all lose their connections
+    at once.
     """
 
     def __init__(
@@ -157,7 +160,8 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
         tls: Callable[[], ssl.SSLContext] | None = None,
         turns: TimeSlicedQueue | None = None,
     ) -> None:
-        loop = asyncio.get_running_loop()
+        self._loop = loop = asyncio.get_running_loop()
+        self._loop_thread = threading.get_ident()
         super().__init__(hosts=hosts, timeout=session_timeout_s, handler=LoopHandler(loop), auth_data=set(auth))
         self.connection = LoopConnection(
             self, Credentials(sasl, tls), listener=listener, turns=turns or TimeSlicedQueue()
@@ -172,6 +176,43 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
         result: LoopResult = self.handler.async_result()
         self._call(request, result)
         return result
+
+    def exists(self, *arguments: Any, **options: Any) -> Any:
+        return self._wait_for(partial(self.exists_async, *arguments, **options))
+
+    def get(self, *arguments: Any, **options: Any) -> Any:
+        return self._wait_for(partial(self.get_async, *arguments, **options))
+
+    def get_children(self, *arguments: Any, **options: Any) -> Any:
+        return self._wait_for(partial(self.get_children_async, *arguments, **options))
+
+    def get_acls(self, *arguments: Any, **options: Any) -> Any:
+        return self._wait_for(partial(self.get_acls_async, *arguments, **options))
+
+    def sync(self, *arguments: Any, **options: Any) -> Any:
+        return self._wait_for(partial(self.sync_async, *arguments, **options))
+
+    def ensure_path_async(self, path: str, acl: object = None) -> LoopResult:
+        """Refuse it at once. kazoo would first read whether the path exists."""
+        return self.ask(Create(path, b"", [], 0))
+
+    def _wait_for(self, send: Callable[[], LoopResult]) -> Any:
+        """Send a read on the event loop, and block the calling thread until it's answered.
+
+        Raises BlockingCall on the event loop itself, and kazoo's OperationTimeoutError after the session timeout.
+        """
+        if threading.get_ident() == self._loop_thread:
+            raise BlockingCall
+
+        async def read() -> Any:
+            return await send()
+
+        answer = asyncio.run_coroutine_threadsafe(read(), self._loop)
+        try:
+            return answer.result(self.connection.session_timeout_s)
+        except TimeoutError:
+            answer.cancel()
+            raise OperationTimeoutError from None
 
     async def close_async(self, deadline_s: float = 1.0) -> None:
         """Close the session, waiting for the server for at most `deadline_s`."""
@@ -192,6 +233,8 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
         if getattr(request, "type", None) not in READS:
             async_object.set_exception(WriteRefused(request))
             return False
+        if threading.get_ident() != self._loop_thread:
+            raise WrongThread
         return cast(bool | None, super()._call(request, async_object))
 
 

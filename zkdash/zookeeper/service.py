@@ -11,10 +11,12 @@ from typing import Any
 import asab
 from asab.zookeeper.service import ZooKeeperService
 
+from zkdash.common.bus import Bus
 from zkdash.common.tasks import TimeSlicedQueue, add_task
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.container import ClusterContainer
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 
 class ClusterService(ZooKeeperService):  # type: ignore[misc]  # asab has no types
@@ -25,6 +27,7 @@ class ClusterService(ZooKeeperService):  # type: ignore[misc]  # asab has no typ
 
     def __init__(self, app: asab.Application) -> None:
         super().__init__(app, "asab.ZooKeeperService")
+        self._bus = Bus(app.PubSub)
         self._clusters: dict[str, ClusterContainer] = {}
         self._together: dict[str, list[str]] = {}
         """For each cluster, the names of all clusters on the same ensemble, including itself."""
@@ -74,7 +77,7 @@ class ClusterService(ZooKeeperService):  # type: ignore[misc]  # asab has no typ
         for container in new:
             container.start()
         if gone or new or renamed or list(before) != list(self._clusters):
-            self.App.PubSub.publish("Clusters.changed!")
+            self._bus.publish(CLUSTERS_CHANGED)
 
     async def finalize(self, app: asab.Application) -> None:
         """Do nothing: ZkDashApplication.finalize() stops the clusters at the right time."""
@@ -114,7 +117,9 @@ async def temporary_container(config: ClusterConfig, connect_s: float = CONNECT_
                     await published.wait()
         if not container.is_connected():
             status = container.status
-            raise ClusterUnavailable(container.name, status.state, status.since, status.reason)
+            raise ClusterUnavailable(
+                container.name, status.state, status.since, status.reason, diagnosis=status.diagnosis
+            )
         yield container
     finally:
         await container._stop()

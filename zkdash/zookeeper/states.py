@@ -24,7 +24,6 @@ class State(enum.StrEnum):
     LOST = "LOST"
 
 
-STATE_CHANGES = tuple(f"ZooKeeperContainer.state/{state}!" for state in State)
 """The messages on the bus that announce a cluster's new state."""
 
 
@@ -110,6 +109,14 @@ class EventKind(enum.StrEnum):
     """Something happened to an application in the cluster: for example, a member left or the leader changed."""
 
 
+class Diagnosis(enum.StrEnum):
+    """Why no server accepts a session. If the servers differ, the first of these counts."""
+
+    TLS_MISMATCH = "tls mismatch"
+    NOT_ZOOKEEPER = "not zookeeper"
+    NOT_SERVING = "not serving"
+
+
 def signed(session: int | None) -> int | None:
     """Convert a session id to a signed 64-bit integer, as used on the wire and in databases."""
     return None if session is None else (session + (1 << 63)) % (1 << 64) - (1 << 63)
@@ -146,6 +153,7 @@ class Observation:
     subject: str = ""
     severity: Severity | None = None
     reason_phrases: str = ""
+    diagnosis: Diagnosis | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,6 +189,7 @@ class Unreachable:
     """Every server was tried once, and none accepted a session."""
 
     reason: str
+    diagnosis: Diagnosis | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,6 +252,7 @@ class ClusterStatus:
     reason: str
     session_timeout_s: float
     missing_path: str = ""
+    diagnosis: Diagnosis | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,6 +264,7 @@ class ConnectionStatus:
     session_id: int | None = None
     server: str | None = None
     reason: str = ""
+    diagnosis: Diagnosis | None = None
 
 
 def step(status: ConnectionStatus | None, signal: Signal) -> tuple[ConnectionStatus | None, tuple[Observation, ...]]:
@@ -273,14 +284,14 @@ def step(status: ConnectionStatus | None, signal: Signal) -> tuple[ConnectionSta
             return _connected(status, signal)
         case Dropped(reason):
             if status.state is not State.CONNECTED:
-                return replace(status, reason=reason), ()
+                return replace(status, reason=reason, diagnosis=None), ()
             return _move(status, State.SUSPENDED, Cause.CONNECTION_LOST, reason)
         case SwitchedServer():
             return replace(status, session_id=None), ()
-        case Unreachable(reason) if status.state is State.CONNECTED:
-            return _move(status, State.SUSPENDED, Cause.CONNECTION_LOST, reason)
-        case Unreachable(reason):
-            return replace(status, reason=reason), ()
+        case Unreachable(reason, diagnosis) if status.state is State.CONNECTED:
+            return _move(status, State.SUSPENDED, Cause.CONNECTION_LOST, reason, diagnosis)
+        case Unreachable(reason, diagnosis):
+            return replace(status, reason=reason, diagnosis=diagnosis), ()
         case NoAnswer():
             return _no_answer(status)
         case TimeoutPassed():
@@ -291,8 +302,8 @@ def step(status: ConnectionStatus | None, signal: Signal) -> tuple[ConnectionSta
             if status.state is not State.LOST:
                 return _move(status, State.LOST, Cause.AUTH_FAILED, reason)
             if status.cause is Cause.AUTH_FAILED:
-                return replace(status, reason=reason), ()
-            return _notice(replace(status, cause=Cause.AUTH_FAILED, reason=reason), Cause.AUTH_FAILED)
+                return replace(status, reason=reason, diagnosis=None), ()
+            return _notice(replace(status, cause=Cause.AUTH_FAILED, reason=reason, diagnosis=None), Cause.AUTH_FAILED)
         case Stopped():
             if status.state is State.LOST:
                 return replace(status, cause=Cause.STOPPED), ()
@@ -327,7 +338,7 @@ def _no_answer(status: ConnectionStatus) -> tuple[ConnectionStatus | None, tuple
 
 def _timeout_passed(status: ConnectionStatus) -> tuple[ConnectionStatus, tuple[Observation, ...]]:
     if status.state is State.SUSPENDED:
-        return _move(status, State.LOST, Cause.SESSION_TIMEOUT, status.reason)
+        return _move(status, State.LOST, Cause.SESSION_TIMEOUT, status.reason, status.diagnosis)
     if status.cause is Cause.STARTING:
         return _notice(replace(status, cause=Cause.NEVER_CONNECTED), Cause.NEVER_CONNECTED)
     return status, ()
@@ -340,14 +351,14 @@ def _expired(status: ConnectionStatus, server: str) -> tuple[ConnectionStatus, t
         return replace(after, session_id=None), observations
     if status.session_id is None:
         return status, ()
-    after, observations = _notice(replace(status, reason=reason), Cause.SESSION_EXPIRED)
+    after, observations = _notice(replace(status, reason=reason, diagnosis=None), Cause.SESSION_EXPIRED)
     return replace(after, session_id=None), observations
 
 
 def _move(
-    status: ConnectionStatus, to: State, cause: Cause, reason: str
+    status: ConnectionStatus, to: State, cause: Cause, reason: str, diagnosis: Diagnosis | None = None
 ) -> tuple[ConnectionStatus, tuple[Observation, ...]]:
-    after = replace(status, state=to, cause=cause, reason=reason)
+    after = replace(status, state=to, cause=cause, reason=reason, diagnosis=diagnosis)
     return after, (_observed(after, EventKind.STATE, cause, status.state, to),)
 
 
@@ -359,11 +370,18 @@ def _observed(
     status: ConnectionStatus, kind: EventKind, cause: Cause, before: State | None = None, to: State | None = None
 ) -> Observation:
     """Return an observation without its cluster and time."""
-    return Observation("", 0, kind, cause, before, to, status.session_id, status.server, reason=status.reason)
-
-
-SWITCHED_OFF = "switched off"
-"""The reason of a check that the configuration switches off begins with this."""
+    return Observation(
+        "",
+        0,
+        kind,
+        cause,
+        before,
+        to,
+        status.session_id,
+        status.server,
+        reason=status.reason,
+        diagnosis=status.diagnosis,
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -380,6 +398,7 @@ class CheckStatus:
     latency_ms: float | None = None
     unanswered_since: int | None = None
     reason: str = ""
+    is_switched_off: bool = False
 
     def confirmed(self, at: int, latency_ms: float) -> CheckStatus:
         """Return the check's new status after a server has answered."""

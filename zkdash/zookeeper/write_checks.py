@@ -39,7 +39,7 @@ from zkdash.zookeeper.admin.four_letter import ask
 from zkdash.zookeeper.frames import Frames
 from zkdash.zookeeper.handshake import ConnectFailed, open_session, plain
 from zkdash.zookeeper.read_only_client import READS, ReadOnlyClient
-from zkdash.zookeeper.states import SWITCHED_OFF, CheckStatus, WriteStatus
+from zkdash.zookeeper.states import CheckStatus, WriteStatus
 
 L = get_logger(__name__)
 SILENT_SERVERS = 3
@@ -88,8 +88,8 @@ class WriteChecks:
         is_due: Callable[[], bool] = lambda: True,
     ) -> None:
         self.status = WriteStatus(
-            sync=CheckStatus(reason="" if sync_every_s else f"{SWITCHED_OFF} (sync_every = off)"),
-            commits=CheckStatus(reason="" if commit_every_s else f"{SWITCHED_OFF} (commit_every = off)"),
+            sync=CheckStatus() if sync_every_s else _switched_off("sync_every"),
+            commits=CheckStatus() if commit_every_s else _switched_off("commit_every"),
         )
         self._changed = changed
         self._is_due = is_due
@@ -394,3 +394,7 @@ class CheckSession:
             self.leave()
             raise ConnectFailed(f"sent an invalid reply ({reason or 'to another request'})")
         return headers
+
+
+def _switched_off(option: str) -> CheckStatus:
+    return CheckStatus(reason=f"switched off ({option} = off)", is_switched_off=True)

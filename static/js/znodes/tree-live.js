@@ -1,5 +1,5 @@
 // Keeps the expanded branches of the tree current: names them in the URL of #tree-socket, and merges the rows that
-// zkdash then pushes into #tree-news (see zkdash/web/znodes/tree.py).
+// zkdash then pushes into #tree-news (see zkdash/features/znodes/tree.py).
 const PAGE_SIZE = 200;
 const MAX_BRANCHES = 50;
 const MAX_ROWS_PER_BRANCH = 1000;

@@ -88,7 +88,7 @@ def expect_quick_commits() -> None:
 
 def sample_after(after_s: float) -> None:
     """Make the recorder record frequent changes after this time instead of 10 seconds."""
-    from zkdash.recorder import frequent
+    from zkdash.features.recorder import frequent
 
     frequent.SAMPLE_S = after_s
 
@@ -102,7 +102,7 @@ def wait_for_ever() -> None:
 
 def extend_timeouts(patience_s: float) -> None:
     """Let pages wait this long for ZooKeeper's answers, instead of showing an error or less data after 2 seconds."""
-    from zkdash.web.help import go
+    from zkdash.features.help import go
     from zkdash.web.live import service
     from zkdash.znodes import children, sorting
     from zkdash.zookeeper import container

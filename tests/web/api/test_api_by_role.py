@@ -12,9 +12,9 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 
 from tests.support.deadlines import patience_s
+from tests.support.routes import api_document
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.web.api.openapi import build
 
 ROLES = ("viewer", "operator", "admin")
 CONFIG = (
@@ -29,7 +29,7 @@ command = true
     + "".join(f"[grant:{role}]\nusers = {role}\nrole = {role}\n" for role in ROLES)
     + "[grant:elsewhere]\nusers = stranger\nclusters = none\n"
 )
-OPERATIONS = [f"{method.upper()} {path}" for path, methods in build()["paths"].items() for method in methods]
+OPERATIONS = [f"{method.upper()} {path}" for path, methods in api_document()["paths"].items() for method in methods]
 WEBSOCKET = "GET /api/v1/events/stream"
 
 
@@ -54,7 +54,7 @@ def operations() -> dict[str, Any]:
     """Return the operations that schemathesis finds in the document, by their labels."""
     import schemathesis
 
-    document = schemathesis.openapi.from_dict(build())
+    document = schemathesis.openapi.from_dict(api_document())
     return {found.ok().label: found.ok() for found in document.get_all_operations()}
 
 

@@ -28,7 +28,7 @@ def ensemble(*roles: ServerRole | None) -> EnsembleStatus:
     """Return an ensemble of servers in these roles. None stands for a server that refuses connections."""
     votes = MemberType.PARTICIPANT
     servers = tuple(Server(name, name[:3], 2181, peer=votes, listed=True) for name in NAMES[: len(roles)])
-    refusal = CommandFailure("", Command.SRVR, FailureReason.UNREACHABLE, "connection refused")
+    refusal = CommandFailure("", Command.SRVR, FailureReason.UNREACHABLE, "connection refused", is_port_closed=True)
     samples = {
         server.name: Sample("a", server.name, NOW, ok=True, role=role)
         if role not in (None, ServerRole.LOOKING)

@@ -78,8 +78,8 @@ async def test_only_escalations_that_will_be_sent_are_announced(tmp_path: Path) 
     async with running_site(tmp_path, "a", routes=(ops, route("http://127.0.0.1:9/", "boss"))) as site:
 
         def announced(alerts: ClusterAlerts, at: int = now) -> str:
-            site.bus.alerts.current = lambda _: alerts
-            line = attention(site.bus, "a", at).next
+            site.platform.alerts.current = lambda _: alerts
+            line = attention(site.platform, "a", at).next
             return line.text if line else ""
 
         assert announced(known) == "boss follows unless somebody acknowledges by"
@@ -99,8 +99,8 @@ async def test_what_people_write_does_not_show_hidden_znodes(tmp_path: Path, lim
         '{% from "components/attention.html" import on_it, silenced %}{{ on_it(one.acknowledged) }}{{ silenced(one) }}'
     )
     async with running_site(tmp_path, "a") as site:
-        site.bus.alerts.current = lambda _: ClusterAlerts((IncidentGroup((noted,)),), silence=silence)
-        alerts = word_attention(attention(site.bus, "a", now_ms()), Reader(site.bus, reader.permissions))
+        site.platform.alerts.current = lambda _: ClusterAlerts((IncidentGroup((noted,)),), silence=silence)
+        alerts = word_attention(attention(site.platform, "a", now_ms()), Reader(site.platform, reader.permissions))
         shown = environment().from_string(macros).render(one=alerts)
     assert shown.count(text) == (0 if limited else 2)
     assert shown.count("data-not-shared>") == (0 if limited else 2)  # nor in shared links

@@ -10,8 +10,8 @@ import pytest
 
 from tests.support.verdicts import view_of
 from zkdash.ensemble.failures import first_step
-from zkdash.ensemble.history import HistoryService
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
+from zkdash.history import HistoryService
 from zkdash.timeline.events import Outage
 from zkdash.web.components.outage import STAYS_MS, Impact, progress_of, read_impact, recovered_lately
 

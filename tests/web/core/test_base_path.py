@@ -13,10 +13,9 @@ from tests.support.config import Configured
 from tests.support.html import Page
 from tests.support.site import Site, message, running_site
 from zkdash.config.web import WebConfig
-from zkdash.web.api import openapi
+from zkdash.features.help.manual import manual
 from zkdash.web.core.assets import assets_root
 from zkdash.web.core.urls import mount
-from zkdash.web.help.manual import manual
 
 BASE = "/zkdash"
 ADDRESSES = ("href", "src", "action", "hx-get", "hx-post", "hx-ws:connect", "data-source", "data-copy-url")
@@ -35,7 +34,6 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 def forget_pages() -> None:
     """Forget the documentation, which is rendered once, with the base_path of the process."""
     manual.cache_clear()
-    openapi._sections.cache_clear()
 
 
 def test_templates_build_urls_with_functions() -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import Tree
+from tests.features.recorder.test_changes_pages import change, record
 from tests.support.alerting import route
 from tests.support.models import statuses_of
 from tests.support.people import Door
@@ -20,13 +21,12 @@ from tests.support.routes import EXAMPLES, ROUTES
 from tests.support.site import Site, running_site
 from tests.support.until import until
 from tests.support.watching import watched
-from tests.web.changes.test_changes_pages import change, record
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Person, Role
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
 from zkdash.config.access import AccessConfig, GrantConfig
-from zkdash.recorder.changes import Operation
+from zkdash.features.recorder.changes import Operation
 from zkdash.store.incidents import IncidentFilter
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
@@ -63,8 +63,8 @@ async def site(tmp_path: Path, tree: Tree) -> AsyncIterator[Site]:
     ):
         there.otherwise = status(400, "zqanswer")
         running["prod"].config = replace(running["prod"].config, record=("/",))  # only the test adds changes
-        running.bus.access = Door(running.bus.access)
-        running.bus.access.person = EVERYBODY
+        running.platform.access = Door(running.platform.access)
+        running.platform.access.person = EVERYBODY
         await fill(running)
         yield running
 
@@ -72,39 +72,39 @@ async def site(tmp_path: Path, tree: Tree) -> AsyncIterator[Site]:
 async def fill(site: Site) -> None:
     znodes = (replace(one, path=one.path.replace("/kafka", "/zqkafka", 1)) for one in captured("kafka-broker-down"))
     kafka = await statuses_of(tuple(znodes), "kafka")
-    applications = site.bus.apps._of(site["prod"])
+    applications = site.platform.apps._of(site["prod"])
     applications.known, applications.looked = ClusterApplications(tuple(kafka), at=1), math.inf  # it isn't read again
     for rule, subject in (("znode", "lease /zqvault/deep"), ("app-unavailable", "kafka /zqkafka")):
         reason = f"{subject} doesn't serve"
         found = Observation("prod", now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, subject=subject, reason=reason)
-        site.bus.events.record(replace(found, severity=Severity.CRITICAL))
+        site.platform.events.record(replace(found, severity=Severity.CRITICAL))
     reason = "Kafka: broker 2 of /zqkafka left"
-    site.bus.events.record(
+    site.platform.events.record(
         Observation("prod", now_ms(), EventKind.APPLICATION, Cause.APPLICATION, subject="kafka /zqkafka", reason=reason)
     )
     await until(
         lambda: any(delivery.tries for delivery in site.bus.heard["Delivery.changed!"]), what="a refused message"
     )
-    incidents = await site.bus.alerts.incidents(IncidentFilter(is_open=True))
-    await site.bus.alerts.acknowledge(incidents[0].id, "Bob", "I repair /zqvault/deep")
+    incidents = await site.platform.alerts.incidents(IncidentFilter(is_open=True))
+    await site.platform.alerts.acknowledge(incidents[0].id, "Bob", "I repair /zqvault/deep")
     draft = SilenceDraft(
         Matchers(subjects=("kafka /zqkafka",)), "move of /zqkafka", "Bob", ends_at=now_ms() + 3_600_000
     )
-    await site.bus.alerts.add_silence(draft)
+    await site.platform.alerts.add_silence(draft)
     await record(site, change("/zqvault/deep", Operation.SET, b"zqvault"), change("/apps/zqvault", Operation.DELETE))
     for of in ("/clusters/prod/znodes/zqvault", "/search?data=x&root=/zqvault"):
         form = {"of": of, "name": "zqvault", "for": "team"}
         async with site.client.post("/views", data=form, headers={"Sec-Fetch-Site": "same-origin"}) as answer:
             assert answer.status == 200
-    await site.bus.audit.record("unmask", EVERYBODY, "prod:/zqvault/deep")
+    await site.platform.audit.record("unmask", EVERYBODY, "prod:/zqvault/deep")
 
 
 async def urls(site: Site) -> AsyncIterator[str]:
     """Yield a URL for each page and for each operation of the API that reads, and each object that it can show."""
     ids = {
-        "incidents": [each.id for each in await site.bus.alerts.incidents()],
-        "deliveries": [each.id for each in await site.bus.alerts.deliveries()],
-        "silences": [each.id for each in await site.bus.alerts.silences()],
+        "incidents": [each.id for each in await site.platform.alerts.incidents()],
+        "deliveries": [each.id for each in await site.platform.alerts.deliveries()],
+        "silences": [each.id for each in await site.platform.alerts.silences()],
         "events": range(1, 7),
     }
     for each in ROUTES:
@@ -125,11 +125,11 @@ def persons() -> Iterator[Person]:
 
 @pytest.mark.slow
 async def test_grant_of_paths_shows_nothing_outside_of_them(site: Site) -> None:
-    site.bus.access.person = EVERYBODY
+    site.platform.access.person = EVERYBODY
     everything = "".join([await (await site.client.get(url)).text() async for url in urls(site)])
     assert all(word in everything for word in HIDDEN)
     for person in persons():
-        site.bus.access.person = person
+        site.platform.access.person = person
         async for url in urls(site):
             async with site.client.get(url) as answer:
                 text = f"{dict(answer.headers)} {await answer.text()}"

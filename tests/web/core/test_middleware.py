@@ -46,7 +46,7 @@ def failing(site: Site, error: Exception) -> None:
     async def find(**_filters: Any) -> None:
         raise error
 
-    site.bus.events.find = find
+    site.platform.events.find = find
 
 
 @READS
@@ -138,7 +138,7 @@ async def test_an_error_page_calls_a_cluster_by_its_label_and_the_api_by_its_nam
 
 
 async def test_a_page_that_needs_the_database_says_why_it_cannot_be_read(own_site: Site) -> None:
-    with away(own_site.bus.store):
+    with away(own_site.platform.store):
         text = await own_site.text("/alerts/history", 503)
     assert "The database can&#39;t be read" in text
     assert "connection refused" in text
@@ -296,7 +296,7 @@ async def test_badge_can_be_embedded_in_pages_of_other_sites(tmp_path: Path) -> 
     embedded = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Mode": "no-cors", "Sec-Fetch-Dest": "image"}
     async with running_site(tmp_path, "a") as site:
         page = StatusConfig("shop", ("*",), public=True)
-        site.bus.config = replace(site.bus.config, sharing=SharingConfig(statuses=(page,)))
+        site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=(page,)))
         await site.text("/status/shop/badge.svg", headers=embedded)
 
 

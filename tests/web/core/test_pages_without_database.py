@@ -21,8 +21,8 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 async def test_pages_show_the_present_state_and_say_what_is_missing(site: Site) -> None:
     site["prod"].drop()
     site["prod"].time_out()
-    await until(lambda: site.bus.alerts.current("prod").groups)
-    with away(site.bus.store):
+    await until(lambda: site.platform.alerts.current("prod").groups)
+    with away(site.platform.store):
         assert 'class="state state--lost"' in await site.text("/")
         for path in ("/clusters/prod", "/timeline", "/alerts"):
             text = await site.text(path)
@@ -33,9 +33,9 @@ async def test_pages_show_the_present_state_and_say_what_is_missing(site: Site) 
 
 async def test_open_pages_are_complete_again_once_the_database_is_back(site: Site) -> None:
     pages = "/timeline?range=1h", "/clusters/prod"
-    with away(site.bus.store):
+    with away(site.platform.store):
         site["prod"].drop()
-        await until(lambda: site.bus.events.trouble)
+        await until(lambda: site.platform.events.trouble)
         viewers = [await site.listen(page) for page in pages]
     async with viewers[0], viewers[1]:
         for viewer, line in zip(viewers, ('id="event-', "sequence__line"), strict=True):

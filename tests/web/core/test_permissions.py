@@ -40,7 +40,7 @@ class Door:
 @pytest.fixture(scope="module")
 async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
     async with running_site(tmp_path_factory.mktemp("site"), "prod", "hidden") as running:
-        running.bus.access = Door()
+        running.platform.access = Door()
         yield running
 
 
@@ -61,7 +61,7 @@ async def test_every_route_declares_its_required_role(site: Site) -> None:
 
 @READS
 async def test_anonymous_requests_reach_only_public_routes(site: Site) -> None:
-    site.bus.access.person = None
+    site.platform.access.person = None
     for path in ("/healthz", "/readyz"):
         await site.text(path)
     for path in ("/api/v1/clusters", "/live?page=/", "/metrics"):
@@ -73,7 +73,7 @@ async def test_anonymous_requests_reach_only_public_routes(site: Site) -> None:
 
 @READS
 async def test_denied_cluster_is_404(site: Site) -> None:
-    site.bus.access.person = someone(Role.VIEWER, "prod")
+    site.platform.access.person = someone(Role.VIEWER, "prod")
     await site.text("/clusters/prod")
     assert "There is no cluster hidden." in await site.text("/clusters/hidden", 404)
     assert "There is no cluster nowhere." in await site.text("/clusters/nowhere", 404)
@@ -81,7 +81,7 @@ async def test_denied_cluster_is_404(site: Site) -> None:
 
 @READS
 async def test_viewers_cannot_change_anything(site: Site, caplog: pytest.LogCaptureFixture) -> None:
-    site.bus.access.person = someone(Role.VIEWER)
+    site.platform.access.person = someone(Role.VIEWER)
     caplog.set_level(0)
     refused: Any = await site.client.post("/api/v1/silences", json={})
     assert refused.status == 403
@@ -92,7 +92,7 @@ async def test_viewers_cannot_change_anything(site: Site, caplog: pytest.LogCapt
 @pytest.mark.parametrize("role", Role)
 @READS
 async def test_pages_offer_no_actions_to_viewers(site: Site, role: Role) -> None:
-    site.bus.access.person = someone(role)
+    site.platform.access.person = someone(role)
     text = await site.text("/alerts/silences")
     assert f'<body data-role="{role.word}">' in text
     assert '<a class="button heading__end" data-acts href="/alerts/silences/new">' in text
@@ -101,7 +101,7 @@ async def test_pages_offer_no_actions_to_viewers(site: Site, role: Role) -> None
 
 @READS
 async def test_buttons_are_hidden_for_clusters_without_operator_role(site: Site) -> None:
-    site.bus.access.person = person = mixed("prod", "hidden")
+    site.platform.access.person = person = mixed("prod", "hidden")
     assert '<link rel="stylesheet" href="/acts.css">' in await site.text("/alerts")
     assert await site.text("/acts.css") == '[data-acts-on]:not([data-acts-on="prod"]) { display: none; }\n'
     assert (can_operate(person, "prod"), can_operate(person, "hidden"), can_operate(None, "prod")) == (
@@ -110,7 +110,7 @@ async def test_buttons_are_hidden_for_clusters_without_operator_role(site: Site)
         False,
     )
     for role in Role:
-        site.bus.access.person = someone(role)
+        site.platform.access.person = someone(role)
         assert "acts.css" not in await site.text("/alerts")
 
 
@@ -129,10 +129,10 @@ def mixed(operates: str, sees: str) -> Person:
 
 @READS
 async def test_forms_require_permission_and_prefill_the_user_name(site: Site) -> None:
-    site.bus.access.person = someone(Role.VIEWER)
+    site.platform.access.person = someone(Role.VIEWER)
     assert "Only operators can create silences" in await site.text("/alerts/silences/new")
-    site.bus.access.person = someone(Role.OPERATOR)
+    site.platform.access.person = someone(Role.OPERATOR)
     assert "Your name" in await site.text("/alerts/silences/new")
-    site.bus.access.person = replace(someone(Role.OPERATOR), via="basic")
+    site.platform.access.person = replace(someone(Role.OPERATOR), via="basic")
     text = await site.text("/alerts/silences/new")
     assert ('id="silence-form"' in text, "Your name" in text) == (True, False)

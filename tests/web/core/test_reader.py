@@ -8,17 +8,16 @@ from pathlib import Path
 
 import pytest
 
+from tests.features.slowness.test_slowness_page import SERVERS, rounds
 from tests.support.people import Door, grant, may
 from tests.support.site import Site, running_site
 from tests.support.until import until
-from tests.web.forecast.test_slowness_page import SERVERS, rounds
 from zkdash.access.permissions import Grant, Person, Role
 from zkdash.common.clock import now_ms
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.config.rules import RuleConfig, RulesConfig
-from zkdash.ensemble.rule_service import RuleLog, RuleService
-from zkdash.ensemble.slowness import Slowness
-from zkdash.web.forecast.slowness import SLOWNESS
+from zkdash.features.slowness.causes import Slowness
+from zkdash.features.slowness.pages import SLOWNESS
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 LOAD = Slowness("reads", SERVERS[:1], "{client} reads{below}", 9.0, True, "10.0.0.7", "/orders", " below {path}")
@@ -31,14 +30,14 @@ NEIGHBOUR = may(Grant("b", Role.VIEWER, users=("*",), clusters=("b",)))
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     """Two clusters on the same servers."""
     async with running_site(tmp_path, "a", "b") as running:
-        running.bus.clusters.paths = ["a", "b"]
-        running.bus.access = Door(running.bus.access)
-        running.bus.access.person = ADMIN
+        running.platform.clusters.paths = ["a", "b"]
+        running.platform.access = Door(running.platform.access)
+        running.platform.access.person = ADMIN
         yield running
 
 
 async def read_as(site: Site, person: Person, path: str) -> str:
-    site.bus.access.person = person
+    site.platform.access.person = person
     return await site.text(path)
 
 
@@ -48,20 +47,14 @@ async def fire_slow(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     async def find_load(*_: object) -> tuple[Slowness, ...]:
         return (LOAD,)
 
-    async def nothing() -> tuple[()]:
-        return ()
-
     monkeypatch.setattr(site.client.app[SLOWNESS], "_causes", find_load)  # type: ignore[index]  # a running site has an app
-    config = RulesConfig({"slow": RuleConfig()}, {})
-    rules = RuleService(site.bus, RuleLog(site.bus.events.record, nothing), config, latest=site.bus.ensemble.latest)
-    await rules.start()
+    site.platform.config = replace(site.platform.config, rules=RulesConfig({"slow": RuleConfig()}, {}))
 
     async def has_fired() -> bool:
-        site.bus.ensemble.told(*rounds(1, now_ms())[0])
-        return bool(await site.bus.alerts.incidents())
+        site.platform.ensemble.told(*rounds(1, now_ms())[0])
+        return bool(await site.platform.alerts.incidents())
 
     await until(has_fired, what="an incident")
-    await rules.stop()
 
 
 async def test_each_reader_gets_the_names_that_they_may_see(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,10 +80,10 @@ async def test_each_reader_gets_the_names_that_they_may_see(site: Site, monkeypa
 async def test_receivers_get_only_names_that_everybody_may_see(
     site: Site, monkeypatch: pytest.MonkeyPatch, limit: GrantConfig, cause: str
 ) -> None:
-    site.bus.config = replace(site.bus.config, access=AccessConfig(grants=(limit,)))
+    site.platform.config = replace(site.platform.config, access=AccessConfig(grants=(limit,)))
     await fire_slow(site, monkeypatch)
 
-    (incident,) = await site.bus.alerts.incidents()
+    (incident,) = await site.platform.alerts.incidents()
     assert f"The cause: {cause}" in incident.reason
     assert "10.0.0.7 reads below /orders." in await read_as(site, ADMIN, "/api/v1/incidents")
 
@@ -99,7 +92,7 @@ async def test_client_stays_hidden_when_the_other_cluster_is_removed(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await fire_slow(site, monkeypatch)
-    site.bus.clusters.paths = []
+    site.platform.clusters.paths = []
     site.remove("b")
 
     of_a = may(Grant("a", Role.VIEWER, users=("*",), clusters=("a",)))
@@ -109,7 +102,7 @@ async def test_client_stays_hidden_when_the_other_cluster_is_removed(
 async def test_rows_of_released_versions_get_a_fixed_sentence(site: Site) -> None:
     reason = "10.0.0.7 lost its session"
     kind = EventKind.APPLICATION
-    site.bus.events.record(Observation("b", now_ms(), kind, Cause.APPLICATION, subject="sessions", reason=reason))
+    site.platform.events.record(Observation("b", now_ms(), kind, Cause.APPLICATION, subject="sessions", reason=reason))
     await site.recorded(5)
 
     assert reason in await read_as(site, ADMIN, "/api/v1/events")
@@ -124,10 +117,10 @@ async def test_rows_of_released_versions_get_a_fixed_sentence(site: Site) -> Non
 )
 async def test_free_text_is_hidden_if_it_may_name_what_is_denied(site: Site, text: str, is_shown: bool) -> None:
     down = Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, rule="server-down", severity=Severity.CRITICAL)
-    site.bus.events.record(down)
-    await until(site.bus.alerts.incidents, what="an incident")
-    (incident,) = await site.bus.alerts.incidents()
-    await site.bus.alerts.acknowledge(incident.id, "bob", text)
+    site.platform.events.record(down)
+    await until(site.platform.alerts.incidents, what="an incident")
+    (incident,) = await site.platform.alerts.incidents()
+    await site.platform.alerts.acknowledge(incident.id, "bob", text)
     await site.client.post("/api/v1/silences", json={"matchers": {"clusters": ["a"]}, "lasts": "1h", "reason": text})
 
     for path in ("/api/v1/incidents", "/api/v1/silences", "/api/v1/audit"):
@@ -140,7 +133,7 @@ async def test_audit_log_keeps_a_reason_that_is_hidden_from_whoever_ends_the_sil
     draft = {"matchers": {"clusters": ["a"]}, "lasts": "1h", "reason": "moving /secrets/db"}
     for _ in range(2):
         await site.client.post("/api/v1/silences", json=draft)
-    site.bus.access.person = DENIED_ADMIN
+    site.platform.access.person = DENIED_ADMIN
     await site.client.delete("/api/v1/silences/1")
     await site.client.post("/alerts/silences/2/end", data={"by": "ada"}, headers={"Sec-Fetch-Site": "same-origin"})
 

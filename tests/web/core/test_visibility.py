@@ -39,10 +39,10 @@ from zkdash.access.service import AccessService
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import now_ms
 from zkdash.config.access import AccessConfig, GrantConfig
+from zkdash.features.overview.board import BOARD
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.core.page_address import PageAddress
 from zkdash.web.core.visibility import Visible
-from zkdash.web.overview.board import BOARD
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 SEEN, HIDDEN = "shop", "zqhidden"
@@ -112,7 +112,7 @@ async def two_clusters(folder: Path, there: Receiver) -> AsyncIterator[Site]:
         running[HIDDEN].connect()
         for name in (HIDDEN, SEEN):
             at = running[name].status.since + 1
-            running.bus.events.record(
+            running.platform.events.record(
                 Observation(
                     name,
                     at,
@@ -124,18 +124,18 @@ async def two_clusters(folder: Path, there: Receiver) -> AsyncIterator[Site]:
                     reason="it is down" if name == SEEN else "zqreason",
                 )
             )
-        await until(lambda: running.bus.alerts.counts()["sent"] >= 3, what="what is sent")
+        await until(lambda: running.platform.alerts.counts()["sent"] >= 3, what="what is sent")
         for name in (SEEN, HIDDEN):
             matchers = Matchers(clusters=(name,))
-            await running.bus.alerts.add_silence(
+            await running.platform.alerts.add_silence(
                 SilenceDraft(matchers, f"because {name}", "bob", None, now_ms() + 3_600_000)
             )
-        await running.bus.alerts.add_silence(
+        await running.platform.alerts.add_silence(
             SilenceDraft(Matchers(clusters=(SEEN, HIDDEN)), "both", "bob", None, now_ms() + 3_600_000)
         )
         alerts = running.client.app[BOARD].alerts  # type: ignore[union-attr]  # a running site has one
         await until(lambda: all(alerts.of(name).silence for name in (SEEN, HIDDEN)), what="pages to know the silences")
-        running.bus.access = Door(running.bus.access)
+        running.platform.access = Door(running.platform.access)
         yield running
 
 
@@ -178,10 +178,10 @@ def ids_of(path: str, incident: int, delivery: str, event: int, silence: int) ->
 
 async def known_ids(site: Site, cluster: str) -> tuple[int, str, int, int]:
     """Return the ids of an incident, a delivery, an event and a silence of a cluster."""
-    (incident,) = [each for each in await site.bus.alerts.incidents() if each.cluster == cluster]
-    delivery = next(each for each in await site.bus.alerts.deliveries() if each.cluster == cluster)
-    (event, *_) = await site.bus.events.find(clusters=[cluster])
-    silence = next(each for each in await site.bus.alerts.silences() if each.matchers.clusters == (cluster,))
+    (incident,) = [each for each in await site.platform.alerts.incidents() if each.cluster == cluster]
+    delivery = next(each for each in await site.platform.alerts.deliveries() if each.cluster == cluster)
+    (event, *_) = await site.platform.events.find(clusters=[cluster])
+    silence = next(each for each in await site.platform.alerts.silences() if each.matchers.clusters == (cluster,))
     return incident.id, delivery.id, event.id, silence.id
 
 
@@ -201,7 +201,7 @@ async def test_every_route_hides_clusters_without_permission(site: Site) -> None
 
 async def ask_every_route(site: Site, who: str) -> None:
     someone, own_ids = EVERYBODY[who], await known_ids(site, SEEN)
-    site.bus.access.person = someone
+    site.platform.access.person = someone
     for (method, path), need in ROLES_OF_ROUTES.items():
         decided = decide(someone, need, SEEN if "{name}" in path else None)
         if method != "GET" and decided is Decision.YES:
@@ -228,7 +228,7 @@ async def test_hidden_cluster_looks_like_a_missing_one(site: Site) -> None:
 
 async def compare_hidden_and_missing(site: Site, who: str) -> None:
     hidden, never = await known_ids(site, HIDDEN), (999, "msg_none", 999, 999)
-    site.bus.access.person = EVERYBODY[who]
+    site.platform.access.person = EVERYBODY[who]
     for (method, path), need in ROLES_OF_ROUTES.items():
         if "{" not in path or not any(kind in path for kind in OF_CLUSTERS):
             continue
@@ -245,7 +245,7 @@ async def compare_hidden_and_missing(site: Site, who: str) -> None:
 
 @READS
 async def test_hidden_cluster_gets_the_same_answer_as_a_missing_one(site: Site) -> None:
-    site.bus.access.person = EVERYBODY["viewer"]
+    site.platform.access.person = EVERYBODY["viewer"]
     for path in ("/clusters/{}", "/api/v1/clusters/{}/znodes", "/clusters/{}/znodes/a?raw=1", "/api/v1/clusters/{}"):
         found = [alike(await site.text(path.format(name), 404), name) for name in (HIDDEN, "zqnever")]
         assert found[0] == found[1], path
@@ -253,7 +253,7 @@ async def test_hidden_cluster_gets_the_same_answer_as_a_missing_one(site: Site) 
 
 @READS
 async def test_filtering_by_hidden_cluster_reveals_nothing(site: Site) -> None:
-    site.bus.access.person = EVERYBODY["viewer"]
+    site.platform.access.person = EVERYBODY["viewer"]
     for query in (
         "/search?name=a&cluster={}",
         "/api/v1/search?name=a&cluster={}",
@@ -275,7 +275,7 @@ async def test_filtering_by_hidden_cluster_reveals_nothing(site: Site) -> None:
 
 @READS
 async def test_lists_and_limits_count_only_visible_clusters(site: Site) -> None:
-    site.bus.access.person = EVERYBODY["viewer"]
+    site.platform.access.person = EVERYBODY["viewer"]
     events = (await (await site.client.get("/api/v1/events?limit=3")).json())["events"]
     assert [event["cluster"] for event in events] == [SEEN] * 3
     incidents = (await (await site.client.get("/api/v1/incidents")).json())["incidents"]
@@ -304,16 +304,16 @@ async def limited(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
     ops = route(there, "ops", group_wait_s=0.0, on=frozenset({"*"}), clusters=(SEEN,))
     async with running_site(tmp_path, SEEN, routes=(ops,), access=AccessConfig(grants=(some,))) as running:
         report(running, "app-behind")
-        await until(lambda: running.bus.alerts.counts()["sent"] >= 1, what="what is sent")
+        await until(lambda: running.platform.alerts.counts()["sent"] >= 1, what="what is sent")
         matchers = Matchers(clusters=(SEEN,), subjects=("kafka /zqpath",), severities=("info",))
-        await running.bus.alerts.add_silence(SilenceDraft(matchers, "known", "bob", None, now_ms() + 3_600_000))
-        running.bus.access = Door(running.bus.access)
+        await running.platform.alerts.add_silence(SilenceDraft(matchers, "known", "bob", None, now_ms() + 3_600_000))
+        running.platform.access = Door(running.platform.access)
         yield running
 
 
 def report(site: Site, rule: str) -> None:
     at, cause = now_ms(), Cause.FIRING
-    site.bus.events.record(
+    site.platform.events.record(
         Observation(
             SEEN,
             at,
@@ -329,13 +329,13 @@ def report(site: Site, rule: str) -> None:
 
 @pytest.mark.slow
 async def test_paths_in_old_events_are_hidden_from_people_who_may_see_only_others(limited: Site) -> None:
-    (incident,) = await limited.bus.alerts.incidents()
-    (delivery,) = await limited.bus.alerts.deliveries()
-    (silence,) = await limited.bus.alerts.silences()
-    await limited.bus.alerts.acknowledge(incident.id, "bob", "moving /zqpath/db")
+    (incident,) = await limited.platform.alerts.incidents()
+    (delivery,) = await limited.platform.alerts.deliveries()
+    (silence,) = await limited.platform.alerts.silences()
+    await limited.platform.alerts.acknowledge(incident.id, "bob", "moving /zqpath/db")
     leaks: dict[str, set[str]] = {}
     for who, someone in {"all": person(Role.ADMIN), "some": person(Role.ADMIN, paths=("/apps",))}.items():
-        limited.bus.access.person = someone
+        limited.platform.access.person = someone
         for method, path in ROLES_OF_ROUTES:
             if method == "GET" and not path.endswith(READS_ZNODES):
                 url = address(path, ids_of(path, incident.id, delivery.id, incident.opened_event_id, silence.id))
@@ -350,7 +350,7 @@ async def test_paths_in_old_events_are_hidden_from_people_who_may_see_only_other
 async def test_paths_are_pushed_only_to_people_who_may_see_them(limited: Site) -> None:
     shown = "/", "/timeline?range=1h", "/alerts", f"/clusters/{SEEN}", f"/clusters/{SEEN}/charts?range=1h"
     for who, paths in (("all", ("/",)), ("some", ("/apps",))):
-        limited.bus.access.person = person(Role.ADMIN, paths=paths)
+        limited.platform.access.person = person(Role.ADMIN, paths=paths)
         pages, stream = await limited.listen(*shown), await limited.client.ws_connect("/api/v1/events/stream")
         async with pages, stream:
             report(limited, f"app-{'behind' if who == 'all' else 'attention'}")
@@ -364,7 +364,7 @@ async def test_paths_are_pushed_only_to_people_who_may_see_them(limited: Site) -
 
 
 async def test_texts_of_global_silences_require_permission_for_all_clusters(own_site: Site) -> None:
-    pages, alerts, critical = ["silences"], own_site.bus.alerts, Severity.CRITICAL
+    pages, alerts, critical = ["silences"], own_site.platform.alerts, Severity.CRITICAL
     for clusters, server in (((), "zk8"), (("*",), "zk9")):
         matchers = Matchers(clusters=clusters, subjects=(server, "zqserver /zqpath"))
         silence = await alerts.add_silence(SilenceDraft(matchers, "zqreason", "bob", None, now_ms() + 3_600_000))
@@ -372,19 +372,19 @@ async def test_texts_of_global_silences_require_permission_for_all_clusters(own_
         fired = Observation(
             SEEN, at, EventKind.RULE, Cause.FIRING, rule="server-down", subject=server, severity=critical
         )
-        own_site.bus.events.record(fired)
+        own_site.platform.events.record(fired)
         await until(partial(alerts.muted_by, silence.id), what="the incident that is held back")
         (held,) = await alerts.muted_by(silence.id)
         pages += [f"silences/{silence.id}", f"incidents/{held.id}"]
     paths = ["/", "/alerts", f"/clusters/{SEEN}", *(f"/{area}/{one}" for area in ("alerts", "api/v1") for one in pages)]
     texts = [path for path in paths if path.startswith("/api/v1/silences/")]
     for who in ("viewer", "viewer of a path", "operator", "denied"):
-        own_site.bus.access.person = EVERYBODY[who]
+        own_site.platform.access.person = EVERYBODY[who]
         for path in paths:
             text = await own_site.text(path)
             assert not [word for word in (*PLANTED, "zqpath") if word in text], (who, path)
             assert path not in texts or "(no permission)" in text, (who, path)
-    own_site.bus.access.person = EVERYBODY["admin"]
+    own_site.platform.access.person = EVERYBODY["admin"]
     for path in texts:
         shown = await own_site.text(path)
         assert "zqreason" in shown
@@ -414,7 +414,7 @@ def test_text_of_a_silence_requires_permission_for_everything_it_may_name(
 
 
 async def listened(site: Site, who: str, *pages: str) -> Any:
-    site.bus.access.person = EVERYBODY[who]
+    site.platform.access.person = EVERYBODY[who]
     return await site.listen(*pages)
 
 
@@ -441,7 +441,7 @@ async def test_live_updates_contain_only_visible_clusters(own_site: Site) -> Non
 
 @READS
 async def test_denied_live_page_gets_the_answer_for_a_missing_one(site: Site) -> None:
-    site.bus.access.person = EVERYBODY["viewer"]
+    site.platform.access.person = EVERYBODY["viewer"]
     for page in ("", "/charts?range=1h", "/znodes", "/usage"):
         leaks = []
         for name in (HIDDEN, "zqnevers"):
@@ -454,7 +454,7 @@ async def test_denied_live_page_gets_the_answer_for_a_missing_one(site: Site) ->
 
 
 async def test_event_stream_contains_only_visible_clusters(own_site: Site) -> None:
-    own_site.bus.access.person = EVERYBODY["viewer"]
+    own_site.platform.access.person = EVERYBODY["viewer"]
     async with own_site.client.ws_connect("/api/v1/events/stream?after=0") as stream:
         own_site[HIDDEN].drop()
         own_site[SEEN].drop()
@@ -463,7 +463,7 @@ async def test_event_stream_contains_only_visible_clusters(own_site: Site) -> No
 
 
 async def test_operator_of_one_cluster_cannot_act_on_others(own_site: Site) -> None:
-    own_site.bus.access.person = EVERYBODY["operator"]
+    own_site.platform.access.person = EVERYBODY["operator"]
     post, headers = own_site.client.post, SAME_ORIGIN
     body = {"reason": "x", "lasts": "1h", "matchers": {"clusters": ["*"]}}
     async with post("/api/v1/silences", json=body, headers=headers) as refused:
@@ -477,7 +477,7 @@ async def test_operator_of_one_cluster_cannot_act_on_others(own_site: Site) -> N
 async def test_operator_of_some_paths_cannot_act_on_alerts(site: Site) -> None:
     """Silences and acknowledgements apply to whole clusters, so they also affect people with other paths."""
     incident, delivery, _, silence = await known_ids(site, SEEN)
-    site.bus.access.person = OF_A_PATH
+    site.platform.access.person = OF_A_PATH
     new = {"reason": "x", "lasts": "1h", "matchers": {"clusters": [SEEN]}}
     by = {"by": "ada"}
     for method, path, body, status in (
@@ -532,9 +532,9 @@ def test_people_can_silence_only_clusters_that_they_operate(
 
 @READS
 async def test_metrics_contain_only_visible_clusters(site: Site) -> None:
-    site.bus.access.person = EVERYBODY["viewer"]
+    site.platform.access.person = EVERYBODY["viewer"]
     assert f'zkdash_cluster_state{{cluster="{SEEN}",state="CONNECTED"}} 1.0' in await site.text("/metrics")
-    site.bus.access.person = EVERYBODY["admin"]
+    site.platform.access.person = EVERYBODY["admin"]
     assert f'cluster="{HIDDEN}"' in await site.text("/metrics")
 
 
@@ -548,7 +548,7 @@ async def test_sight_of_some_paths_in_every_cluster_is_not_sight_of_everything(o
     assert not page.is_visible_to(everywhere.permissions, [SEEN])
     assert page.is_visible_to(person(Role.VIEWER).permissions, [SEEN])
     for who, sees in ((everywhere, False), (person(Role.ADMIN), True)):
-        own_site.bus.access.person = who
+        own_site.platform.access.person = who
         details = await own_site.text(f"/alerts/deliveries/{ids[1]}")
         assert (host in details) is sees
         assert ("zkdash_loop_lag_seconds" in await own_site.text("/metrics")) is sees
@@ -566,16 +566,16 @@ def test_pages_query_only_through_the_visibility_filter() -> None:
 
 async def test_partial_viewers_cannot_see_receivers(own_site: Site, there: Receiver) -> None:
     host = there.url.split("/")[2]
-    own_site.bus.access.person = EVERYBODY["operator"]
+    own_site.platform.access.person = EVERYBODY["operator"]
     async with own_site.client.post("/api/v1/alert-routes/shops/test", json={"by": "ada"}, headers=SAME_ORIGIN) as made:
         test_id = (await made.json())["id"]
     heard = own_site.bus.heard["Delivery.changed!"]
     await until(lambda: any(one.id == test_id and one.tries for one in heard), what="the test's first try")
     for person in ("viewer", "operator"):
-        own_site.bus.access.person = EVERYBODY[person]
+        own_site.platform.access.person = EVERYBODY[person]
         for path in ("/alerts/deliveries/{}", "/api/v1/deliveries/{}", "/alerts/deliveries", "/alerts/routes/shops"):
             assert host not in await own_site.text(path.format(test_id)), (person, path)
-    own_site.bus.access.person = EVERYBODY["admin"]
+    own_site.platform.access.person = EVERYBODY["admin"]
     assert host in await own_site.text(f"/alerts/deliveries/{test_id}")
 
 
@@ -585,9 +585,9 @@ async def test_paths_of_one_ensemble_share_the_incidents_of_its_servers_within_r
 ) -> None:
     viewer = EVERYBODY["viewer"]
     assert viewer is not None
-    alerts = Visible(site.bus, viewer.permissions.level).alerts
+    alerts = Visible(site.platform, viewer.permissions.level).alerts
     assert [each.subject for each in await alerts.page(IncidentFilter(), 10)] == ["zk1"]
-    monkeypatch.setattr(site.bus.clusters, "paths", [HIDDEN, SEEN])
+    monkeypatch.setattr(site.platform.clusters, "paths", [HIDDEN, SEEN])
     found = await alerts.page(IncidentFilter(clusters=(SEEN,)), 10)
     assert sorted((each.cluster, each.subject) for each in found) == [(SEEN, "zk1"), (SEEN, "zqserver")]
     assert [alerts.clusters_of(each) for each in found] == [[SEEN], [SEEN]]

@@ -11,11 +11,11 @@ from types import CodeType
 
 import pytest
 
+from zkdash.features.help import pages
 from zkdash.web.core import menus
 from zkdash.web.core.assets import assets_root
 from zkdash.web.core.menus import Menu
 from zkdash.web.core.words import term
-from zkdash.web.help import pages
 
 TEMPLATES = assets_root() / "templates"
 PACKAGE = assets_root() / "zkdash"

@@ -20,11 +20,11 @@ from tests.support.site import Site, close_code, message, message_with, running_
 from tests.support.until import until
 from tests.support.watching import looking_at
 from zkdash.access.permissions import Role
+from zkdash.features.timeline.views import TimelineViews
+from zkdash.features.znodes.crawls import CRAWLS
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.live import broadcaster, queue, service
 from zkdash.web.live.sessions import SESSIONS
-from zkdash.web.timeline.views import TimelineViews
-from zkdash.web.znodes.crawls import CRAWLS
 
 
 class Timeline:
@@ -127,7 +127,7 @@ async def test_signing_out_does_not_wait_for_a_rendering(
         timeline.proceeds.clear()
         site["a"].drop()
         await until(lambda: timeline.waiting, what="the timeline to hang")
-        monkeypatch.setattr(site.bus.access, "holds", lambda _person: False)
+        monkeypatch.setattr(site.platform.access, "holds", lambda _person: False)
         await site.client.app[SESSIONS].look()
         assert await close_code(viewer) == 1001
 
@@ -139,7 +139,7 @@ async def test_somebody_who_signs_out_during_the_first_rendering_does_not_get_it
     timeline.proceeds.clear()
     opening = asyncio.create_task(site.listen("/timeline"))
     await until(lambda: timeline.waiting, what="the timeline to hang")
-    monkeypatch.setattr(site.bus.access, "holds", lambda _person: False)
+    monkeypatch.setattr(site.platform.access, "holds", lambda _person: False)
     timeline.proceeds.set()
     async with await opening as viewer:
         assert (await viewer.receive(timeout=patience_s())).type is WSMsgType.CLOSE
@@ -184,8 +184,8 @@ async def test_heartbeats_count_the_messages_of_each_viewer(site: Site) -> None:
 async def test_viewers_and_operators_each_get_their_own_forms(site: Site) -> None:
     site["a"].drop()
     site["a"].time_out()
-    await until(lambda: site.bus.alerts.incident(1), what="an incident")
-    site.bus.access = door = Door(site.bus.access)
+    await until(lambda: site.platform.alerts.incident(1), what="an incident")
+    site.platform.access = door = Door(site.platform.access)
     door.person = may(grant(Role.OPERATOR))
     async with await site.listen("/alerts/incidents/1") as operator:
         assert 'id="act"' in await message(operator)

@@ -16,8 +16,8 @@ from tests.support.limited import get_killed, mask_slowly
 from tests.support.until import until
 from zkdash.common.worker import PROCESSES, SLOW_PROCESSES, run_limited_async
 from zkdash.config.masking import MaskingConfig
-from zkdash.recorder.changes import Change, Operation
-from zkdash.recorder.subtree import masked_rows
+from zkdash.features.recorder.changes import Change, Operation
+from zkdash.features.recorder.subtree import masked_rows
 from zkdash.znodes.data_view import NOT_DECODED_NOW, TextPosition, show_async
 from zkdash.znodes.masking import HIDDEN, NOT_CHECKED, mask, masked_by
 from zkdash.znodes.masking.cache import KEPT_FROM_BYTES, THREADS, MaskedValues, on_masking_thread

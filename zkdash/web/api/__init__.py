@@ -1,8 +1,8 @@
-"""The JSON API, its description, and metrics.
+"""How operations of the JSON API are declared.
 
 Each handler says above it under which URL it's found, and returns an object whose class lists the fields. The OpenAPI
-document (`openapi.py`) is made of both, with the handlers' names and docstrings. A class that would share its name with
-one of zkdash's own ends with Json, which the document leaves out.
+document (`features/api_docs`) is made of both, with the handlers' names and docstrings. A class that would share its
+name with one of zkdash's own ends with Json, which the document leaves out.
 """
 
 from __future__ import annotations
@@ -331,6 +331,15 @@ def _parameters(place: str, hints: dict[str, Any]) -> list[Schema]:
 def _component(schema: Schema) -> Schema:
     """Return a schema, or the one that it refers to."""
     return SCHEMAS[schema["$ref"].rpartition("/")[2]] if "$ref" in schema else schema
+
+
+class PathParameters(Fields):
+    """The path of a znode or subtree.
+
+    path: The path of the znode, or of the subtree's root, relative to the cluster's chroot path.
+    """
+
+    path: ZnodePath
 
 
 class InvalidField(Fields):

@@ -14,9 +14,8 @@ from zkdash.common.words import capitalised, count, listed
 from zkdash.ensemble.failures import all_known, clients_without_quorum, failures, without_quorum
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, short_names
 from zkdash.web.core.words import HEALTH_DISPLAY_STATES, DisplayState, display_state
-from zkdash.znodes.reader import ClusterFacts
-from zkdash.zookeeper.handshake import EXPECTS_NO_TLS, EXPECTS_TLS, names_another_server
-from zkdash.zookeeper.states import Cause, ClusterStatus, State, explain
+from zkdash.zookeeper.facts import ClusterFacts
+from zkdash.zookeeper.states import Cause, ClusterStatus, Diagnosis, State, explain
 
 HEALTH_WORDS = {
     Health.NO_QUORUM: "no quorum",
@@ -82,10 +81,10 @@ def connection_advice(container: ClusterFacts) -> Markup:
 
     The text is empty if it has, even before zkdash was started, or if the reason already names the setting to change.
     """
-    reason, never = container.status.reason, container.status.cause is Cause.NEVER_CONNECTED
-    if not never or container.has_worked or EXPECTS_TLS in reason or EXPECTS_NO_TLS in reason:
+    diagnosis, never = container.status.diagnosis, container.status.cause is Cause.NEVER_CONNECTED
+    if not never or container.has_worked or diagnosis is Diagnosis.TLS_MISMATCH:
         return Markup()
-    if names_another_server(reason):
+    if diagnosis is Diagnosis.NOT_ZOOKEEPER:
         return Markup("Is the port right? ZooKeeper's clients usually use 2181.")
     return Markup("Is the address right? <code>nc -vz {} {}</code>").format(*container.config.servers[0])
 

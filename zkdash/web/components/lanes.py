@@ -16,7 +16,7 @@ from zkdash.timeline.events import LaneSegment
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_incident
 from zkdash.web.core.words import STATE_WORDS, display_state, rule_words
-from zkdash.znodes.reader import ClusterFacts
+from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import State
 
 MAX_BARS = 400

@@ -17,7 +17,7 @@ from zkdash.config.alerts import AlertConfig
 from zkdash.web.core import Dashboard
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.words import TEXTS, rule_words
-from zkdash.znodes.reader import ClusterFacts
+from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Severity
 
 _SENT_WORDS = TEXTS["sent"]

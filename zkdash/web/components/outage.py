@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 from zkdash.common.words import count
 from zkdash.ensemble.failures import answering
-from zkdash.ensemble.history import HistoryService
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.ensemble.verdict import EnsembleStatus, short_names
+from zkdash.history import HistoryService
 from zkdash.timeline.events import Outage
 
 CONNECTIONS, EPHEMERALS = "num_alive_connections", "ephemerals_count"

@@ -1,6 +1,6 @@
 """Shared code for all pages: requests, permissions, templates. It imports no feature package.
 
-`request.app[ZKDASH]` is the running application; the other keys hold the services of the website.
+`request.app[ZKDASH]` has the platform's services; the other keys hold the services of the website.
 """
 
 from __future__ import annotations
@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass
 from enum import Enum
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from aiohttp import web
 
-from zkdash.common.tasks import Service
-from zkdash.zookeeper.states import STATE_CHANGES
+from zkdash.common.bus import Bus, Topic
+from zkdash.common.services import Service
+from zkdash.zookeeper.topics import STATE_TOPICS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,24 +26,22 @@ if TYPE_CHECKING:
     from zkdash.apps.service import ApplicationService
     from zkdash.config import Config
     from zkdash.ensemble.clients import RequestCounts
-    from zkdash.ensemble.history import HistoryService
-    from zkdash.ensemble.history.state_log import ServerStateLog
     from zkdash.ensemble.service import EnsembleService
-    from zkdash.recorder.service import RecorderService
+    from zkdash.history import HistoryService
+    from zkdash.history.state_log import ServerStateLog
     from zkdash.replicas.service import ReplicaService
     from zkdash.store import Store
     from zkdash.timeline.service import EventService
     from zkdash.znodes.children import ChildrenReader
     from zkdash.znodes.holders import Holders
-    from zkdash.znodes.reader import Clusters
-    from zkdash.zookeeper.admin import PathLoad
+    from zkdash.zookeeper.facts import Clusters
 
 
 class Dashboard(Protocol):
-    """The interface of `ZkDashApplication` that the website uses. The website must not import that class."""
+    """What handlers may use of the platform. They know only the facts of clusters, and can't read znodes by it."""
 
     config: Config
-    PubSub: Any  # asab is not typed
+    bus: Bus
     store: Store
     access: AccessService
     audit: AuditLog
@@ -52,7 +51,6 @@ class Dashboard(Protocol):
     alerts: AlertService
     ensemble: EnsembleService
     apps: ApplicationService
-    recorder: RecorderService
     replicas: ReplicaService
     reload_trouble: str
 
@@ -64,19 +62,16 @@ class SitePart(Service):
     """A part of the website that subscribes to messages and runs background tasks."""
 
     def __init__(self, dashboard: Dashboard) -> None:
-        self.App = self._dashboard = dashboard
+        self._dashboard = dashboard
+        self._bus = dashboard.bus
 
 
-STATE_MESSAGES = (*STATE_CHANGES, "ZooKeeperContainer.notice!", "Cluster.reason!")
-"""The messages on `Dashboard.PubSub` that announce a change of a cluster's state or of the reason for it."""
+STATE_MESSAGES = tuple(topic.name for topic in STATE_TOPICS)
+"""For pages that were written for 1.1. Use STATE_TOPICS."""
 ZKDASH: web.AppKey[Dashboard] = web.AppKey("zkdash")
 HOLDERS: web.AppKey[Holders] = web.AppKey("holders")
 REQUIRED_ROLES: web.AppKey[Mapping[tuple[str, str], RequiredRole]] = web.AppKey("required roles")
 CHILDREN: web.AppKey[ChildrenReader] = web.AppKey("children")
-OBSTACLE: web.AppKey[Callable[[str], Awaitable[str]]] = web.AppKey("obstacle")
-"""Returns why a server of a cluster that is restarted now may not get back in, "" if nothing speaks against it."""
-LOADS: web.AppKey[Callable[[str], Mapping[str, PathLoad]]] = web.AppKey("loads")
-"""Returns the present requests per second below each top-level znode of a cluster's servers."""
 REQUEST_COUNTS: web.AppKey[RequestCounts] = web.AppKey("request counts")
 
 
@@ -84,7 +79,7 @@ REQUEST_COUNTS: web.AppKey[RequestCounts] = web.AppKey("request counts")
 class Live:
     """When an open page is rendered again: after these messages on the bus, and after each reload."""
 
-    messages: tuple[str, ...] = ()
+    topics: tuple[Topic[...], ...] = ()
     follow: Callable[[web.Request], AsyncGenerator[None, None]] | None = None
     """Runs while the page is open, and yields whenever it must be rendered again."""
     check_interval_s: float = 5.0
@@ -93,6 +88,11 @@ class Live:
     """Whether it shows outages and is rendered from memory. It then never waits for pages that aren't urgent."""
     guard: Callable[[web.Request], Awaitable[object]] | None = None
     """Runs when access may have changed. It can call `end_updates` and render what the page shows from then on."""
+
+    def __post_init__(self) -> None:
+        """Accept the names of messages, which pages that were written for 1.1 pass instead of topics."""
+        given: tuple[Topic[...] | str, ...] = self.topics
+        object.__setattr__(self, "topics", tuple(Topic(each) if isinstance(each, str) else each for each in given))
 
 
 class Shared(Enum):

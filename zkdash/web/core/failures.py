@@ -20,7 +20,7 @@ from zkdash.config.access import ALLOW_SILENCING
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import Dashboard, formatting, urls
 from zkdash.web.core.forms import InvalidFields
-from zkdash.web.core.permissions import current_person
+from zkdash.web.core.permissions import OperatorRequired, current_person
 from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.urls import loggable_path
 from zkdash.web.core.visibility import visible_to
@@ -100,7 +100,7 @@ def http_failure(error: web.HTTPException, request: web.Request) -> Failure:
     given = (error.text or "").removeprefix(f"{error.status}: ")
     detail = "" if given == error.reason else given
     person = current_person(request)
-    if status == 403 and "the role operator" in detail and person is not None and person.via == "none":
+    if isinstance(error, OperatorRequired) and person is not None and person.via == "none":
         detail += f" To allow it without sign-in, {ALLOW_SILENCING}."
     headers: tuple[tuple[str, str], ...] = ()
     if isinstance(error, web.HTTPMethodNotAllowed):

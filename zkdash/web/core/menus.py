@@ -1,4 +1,4 @@
-"""The menus: each feature adds its pages to them in `setup(site)`."""
+"""The menus: each feature adds its pages to them in `setup(app)`."""
 
 from __future__ import annotations
 

@@ -22,6 +22,10 @@ FOR_PROGRAMS = ("/api/", "/live", "/metrics")
 LONGEST_RETURN = 2000
 
 
+class OperatorRequired(web.HTTPForbidden):
+    """The user may look, but not act."""
+
+
 @web.middleware
 async def authorize(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Check the user's permissions before the handler runs.
@@ -49,7 +53,8 @@ async def authorize(request: web.Request, handler: Handler) -> web.StreamRespons
                 "path": request.path[:LONGEST_LOGGED],
             }
             L.log(NOTICE, "Access denied", struct_data={**refused, "needs": need.name.lower()})
-            raise web.HTTPForbidden(text=f"This requires the role {takes}; {has}.")
+            refusal = OperatorRequired if need is RequiredRole.OPERATOR else web.HTTPForbidden
+            raise refusal(text=f"This requires the role {takes}; {has}.")
     return await handler(request)
 
 
@@ -90,13 +95,13 @@ def require_operator(person: Person, cluster: str) -> None:
         has = f"yours is {role.word}" if role else "you have none"
         if role and role >= Role.OPERATOR:
             has = "you have it only on some of its paths"
-        raise web.HTTPForbidden(text=f"This requires the role operator on {cluster}; {has}.")
+        raise OperatorRequired(text=f"This requires the role operator on {cluster}; {has}.")
 
 
 def require_operator_somewhere(person: Person) -> None:
     """Raise 403 unless the user is an operator of at least one whole cluster."""
     if not person.permissions.operates_some:
-        raise web.HTTPForbidden(text="This requires the role operator on a whole cluster, not only on some paths.")
+        raise OperatorRequired(text="This requires the role operator on a whole cluster, not only on some paths.")
 
 
 def cluster_not_found(name: str) -> web.HTTPNotFound:

@@ -14,11 +14,10 @@ from itertools import product
 from zkdash.access.permissions import Permissions, has_address, may_read_text, names_denied_znode
 from zkdash.alerts.incidents import ClusterNames, Incident
 from zkdash.alerts.silences import Silence
-from zkdash.common.sentences import Sentence
-from zkdash.config.rules import APPLICATION_RULES, SESSION_RULES, ZNODE_RULE
-from zkdash.ensemble.rules import SLOW
-from zkdash.sessions.losses import SESSIONS_SUBJECT
-from zkdash.timeline.events import Event
+from zkdash.common.sentences import Sentence, to_full_text
+from zkdash.config.rules import ZNODE_RULE
+from zkdash.rules.catalog import is_about_data
+from zkdash.timeline.events import SESSIONS_SUBJECT, Event
 from zkdash.web.core import Dashboard
 from zkdash.zookeeper.states import Cause
 
@@ -41,13 +40,24 @@ class FixedSentence:
 
 _SESSIONS_LOST = FixedSentence("Clients lost their sessions.", is_shared=True)
 _APPLICATION_CHANGED = FixedSentence("An application has changed.")
+_APPLICATION_RULES = (
+    "app-unavailable",
+    "app-member-missing",
+    "app-behind",
+    "app-attention",
+    "app-deadlock",
+    "app-lock-held",
+)
+_SESSION_RULES = ("sessions-lost", "sessions-silent")
+_SLOWNESS_RULES = ("slow", "average-latency", "outstanding-requests", "pending-syncs", "throttling")
 _FIXED_BY_RULE = {
-    **dict.fromkeys(APPLICATION_RULES, FixedSentence("An application has a problem.")),
-    **dict.fromkeys(SESSION_RULES, FixedSentence("Clients have problems with their sessions.", is_shared=True)),
-    **dict.fromkeys(SLOW, FixedSentence("A server is slower or busier than usual.", is_shared=True)),
+    **dict.fromkeys(_APPLICATION_RULES, FixedSentence("An application has a problem.")),
+    **dict.fromkeys(_SESSION_RULES, FixedSentence("Clients have problems with their sessions.", is_shared=True)),
+    **dict.fromkeys(_SLOWNESS_RULES, FixedSentence("A server is slower or busier than usual.", is_shared=True)),
     ZNODE_RULE: FixedSentence("A rule about znodes has fired."),
     "breaks-soon": FixedSentence("Something will break soon.", is_shared=True),
 }
+"""For the rules of versions up to 1.1. Later ones always have phrases."""
 
 
 class Reader:
@@ -85,7 +95,7 @@ class Reader:
             incident,
             subject=self._word_subject(incident),
             reason=self._word_reason(incident),
-            reason_phrases="",
+            reason_phrases=self._keep_readable(incident.reason_phrases),
             resolved_why=resolved_why,
             resolved_why_phrases="",
             acknowledged_note=note,
@@ -93,16 +103,23 @@ class Reader:
 
     def word_sentence(self, sentence: Sentence) -> str:
         """Return a sentence with the names that they may see."""
+        return to_full_text(self._to_readable(sentence).phrases)
+
+    def _to_readable(self, sentence: Sentence) -> Sentence:
         # A cluster that has been added since then may have been on these servers all along.
         together = (*sentence.together, *self._clusters.together(sentence.cluster))
-        return replace(sentence, together=together).to_text(self._permissions.sees_in_all)
+        return replace(sentence, together=together).for_reader(self._permissions.sees_in_all)
+
+    def _keep_readable(self, stored: str) -> str:
+        """Return stored phrases without what they may not see."""
+        return self._to_readable(Sentence.from_json(stored)).to_json() if stored else ""
 
     def _word_phrases(self, stored: str) -> str:
         return self.word_sentence(Sentence.from_json(stored))
 
     def _word_subject(self, record: Event | Incident) -> str:
         """Return the subject. That of an application or a rule about znodes is a name, and may have a path."""
-        is_about_znodes = record.rule in APPLICATION_RULES or record.cause is Cause.APPLICATION
+        is_about_znodes = is_about_data(record.rule) or record.cause is Cause.APPLICATION
         if is_about_znodes and not self._permissions.sees_whole(record.cluster):
             return record.subject.partition(" ")[0]
         return record.subject

@@ -13,19 +13,22 @@ from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions
 from zkdash.access.sharing import digest_of
 from zkdash.alerts.causes import IncidentGroup, group_of
 from zkdash.alerts.current import ExpectedNotification
-from zkdash.alerts.deliveries import WEEKLY_TITLE, Attempt, Delivery, DeliveryKind, Notification
+from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, Notification
 from zkdash.alerts.incidents import ClusterNames, Incident
 from zkdash.alerts.queries import DeliveryProgress, PublicNote, SilencedIncident
 from zkdash.alerts.silences import Silence
 from zkdash.config.alerts import AlertConfig
-from zkdash.config.rules import APPLICATION_RULES
+from zkdash.rules.catalog import is_about_data
 from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
 from zkdash.web.core.permissions import cluster_not_found, current_person, permissions_of
+from zkdash.web.core.query import Query
 from zkdash.web.core.reader import UNNAMED, Reader
-from zkdash.znodes.reader import ClusterFacts, ClusterReader
+from zkdash.znodes.reader import ClusterReader
+from zkdash.zookeeper import paths
+from zkdash.zookeeper.facts import ClusterFacts
 
 NOT_REACHED = "the receiver could not be reached"
 UNMASKING = Grant("", Role.VIEWER, unmask=True)
@@ -228,7 +231,7 @@ class VisibleAlerts:
         container = self._dashboard.clusters.get(incident.cluster)
         if container is None or container.is_connected() or not incident.is_open:
             return None
-        if incident.rule not in APPLICATION_RULES:
+        if not is_about_data(incident.rule):
             return None
         return self._dashboard.apps.latest(container.name).at or container.status.since
 
@@ -296,7 +299,7 @@ class VisibleAlerts:
     def _may_read_message(self, delivery: Delivery) -> bool:
         """Return whether the user sees all that a message may name: it also quotes the events before its incidents."""
         if delivery.kind is DeliveryKind.TEST:
-            return WEEKLY_TITLE not in delivery.payload
+            return not delivery.is_weekly
         if delivery.cluster:
             return self._reader.sees_clients(delivery.cluster)
         return not self._every and all(map(self._reader.sees_clients, self._clusters.names()))
@@ -373,3 +376,9 @@ def whole_cluster_of(request: web.Request) -> ClusterReader:
             "servers."
         )
     return container
+
+
+def asked_znode(request: web.Request) -> tuple[ClusterReader, str]:
+    """Return the cluster and the path in the URL. Raises 400, 403, 404 and InvalidPath."""
+    query = Query(request, ("path",))
+    return whole_cluster_of(request), paths.from_text(query.text("path", "/"))

@@ -13,19 +13,3 @@ who has it open (see core/elements.py). Viewers with the same permissions share 
 
 docs/contributing/live-pages.md describes the messages, and static/js/lib/feed.js receives them.
 """
-
-from __future__ import annotations
-
-from zkdash.web.core import LIVE
-from zkdash.web.core.site import Site
-from zkdash.web.live.endpoint import live_updates
-from zkdash.web.live.service import LIVE_PAGES, LivePages
-from zkdash.web.live.sessions import SESSIONS, WebsocketSessions, remember_websockets
-
-
-def setup(site: Site) -> None:
-    """Add the websocket of all live pages."""
-    site.serve(SESSIONS, WebsocketSessions(site.dashboard))
-    site.serve(LIVE_PAGES, LivePages(site.dashboard, site.app[LIVE]))
-    site.resource("/live", live_updates)
-    site.app.on_response_prepare.append(remember_websockets)

@@ -72,7 +72,7 @@ class OpenPage:
 
     def concerns(self, message: str, what: Any) -> bool:
         """Return whether a message may change the page. `what` is its first argument."""
-        if message not in self.live.messages:
+        if all(topic.name != message for topic in self.live.topics):
             return False
         cluster, clusters = self.request.match_info.get("name"), clusters_in(what)
         return cluster is None or clusters is None or cluster in clusters

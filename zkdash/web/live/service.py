@@ -12,6 +12,8 @@ from typing import Any
 from aiohttp import WSCloseCode, web
 from markupsafe import Markup
 
+from zkdash.access.topics import ACCESS_CHANGED
+from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import Work
 from zkdash.store.errors import StoreUnavailable
@@ -25,6 +27,7 @@ from zkdash.web.live.broadcaster import Broadcaster, heartbeat
 from zkdash.web.live.pages import OpenPage, sharing_key, visitor_of
 from zkdash.web.live.queue import RenderQueue
 from zkdash.web.live.viewers import Viewer, send_away, websocket
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 MIN_REST_S = 0.05
 MAX_REST_S = 2.0
@@ -66,11 +69,11 @@ class LivePages(SitePart):
         """The pages that are open."""
         return self._pages.values()
 
-    def heard(self) -> Iterable[tuple[str, Callable[..., None]]]:
-        messages = {message for live in self._routes.values() for message in live.messages}
-        yield from ((message, self._on_message) for message in sorted(messages))
-        yield "Clusters.changed!", self._on_reload
-        yield "Access.changed!", self._on_access
+    def subscribers(self) -> Iterable[Subscriber]:
+        for topic in {topic for live in self._routes.values() for topic in live.topics}:
+            yield self._bus.on(topic, self._on_message)
+        yield self._bus.on(CLUSTERS_CHANGED, self._on_reload)
+        yield self._bus.on(ACCESS_CHANGED, self._on_access)
 
     def background(self) -> Iterable[Work]:
         yield self._urgent_queue.run

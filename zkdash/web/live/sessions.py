@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from weakref import WeakKeyDictionary
 
 from aiohttp import web
 
 from zkdash.access.permissions import Person
+from zkdash.access.topics import ACCESS_CHANGED
+from zkdash.common.bus import Subscriber
 from zkdash.common.tasks import Wakeup, Work, later
 from zkdash.config.masking import MaskingConfig
 from zkdash.web.core import Dashboard, SitePart
@@ -33,8 +35,8 @@ class WebsocketSessions(SitePart):
         self._open: WeakKeyDictionary[web.WebSocketResponse, tuple[Person, float, MaskingConfig]] = WeakKeyDictionary()
         self._wake = Wakeup(later)
 
-    def heard(self) -> Iterable[tuple[str, Callable[..., None]]]:
-        return (("Access.changed!", self._on_change),)
+    def subscribers(self) -> Iterable[Subscriber]:
+        yield self._bus.on(ACCESS_CHANGED, self._on_change)
 
     def background(self) -> Iterable[Work]:
         return (self._check_regularly,)

@@ -111,6 +111,7 @@ class CommandFailure:
     trouble: FailureReason
     reason: str
     settings: tuple[str, ...] = ()
+    is_port_closed: bool = False
 
 
 class PathLoad(NamedTuple):
@@ -139,7 +140,9 @@ def refusal_of(target: CommandTarget, command: Command, failures: Sequence[Comma
             if failure.trouble is FailureReason.NOT_ALLOWED
         ]
         settings += [ADMIN_SERVER for failure in failures if failure.trouble is FailureReason.NO_ADMIN_SERVER]
-    return CommandFailure(target.name, command, trouble, "; ".join(dict.fromkeys(reasons)), tuple(settings))
+    reason = "; ".join(dict.fromkeys(reasons))
+    is_port_closed = bool(failures) and isinstance(failures[-1], ConnectionRefused)
+    return CommandFailure(target.name, command, trouble, reason, tuple(settings), is_port_closed)
 
 
 def merged(settings: Iterable[str]) -> tuple[str, ...]:
@@ -189,6 +192,14 @@ class CommandError(Exception):
         self.reason = reason
 
 
+class CommandRejected(CommandError):
+    """An AdminServer answered with an error, for example because its version lacks the command."""
+
+
+class ConnectionRefused(CommandError):
+    """The server's machine answers, but nothing listens on the port."""
+
+
 def too_large(limit_bytes: int) -> CommandError:
     return CommandError(FailureReason.TOO_LARGE, f"its answer has more than {limit_bytes // (1024 * 1024)} MiB")
 
@@ -203,7 +214,7 @@ def unreachable(error: OSError) -> CommandError:
         return CommandError(FailureReason.NOT_ASKED, shortage)
     match error:
         case ConnectionRefusedError():
-            words = "connection refused"
+            return ConnectionRefused(FailureReason.UNREACHABLE, "connection refused")
         case ConnectionResetError() | BrokenPipeError():
             return hung_up()
         case _:

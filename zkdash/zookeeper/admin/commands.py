@@ -27,6 +27,7 @@ from zkdash.zookeeper.admin import (
     CommandAnswer,
     CommandError,
     CommandFailure,
+    CommandRejected,
     CommandTarget,
     FailureReason,
     Transport,
@@ -245,7 +246,7 @@ def _checked(url: URL, status: int, body: bytes) -> tuple[bytes, dict[str, Any]]
     error = value.get("error")
     if error:
         text = str(error)[:200]
-        serving = "not currently serving" not in text
-        trouble = FailureReason.NO_ADMIN_SERVER if serving else FailureReason.NOT_SERVING
-        raise CommandError(trouble, f"its AdminServer says: {text}" if serving else "it is not serving now")
+        if "not currently serving" in text:  # ZooKeeper has no code for this
+            raise CommandError(FailureReason.NOT_SERVING, "it is not serving now")
+        raise CommandRejected(FailureReason.NO_ADMIN_SERVER, f"its AdminServer says: {text}")
     return body, value

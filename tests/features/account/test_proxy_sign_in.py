@@ -1,0 +1,138 @@
+"""Signing in through a proxy's headers, and which proxies are trusted."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from aiohttp import WSMsgType
+
+from tests.support.deadlines import patience_s
+from tests.support.signed import GRANTS, LOOPBACK, OURS, by_password, user
+from tests.support.site import Site, running_site
+from zkdash.access.service import is_among
+from zkdash.config.access import AccessConfig, GrantConfig
+from zkdash.web.core.middleware import client_of
+from zkdash.web.live import sessions
+
+ELSEWHERE = (ipaddress.ip_network("10.0.0.0/8"),)
+ADA = {"X-Forwarded-User": "ada", "X-Forwarded-Groups": "ops, all"}
+TOKEN = {"name": "a script", "role": "operator", "clusters": "", "lasts": "7"}
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, "prod", access=AccessConfig("proxy", GRANTS, proxies=LOOPBACK)) as running:
+        yield running
+
+
+async def test_proxy_header_identifies_the_user(site: Site) -> None:
+    page = await site.text("/clusters/prod", headers=ADA)
+    assert ">ada</a>" in page
+    assert "/sign-out" not in page  # only the proxy can end the session
+    page = await site.text("/account", headers=ADA)
+    assert "in ops, all" in page
+    assert "Your sessions" not in page
+    keycloak = [("X-Forwarded-User", "ada"), ("X-Forwarded-Groups", "/ops")]
+    assert "in /ops, ops" in await site.text("/account", headers=keycloak)
+
+
+async def test_request_without_a_user_header_is_anonymous(site: Site) -> None:
+    for headers in [
+        [],
+        [("X-Forwarded-User", "")],
+        [("X-Forwarded-User", "ada"), ("X-Forwarded-User", "root")],
+        [("X-Forwarded-User", "a" * 201)],
+        [("X_Forwarded_User", "ada")],
+        [("X-Forwarded-Groups", "ops")],
+    ]:
+        async with site.client.get("/api/v1/clusters", headers=headers) as answer:
+            assert answer.status == 401
+        async with site.client.get("/", headers=headers) as answer:
+            assert answer.status == 401
+            assert "You sign in at a proxy in front of zkdash" in await answer.text()
+
+
+async def test_headers_from_untrusted_addresses_are_ignored(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "prod", access=AccessConfig("proxy", GRANTS, proxies=ELSEWHERE)) as site:
+        for more in ({}, {"X-Forwarded-For": "10.0.0.1"}):
+            async with site.client.get("/api/v1/clusters", headers=ADA | more) as answer:
+                assert answer.status == 401
+
+
+async def test_user_header_is_ignored_without_proxy_sign_in(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "prod", access=by_password(tmp_path, user("ada"), proxies=LOOPBACK)) as site:
+        await site.text("/api/v1/clusters", 401, headers=ADA)
+
+
+@pytest.mark.parametrize("trusted", [True, False])
+async def test_forwarded_address_scheme_and_host_are_accepted_from_known_proxies(tmp_path: Path, trusted: bool) -> None:
+    access = by_password(tmp_path, user("ada"), proxies=LOOPBACK if trusted else ELSEWHERE)
+    async with running_site(tmp_path, "prod", access=access) as site:
+        headers = OURS | {
+            "X-Forwarded-For": "203.0.113.9, 198.51.100.7", "X-Forwarded-Proto": "https",
+            "X-Forwarded-Host": "zkdash.localhost",
+        }  # fmt: skip
+        form = {"user": "ada", "password": "correct horse", "next": ""}
+        async with site.client.post("/sign-in", data=form, headers=headers, allow_redirects=False) as answer:
+            assert answer.status == 303
+            assert list(answer.cookies) == ["__Host-zkdash-session" if trusted else "zkdash-session"]
+        (session,) = site.platform.access.sessions.of("ada")
+        assert session.address == ("198.51.100.7" if trusted else "127.0.0.1")
+
+
+async def test_a_host_that_the_proxy_forwards_is_checked_like_any(site: Site) -> None:
+    async with site.client.get("/", headers=ADA | {"X-Forwarded-Host": "evil.example"}) as answer:
+        assert answer.status == 421
+
+
+def test_client_is_the_last_hop_before_the_trusted_proxies() -> None:
+    networks = (ipaddress.ip_network("10.0.0.0/8"), ipaddress.ip_network("fd00::/8"))
+    assert client_of(["203.0.113.9, 198.51.100.7, 10.0.0.2"], networks) == "198.51.100.7"
+    assert client_of(["203.0.113.9", "198.51.100.7, 10.0.0.2"], networks) == "198.51.100.7"
+    assert client_of(["10.0.0.3, 10.0.0.2"], networks) == "10.0.0.3"
+    assert client_of(["[2001:db8::1]"], networks) == "2001:db8::1"
+    assert (client_of([], networks), client_of(["203.0.113.9, unknown"], networks)) == ("", "")
+
+
+def test_address_matches_only_networks_of_its_ip_version() -> None:
+    networks = (ipaddress.ip_network("10.0.0.0/8"), ipaddress.ip_network("fd00::/8"))
+    inside = ("10.1.2.3", "::ffff:10.1.2.3", "fd00::1", "fd00::1%eth0")
+    outside = ("11.0.0.1", "::1", "", "h", "10.1.2.3.evil.example")
+    assert [is_among(one, networks) for one in (*inside, *outside)] == [True] * 4 + [False] * 5
+
+
+DENIAL = (*GRANTS, GrantConfig("out", role="none", users=("Bob",), groups=("Leavers",)))
+
+
+@pytest.mark.parametrize("headers", [{"X-Forwarded-User": "BOB"}, ADA | {"X-Forwarded-Groups": "LEAVERS"}])
+async def test_user_and_group_names_ignore_case_by_default(tmp_path: Path, headers: dict[str, str]) -> None:
+    access = AccessConfig("proxy", DENIAL, proxies=LOOPBACK)
+    async with running_site(tmp_path, "prod", access=access) as site:
+        await site.text("/api/v1/clusters/prod", 404, headers=headers)
+        site.platform.access.reload(replace(access, ignore_case=False))
+        await site.text("/api/v1/clusters/prod", headers=headers)
+
+
+async def test_tokens_use_current_groups_from_the_proxy(site: Site) -> None:
+    async with site.client.post("/account/tokens", data=TOKEN, headers=ADA | OURS) as made:
+        secret = re.findall(r"zkd_[\w-]{43}", await made.text())[0]
+    silence = {"clusters": ["prod"], "lasts": "1h", "reason": "a test"}
+    headers = {"Authorization": f"Bearer {secret}"}
+    async with site.client.post("/api/v1/silences", json=silence, headers=headers) as answer:
+        assert answer.status != 403
+    await site.text("/", headers=ADA | {"X-Forwarded-Groups": "all"})
+    async with site.client.post("/api/v1/silences", json=silence, headers=headers) as answer:
+        assert answer.status == 403
+
+
+async def test_websocket_behind_the_proxy_is_closed_periodically(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sessions, "PROXY_S", 0.0)
+    socket = await site.listen("/", **ADA)
+    while (message := await socket.receive(timeout=patience_s())).type is WSMsgType.TEXT:
+        pass
+    assert message.data == 1001

@@ -1,0 +1,602 @@
+"""Pages of alerts: their content, actions and permissions."""
+
+from __future__ import annotations
+
+import html
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.alerting import route
+from tests.support.ensembles import dead
+from tests.support.models import statuses_of
+from tests.support.receiver import Receiver, receiver, status
+from tests.support.replay import tree
+from tests.support.site import Site, message, message_with, running_site
+from tests.support.until import until
+from zkdash.alerts.deliveries import Delivery
+from zkdash.alerts.incidents import Incident
+from zkdash.alerts.notifiers.webhook import WebhookSettings
+from zkdash.alerts.silences import Matchers, SilenceDraft
+from zkdash.apps.application import ClusterApplications
+from zkdash.apps.rules import subject_of
+from zkdash.common.clock import now_ms
+from zkdash.config.windows import windows
+from zkdash.ensemble.offline import OwnProblem
+from zkdash.ensemble.verdict import Health, Verdict
+from zkdash.rules.firing import PendingRule
+from zkdash.store.deliveries import DeliveryFilter
+from zkdash.store.incidents import IncidentFilter
+from zkdash.web.components.applications import trouble_of, url_of
+from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
+
+FORM = {"Content-Type": "application/x-www-form-urlencoded"}
+HERE = FORM | {"Sec-Fetch-Site": "same-origin"}
+
+
+@pytest.fixture
+async def there() -> AsyncIterator[Receiver]:
+    async with receiver() as one:
+        yield one
+
+
+@pytest.fixture
+async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
+    ops = route(there, "ops", group_wait_s=0.0, on=frozenset({"*"}))
+    async with running_site(tmp_path, "a", "b", routes=(ops,)) as running:
+        yield running
+
+
+async def incident(site: Site, cluster: str = "a", subject: str = "zk2:2181") -> Incident:
+    """Open an incident for a server that is down."""
+    site.platform.events.record(fired(site, cluster, subject))
+    return await opened(site, subject)
+
+
+def fired(site: Site, cluster: str, subject: str, cause: Cause = Cause.FIRING) -> Observation:
+    at = site[cluster].status.since + (1 if cause is Cause.FIRING else 60_000)
+    reason = f"{subject} does not answer"
+    return Observation(
+        cluster,
+        at,
+        EventKind.RULE,
+        cause,
+        rule="server-down",
+        subject=subject,
+        severity=Severity.CRITICAL,
+        reason=reason,
+    )
+
+
+async def opened(site: Site, subject: str) -> Incident:
+    async def found() -> list[Incident]:
+        return [
+            each
+            for each in await site.platform.alerts.incidents(IncidentFilter(is_open=True))
+            if each.subject == subject
+        ]
+
+    return (await until(found, what=f"an incident of {subject}"))[0]
+
+
+async def delivered(site: Site) -> Delivery:
+    """Return the newest delivery after its first attempt."""
+    await until(lambda: any(one.tries for one in site.bus.heard["Delivery.changed!"]), what="a try")
+    found: list[Delivery] = await site.platform.alerts.deliveries(DeliveryFilter(), 1)
+    return found[0]
+
+
+async def post(site: Site, path: str, data: str = "", **headers: str) -> tuple[int, str, str]:
+    """Return the response's status, redirect URL and text."""
+    async with site.client.post(path, data=data, headers=HERE | headers, allow_redirects=False) as answer:
+        return answer.status, answer.headers.get("Location", ""), await answer.text()
+
+
+async def test_open_incident_shows_cause_cluster_and_notifications(site: Site, there: Receiver) -> None:
+    fired_incident = await incident(site)
+    await delivered(site)
+    await until(lambda: bool(there.hits))
+    for page in ("/alerts", "/alerts/history", f"/alerts/incidents/{fired_incident.id}"):
+        text = await site.text(page)
+        assert "a: server down" in text
+        assert "zk2:2181 does not answer." in text
+        assert "ops was notified" in text
+    assert "critical" in text
+
+
+async def test_an_incident_that_lasts_has_no_time_when_it_was_last_seen(site: Site) -> None:
+    fired_incident = await incident(site)
+    assert "Last seen" not in await site.text(f"/alerts/incidents/{fired_incident.id}")
+
+
+async def test_an_incidents_page_shows_each_notification_once(site: Site, there: Receiver) -> None:
+    fired_incident = await incident(site)
+    await delivered(site)
+    await until(lambda: bool(there.hits))
+
+    async def shown() -> str:
+        text = await site.text(f"/alerts/incidents/{fired_incident.id}")
+        return text if "ops was notified" in text else ""
+
+    text = await until(shown, what="the notification")
+    assert (text.count("ops was notified"), text.count("/alerts/deliveries/")) == (1, 1)
+
+
+async def test_an_incidents_page_says_what_the_receiver_answered(site: Site, there: Receiver) -> None:
+    there.otherwise = status(400, "invalid key")
+    fired_incident = await incident(site)
+    await delivered(site)
+
+    async def shown() -> bool:
+        text = await site.text(f"/alerts/incidents/{fired_incident.id}")
+        return re.search("ops (hasn&#39;t accepted the message yet|couldn&#39;t be notified): .*400", text) is not None
+
+    await until(shown, what="the answer")
+
+
+async def test_clusters_that_were_lost_together_are_one_entry(tmp_path: Path) -> None:
+    names = [f"{app}-{region}" for region in ("eu", "ap") for app in ("kafka", "solr", "hdfs", "flink")]
+    async with running_site(tmp_path, *names) as site:
+        for name in names[4:]:
+            site[name].drop()
+            site[name].time_out()
+        await until(lambda: all(site.platform.alerts.current(name).groups for name in names[4:]))
+        text = await site.text("/alerts")
+        assert text.count('class="incident incident--open"') == 1
+        assert "4 clusters at once, all in ap: lost" in text
+        assert text.count("Acknowledge all") == 1
+        _, where, _ = await post(site, "/acknowledge", f"clusters={','.join(names[4:])}&by=Ada&back=/alerts")
+        assert where.startswith("/alerts")
+
+        async def acknowledged() -> bool:
+            return "Acknowledge all" not in await site.text("/alerts")
+
+        await until(acknowledged, what="all of them")
+
+
+async def test_lost_clusters_are_not_hidden_behind_one_that_never_worked(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "lab", "orders", "search") as site:
+        site.platform.events.record(Observation("lab", now_ms(), EventKind.NOTICE, Cause.NEVER_CONNECTED))
+        for name in ("orders", "search"):
+            site[name].drop()
+            site[name].time_out()
+        await until(lambda: all(site.platform.alerts.current(name).groups for name in ("lab", "orders", "search")))
+        text = await site.text("/alerts")
+        assert "clusters at once" not in text
+        assert text.count('class="incident incident--open"') == 3
+        incident = site.platform.alerts.current("lab").groups[0].first
+        for page in (
+            "/alerts",
+            f"/alerts/incidents/{incident.id}",
+        ):  # an outage opens more incidents, so silence them all
+            assert 'href="/alerts/silences/new?clusters=lab">Silence' in await site.text(page)
+
+
+async def test_an_incident_of_several_clusters_silences_all_of_them(site: Site) -> None:
+    site.platform.clusters.paths = ["a", "b"]
+    one = await incident(site)
+    for page in ("/alerts", f"/alerts/incidents/{one.id}"):
+        assert "/alerts/silences/new?clusters=a%2C+b&amp;rules=server-down" in await site.text(page)
+
+
+async def test_silence_of_one_cluster_does_not_cover_an_incident_that_it_shares(site: Site) -> None:
+    site.platform.clusters.paths = ["a", "b"]
+    await incident(site)
+    await until(lambda: site.platform.alerts.current("a").groups)
+    preview = await site.text("/alerts/silences/preview?clusters=a&reason=x")
+    assert preview.startswith("Silences 1 cluster, 0 open incidents. Incidents that also affect other clusters")
+    assert "on the same servers" not in await site.text("/alerts/silences/preview?clusters=a,b&reason=x")
+    whole = {("a",): False, ("a", "b"): True}
+    for clusters, is_silenced in whole.items():
+        await site.platform.alerts.add_silence(
+            SilenceDraft(Matchers(clusters), "x", "Ada", ends_at=now_ms() + 3_600_000)
+        )
+        word = "Silenced" if is_silenced else "Partly silenced"
+        for page in ("/", "/clusters/a"):
+
+            async def shown(page: str = page, word: str = word) -> bool:
+                return f">{word} until" in await site.text(page)
+
+            await until(shown, what=f"{word} on {page}")
+
+
+async def test_notification_counts_as_sent_only_after_acceptance(site: Site, there: Receiver) -> None:
+    there.otherwise = status(500)
+    await incident(site)
+    await delivered(site)
+    text = await site.text("/alerts")
+    assert "accepted the message yet" in text
+    assert "ops was notified" not in text
+    assert 'id="banner-failing"' in await site.text("/")
+
+
+async def test_incident_is_acknowledged_with_a_plain_form_that_remembers_the_name(site: Site) -> None:
+    fired_incident = await incident(site)
+    code, where, _ = await post(site, f"/alerts/incidents/{fired_incident.id}/acknowledge", "by=Ada&note=on+it")
+    assert (code, where) == (303, f"/alerts/incidents/{fired_incident.id}")
+    page = await site.text(where)
+    assert 'id="done"' in page
+    assert "by Ada" in page
+    assert "on it" in page
+    assert 'value="Ada"' in page
+    assert 'id="done"' not in await site.text(where)
+    code, where, _ = await post(site, f"/alerts/incidents/{fired_incident.id}/unacknowledge")
+    assert code == 303
+    assert (await site.platform.alerts.incident(fired_incident.id)).acknowledged_at is None
+
+
+async def test_one_click_acknowledges_and_a_name_can_be_added_later(site: Site) -> None:
+    first, other = await incident(site), await incident(site, "b", "zk3:2181")
+    for each in (first, other):
+        code, where, _ = await post(site, f"/alerts/incidents/{each.id}/acknowledge", "back=/alerts")
+        assert (code, where) == (303, "/alerts")
+        assert (await site.platform.alerts.incident(each.id)).acknowledged_by == "somebody"
+    page = await site.text(f"/alerts/incidents/{first.id}")
+    assert "Add your name" in page
+    assert 'value="somebody"' not in page
+    await post(site, f"/alerts/incidents/{first.id}/acknowledge", "by=Ada")
+    names = [(await site.platform.alerts.incident(each.id)).acknowledged_by for each in (first, other)]
+    assert names == ["Ada", "somebody"]
+    assert "Add your name" not in await site.text(f"/alerts/incidents/{first.id}")
+
+
+async def test_invalid_input_is_explained_beside_the_form(site: Site) -> None:
+    one = await incident(site)
+    code, _, text = await post(site, f"/alerts/incidents/{one.id}/acknowledge", f"by=Ada&note={'x' * 501}")
+    assert code == 400
+    assert "note has 501 characters, but at most 500 are allowed." in text
+
+
+async def test_resolved_incident_cannot_be_acknowledged(site: Site) -> None:
+    fired_incident = await incident(site)
+    site.platform.events.record(fired(site, "a", "zk2:2181", Cause.RESOLVED))
+
+    async def is_over() -> bool:
+        return not (await site.platform.alerts.incident(fired_incident.id)).is_open
+
+    await until(is_over)
+    code, _, text = await post(site, f"/alerts/incidents/{fired_incident.id}/acknowledge", "by=Ada")
+    assert code == 409
+    assert "The incident has resolved in the meantime." in text
+    assert 'id="story"' in text
+    assert 'method="post"' not in await site.text(f"/alerts/incidents/{fired_incident.id}")
+
+
+ACTS = [
+    "/alerts/incidents/1/acknowledge",
+    "/alerts/incidents/1/unacknowledge",
+    "/alerts/deliveries/x/resend",
+    "/alerts/silences",
+    "/alerts/silences/1/end",
+    "/alerts/routes/ops/test",
+]
+
+
+FOREIGN: list[dict[str, str]] = [
+    {},
+    {"Origin": "https://evil.example"},
+    {"Origin": "null"},
+    {"Sec-Fetch-Site": "cross-site"},
+    {"Sec-Fetch-Site": "same-site"},
+    {"Sec-Fetch-Site": "none"},
+    {"Sec-Fetch-Site": "cross-site", "Origin": "http://127.0.0.1"},
+]
+
+
+async def test_only_zkdashs_own_pages_can_change_something(site: Site) -> None:
+    for path in ACTS:
+        for headers in FOREIGN:
+            async with site.client.post(path, data="by=Eve", headers=FORM | headers) as answer:
+                assert (path, headers, answer.status) == (path, headers, 403)
+                assert "must come from zkdash" in await answer.text()
+    assert site.bus.heard["Delivery.changed!"] == []
+
+
+async def test_origin_header_is_checked_without_sec_fetch_site(site: Site) -> None:
+    fired_incident = await incident(site)
+    origin = str(site.client.make_url("/")).rstrip("/")
+    async with site.client.post(
+        f"/alerts/incidents/{fired_incident.id}/acknowledge", data="by=Ada", headers=FORM | {"Origin": origin}
+    ) as answer:
+        assert answer.status == 200
+    async with site.client.get(f"/alerts/incidents/{fired_incident.id}/acknowledge") as answer:
+        assert answer.status == 405
+        assert answer.headers["Allow"] == "POST"
+
+
+async def test_silence_can_be_created_and_ended(site: Site) -> None:
+    form = await site.text("/alerts/silences/new?clusters=a&rules=server-down&subjects=zk2:2181")
+    for value in ("a", "server-down", "zk2:2181"):
+        assert f'value="{value}"' in form
+    code, where, _ = await post(site, "/alerts/silences", "clusters=a&rules=server-*&lasts=1h&reason=a+kernel&by=Ada")
+    assert code == 303
+    assert re.fullmatch(r"/alerts/silences/\d+", where)
+    page = await site.text(where)
+    assert "a kernel" in page
+    assert "server-*" in page
+    one = await incident(site)
+    await until(lambda: muted(site, one.id))
+    assert f"/alerts/incidents/{one.id}" in await site.text(where)
+    assert "silenced by" in await site.text("/alerts")
+    code, again, _ = await post(site, f"{where}/end", "by=Grace")
+    assert (code, again) == (303, where)
+    page = await site.text(where)
+    assert "by Grace" in page
+    assert "ended</span>" in page
+    await until(lambda: nothing_silenced(site))
+    code, _, _ = await post(site, f"{where}/end", "by=Grace")
+    assert code == 409
+
+
+async def nothing_silenced(site: Site) -> bool:
+    return "silenced by" not in await site.text("/alerts")
+
+
+async def muted(site: Site, incident_id: int) -> bool:
+    silence = (await site.platform.alerts.silences())[0]
+    return incident_id in [each.id for each in await site.platform.alerts.muted_by(silence.id)]
+
+
+BAD_SILENCES = [
+    ("reason=x&by=Ada", "Choose what to silence"),
+    ("clusters=a&by=Ada", "Enter a reason"),
+    ("clusters=a&reason=x&by=Ada&ends_at=tomorrow", "is not a time like"),
+    ("clusters=a&reason=x&by=Ada&ends_at=2020-01-01T00:00", "The end must be after the start"),
+    ("clusters=a&reason=x&by=Ada&lasts=9y", "Write a duration from 1s"),
+    ("clusters=a&reason=x&by=Ada&window=never", "window"),
+    ("clusters=*&reason=x&by=Ada", "This silences all alerts"),
+    (f"clusters={'a,' * 101}b&reason=x&by=Ada&rules=" + ",".join(map(str, range(101))), "at most 100 are allowed"),
+]
+
+
+async def test_invalid_silence_is_rejected(site: Site) -> None:
+    for typed, error in BAD_SILENCES:
+        code, _, text = await post(site, "/alerts/silences", typed)
+        assert (typed, code) == (typed, 400)
+        assert error in text
+    assert await site.platform.alerts.silences() == []
+
+
+async def test_silencing_everything_requires_confirmation(site: Site) -> None:
+    code, _, _ = await post(site, "/alerts/silences", "clusters=*&reason=x&by=Ada&everything=yes")
+    assert code == 303
+
+
+async def test_test_message_is_sent_and_its_result_shown(site: Site, there: Receiver) -> None:
+    there.script.append(status(503, "go away"))
+    code, where, _ = await post(site, "/alerts/routes/ops/test", "by=Ada")
+    assert (code, where) == (303, "/alerts/routes/ops")
+    assert "Test message sent" in await site.text(where)
+    one = await delivered(site)
+    assert there.hits[0].json()["type"] == "test"
+    page = await site.text(f"/alerts/deliveries/{one.id}")
+    assert "go away" in page
+    assert "503" in page
+    assert "Request of attempt 1" in page
+
+
+async def test_delivery_can_be_sent_again(site: Site, there: Receiver) -> None:
+    await site.platform.alerts.send_test("ops", "Ada")
+    one = await delivered(site)
+    await until(lambda: len(there.hits) == 1)
+    code, where, _ = await post(site, f"/alerts/deliveries/{one.id}/resend", "by=Ada")
+    assert code == 303
+    await until(lambda: len(there.hits) == 2)
+    assert "Message resent." in await site.text(where)
+
+
+async def test_preview_lists_the_messages_that_would_have_been_sent(site: Site, there: Receiver) -> None:
+    await incident(site)
+    await delivered(site)
+    page = await site.text("/alerts/routes/ops")
+    assert "<strong>1 message</strong>" in page
+    tuned = await site.text("/alerts/routes/ops?for=1h")
+    assert "<strong>0 messages</strong>" in tuned
+    assert "with the current configuration, <strong>1</strong>" in tuned
+    assert 'value="1h"' in tuned
+
+
+async def test_preview_says_if_it_is_incomplete(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.features.alerts.routes.MOST_EVENTS", 1)
+    await incident(site, "a")
+    await incident(site, "b", "zk3:2181")
+    text = await site.text("/alerts/routes/ops?since=30d")
+    assert "This covers only part of the period" in text
+    assert "zkdash alerts replay --since 30d" in text
+
+
+async def test_preview_names_the_allowed_values(site: Site) -> None:
+    for query in ("for=long", "group_wait=-1", "send_resolved=perhaps", "since=2y"):
+        page = await site.text(f"/alerts/routes/ops?{query}", 400)
+        assert f"{query.partition('=')[0]}: " in page
+
+
+async def test_history_is_filtered_and_paged_by_the_url(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.features.alerts.incidents.SHOWN", 2)
+    for number in range(3):
+        await incident(site, "a", f"zk{number}:1")
+    await incident(site, "b", "zk9:1")
+
+    def shown(text: str) -> list[str]:
+        return re.findall(r'<span class="mono">(zk\d:1)</span>', text)
+
+    first = await site.text("/alerts/history?cluster=a&rule=server-down&severity=critical&state=open")
+    assert shown(first) == ["zk1:1", "zk2:1"]
+    assert "1 more incident with the same cause" in first
+    older = re.search(r'rel="next" href="([^"]+)"', first)
+    assert older is not None
+    assert shown(await site.text(older[1].replace("&amp;", "&"))) == ["zk0:1"]
+    assert shown(await site.text("/alerts/history?cluster=b")) == ["zk9:1"]
+    assert shown(await site.text("/alerts/history?state=over")) == []
+    assert "Allowed: open, over" in await site.text("/alerts/history?state=bad", 400)
+
+
+async def test_missing_alert_pages_are_404(site: Site) -> None:
+    for path in ("incidents/99", f"incidents/{'9' * 30}", "deliveries/none", "silences/99", "routes/none"):
+        await site.text(f"/alerts/{path}", 404)
+
+
+async def test_the_pages_of_alerts_are_live(site: Site) -> None:
+    fired_incident = await incident(site)
+    async with await site.listen(f"/alerts/incidents/{fired_incident.id}") as viewer:
+        assert "server-down" in await message(viewer)
+        await site.platform.alerts.acknowledge(fired_incident.id, "Ada", "on it")
+        await message_with(viewer, "by Ada")
+
+
+async def test_every_page_shows_that_alerts_are_held_back(site: Site) -> None:
+    site.platform.alerts.hold(OwnProblem("the event loop stood still for 4 s"))
+    assert "the event loop stood still for 4 s" in await site.text("/timeline")
+    site.platform.alerts.hold(None)
+    assert "banner-held" not in await site.text("/timeline")
+
+
+async def test_incidents_are_marked_in_the_timeline(site: Site) -> None:
+    fired_incident = await incident(site)
+    text = await site.text("/timeline")
+    assert "lane__mark--critical" in text
+    assert f'<a class="lane__incident" href="/alerts/incidents/{fired_incident.id}" aria-label="' in text
+    event: Any = await site.text(f"/timeline/events/{fired_incident.opened_event_id}")
+    assert f'href="/alerts/incidents/{fired_incident.id}"' in event
+
+
+async def test_an_incident_names_all_clusters_that_are_paths_of_the_ensemble(site: Site) -> None:
+    site.platform.clusters.paths = ["a", "b"]
+    one = await incident(site, "a")
+    assert "a, b: " in await site.text("/alerts/history?cluster=b")
+    assert "<h1>a, b: " in await site.text(f"/alerts/incidents/{one.id}")
+
+
+async def test_an_incident_of_an_application_says_what_fails_and_links_to_its_page(site: Site) -> None:
+    (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
+    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    subject = subject_of(kafka.application)
+    site.platform.events.record(replace(fired(site, "a", subject), rule="app-unavailable"))
+    text = await site.text(f"/alerts/incidents/{(await opened(site, subject)).id}")
+    assert trouble_of(kafka) in html.unescape(text)
+    assert f'href="{url_of("a", kafka.application)}">The page of Kafka</a>' in text
+    assert "ZooKeeper was lost before" not in text
+
+
+async def test_an_incident_of_an_application_names_the_outage_before_it(site: Site) -> None:
+    (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
+    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    subject = subject_of(kafka.application)
+    site["a"].drop()
+    site["a"].time_out()
+    lost = await opened(site, "")
+    site["a"].connect(2)
+    site.platform.events.record(replace(fired(site, "a", subject), rule="app-unavailable"))
+    text = await site.text(f"/alerts/incidents/{(await opened(site, subject)).id}")
+    assert (
+        f'href="/timeline/events/{lost.opened_event_id}/story">What happened</a>'
+        in text.partition("ZooKeeper was lost before")[2]
+    )
+    assert text.index('id="incident"') < text.index('id="act"')  # first what is wrong, then the form
+
+
+async def test_applications_in_the_log_are_named_if_zkdash_was_restarted_during_the_outage(site: Site) -> None:
+    site["a"].drop()
+    site["a"].time_out()
+    await opened(site, "")
+    assert "Events of the last 30 days" not in await site.text("/clusters/a")
+    for kind, subject in ((EventKind.APPLICATION, "kafka /prod"), (EventKind.APPLICATION, "of-tomorrow /")):
+        site.platform.events.record(
+            Observation("a", now_ms(), kind, Cause.APPLICATION, subject=subject, reason="It's gone")
+        )
+    site.platform.events.record(replace(fired(site, "a", "solr /solr"), rule="app-unavailable"))
+    await opened(site, "solr /solr")
+    affected = (await site.text("/clusters/a")).partition("Who is affected")[2]
+    assert "Events of the last 30 days name Kafka, SolrCloud." in affected
+    (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
+    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    assert "Events of the last 30 days" not in await site.text("/clusters/a")
+
+
+async def test_an_outage_of_several_clusters_names_the_applications_of_all(site: Site) -> None:
+    site.platform.clusters.paths = ["a", "b"]
+    (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
+    site.platform.apps._of(site["b"]).known = ClusterApplications((kafka,), at=1)
+    for name in ("a", "b"):
+        site[name].drop()
+    for name in ("a", "b"):
+        site[name].time_out()
+    lost = await opened(site, "")
+    await until(lambda: site.platform.alerts.current("a").groups)
+    page = f"/alerts/incidents/{lost.id}"
+    affected = (await site.text(page)).partition("Who is affected")[2]
+    assert "Kafka: " in affected
+    assert "Nobody is on it yet" in affected
+    assert 'href="/alerts/silences/new?clusters=a%2C+b"' in affected
+    assert (await post(site, f"{page}/acknowledge"))[0] == 303
+    assert "a and b" in await site.text(page)
+    assert "Kafka: " not in (await site.text("/clusters/a")).partition("Who is affected")[2]
+    for name in ("a", "b"):
+        site[name].connect(2)
+    await until(lambda: not site.platform.alerts.current("a").groups)
+    text = await site.text(page)
+    assert "Recovered after" in text
+    assert "Look first at" not in text
+    for name in ("a", "b"):
+        site[name].drop()
+    for name in ("a", "b"):
+        site[name].time_out()
+    await until(lambda: site.platform.alerts.current("a").groups)
+    again = site.platform.alerts.current("a").groups[0].first
+    text = await site.text(page)
+    assert "It has happened again" in text
+    assert f'href="/alerts/incidents/{again.id}">open since' in text
+    assert "Share this outage" not in text
+
+
+async def test_pages_say_who_will_be_notified_when_only_a_later_incident_matches_a_route(
+    tmp_path: Path, there: Receiver
+) -> None:
+    def at_risk(site: Site) -> Observation:
+        fields = {"rule": "quorum-at-risk", "subject": "", "severity": Severity.WARNING}
+        return replace(fired(site, "a", ""), **fields)  # type: ignore[arg-type]  # fields of its own
+
+    async with running_site(tmp_path, "a", "b", routes=(route(there, "oncall"),)) as site:
+        site.platform.events.record(at_risk(site))
+        lost = await opened(site, "")
+        await until(lambda: site.platform.alerts.current("a").groups)
+        assert "Nobody was notified" in await site.text("/")
+        down = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
+        site.platform.alerts.expect("a", "RuleService", (down,))
+        await until(lambda: site.platform.alerts.current("a").expected)
+        for path in ("/", "/clusters/a", "/alerts", f"/alerts/incidents/{lost.id}"):
+            page = await site.text(path)
+            assert "If this lasts, oncall will be notified of “server down” at about" in page, path
+            assert "Nobody was notified" not in page
+            assert "Nobody is notified yet" not in page
+        site.platform.alerts.expect("a", "RuleService", ())
+        await until(lambda: not site.platform.alerts.current("a").expected)
+        site["a"].drop()
+        await until(lambda: site.platform.alerts.current("a").expected, what="the notification of the loss")
+        assert "If this lasts, oncall will be notified" in await site.text("/clusters/a")
+
+
+async def test_message_about_a_lost_quorum_names_the_servers(site: Site, there: Receiver) -> None:
+    down = ("zk1:2181", "zk2:2181")
+    verdict = Verdict(Health.NO_QUORUM, "", quorum=False, down=down, servers=3, voters=3, quorum_size=2)
+    site.platform.ensemble.told(*map(dead, down))
+    site.platform.ensemble.judged("a", verdict)
+    site["a"].drop()
+    site["a"].time_out()
+    await until(lambda: bool(there.hits), what="the message")
+    assert "Whether the server runs on zk1 or zk2." in (await delivered(site)).payload
+
+
+async def test_accepted_message_with_a_note_is_not_marked_as_failed(tmp_path: Path, there: Receiver) -> None:
+    settings = WebhookSettings(there.url, template="{{ nothing.here }}")
+    ops = replace(route(there, "ops"), settings=settings, hours=windows("Mon-Sun 00:00-24:00 UTC"))
+    async with running_site(tmp_path, "a", routes=(ops,)) as site:
+        await site.platform.alerts.send_test("ops", "Ada")
+        page = await site.text(f"/alerts/deliveries/{(await delivered(site)).id}")
+        assert "The template wasn't used".lower() in page.replace("&#39;", "'").lower()
+        assert "tag--failed" not in page
+        assert "<dd>Mon-Sun 00:00-24:00 UTC</dd>" in await site.text("/alerts/routes/ops")

@@ -1,0 +1,435 @@
+"""A cluster's page during an outage."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator, Callable
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from tests.support.alerting import route
+from tests.support.ensembles import dead, serving
+from tests.support.models import statuses_of
+from tests.support.receiver import Receiver, receiver
+from tests.support.replay import tree
+from tests.support.site import Site, config_of, message_with, running_site
+from tests.support.until import until
+from tests.support.verdicts import view_of
+from zkdash.alerts.current import ClusterAlerts
+from zkdash.alerts.silences import Matchers, SilenceDraft
+from zkdash.apps.application import ClusterApplications
+from zkdash.common.clock import now_ms
+from zkdash.common.spans import HOUR_MS
+from zkdash.ensemble.samples import ServerRole
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
+from zkdash.features.alerts.silences import next_morning
+from zkdash.features.clusters.pages import range_of
+from zkdash.features.restart.advice import RULES
+from zkdash.features.restart.pages import REASON
+from zkdash.store.incidents import IncidentFilter
+from zkdash.web.components.cluster_state import server_marks, situation
+from zkdash.zookeeper.states import Cause, ClusterStatus, EventKind, Observation, Severity, State
+
+FORM = {"Content-Type": "application/x-www-form-urlencoded", "Sec-Fetch-Site": "same-origin"}
+SERVERS = ("zk1:2181", "zk2:2181", "zk3:2181")
+NO_QUORUM = Verdict(
+    Health.NO_QUORUM,
+    "0 of 3 serving, no quorum (2 needed)",
+    quorum=False,
+    down=SERVERS[:2],
+    looking=SERVERS[2:],
+    servers=3,
+    quorum_size=2,
+)
+
+
+@pytest.fixture
+async def there() -> AsyncIterator[Receiver]:
+    async with receiver() as one:
+        yield one
+
+
+@pytest.fixture
+async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
+    """A cluster that has lost its quorum, with three incidents that ops was notified of."""
+    ops = route(there, "ops", on=frozenset({"*"}), escalate_after_s=900.0, escalate_to="boss")
+    async with running_site(tmp_path, "a", routes=(ops, route(there, "boss", clusters=("none",)))) as running:
+        running.platform.ensemble.told(
+            *(serving(server) for server in SERVERS[:2]), serving(SERVERS[2], ServerRole.LEADER)
+        )
+        running["a"].drop()
+        running["a"].time_out()
+        running.platform.ensemble.told(*map(dead, SERVERS[:2]))
+        running.platform.ensemble.judged("a", NO_QUORUM)
+        for rule, subject, severity in (
+            ("no-leader", "", Severity.CRITICAL),
+            ("server-down", "zk1:2181", Severity.WARNING),
+        ):
+            running.platform.events.record(
+                Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, subject=subject, severity=severity)
+            )
+        await becomes(running, lambda text: "Acknowledge" in text and "ops was notified" in text)
+        await until(lambda: open_rules(running) == {"lost", "no-leader", "server-down"})
+        yield running
+
+
+def open_rules(site: Site) -> set[str]:
+    return {one.rule for group in site.platform.alerts.current("a").groups for one in group.incidents}
+
+
+async def becomes(site: Site, condition: Callable[[str], bool], path: str = "/clusters/a") -> str:
+    """Return a page's text as soon as it meets the condition."""
+
+    async def found() -> str:
+        text = await site.text(path)
+        return text if condition(text) else ""
+
+    return await until(found, what=f"{path} to be as expected")
+
+
+async def post(site: Site, path: str, data: str) -> tuple[int, str]:
+    async with site.client.post(path, data=data, headers=FORM, allow_redirects=False) as answer:
+        return answer.status, answer.headers.get("Location", "")
+
+
+async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(site: Site) -> None:
+    text = await site.text("/clusters/a")
+    for words in (
+        "No quorum: 2 of 3 servers are down.",
+        "Clients can't read or write.".replace("'", "&#39;"),
+        "there were 36 connections",
+        "Whether the server runs on zk1 or zk2.",
+        "One of them is enough for a quorum.",
+        "systemctl status",
+        "<strong>Not yet.</strong> 1 of the 2 servers needed answers.",
+        "Not in the last 30 days.",
+        "boss follows unless somebody acknowledges by",
+        "What happened",
+        "refuses connections",
+    ):
+        assert words in text, words
+
+
+async def test_the_page_that_a_notification_links_to_answers_the_same_questions(site: Site) -> None:
+    lost = next(one for one in site.platform.alerts.current("a").groups[0].incidents if one.rule == "lost")
+    text = await site.text(f"/alerts/incidents/{lost.id}")
+    for words in ("No quorum: 2 of 3", "there were 36 connections", "Look first at", "Not yet.", "Not in the last 30"):
+        assert words in text, words
+
+
+async def test_an_outage_shows_the_runbook_and_the_owner(site: Site) -> None:
+    site.add(config_of("b", runbook="https://wiki.example.com/{cluster}?now", owner="#payments"))
+    assert "Owner" not in await site.text("/clusters/b")
+    site["b"].connect()
+    site["b"].drop()
+    site["b"].time_out()
+    text = await site.text("/clusters/b")
+    assert '<a href="https://wiki.example.com/b?now" rel="noreferrer">Runbook</a>' in text
+    assert "Owner: #payments" in text
+
+
+async def test_one_acknowledgement_covers_the_cause_and_leads_back(site: Site) -> None:
+    text = await site.text("/clusters/a")
+    (action,) = re.findall(r'action="(/alerts/incidents/\d+/acknowledge)"', text)
+    assert await post(site, action, "by=Ada&back=/clusters/a") == (303, "/clusters/a")
+    await becomes(site, lambda text: "Ada is on it since" in text)
+    assert all(
+        one.acknowledged_by == "Ada" for one in await site.platform.alerts.incidents(IncidentFilter(is_open=True))
+    )
+    assert 'acknowledge"' not in await site.text("/alerts")
+
+
+async def test_incidents_with_the_same_cause_are_one_entry(site: Site) -> None:
+    text = await site.text("/alerts")
+    assert text.count('class="incident incident--open"') == 1
+    assert "2 more incidents with the same cause" in text
+    assert text.count(">Acknowledge<") == 1
+    groups = {one["group"] for one in await incidents_of(site)}
+    assert groups == {"a/outage"}
+
+
+async def incidents_of(site: Site) -> list[dict[str, str]]:
+    async with site.client.get("/api/v1/incidents?open=1") as answer:
+        found: list[dict[str, str]] = (await answer.json())["incidents"]
+    return found
+
+
+async def test_cluster_can_be_silenced_from_its_page(site: Site) -> None:
+    dialog = {"HX-Request": "true", "HX-Current-URL": "http://zkdash/clusters/a?x=1"}
+    text = await site.text("/alerts/silences/new?clusters=a", headers=dialog)
+    assert "Silences 1 cluster, 3 open incidents." in text
+    assert 'name="back" value="/clusters/a?x=1"' in text
+    assert "Silences 1 cluster, 3 open incidents." in await site.text("/alerts/silences/preview?clusters=a*&reason=x")
+    limited = await site.text("/alerts/silences/preview?clusters=a&rules=never-connected")
+    assert limited == "Silences 1 cluster, 0 open incidents: only its rule never-connected."
+    assert "only its rule &lt;b&gt;." in await site.text("/alerts/silences/preview?clusters=a&rules=<b>")
+    assert await site.text("/alerts/silences/preview?clusters=b") == "No cluster matches."
+    form = "clusters=a&reason=new+disks&by=Ada&lasts=8:00&zone=Europe/Prague&back=/clusters/a"
+    assert await post(site, "/alerts/silences", form) == (303, "/clusters/a")
+    text = await becomes(site, lambda text: "new disks" in text)
+    assert "Silenced until" in text
+    code, _ = await post(site, "/alerts/silences", form.replace("Prague", "Nowhere"))
+    assert code == 400
+
+
+async def test_a_shared_outage_is_titled_by_what_happened(site: Site) -> None:
+    (story,) = set(re.findall(r'name="of" value="([^"]+)"', await site.text("/clusters/a")))
+    title = re.search(r'name="title" type="text" value="([^"]+)"', await site.text(f"/shares/new?of={story}"))
+    assert title is not None
+    assert re.fullmatch(r"a: lost since \d\d:\d\d UTC, \w{3} \d+", title[1])
+    form = f"of={story}&lasts=7d&kind=live"
+    async with site.client.post("/shares", data=form, headers=FORM) as answer:
+        made = await answer.text()
+    link = re.search(r"/s/[\w-]+", made)
+    assert link is not None
+    assert f'id="shared-title">{title[1]}<' in await site.text(link[0])
+    site["a"].connect(2)
+    ended = re.compile(r"a: lost for [\d.]+ \w+, ")
+    for path in (f"/shares/new?of={story}", link[0]):
+        await becomes(site, lambda text: ended.search(text) is not None and "lost since" not in text, path)
+
+
+async def test_a_shared_outage_names_the_clusters_on_the_same_servers_that_are_down(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a", "b", "c") as site:
+        site.platform.clusters.paths = ["a", "b", "c"]
+        for name in ("a", "b"):
+            site[name].drop()
+            site[name].time_out()
+        await site.recorded(3 * 2 + 2 * 2)
+        (event, *_) = await site.platform.events.find(clusters=["a"], limit=1)
+        story = f"/timeline/events/{event.id}/story"
+        assert "<h1>a and b: what happened</h1>" in await site.text(story)
+        assert 'value="a and b: lost since ' in await site.text(f"/shares/new?of={story}")
+
+
+def at(text: str) -> int:
+    return round(datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp() * 1000)
+
+
+@pytest.mark.parametrize(
+    ("now", "zone", "end"),
+    [
+        ("2026-12-17T21:00", "Europe/Prague", "2026-12-18T07:00"),
+        ("2026-12-18T06:59", "Europe/Prague", "2026-12-18T07:00"),
+        ("2026-12-18T07:00", "Europe/Prague", "2026-12-19T07:00"),
+        ("2026-10-24T21:00", "Europe/Prague", "2026-10-25T07:00"),
+        ("2026-12-17T21:00", "", "2026-12-18T08:00"),
+    ],
+)
+def test_until_8_is_in_the_readers_time_zone(now: str, zone: str, end: str) -> None:
+    assert next_morning(at(now), zone) == at(end)
+
+
+@pytest.mark.parametrize(
+    ("state", "cause", "verdict", "display_state", "sentence"),
+    [
+        (State.CONNECTED, Cause.CONNECTED, Verdict(Health.HEALTHY, "", serving=3, servers=3, may_fail=1), "connected",
+         "All 3 servers are serving. The cluster can lose one."),
+        (State.CONNECTED, Cause.CONNECTED, Verdict(Health.AT_RISK, "", serving=2, servers=3, may_fail=0), "suspended",
+         "2 of 3 servers are serving. It can't lose another one."),
+        (State.CONNECTED, Cause.CONNECTED, Verdict(Health.HEALTHY, "", serving=1, servers=1), "connected",
+         "Its only server is serving."),
+        (State.CONNECTED, Cause.CONNECTED, Verdict(Health.NOT_PROBED, ""), "connected", "Connected."),
+        (State.LOST, Cause.SESSION_TIMEOUT, Verdict(Health.NO_QUORUM, "", servers=1, down=("a",)), "lost",
+         "Its only server is down."),
+        (State.LOST, Cause.SESSION_TIMEOUT, Verdict(Health.HEALTHY, "", serving=3, servers=3), "lost",
+         "zkdash has no session, although the servers serve."),
+        (State.LOST, Cause.NEVER_CONNECTED, Verdict(Health.UNKNOWN, "", servers=3), "lost",
+         "No server answers."),
+        (State.LOST, Cause.AUTH_FAILED, Verdict(Health.UNKNOWN, ""), "lost", "The servers deny access to zkdash."),
+        (State.SUSPENDED, Cause.CONNECTION_LOST, Verdict(Health.UNKNOWN, ""), "suspended", "The connection broke."),
+        (State.CONNECTED, Cause.CONNECTED, Verdict(Health.NO_WRITES, "", serving=3, servers=3), "lost",
+         "Nothing can be written."),
+    ],
+)  # fmt: skip
+def test_displayed_state_is_the_worse_of_session_and_ensemble(
+    state: State, cause: Cause, verdict: Verdict, display_state: str, sentence: str
+) -> None:
+    found = situation(ClusterStatus(state, cause, 0, None, None, "", 10.0), EnsembleStatus("a", verdict=verdict))
+    assert (found.display_state, found.sentence) == (display_state, sentence)
+
+
+def test_silence_of_the_only_configured_server_says_nothing_about_the_ensemble() -> None:
+    status = ClusterStatus(State.LOST, Cause.SESSION_TIMEOUT, 0, None, None, "", 10.0)
+    assert situation(status, view_of("silent", "members not listed")).sentence == (
+        "The only configured server doesn't answer."
+    )
+    assert situation(status, view_of("silent", "1 server votes")).sentence == "Its only server doesn't answer."
+
+
+def test_an_address_of_another_ensemble_is_named_and_not_counted() -> None:
+    status = ClusterStatus(State.CONNECTED, Cause.CONNECTED, 0, None, None, "", 10.0)
+    view = view_of("leader, 2 × follower, other ensemble", "")
+    found = situation(status, view)
+    assert found.sentence == "All 3 servers are serving. The cluster can lose one."
+    assert "zk4:2181 belongs to another ensemble." in found.clients
+    assert len(server_marks(view)) == 3
+
+
+@pytest.mark.parametrize(
+    ("servers", "known", "sentence"),
+    [
+        ("not serving", "members not listed", "The only configured server answers, but isn't serving."),
+        ("not serving, 2 × silent", "", "1 server answers, but isn't serving."),
+        ("2 × not serving", "member types unknown; 3 servers vote", "2 servers answer, but none is serving."),
+        ("3 × silent", "", "No server answers."),
+    ],
+)
+def test_server_that_answers_without_serving_is_not_called_silent(servers: str, known: str, sentence: str) -> None:
+    status = ClusterStatus(State.LOST, Cause.SESSION_TIMEOUT, 0, None, None, "", 10.0)
+    assert situation(status, view_of(servers, known)).sentence == sentence
+
+
+@pytest.mark.parametrize(
+    ("servers", "known", "sentence"),
+    [
+        ("follower, 2 × not reachable", "", "1 server answers and serves; 2 can't be asked from here."),
+        ("2 × observer", "5 servers vote", "2 servers answer and serve; 5 can't be asked from here."),
+        ("leader, follower, down, 2 × not reachable", "",
+         "2 servers answer and serve; 1 doesn't serve; 2 can't be asked from here."),
+        ("leader, follower, unclear", "", "2 servers answer and serve; the status of 1 is unknown."),
+        ("leader, 3 × follower, down", "", "4 of 5 servers are serving. The cluster can lose one more."),
+    ],
+)  # fmt: skip
+def test_unreachable_servers_are_not_called_out_of_service(servers: str, known: str, sentence: str) -> None:
+    status = ClusterStatus(State.CONNECTED, Cause.CONNECTED, 0, None, None, "", 10.0)
+    assert situation(status, view_of(servers, known)).sentence == sentence
+
+
+async def test_outage_of_the_connection_starts_when_it_broke(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a", "b") as site:
+        at_risk = Verdict(Health.AT_RISK, "2 of 3 serving", serving=2, servers=3, may_fail=0, down=SERVERS[:1])
+        site.platform.ensemble.judged("a", at_risk)
+        earlier = now_ms() - HOUR_MS
+        site.platform.events.record(
+            Observation("a", earlier, EventKind.RULE, Cause.FIRING, rule="quorum-at-risk", severity=Severity.WARNING)
+        )
+        await until(lambda: "quorum-at-risk" in open_rules(site))
+        site["a"].drop()
+        site.platform.ensemble.judged("a", Verdict(Health.UNKNOWN, ""))
+        broke = datetime.fromtimestamp(site["a"].status.since / 1000, UTC).isoformat(timespec="milliseconds")[:23]
+        for path, where in (("/clusters/a", "verdict__for"), ("/", "cluster__since")):
+            text = await site.text(path)
+            assert re.search(rf'{where}[^>]*>.{{0,60}}<time datetime="{broke}', text), path
+
+
+async def test_a_silenced_cluster_says_so_in_the_sidebar_and_on_the_overview(site: Site) -> None:
+    async with await site.listen("/frame") as viewer:
+        await post(site, "/alerts/silences", "clusters=a&reason=new+disks&by=Ada&lasts=2h")
+        await message_with(viewer, ", silenced")
+    await becomes(site, lambda text: "Silenced until" in text and "new disks</span> (Ada)" in text, "/")
+
+
+async def test_the_silence_of_a_rolling_restart_is_shown_and_ends_after_it(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a", "b") as site:
+        began = now_ms() - HOUR_MS
+        draft = SilenceDraft(Matchers(("a",), RULES), REASON, "Ada", starts_at=began, ends_at=now_ms() + HOUR_MS)
+        silence = await site.platform.alerts.add_silence(draft)
+        link = f'<a href="/alerts/silences/{silence.id}">Partly silenced until'
+        for path in ("/", "/clusters/a"):
+            await becomes(site, lambda text: link in text and "Rolling restart</span> (Ada)" in text, path)
+        samples = serving(SERVERS[0], ServerRole.LEADER), *(serving(server) for server in SERVERS[1:])
+        site.platform.ensemble.told(*samples)
+        assert not (await site.platform.alerts.silences())[0].ended_at
+        restarts = dict.fromkeys(SERVERS, began + HOUR_MS // 2)
+        healthy = Verdict(Health.HEALTHY, "3 of 3 serving", quorum=True, leader=SERVERS[0], voters=3, may_fail=1)
+        site.platform.ensemble.judged("a", healthy, restarts=restarts)
+        site.platform.ensemble.told(*samples)
+        await becomes(site, lambda text: "Partly silenced" not in text, "/")
+        assert (await site.platform.alerts.silences())[0].ended_by == "zkdash"
+
+
+async def test_a_rolling_restart_shows_its_order_and_silences_all_clusters_of_the_ensemble(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a", "b", "other") as site:
+        site.platform.clusters.paths = ["a", "b"]
+        site.platform.ensemble.told(serving(SERVERS[0], ServerRole.LEADER), *(serving(one) for one in SERVERS[1:]))
+        site.platform.ensemble.judged(
+            "a", Verdict(Health.HEALTHY, "", quorum=True, leader=SERVERS[0], voters=3, may_fail=1)
+        )
+        order = (await site.text("/clusters/a/restart")).partition('aria-label="Order of the servers"')[2]
+        places = [order.index(text) for text in (*SERVERS[1:], SERVERS[0], "leader", "Start</button>")]
+        assert places == sorted(places)
+        await site.client.post("/clusters/a/restart", data={"by": "Ada"}, headers=FORM)
+        assert (await site.platform.alerts.silences())[0].matchers == Matchers(("a", "b"), RULES)
+        for name in ("a", "b"):
+            assert "End the silence now" in await site.text(f"/clusters/{name}/restart")
+        assert "End the silence now" not in await site.text("/clusters/other/restart")
+
+
+async def test_a_rolling_restart_is_discouraged_during_an_outage(site: Site) -> None:
+    text = await site.text("/clusters/a/restart")
+    assert "Start zk1:2181 and zk2:2181 first: they&#39;re down." in text
+    assert "Start</button>" in text
+
+
+async def test_a_cluster_that_serves_names_what_is_to_be_acknowledged(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        for rule, severity in (("restarted", Severity.INFO), ("znodes", Severity.WARNING)):
+            assert "Acknowledge" not in await site.text("/clusters/a")
+            reason = f"{rule} was seen"
+            site.platform.events.record(
+                Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, severity=severity, reason=reason)
+            )
+            await until(lambda rule=rule: rule in open_rules(site))  # type: ignore[misc]  # bound now
+        text = await site.text("/clusters/a")
+        assert "Acknowledge" in text
+        assert '/alerts/incidents/2">znodes</a>' in text
+
+
+@pytest.mark.parametrize(
+    ("state", "since_ms", "watched_ms", "range_"),
+    [
+        (State.CONNECTED, 0, HOUR_MS // 60, "5m"),
+        (State.CONNECTED, 0, 24 * HOUR_MS, "6h"),
+        (State.LOST, HOUR_MS // 15, 24 * HOUR_MS, "15m"),
+        (State.LOST, 2 * HOUR_MS, 24 * HOUR_MS, "6h"),
+        (State.LOST, 99 * HOUR_MS, 24 * HOUR_MS, "7d"),
+    ],
+)
+def test_lanes_start_shortly_before_the_problem(state: State, since_ms: int, watched_ms: int, range_: str) -> None:
+    now = 1_800_000_000_000
+    container: Any = SimpleNamespace(status=SimpleNamespace(state=state, since=now - since_ms))
+    assert range_of(container, ClusterAlerts(), watched_ms, now) == range_
+
+
+async def test_a_critical_problem_of_an_application_says_who_is_on_it(site: Site) -> None:
+    site.add(config_of("b", runbook="https://wiki.example.com/{cluster}", owner="#payments"))
+    site["b"].connect()
+    firing = Observation(
+        "b",
+        now_ms(),
+        EventKind.RULE,
+        Cause.FIRING,
+        rule="app-unavailable",
+        severity=Severity.CRITICAL,
+        subject="kafka /",
+    )
+    site.platform.events.record(firing)
+    text = await becomes(site, lambda text: "Nobody is on it yet" in text, "/clusters/b")
+    assert "Owner: #payments" in text
+    assert 'href="https://wiki.example.com/b"' in text
+    assert (await post(site, "/acknowledge", "clusters=b&by=Ada"))[0] == 303
+    text = await becomes(site, lambda text: "Ada is on it" in text, "/clusters/b")
+    assert "Nobody is on it yet" not in text
+
+
+async def test_the_impact_stays_with_the_outage_and_after_the_recovery(site: Site) -> None:
+    """The servers' later answers have no numbers, so they must come from the history."""
+    await until(lambda: site.platform.history.waiting == 0)
+    site.platform.ensemble.judged("a", NO_QUORUM, full={})
+    assert "there were 36 connections" in await site.text("/clusters/a")
+    await becomes(site, lambda text: "<p>It had <" in text, "/")  # first, because the end of a long row is cut off
+    site.platform.ensemble.judged("a", Verdict(Health.HEALTHY, "3 of 3 serving", serving=3, servers=3, may_fail=1))
+    site["a"].connect(2)
+    text = await becomes(site, lambda text: "Recovered after" in text)
+    assert "there were 36 connections" in text
+    (story,) = set(re.findall(r'href="(/timeline/events/\d+/story)"', text))
+    (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
+    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    text = await site.text(story)
+    assert "There were 36 connections" in text
+    assert "<dt>Applications</dt><dd>Kafka</dd>" in text

@@ -1,0 +1,398 @@
+"""An ensemble's pages (summary, servers, charts and tables), and the same data as JSON."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import pytest_asyncio
+
+from tests.support.deadlines import patience_s
+from tests.support.ensembles import HEALTHY, dead, serving
+from tests.support.html import Page
+from tests.support.site import READS, Site, message_with, running_site
+from tests.support.until import until
+from tests.support.verdicts import view_of
+from zkdash.common.clock import now_ms
+from zkdash.ensemble.samples import ServerRole
+from zkdash.ensemble.verdict import Health, Verdict
+from zkdash.features.clusters import servers
+from zkdash.features.clusters.api import health
+from zkdash.history import HistoryService
+from zkdash.web.components.sparkline import Sparkline
+from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
+from zkdash.zookeeper.states import Cause, State
+
+LEADER, SECOND, THIRD = "zk1:2181", "zk2:2181", "zk3:2181"
+
+
+def with_servers(running: Site) -> Site:
+    """Replace what is known of the ensemble by three healthy servers."""
+    running.platform.ensemble.judged("a", HEALTHY, servers=(), samples={}, full={}, refusals={}, unnamed=())
+    running.platform.ensemble.told(serving(LEADER, ServerRole.LEADER), serving(SECOND), serving(THIRD))
+    return running
+
+
+@pytest.fixture(scope="module")
+async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "a") as one:
+        yield one
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def site(running: Site) -> Site:
+    """A site that has samples of other tests in its history."""
+    return with_servers(running)
+
+
+@pytest.fixture
+async def own_site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, "a") as one:
+        yield with_servers(one)
+
+
+async def api(site: Site, path: str, status: int = 200) -> Any:
+    return json.loads(await site.text(f"/api/v1/clusters/a/{path}", status))
+
+
+@READS
+async def test_uptime_says_that_an_election_resets_it(site: Site) -> None:
+    assert "since its start or the last election" in await site.text(f"/clusters/a/servers/{LEADER}")
+    assert "/glossary#uptime" in await site.text("/clusters/a")
+
+
+@READS
+async def test_the_cluster_page_has_the_verdict_and_a_row_for_each_server(site: Site) -> None:
+    text = await site.text("/clusters/a")
+    assert "3 of 3 serving, leader zk1:2181, can lose 1 more" in text
+    assert text.count('data-state="serving"') == 3
+    assert 'data-role="leader"' in text
+    assert "/clusters/a/servers/zk1%3A2181" in text
+    assert '<data value="1.25">1.25</data> ms' in text
+    assert "0x100000005" in text
+    assert "3.9.3" in text
+
+
+@READS
+async def test_dead_idle_and_silent_servers_are_distinguished(
+    site: Site,
+) -> None:
+    silent = dead(THIRD, "no answer within 2 s")
+    site.platform.ensemble.told(dead(SECOND), silent)
+    text = await site.text("/clusters/a")
+    assert text.count('data-state="down"') == 2
+    assert "connection refused" in text
+    assert (await api(site, f"servers/{SECOND}"))["state"] == "down"
+    assert (await api(site, f"servers/{SECOND}"))["metrics"] == {}
+
+
+@READS
+async def test_warnings_name_unusual_servers(site: Site) -> None:
+    odd = Verdict(
+        Health.DEGRADED,
+        "2 of 3 serving",
+        out_of_quorum=(THIRD,),
+        skew={"3.8.4": (LEADER,), "3.9.3": (SECOND, THIRD)},
+        drift={"tickTime": {"2000": (LEADER,), "3000": (SECOND,)}},
+        lag={SECOND: 4321},
+        diverged={"1a": (LEADER,), "2b": (SECOND,)},
+    )
+    site.platform.ensemble.judged("a", odd, unnamed=(("2 more", "their ports are not known"),))
+    page = Page(await site.text("/clusters/a"))
+    for words in (
+        "Not part of the quorum: zk3:2181.",
+        "Versions differ: 3.8.4 on zk1:2181, 3.9.3 on zk2:2181 and zk3:2181.",
+        "The setting tickTime differs: 2000 on zk1:2181, 3000 on zk2:2181.",
+        "zk2:2181 is 4,321 transactions behind the leader.",
+        "Servers have different data",
+        "2 more can't be reached from zkdash: their ports are not known.",
+    ):
+        assert words in page.text, words
+
+
+@pytest.mark.parametrize(
+    ("stands", "word", "display_state", "role", "why"),
+    [
+        ("follower", "serving", "connected", "follower", ""),
+        ("down", "down", "lost", "unknown", "connection refused"),
+        ("silent", "silent", "lost", "unknown", "no complete answer in time"),
+        (
+            "closes connections",
+            "closes connections",
+            "suspended",
+            "unknown",
+            "it closes connections without an answer",
+        ),
+        ("not reachable", "not reachable", "unknown", "unknown", "no complete answer in time"),
+        ("unclear", "unknown", "unknown", "unknown", "its answer to srvr is invalid"),
+        ("other ensemble", "other ensemble", "suspended", "follower", "its data is another's"),
+        (
+            "load-balancer",
+            "serving",
+            "connected",
+            "load-balancer",
+            "several servers answer here in turn, as behind a load balancer",
+        ),
+    ],
+)
+def test_a_servers_state_is_a_word_and_a_shape(stands: str, word: str, display_state: str, role: str, why: str) -> None:
+    view = view_of(f"leader, follower, {stands}")
+    row = servers.row(view, view.servers[2], Sparkline("", ""), None)
+    assert (row.word, row.display_state, row.role, row.why) == (word, display_state, role, why)
+
+
+def test_leader_that_accepts_no_clients_is_shown_as_leader() -> None:
+    view = view_of("follower, follower, not serving")
+    row = servers.row(view, view.servers[2], Sparkline("", ""), None)
+    assert (row.word, row.role, row.why) == ("serving", "leader", "takes no clients (leaderServes=no)")
+
+
+@READS
+async def test_refused_command_is_shown_with_the_setting_that_allows_it(site: Site) -> None:
+    refusal = CommandFailure(
+        LEADER, Command.MNTR, FailureReason.NOT_ALLOWED, "not in its list", ("4lw.commands.whitelist=srvr,mntr",)
+    )
+    site.platform.ensemble.judged("a", HEALTHY, refusals={LEADER: (refusal,)})
+    for path in ("/clusters/a", f"/clusters/a/servers/{LEADER}"):
+        text = await site.text(path)
+        assert "not in its list" in text
+        assert "<code>4lw.commands.whitelist=srvr,mntr</code>" in text
+        assert "set the option <code>admin</code>" not in text
+
+
+@READS
+async def test_setting_that_several_servers_need_is_shown_once(site: Site) -> None:
+    refusing = {
+        server: (CommandFailure(server, Command.MNTR, FailureReason.NO_ADMIN_SERVER, f"none at {server}", ("a=b",)),)
+        for server in (LEADER, SECOND)
+    }
+    site.platform.ensemble.judged("a", HEALTHY, refusals=refusing)
+    text = await site.text("/clusters/a")
+    assert (text.count("To see more metrics"), text.count(f"none at {SECOND}")) == (1, 1)
+
+
+@READS
+async def test_adminserver_may_be_on_at_an_address_that_zkdash_does_not_know(site: Site) -> None:
+    settings = ("admin.enableServer=true",)
+    refusal = CommandFailure(LEADER, Command.MNTR, FailureReason.NO_ADMIN_SERVER, "connection refused", settings)
+    site.platform.ensemble.judged("a", HEALTHY, refusals={LEADER: (refusal,)})
+    for path in ("/", "/clusters/a", f"/clusters/a/servers/{LEADER}"):
+        assert "If AdminServer is already on, set the option <code>admin</code>" in await site.text(path)
+
+
+@READS
+async def test_changed_state_of_a_server_reaches_the_page(site: Site) -> None:
+    websocket = await site.listen("/clusters/a")
+    await message_with(websocket, 'id="servers"')
+    site.platform.ensemble.told(serving(LEADER, ServerRole.LEADER), dead(SECOND), serving(THIRD))
+    sent = await message_with(websocket, "server-zk2_3a_2181")
+    assert 'data-state="down"' in sent
+    await websocket.close()
+
+
+@READS
+async def test_changed_verdict_updates_the_page_and_the_card(site: Site) -> None:
+    websocket = await site.listen("/clusters/a", "/")
+    site.platform.ensemble.judged("a", Verdict(Health.AT_RISK, "2 of 3 serving, no more may fail"))
+    assert "2 of 3 serving, can&#39;t lose another server" in await message_with(websocket, 'data-health="at-risk"')
+    assert "2 of 3 serving, can&#39;t lose another server" in await site.text("/")
+    await websocket.close()
+
+
+@READS
+async def test_card_shows_partial_knowledge(site: Site) -> None:
+    site.platform.ensemble.judged("a", Verdict(Health.UNKNOWN, "serving, but no server says how it is", quorum=True))
+    assert "Serving, but no server says how it is" in await site.text("/")
+    site.platform.ensemble.judged("a", Verdict(Health.NOT_PROBED, "its servers are not probed"))
+    assert "no server says how it is" not in await site.text("/")
+
+
+@READS
+async def test_samples_without_a_new_verdict_do_not_render_the_card(site: Site) -> None:
+    from zkdash.features.overview.board import BOARD
+
+    board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
+    before = board.version
+    for number in range(50):  # no other task runs during this loop
+        site.platform.ensemble.told(serving(LEADER, ServerRole.LEADER, avg_latency=float(number)))
+    assert board.version == before
+
+
+@READS
+async def test_unprobed_and_never_connected_clusters_are_labelled(site: Site) -> None:
+    assert "no server has answered yet" in await _page_of(site, Verdict(Health.UNKNOWN, "no server has been asked yet"))
+    assert "probe = no" in await _page_of(site, Verdict(Health.NOT_PROBED, "its servers are not probed (probe = no)"))
+
+
+async def _page_of(site: Site, verdict: Verdict) -> str:
+    site.platform.ensemble.judged("a", verdict, servers=(), samples={}, full={})
+    return await site.text("/clusters/a")
+
+
+@READS
+async def test_server_page_describes_all_metrics_and_filters_them(site: Site) -> None:
+    site.platform.ensemble.told(serving(LEADER, ServerRole.LEADER, from_the_future=7.0))
+    here = f"/clusters/a/servers/{LEADER}"
+    page = Page(await site.text(here))
+    assert "Requests that wait for an answer." in page.text
+    assert "from_the_future" in page.text
+    (form,) = (attributes for tag, attributes in page.tags if tag == "form" and "data-filters" in attributes)
+    assert (form["method"], "action" in form, "q" in page.attribute("name")) == ("get", False, True)
+    assert ("button", {"class": "button no-js", "type": "submit"}) in page.tags
+    found = Page(await site.text(f"{here}?q=fsync"))
+    assert "Time for the disk to confirm the transaction log." in found.text
+    assert "from_the_future" not in found.text
+    assert "No metric matches “nonsense”" in await site.text(f"{here}?q=nonsense")
+    await site.text("/clusters/a/servers/nobody:1", 404)
+
+
+async def test_new_event_updates_the_lane_above_the_charts(own_site: Site) -> None:
+    page = await own_site.text("/clusters/a/charts?range=15m")
+    assert "page=%2Fclusters%2Fa%2Fcharts%3Frange%3D15m" in page
+    assert 'id="lane-server-zk1_3a_2181"' in page
+    websocket = await own_site.listen("/clusters/a/charts?range=15m")
+    await message_with(websocket, 'id="causes"')
+    own_site["a"].drop("the cable was cut")
+    assert "the cable was cut" in await message_with(websocket, "mark--suspended")
+    await websocket.close()
+
+
+@READS
+async def test_full_disk_is_reported_above_the_charts(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(HistoryService, "trouble", property(lambda _: "3 MiB are free on the disk"))
+    for page in ("charts?range=15m", f"servers/{LEADER}"):
+        text = await site.text(f"/clusters/a/{page}")
+        assert "Samples aren't being recorded." in text
+        assert "3 MiB are free on the disk" in text
+        assert 'id="causes"' in text
+
+
+@READS
+async def test_size_of_the_history_is_shown(site: Site) -> None:
+    await site.platform.history.tidy()
+    found = Page(await site.text("/clusters/a/charts?range=15m"))
+    assert "of at most 1 GiB ([store] samples_size)" in found.text
+
+
+@READS
+async def test_server_states_are_also_a_list(site: Site) -> None:
+    async def page() -> str:
+        text = await site.text("/clusters/a/charts?range=15m")
+        return text if "Server states as a list" in text else ""
+
+    listed = (
+        (await until(page, what="the states to be written"))
+        .partition('class="periods__table"')[2]
+        .partition("</table>")[0]
+    )
+    led = rf'<span class="mono">{LEADER}</span></th><td class="periods__leader">.*leader</span></td>'
+    assert re.search(led, listed)
+
+
+@READS
+async def test_last_data_of_silent_server_stays_with_its_age(site: Site) -> None:
+    site.platform.ensemble.told(dead(LEADER))
+    text = await site.text(f"/clusters/a/servers/{LEADER}")
+    assert "Requests that wait for an answer." in text
+    assert 'id="metrics-at"><span class="js-only"><time' in text
+
+
+@READS
+async def test_hostile_names_and_versions_are_text(site: Site) -> None:
+    name = '"><script>alert(1)</script>:2181'
+    site.platform.ensemble.told(serving(name, **{"<script>x</script>": 1.0}))
+    site.platform.ensemble.judged("a", Verdict(Health.HEALTHY, "<script>alert(2)</script>"))
+    for path in (
+        "/clusters/a",
+        "/",
+        "/clusters/a/charts",
+        "/clusters/a/servers/%22%3E%3Cscript%3Ealert(1)%3C%2Fscript%3E:2181",
+    ):
+        text = await site.text(path)
+        assert "<script>alert" not in text
+        assert "<script>x" not in text
+
+
+async def write_samples(site: Site) -> None:
+    """Write the queued samples, however long that takes, and stop recording."""
+    await site.platform.history._writer.stop(patience_s())
+
+
+async def test_the_charts_table_and_the_api_have_the_same_numbers(own_site: Site) -> None:
+    now = now_ms() // 60_000 * 60_000
+    samples = [serving(LEADER, ServerRole.LEADER, at=now - 15_000 * n, avg_latency=float(n % 7)) for n in range(1, 40)]
+    own_site.platform.history.record(samples)
+    await write_samples(own_site)
+    since, until_ms = now - 600_000, now
+    series = await api(own_site, f"series?metric=avg_latency&server={LEADER}&since={since}&until={until_ms}")
+    (line,) = series["series"]
+    averages = [value for value in line["avg"] if value is not None]
+    assert len(averages) > 30
+    asked = "range=own&from={}&to={}&metric=avg_latency&as=tables".format(*(_moment(at) for at in (since, until_ms)))
+    page = Page(await own_site.text(f"/clusters/a/charts?{asked}&server={LEADER}"))
+    assert [float(value) for value in page.attribute("data-value")] == averages[::-1]
+
+
+def _moment(at: int) -> str:
+    from datetime import UTC, datetime
+
+    return datetime.fromtimestamp(at / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%S")
+
+
+async def test_sparkline_shows_the_recorded_latency(own_site: Site) -> None:
+    now = now_ms()
+    for minutes, latency in ((40, 7.0), (2, 2.5)):
+        own_site.platform.history.record(
+            [serving(LEADER, ServerRole.LEADER, at=now - minutes * 60_000, avg_latency=latency)]
+        )
+    await write_samples(own_site)
+    assert "latency in the last hour: up to 7 ms, last " in await own_site.text("/clusters/a")
+
+
+@READS
+async def test_invalid_chart_queries_are_rejected(site: Site) -> None:
+    for query, words in [
+        ("metric=nonsense", "There is no chart of"),
+        ("server=nobody:1", "has no server"),
+        ("as=pictures", "a format. Allowed: "),
+        ("range=own&from=2026-01-01T00:00:00&to=2026-01-01T00:00:01", "at least 5 s long"),
+        ("range=1y", "Unknown range"),
+    ]:
+        assert words in await site.text(f"/clusters/a/charts?{query}", 400)
+
+
+@READS
+async def test_api_explains_invalid_parameters(site: Site) -> None:
+    assert "Allowed: " in (await api(site, "series?metric=x", 400))["detail"]
+    assert "must be before" in (await api(site, "series?since=5&until=5", 400))["detail"]
+    assert "from 2 to 600" in (await api(site, "series?points=601", 400))["detail"]
+    assert "from 2 to 600" in (await api(site, "series?points=1", 400))["detail"]
+    await api(site, "servers/nobody:1", 404)
+
+
+async def test_health_is_the_verdict_if_connected_and_otherwise_the_state(own_site: Site) -> None:
+    async def health() -> str:
+        return str(json.loads(await own_site.text("/api/v1/clusters/a"))["health"])
+
+    assert await health() == "healthy"
+    own_site.platform.ensemble.judged("a", Verdict(Health.UNKNOWN, "nobody knows"))
+    assert await health() == "ok"
+    own_site.platform.ensemble.judged("a", HEALTHY)
+    own_site["a"].drop()
+    assert await health() == "suspended"
+
+
+def test_health_is_unknown_until_a_server_was_asked() -> None:
+    assert health(State.LOST, Cause.STARTING, None) == "unknown"
+    assert health(State.LOST, Cause.NEVER_CONNECTED, None) == "lost"
+
+
+async def test_own_problems_are_shown_on_every_page(own_site: Site) -> None:
+    own_site.platform.ensemble.offline = "all clusters went silent at once"
+    own_site.bus.PubSub.publish("Ensemble.offline!", own_site.platform.ensemble.offline)
+    for path in ("/", "/clusters/a", "/clusters/a/charts"):
+        assert "zkdash is offline or overloaded" in await own_site.text(path)

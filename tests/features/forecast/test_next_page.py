@@ -1,0 +1,223 @@
+"""The pages that say what breaks next."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from unittest.mock import AsyncMock
+
+import pytest
+
+from tests.support.alerting import route
+from tests.support.ensembles import serving
+from tests.support.html import Page
+from tests.support.receiver import receiver
+from tests.support.site import Site, running_site
+from tests.support.until import until
+from tests.web.core.test_visibility import Door, person
+from zkdash.access.permissions import Role
+from zkdash.common.clock import now_ms
+from zkdash.common.spans import DAY_MS, HOUR_MS
+from zkdash.ensemble.clients import Client, ClientSession, ConnectedClients
+from zkdash.ensemble.facts import ServerConfig
+from zkdash.ensemble.samples import ServerRole
+from zkdash.ensemble.verdict import Health, Verdict
+from zkdash.features.forecast import pages, service
+from zkdash.features.forecast.pages import FORECASTS
+from zkdash.features.forecast.weekly import WeeklyMessages
+from zkdash.zookeeper.admin import CommandTarget, Members
+from zkdash.zookeeper.admin.answers import ClientConnection
+from zkdash.zookeeper.protocol import OWN_MS
+
+SERVERS = ("zk1:2181", "zk2:2181", "zk3:2181")
+WELL = Verdict(Health.HEALTHY, "well", True, SERVERS[0], followers=SERVERS[1:], voters=3, quorum_size=2, may_fail=1)
+
+
+def watch(site: Site, cluster: str, days: float) -> None:
+    """Let the servers of a cluster say that their certificates expire in some days."""
+    site[cluster].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
+    site.platform.ensemble.told(
+        *(
+            replace(serving(name, ServerRole.FOLLOWER, now_ms(), cluster, certificate_days=days), version="3.9.7")
+            for name in SERVERS
+        )
+    )
+    site.platform.ensemble.judged(cluster, WELL)
+
+
+async def test_nearest_forecast_of_all_clusters_comes_first(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a", "b", "c") as site:
+        for cluster, days in (("a", 20.0), ("b", 3.0), ("c", 300.0)):
+            watch(site, cluster, days)
+        page = Page(await site.text("/next"))
+        assert page.attribute("data-forecast") == ["certificate", "certificate"]
+        assert re.findall("/clusters/./next", " ".join(page.links)) == ["/clusters/b/next", "/clusters/a/next"]
+        assert "Renew it, and restart the server." in page.text
+        assert "about" not in page.text.split(), "the date is in the certificate"
+        own = Page(await site.text("/clusters/b"))
+        assert "What breaks next" in own.text
+        assert own.attribute("data-forecast") == ["certificate"]
+        assert Page(await site.text("/clusters/c")).attribute("data-forecast") == []
+
+
+async def test_clusters_on_the_same_servers_have_one_row(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a", "b", "c", "d") as site:
+        site.platform.clusters.paths = ["a", "b"]
+        for cluster in ("a", "b", "c"):
+            watch(site, cluster, 20.0)
+        page = Page(await site.text("/next"))
+        assert page.attribute("data-forecast") == ["certificate", "certificate"]
+        assert "Nothing is known about d: no server reports its data." in page.text
+
+
+async def test_page_goes_on_until_all_clusters_are_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(service, "AT_ONCE", 2)
+    async with running_site(tmp_path, "a", "b", "c") as site:
+        first, second = await site.text("/next"), await site.text("/next")
+        assert 'http-equiv="refresh"' in first
+        assert "Checking 1 more cluster…" in first
+        assert 'http-equiv="refresh"' not in second
+
+
+async def test_a_single_server_is_said_to_be_the_only_one(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        site["a"].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
+        site.platform.ensemble.told(serving("zk1:2181", ServerRole.STANDALONE, now_ms(), "a"))
+        alone = Verdict(Health.HEALTHY, "well", True, standalone=("zk1:2181",), voters=1, servers=1, serving=1)
+        site.platform.ensemble.judged("a", alone)
+        assert "It has only one server." in await site.text("/clusters/a/next")
+        assert "It has only one server" in await site.text("/clusters/a/restart")
+
+
+async def test_api_lists_the_forecasts_of_all_clusters(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a", "b", "c") as site:
+        for cluster, days in (("a", 20.0), ("b", 3.0)):
+            watch(site, cluster, days)
+        answer = json.loads(await site.text("/api/v1/forecasts"))
+        assert [one["cluster"] for one in answer["forecasts"]] == ["b", "a"]
+        assert answer["unknown"] == ["c"]
+        (only,) = json.loads(await site.text("/api/v1/forecasts?cluster=a"))["forecasts"]
+        assert (only["check"], only["dated"], only["path"], only["setting"]) == ("certificate", True, None, None)
+        assert only["fix"] == "Renew it, and restart the server."
+        assert datetime.fromisoformat(only["at"]) - datetime.now(UTC) > timedelta(days=19)
+
+
+async def test_page_says_what_happens_if_servers_fail(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        watch(site, "a", 300.0)
+        text = " ".join(Page(await site.text("/clusters/a/next")).text.split())
+        assert "Nothing is known to break within 30 days." in text
+        assert re.search(r"zk1:2181\s*survives\s*all clients of all servers lose their connection", text), "it leads"
+        assert re.search(
+            r"zk2:2181\s*survives\s*up to 12 connections must move; whether the other servers have room", text
+        )
+        several = " ".join(Page(await site.text("/clusters/a/next?lost=zk1:2181&lost=zk3:2181")).text.split())
+        assert re.search(r"zk1:2181 and zk3:2181\s*lost: nothing can be written\s*none can connect", several)
+        single = Page(await site.text("/clusters/a/next?lost=zk2:2181")).text
+        assert single.count("survives") == len(SERVERS), "each server has a row anyway"
+        assert "has no server zk9:2181" in await site.text("/clusters/a/next?lost=zk9:2181", 404)
+
+
+async def test_page_says_what_has_failed_already(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        watch(site, "a", 300.0)
+        site.platform.ensemble.judged("a", replace(WELL, followers=SERVERS[1:2], down=SERVERS[2:], may_fail=0))
+        assert re.findall(r"(\S+) \(already down\)", Page(await site.text("/clusters/a/next")).text) == [SERVERS[2]]
+        site.platform.ensemble.judged("a", Verdict(Health.NO_QUORUM, "lost", False, down=SERVERS[1:]))
+        assert "The quorum is already lost" in await site.text("/clusters/a/next")
+
+
+async def test_nobody_knows_which_servers_a_client_knows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    session = ClientSession(SERVERS[1], ClientConnection(1, "10.0.0.7:1", session_timeout_ms=10_000), None, None)
+    own = ClientSession(SERVERS[1], ClientConnection(2, "10.0.0.9:1", session_timeout_ms=10_000 + OWN_MS), None, None)
+    answers = [
+        Client(address, (one,), (), None, None, None, None, None, None)
+        for address, one in (("10.0.0.7", session), ("10.0.0.9", own))
+    ]
+    clients = ConnectedClients(clients=tuple(answers), heard=SERVERS, limits=dict.fromkeys(SERVERS, 0))
+    monkeypatch.setattr(pages, "fetch_clients", AsyncMock(return_value=clients))
+    async with running_site(tmp_path, "a") as site:
+        watch(site, "a", 300.0)
+        files = {"open_file_descriptor_count": 10.0, "max_file_descriptor_count": 100.0}
+        site.platform.ensemble.told(*(serving(name, ServerRole.FOLLOWER, now_ms(), "a", **files) for name in SERVERS))
+        text = " ".join(Page(await site.text("/clusters/a/next")).text.split())
+        expected = "1 connection must move. The other servers have room, if its client knows them"
+        assert re.search(rf"zk2:2181\s*survives\s*{expected}", text), text
+
+
+async def test_rolling_restart_says_wait_before_it_begins(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        watch(site, "a", 300.0)
+        assert "Wait:" not in Page(await site.text("/clusters/a/restart")).text
+        assert site.client.server is not None
+        forecasts = site.client.server.app[FORECASTS]  # type: ignore[attr-defined]  # aiohttp's TestServer has it
+        forecasts.certificates = AsyncMock(return_value={SERVERS[0]: now_ms() - 1})
+        text = Page(await site.text("/clusters/a/restart")).text
+        assert "Wait: the TLS certificate of zk1:2181 for the other servers has expired" in text
+
+
+async def test_renewed_certificate_between_the_servers_is_noticed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now, expiry = now_ms(), AsyncMock(return_value=1)
+    monkeypatch.setattr(service, "certificate_expiry", expiry)
+    monkeypatch.setattr(service, "now_ms", lambda: now)
+    async with running_site(tmp_path, "a") as site:
+        watch(site, "a", 300.0)
+        site["a"].members = Members((CommandTarget(SERVERS[0], "zk1", 2181, "192.0.2.1"),))
+        site.platform.ensemble.judged("a", WELL, facts={SERVERS[0]: ServerConfig(election_port=3888)})
+        assert site.client.server is not None
+        forecasts = site.client.server.app[FORECASTS]  # type: ignore[attr-defined]  # aiohttp's TestServer has it
+        assert [await forecasts.certificates("a") for _ in range(2)] == [{SERVERS[0]: 1}] * 2
+        expiry.return_value = now + 30 * DAY_MS
+        now += HOUR_MS
+        assert [await forecasts.certificates("a") for _ in range(2)] == [{SERVERS[0]: expiry.return_value}] * 2
+        now += HOUR_MS
+        await forecasts.certificates("a")
+        assert expiry.await_count == 2, "the server logs it"
+        site.platform.ensemble.judged("a", WELL, restarts={SERVERS[0]: now})
+        await forecasts.certificates("a")
+        assert expiry.await_count == 3, "it may have been restarted with another one"
+
+
+async def test_nothing_is_foretold_without_data(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        assert "Nothing is known about a: no server" in await site.text("/next")
+        site["a"].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
+        assert "can’t say what breaks next" in await site.text("/clusters/a/next")
+
+
+async def test_one_message_a_week_lists_what_breaks_in_all_clusters(tmp_path: Path) -> None:
+    async with receiver() as there:
+        routes = (
+            route(there, "ops", weekly=True),
+            route(there, "dev", clusters=("b",)),
+            route(there, "none", weekly=True, clusters=("c",)),
+        )
+        async with running_site(tmp_path, "a", "b", "c", routes=routes) as site:
+            for cluster, days in (("a", 20.0), ("b", 3.0), ("c", 300.0)):
+                watch(site, cluster, days)
+            assert site.client.server is not None
+            messages = site.service(WeeklyMessages)
+            await messages.send()
+            await messages.send()
+            sent = [one for one in await site.platform.alerts.deliveries() if one.id.startswith("weekly-")]
+            assert [one.route for one in sent] == ["ops"]
+            await until(lambda: there.hits, what="the weekly message")
+            text = there.hits[0].json()["data"]["text"].splitlines()
+            assert [line.partition(":")[0] for line in text] == ["a", "b"]
+            site.platform.access = Door(site.platform.access)
+            await until(lambda: site.platform.alerts.counts()["sent"] == 1, what="the receiver's answer")
+            await site.platform.alerts.send_weekly("dev", now_ms(), title="Reworded", text="a: It breaks.", path="/")
+            await until(lambda: site.platform.alerts.counts()["sent"] == 2, what="the receiver's answer")
+            (reworded,) = (one for one in await site.platform.alerts.deliveries() if one.route == "dev")
+            again = await site.platform.alerts.resend(reworded.id, "ada")
+            ids = sent[0].id, reworded.id, again.id
+            for path in (f"{page}/{id}" for page in ("/alerts/deliveries", "/api/v1/deliveries") for id in ids):
+                site.platform.access.person = person(Role.VIEWER)
+                assert "a: " in await site.text(path)
+                site.platform.access.person = person(Role.VIEWER, ("b",))
+                assert "a: " not in await site.text(path)

@@ -1,0 +1,75 @@
+"""The About page, and warnings when replicas run different versions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import zkdash
+from tests.support.site import Site, running_site
+from zkdash.common.clock import now_ms
+from zkdash.replicas.service import Replica
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, "a") as running:
+        yield running
+
+
+def rows(page: str) -> list[str]:
+    """Return the text of each row of the page's table."""
+    return [re.sub(r"<[^>]+>", " ", row) for row in re.findall(r"<tr><th scope=\"row\".*?</tr>", page, re.DOTALL)]
+
+
+async def test_about_page_shows_version_and_database(site: Site) -> None:
+    page = await site.text("/about")
+    assert f"zkdash {zkdash.__version__} on Python" in page
+    assert site.platform.store.where in page
+    assert rows(page) == []
+
+
+async def test_warnings_about_the_configuration_are_listed(site: Site) -> None:
+    assert "Warnings about the configuration" not in await site.text("/about")
+    site.platform.config = replace(
+        site.platform.config, warnings=("[grant:ops] clusters = prdo: it matches no cluster",)
+    )
+    assert "clusters = prdo: it matches no cluster" in await site.text("/about")
+
+
+async def test_several_zkdash_are_listed_with_what_they_do_and_how_they_differ(site: Site) -> None:
+    replica = Replica(site.platform.replicas.id, "east:2180", "0.1.0", "11aa22bb", "", 3, now_ms())
+    other = replace(replica, id="other", name="west:2180", zone="west", clock_ms=-90_000)
+    site.platform.replicas.present = (replica, other)
+    recording, ready = rows(await site.text("/about"))
+    assert "east:2180" in recording
+    assert "(this one)" in recording
+    assert "records events and sends alerts" in recording
+    assert "ready to take over" in ready
+    assert "behind" in ready
+    site.bus.PubSub.publish("Replicas.changed!")
+    assert "banner-replicas" not in await site.text("/")
+
+    site.platform.replicas.present = (replica, replace(other, offline="zkdash is offline: all clusters are silent"))
+    site.bus.PubSub.publish("Replicas.changed!")
+    assert "zone west: zkdash can't see the clusters from there." in await site.text("/")
+
+    site.platform.replicas.present = (replica, replace(other, config="33cc44dd"))
+    site.bus.PubSub.publish("Replicas.changed!")
+    assert "The replicas on this database have different configurations." in await site.text("/")
+    assert "Nobody is notified about clusters that it doesn't watch." in await site.text("/")
+
+    known = frozenset({"prod"})
+    site.platform.replicas.present = (
+        replace(replica, clusters=known),
+        replace(other, config="33cc44dd", clusters=known | {"new"}),
+    )
+    site.bus.PubSub.publish("Replicas.changed!")
+    assert "Nobody is notified about new, because it doesn't watch it." in await site.text("/")
+    metrics = await site.text("/metrics")
+    assert 'zkdash_replica_info{config="33cc44dd",replica="west:2180",version="0.1.0",zone="west"} 1.0' in metrics
+    assert "zkdash_records 1.0" in metrics

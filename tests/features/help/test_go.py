@@ -1,0 +1,198 @@
+"""The "Go to" box, its suggestions, and the glossary that labels link to."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+from unittest.mock import AsyncMock
+from urllib.parse import quote
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tests.support.routes import ROUTES
+from tests.support.signed import by_password, sign_in, user
+from tests.support.site import READS, Site, running_site
+from tests.support.until import until
+from zkdash.config.web import WebConfig
+from zkdash.features.help import pages
+from zkdash.features.help.go import Hit, address_in, fitting, path_in
+from zkdash.web.core import menus
+from zkdash.web.core.assets import assets_root
+from zkdash.web.core.menus import Menu
+
+OF_THE_BOX = {"HX-Request": "true", "HX-Target": "div#go-hits"}
+
+
+def opened_on(page: str) -> dict[str, str]:
+    """Return the headers that the "Go to" box on this page sends."""
+    return OF_THE_BOX | {"HX-Current-URL": f"http://zkdash.example{page}"}
+
+
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "prod", "staging") as running:
+        yield running
+
+
+@pytest.fixture
+async def own_site(tmp_path: Path) -> AsyncIterator[Site]:
+    """A site for a test that changes something."""
+    async with running_site(tmp_path, "prod", "staging") as running:
+        yield running
+
+
+def test_best_match_comes_first_and_every_word_must_match() -> None:
+    hits = [Hit("a prod", "1"), Hit("reproduce", "2"), Hit("prod", "3"), Hit("production", "4"), Hit("other", "5")]
+    assert [hit.href for hit in fitting("prod", hits, 9)] == ["3", "4", "1", "2"]
+    assert [hit.href for hit in fitting("PROD a", hits, 9)] == ["1"]
+    assert [hit.href for hit in fitting("", hits, 2)] == ["1", "2"]
+    assert fitting("nothing", hits, 9) == ()
+
+
+@given(st.text(max_size=40))
+def test_search_box_accepts_any_text(typed: str) -> None:
+    assert len(fitting(typed, [Hit("a", "/a")], 3)) <= 1
+    path_in(typed)
+    address_in(typed)
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [("/a/b", ("", "/a/b")), ("prod /a", ("prod", "/a")), ("prod:/a", ("prod", "/a")), ("prod/a", ("prod", "/a")),
+     ("prod", None), ("orders eu /c", ("orders eu", "/c")), ("", None)],
+)  # fmt: skip
+def test_text_with_a_slash_is_a_path(typed: str, meant: tuple[str, str] | None) -> None:
+    assert path_in(typed) == meant
+
+
+@pytest.mark.parametrize(("typed", "address"), [("10.0.0.", "10.0.0."), ("::1", "::1"), ("abc", ""), ("10", "")])
+def test_search_box_recognises_ip_addresses(typed: str, address: str) -> None:
+    assert address_in(typed) == address
+
+
+def test_shortcuts_are_unique() -> None:
+    everywhere = menus.items(Menu.MAIN, Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
+    keys = [place.shortcut for place in (*everywhere, *menus.of_cluster("a")) if place.shortcut]
+    assert sorted(set(keys)) == sorted(keys)
+    assert {place.href.partition("?")[0] for place in everywhere} <= {route.path for route in ROUTES}
+
+
+async def test_clusters_pages_and_incidents_are_found(own_site: Site) -> None:
+    assert 'href="/clusters/staging"' in await own_site.text("/go?q=stag")
+    assert 'href="/clusters/prod/charts"' in await own_site.text("/go?q=prod+charts")
+    own_site["prod"].drop()
+    own_site["prod"].time_out()
+    await own_site.recorded(6)
+    assert "/alerts/incidents/1" in await own_site.text("/go?q=prod+lost")
+    assert "/alerts/incidents/1" in await own_site.text("/go")
+
+
+async def test_resolved_incidents_come_after_what_is_there_now(own_site: Site) -> None:
+    own_site["prod"].drop()
+    own_site["prod"].time_out()
+    await own_site.recorded(6)
+    open_one = await own_site.text("/go?q=prod")
+    assert open_one.index("/alerts/incidents/1") < open_one.index('href="/clusters/prod/charts"')
+    own_site["prod"].connect(2)
+
+    async def is_resolved() -> bool:
+        text = await own_site.text("/go?q=prod")
+        return text.find("/alerts/incidents/1") > text.index('href="/clusters/prod/charts"')
+
+    await until(is_resolved)
+
+
+async def test_search_box_offers_to_acknowledge_open_incidents(own_site: Site) -> None:
+    assert "Acknowledge" not in await own_site.text("/go?q=ack")
+    own_site["prod"].drop()
+    own_site["prod"].time_out()
+    await until(lambda: bool(own_site.platform.alerts.current("prod").groups))
+    for query in ("?q=ack", "", "?at=prod"):
+        assert 'href="/alerts/incidents/1#act"' in await own_site.text(f"/go{query}")
+    assert "Acknowledge" not in await own_site.text("/go?at=staging")
+
+
+@READS
+async def test_clients_are_queried_only_on_request(site: Site) -> None:
+    text = await site.text("/go?q=10.0.0.7&at=prod")
+    assert 'href="/clusters/prod/clients?find=10.0.0.7"' in text
+    assert "/clusters/staging/clients" not in text
+
+
+@READS
+async def test_typed_path_is_offered_even_if_its_cluster_does_not_answer(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(site["prod"], "children", AsyncMock(side_effect=TimeoutError), raising=False)
+    text = await site.text("/go?q=/brokers/ids&at=prod")
+    assert 'href="/clusters/prod/znodes/brokers/ids"' in text
+    assert "prod didn&#39;t answer in time" in text
+
+
+@READS
+async def test_search_box_offers_actions_for_the_page(site: Site) -> None:
+    text = await site.text("/go?at=prod", headers=opened_on("/clusters/prod/znodes/a?tab=stat"))
+    assert 'href="/shares/new?of=%2Fclusters%2Fprod%2Fznodes%2Fa%3Ftab%3Dstat"' in text
+    assert 'href="/views?of=%2Fclusters%2Fprod%2Fznodes%2Fa%3Ftab%3Dstat"' in text
+    assert 'href="/alerts/silences/new?clusters=prod"' in text
+    assert 'href="/alerts/silences/new?clusters=staging"' in await site.text("/go?q=silence+stag")
+    assert "this view" not in await site.text("/go", headers=OF_THE_BOX)
+
+
+@READS
+@pytest.mark.parametrize("page", ["/", "/timeline?kind=state", "/alerts/silences", "/next", "/versions", "/shares"])
+async def test_only_pages_that_can_be_shared_offer_it(site: Site, page: str) -> None:
+    async with site.client.get(f"/shares/new?of={quote(page)}") as form:
+        can_be_shared = form.status == 200
+    assert ('title="Share this view"' in await site.text(page)) == can_be_shared
+    assert ("Share this view" in await site.text("/go?q=share", headers=opened_on(page))) == can_be_shared
+
+
+async def test_search_box_offers_viewers_no_actions(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "prod", access=by_password(tmp_path, user("ada"))) as site:
+        await sign_in(site, "ada")
+        text = await site.text("/go?q=prod&at=prod", headers=opened_on("/timeline"))
+        assert "Silence prod" not in text
+        text = await site.text("/go?q=this+view", headers=opened_on("/timeline"))
+        assert ("Save this view" in text, "Share this view" in text) == (True, False)
+
+
+@pytest.mark.parametrize(("name", "known"), [("", 0), ("ada", 1), ("root", 3)])
+async def test_suggestions_contain_only_pages_that_the_person_may_open(tmp_path: Path, name: str, known: int) -> None:
+    theirs = menus.items(Menu.SIGNED_IN, Menu.ADMINS)
+    access = by_password(tmp_path, user(name)) if name else None
+    async with running_site(tmp_path, "prod", access=access) as site:
+        if name:
+            await sign_in(site, name)
+        found, keys = await site.text("/go", headers=OF_THE_BOX), await site.text("/keys")
+    assert [place.href in found for place in theirs] == [index < known for index in range(len(theirs))]
+    assert [f"<dd>{place.text}</dd>" in keys for place in theirs if place.shortcut] == [known > 0, known > 1]
+
+
+@READS
+async def test_typed_text_is_escaped_and_invalid_parameters_are_errors(site: Site) -> None:
+    assert "<script>alert" not in await site.text("/go?q=<script>alert(1)</script>")
+    assert "valid UTF-8" in await site.text("/go?q=%ff", 400)
+
+
+@READS
+async def test_every_glossary_entry_has_an_anchor(site: Site) -> None:
+    text = await site.text("/glossary")
+    for word in pages.WORDS:
+        assert f'id="{word.anchor}"' in text
+        assert word.meaning.endswith(".")
+    assert set(re.findall(r'href="#([^"]+)"', text)) - {"main"} <= {word.anchor for word in pages.WORDS}
+    linked = re.compile(r'\bterm\("([^"]+)"(?:, "([^"]+)")?\)')
+    for path in (assets_root() / "templates").rglob("*.html"):
+        for text, word in linked.findall(path.read_text()):
+            assert (word or text).casefold() in pages.BY_NAME, path
+
+
+@READS
+async def test_components_are_shown_only_where_that_is_configured(site: Site, tmp_path: Path) -> None:
+    await site.text("/components", 404)
+    async with running_site(tmp_path, web=WebConfig(components=True)) as other:
+        assert "Swimlane" in await other.text("/components")

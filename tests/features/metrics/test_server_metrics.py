@@ -1,0 +1,140 @@
+"""Metrics of servers, and that the rules and dashboards in etc/ use only existing ones."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import shutil
+import subprocess
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from tests.support.deadlines import patience_s
+from tests.support.ensembles import HEALTHY, dead, serving
+from tests.support.site import Site, running_site
+from tests.support.stores import sqlite_store
+from zkdash.common.clock import now_ms
+from zkdash.ensemble.samples import ServerRole
+from zkdash.features.metrics.service import FRESH_MS, KINDS
+from zkdash.store import Store
+from zkdash.store.server_history import add_state_changes
+from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
+from zkdash.zookeeper.states import CheckStatus, WriteStatus
+
+ROOT = Path(__file__).parents[3]
+RULES = ROOT / "etc/prometheus/zkdash.rules.yml"
+DASHBOARD = ROOT / "etc/grafana/zkdash.json"
+EVERYTHING = {kind.sources[0]: 4000.0 for kind in KINDS.values() if kind.sources}
+UP = "zkdash_server_up"
+NAME = re.compile(r"\bzkdash_[a-z_]+")
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, "a") as running:
+        yield running
+
+
+@pytest.fixture
+def promtool() -> str:
+    promtool = shutil.which("promtool")
+    if promtool is None:
+        pytest.skip("there is no promtool here: it is in Debian's package prometheus")
+    return promtool
+
+
+def tell(site: Site, *, at: int | None = None) -> None:
+    """Publish complete samples of two servers, one of them the leader."""
+    site.platform.ensemble.told(
+        serving("zk1:2181", ServerRole.LEADER, at=at, **EVERYTHING), serving("zk2:2181", at=at, **EVERYTHING)
+    )
+    site.platform.ensemble.judged("a", replace(HEALTHY, may_fail=1, servers=2, serving=2))
+
+
+async def samples(site: Site) -> dict[tuple[str, ...], float]:
+    """Return {(name, label value, …): value}, with the label values sorted by label name."""
+    return {
+        (sample.name, *(sample.labels[key] for key in sorted(sample.labels))): sample.value
+        for family in text_string_to_metric_families(await site.text("/metrics"))
+        for sample in family.samples
+    }
+
+
+async def test_every_server_has_its_metrics_in_base_units(site: Site) -> None:
+    tell(site)
+    values = await samples(site)
+    assert values["zkdash_server_up", "a", "zk1:2181"] == 1
+    assert values["zkdash_server_role", "a", "leader", "zk1:2181"] == 1
+    assert values["zkdash_server_role", "a", "leader", "zk2:2181"] == 0
+    assert values["zkdash_server_latency_average_seconds", "a", "zk2:2181"] == 4
+    assert values["zkdash_server_fsync_seconds_total", "a", "zk2:2181"] == 4
+    assert values["zkdash_server_packets_received_total", "a", "zk2:2181"] == 4000
+    assert values["zkdash_cluster_may_fail", "a"] == 1
+    assert values["zkdash_cluster_health", "a", "healthy"] == 1
+    assert values["zkdash_server_history_trouble",] == 0
+
+
+async def test_servers_that_were_reached_before_a_restart_stay_down(tmp_path: Path) -> None:
+    store = Store(sqlite_store(tmp_path))
+    await store.open()
+    was = {"at": 1, "restarted": False, "version": "", "why": "", "cluster": "a"}
+    states = [("zk1:2181", "leader"), ("zk1:2181", "down"), ("zk2:2181", "follower"), ("old:2181", "follower")]
+    states += [("old:2181", "not probed"), ("zk3:2181", "not reachable")]
+    async with store.begin() as connection:
+        await add_state_changes(connection, [was | {"server": server, "now": now} for server, now in states])
+    await store.close()
+    async with running_site(tmp_path, "a") as site:
+        refusal = CommandFailure("zk1:2181", Command.SRVR, FailureReason.NEVER_REACHED, "connection refused")
+        site.platform.ensemble.told(replace(dead("zk1:2181"), refusal=refusal))
+        async with asyncio.timeout(patience_s()):
+            while not (up := {key[2]: value for key, value in (await samples(site)).items() if key[0] == UP}):
+                pass
+        assert up == {"zk1:2181": 0, "zk2:2181": 0}
+
+
+async def test_a_server_that_was_not_probed_for_long_disappears(site: Site) -> None:
+    tell(site, at=now_ms() - FRESH_MS - 1000)
+    assert not [key for key in await samples(site) if "zk1:2181" in key]
+
+
+async def test_unknown_server_metrics_are_omitted(site: Site) -> None:
+    site.platform.ensemble.told(replace(serving("zk1:2181"), metrics={}, uptime_ms=None, zxid=None))
+    found = {key[0] for key in await samples(site) if "zk1:2181" in key}
+    assert found == {"zkdash_server_up", "zkdash_server_role", "zkdash_server_probe_seconds"}
+
+
+async def test_dashboard_and_alert_rules_use_existing_metrics(site: Site) -> None:
+    site["a"].drop()
+    site["a"].writes = WriteStatus(CheckStatus().confirmed(now_ms(), 4.0), CheckStatus().confirmed(now_ms(), 6.0))
+    tell(site)
+    there = {key[0] for key in await samples(site)}
+    panels = json.loads(DASHBOARD.read_text())["panels"]
+    asked = {name for panel in panels for target in panel["targets"] for name in NAME.findall(target["expr"])}
+    asked |= {name for line in RULES.read_text().split("\n") if "expr:" in line for name in NAME.findall(line)}
+    assert len(asked) > 20
+    assert asked <= there
+
+
+async def test_promtool_finds_nothing_wrong_with_the_answer(site: Site, promtool: str) -> None:
+    tell(site)
+    text = await site.text("/metrics")
+    done = await asyncio.to_thread(
+        subprocess.run, [promtool, "check", "metrics"], input=text, capture_output=True, text=True, check=False
+    )
+    said = [line for line in done.stderr.split("\n") if line.startswith("zkdash_")]
+    assert said == []
+
+
+def test_promtool_accepts_the_alert_rules(promtool: str) -> None:
+    subprocess.run([promtool, "check", "rules", RULES], check=True, capture_output=True)
+
+
+def test_the_alert_rules_fire_when_they_should_and_only_then(promtool: str) -> None:
+    test = ROOT / "tests/data/zkdash.rules.test.yml"
+    done = subprocess.run([promtool, "test", "rules", test], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -1,0 +1,77 @@
+"""Grouping many clusters by parts of their labels."""
+
+from __future__ import annotations
+
+import pytest
+
+from zkdash.features.overview.groups import Grouping, choices, grouped, grouping_of, guessed, stage_rank
+from zkdash.web.components.labels import in_common, parts
+
+TEAMS = ["Payments", "Search", "Orders", "Billing", "Ads", "ML", "Core", "Edge", "Video", "Chat"]
+SIXTY = tuple(
+    f"{team} {stage} {region}" for team in TEAMS for stage in ("prod", "staging", "dev") for region in ("EU", "US")
+)
+MANY = tuple(
+    f"{team}-{region}-{one}" for team in TEAMS for region in ("eu-1", "us-east-1", "ap-1") for one in "abcdefghijkl"
+)
+
+
+@pytest.mark.parametrize(
+    ("label", "found"),
+    [
+        ("Payments prod EU", ("Payments", "prod", "EU")),
+        ("payments-prod-us-east-1", ("payments", "prod", "us-east-1")),
+        ("ml-ap-1-a", ("ml", "ap-1", "a")),
+        ("Online shop / prod", ("Online shop", "prod")),
+        ("zk7", ("zk7",)),
+    ],
+)
+def test_parts_of_a_label(label: str, found: tuple[str, ...]) -> None:
+    assert parts(label) == found
+
+
+def test_guessed_groups_have_reasonable_sizes() -> None:
+    assert guessed(SIXTY) == Grouping((0,))
+    assert guessed(MANY) == Grouping((0, 1))
+    assert guessed(tuple(f"cluster-{number}" for number in range(60))) == Grouping()
+    assert guessed(tuple(f"{stage}-{number}" for stage in ("prod", "dev") for number in range(40))) == Grouping((0,))
+    assert choices(SIXTY)[Grouping((2,))] == "EU, US"
+
+
+@pytest.mark.parametrize(
+    ("labels", "offered"),
+    [
+        (SIXTY, ["1", "2", "3", "1-2", "1-3", "2-3"]),
+        ([f"acme {label} x{number}" for number, label in enumerate(SIXTY)], ["2", "3", "4", "2-3", "2-4", "3-4"]),
+        (["other", "old", *(f"acme {number}" for number in range(60))], []),
+        ([*(f"one-{number}" for number in range(50)), *(f"eu-{letter}-{letter}" for letter in "abcdefghij")], ["1"]),
+        ([f"{team} {stage} {stage} tier" for team in TEAMS for stage in ("prod", "dev")], ["1", "2"]),
+    ],
+    ids=["all parts", "one value for all and one for each", "nearly one for all", "few have it", "the same twice"],
+)
+def test_only_groups_that_help_to_find_a_cluster_are_offered(labels: list[str], offered: list[str]) -> None:
+    assert [grouping.key for grouping in choices(tuple(labels))] == offered
+
+
+def test_group_heading_shows_common_prefix() -> None:
+    labels = tuple((label, label) for label in (*SIXTY, "lonely"))
+    found = grouped(labels, Grouping((0,)))
+    assert found[0] == ("Ads", [(label, label.removeprefix("Ads ")) for label in SIXTY if label.startswith("Ads")])
+    assert ("lonely", [("lonely", "lonely")]) in found
+    assert grouped(labels, Grouping((1,)))[-1] == ("", [("lonely", "lonely")])
+
+
+def test_grouping_is_read_from_the_url() -> None:
+    for grouping in (Grouping(), Grouping((1,)), Grouping((0, 2))):
+        assert grouping_of(grouping.key) == grouping
+    for text in ("", "size", "0", "1-2-3", "9"):
+        assert grouping_of(text) is None
+
+
+def test_production_comes_first() -> None:
+    assert sorted(["x-dev", "x", "x-prod", "preprod"], key=stage_rank) == ["x-prod", "x", "x-dev", "preprod"]
+
+
+def test_common_parts_of_labels_are_found() -> None:
+    assert in_common(["search-eu-1-a", "ads-eu-1-b"]) == "eu-1"
+    assert in_common(["search", "ads"]) == ""

@@ -1,0 +1,194 @@
+"""The overview of many clusters: a row for each one with problems, and a compact line for each of the others."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.deadlines import patience_s
+from tests.support.models import statuses_of
+from tests.support.replay import tree
+from tests.support.site import Site, running_site
+from tests.support.until import until
+from zkdash.access.permissions import Grant, Permissions, Role
+from zkdash.apps.application import ClusterApplications
+from zkdash.config.alerts import AlertConfig
+from zkdash.features.overview.board import BOARD
+from zkdash.web.components.applications import trouble_of
+from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
+
+STAGES = [f"{team}-{stage}" for team in ("ads", "maps", "search", "video") for stage in ("dev", "prod", "qa", "test")]
+OURS = {"Sec-Fetch-Site": "same-origin"}
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, *STAGES, routes=(AlertConfig("ops", "webhook"),)) as running:
+        yield running
+
+
+def rows(text: str) -> list[str]:
+    return re.findall(r'<article (?!hidden)[^>]*id="(?:cluster|together)-([^"]+)"', text)
+
+
+def cells(text: str) -> list[str]:
+    return re.findall(r'<a (?!hidden)[^>]*id="cell-([^"]+)"', text)
+
+
+async def test_only_what_needs_attention_has_a_row_production_first(site: Site) -> None:
+    page = await site.text("/")
+    assert rows(page) == []
+    assert "No cluster needs attention." in page
+    assert cells(page) == sorted(STAGES)
+    assert re.findall(r'group__name">([^<]+)', page) == ["ads", "maps", "search", "video"]
+    site["ads-dev"].drop()
+    site["ads-dev"].time_out()
+    site["maps-dev"].drop()
+    site["video-prod"].drop()
+    assert rows(await site.text("/")) == ["ads-dev", "video-prod", "maps-dev"]
+
+
+async def test_sidebar_lists_problems_and_pinned_clusters(site: Site) -> None:
+    site["maps-qa"].drop()
+    site.client.session.cookie_jar.update_cookies(
+        {"zkdash-pinned": "ads-prod~nothing", "zkdash-recent": "maps-dev~ads-prod"}
+    )
+    page = await site.text("/timeline")
+    assert re.findall(r'<li id="((?:side|own)-[^"]+)"', page) == ["side-maps-qa", "own-ads-prod", "own-maps-dev"]
+    assert "page=%2Fframe%3Fpinned%3Dads-prod%26pinned%3Dnothing%26recent%3Dmaps-dev" in page
+
+
+async def test_filters_can_be_set_in_the_url(site: Site) -> None:
+    site["maps-qa"].drop()
+    page = await site.text("/?q=MAPS+qa")
+    assert cells(page) == ["maps-qa"]
+    assert "<span data-shown>1 of</span> 16 clusters" in page
+    assert rows(await site.text("/?q=ads")) == []
+    assert cells(await site.text("/?state=degraded")) == ["maps-qa"]
+    assert cells(await site.text("/?state=fine&q=maps")) == ["maps-dev", "maps-prod", "maps-test"]
+    for query in ("state=odd", "group=size"):
+        await site.text(f"/?{query}", 400)
+
+
+async def test_a_grouping_is_remembered(site: Site) -> None:
+    assert re.findall(r'group__name">([^<]+)', await site.text("/?group=2")) == ["dev", "prod", "qa", "test"]
+    assert re.findall(r'group__name">([^<]+)', await site.text("/")) == ["dev", "prod", "qa", "test"]
+
+
+async def test_clusters_that_are_lost_together_have_one_row(site: Site) -> None:
+    for name in ("ads-prod", "maps-prod", "video-prod", "maps-dev"):
+        site[name].drop()
+        site[name].time_out()
+    page = await site.text("/")
+    assert rows(page) == ["ads-prod", "maps-dev"]
+    assert "3 clusters at once, all in prod" in page
+
+
+async def test_rows_without_a_change_stay_the_same_so_that_they_are_not_sent_again(site: Site) -> None:
+    for name in ("ads-prod", "maps-prod", "video-prod", "maps-dev"):
+        site[name].drop()
+        site[name].time_out()
+
+    async def shown() -> list[str]:
+        return re.findall(r"<article.*?</article>", await site.text("/?q="), re.DOTALL)
+
+    async def stays() -> bool:
+        before = await shown()
+        site.bus.PubSub.publish("Alerts.changed!", ["maps-dev"])
+        return len(before) == 2 and before == await shown()
+
+    await until(stays, what="the same rows")
+
+
+async def test_if_nearly_everything_is_lost_at_once_one_row_suggests_the_own_network(site: Site) -> None:
+    for name in STAGES:
+        site[name].drop()
+        site[name].time_out()
+    page = await site.text("/")
+    assert len(rows(page)) == 1
+    assert "Check zkdash&#39;s own network first." in page or "Check zkdash's own network first." in page
+
+
+async def test_open_page_is_updated(site: Site) -> None:
+    socket = await site.listen("/?group=2")
+    site["maps-qa"].drop()
+    text = ""
+    async with asyncio.timeout(patience_s()):
+        while 'id="cluster-maps-qa"' not in text or "cell--suspended" not in text:
+            text += await socket.receive_str()
+    site["maps-qa"].connect()
+    async with asyncio.timeout(patience_s()):
+        while not re.search(r'<hx-partial id="clusters" [^>]*><div [^>]*></div></hx-partial>', text):
+            text += await socket.receive_str()
+    await socket.close()
+
+
+async def test_alerts_of_several_clusters_can_be_acknowledged_together(site: Site) -> None:
+    alerts = site.client.app[BOARD].alerts  # type: ignore[union-attr]  # a running site has one
+    for name in ("ads-prod", "maps-prod"):
+        site[name].drop()
+        site[name].time_out()
+    await until(lambda: alerts.of("ads-prod").waits and alerts.of("maps-prod").waits)
+    assert 'href="/alerts/silences/new?clusters=ads-prod">Silence<' in await site.text("/")
+    form = {"clusters": "ads-prod,maps-prod", "by": "ada"}
+    answer: Any = await site.client.post("/acknowledge", data=form, headers=OURS)
+    assert "Incident acknowledged: ads-prod and maps-prod." in await answer.text()
+    await until(lambda: not alerts.of("ads-prod").waits and not alerts.of("maps-prod").waits)
+    page = await site.text("/")
+    assert "ada is on it since" in page
+    assert "/alerts/silences/new?clusters=ads-prod" not in page
+    await site.client.post("/acknowledge", data={"clusters": "ads-prod", "by": "ben", "undo": "1"}, headers=OURS)
+    assert not alerts.of("ads-prod").waits  # somebody else acknowledged it
+    await site.client.post("/acknowledge", data={**form, "undo": "1"}, headers=OURS)
+    await until(lambda: alerts.of("ads-prod").waits and alerts.of("maps-prod").waits)
+    for form, status in (({"clusters": "nowhere"}, 404), ({"clusters": ""}, 400)):
+        answer = await site.client.post("/acknowledge", data=form, headers=OURS)
+        assert answer.status == status
+
+
+async def test_applications_are_found_and_their_problems_shown(site: Site) -> None:
+    statuses = await statuses_of(tree("kafka-broker-down"), "kafka")
+    site.platform.apps._of(site["maps-qa"]).known = ClusterApplications(tuple(statuses), at=1)
+    site.bus.PubSub.publish("Applications.changed!", "maps-qa")
+    page = await site.text("/?q=Kafka")
+    assert (rows(page), cells(page)) == (["maps-qa"], ["maps-qa"])
+    assert trouble_of(statuses[0])[:20] in page
+    board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
+    part = Permissions(frozenset({Grant("part", Role.VIEWER, paths=("/other",))}))
+    assert "maps-qa" in board.content(part)
+    assert "kafka" not in board.content(part).lower()
+
+
+async def test_open_incident_of_connected_cluster_needs_attention(site: Site) -> None:
+    alerts = site.client.app[BOARD].alerts  # type: ignore[union-attr]  # a running site has one
+    at = site["ads-dev"].status.since + 1
+    slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
+    site.platform.events.record(Observation("ads-dev", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
+    await until(lambda: alerts.of("ads-dev").waits)
+    page = await site.text("/")
+    assert rows(page) == ["ads-dev"]
+    assert "warning alert" in page
+    assert 'data-summary="1 degraded, ' in page
+    assert 'data-display-state="suspended"' in page
+    for state in ("degraded", "at-risk"):  # old saved links use "at-risk"
+        assert rows(await site.text(f"/?state={state}")) == cells(await site.text(f"/?state={state}")) == ["ads-dev"]
+    assert "zk2:2181 writes slowly." in page
+
+
+async def test_flapping_incident_without_its_condition_is_not_an_alert(site: Site) -> None:
+    at = site["ads-dev"].status.since + 1
+    slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
+    for number in range(8):
+        cause = Cause.RESOLVED if number % 2 else Cause.FIRING
+        site.platform.events.record(Observation("ads-dev", at + number, EventKind.RULE, cause, **slow))  # type: ignore[arg-type]  # as named
+
+    async def is_shown() -> bool:
+        return "again and again, but not at the moment" in await site.text("/")
+
+    await until(is_shown)
+    assert "warning alert" not in await site.text("/")

@@ -1,0 +1,475 @@
+"""The overview: clusters with problems come first, and states stay correct while the database is unavailable."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from kazoo.security import make_digest_acl
+from sqlalchemy import text as sql
+
+from tests.conftest import Tree
+from tests.support.ensembles import serving
+from tests.support.models import statuses_of
+from tests.support.observations import connected, lost
+from tests.support.replay import tree
+from tests.support.site import Site, config_of, message, message_with, running_site
+from tests.support.until import until
+from tests.support.watching import watched
+from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Role
+from zkdash.apps.application import ClusterApplications
+from zkdash.common.clock import iso, now_ms
+from zkdash.ensemble.verdict import Health, Verdict
+from zkdash.features.overview.board import BOARD
+from zkdash.rules.firing import PendingRule
+from zkdash.web.components.applications import trouble_of
+from zkdash.web.core.rendering import fragment
+from zkdash.web.core.words import DisplayState, display_state, explain, summary, worst
+from zkdash.zookeeper import container
+from zkdash.zookeeper.handshake import EXPECTS_TLS
+from zkdash.zookeeper.states import AuthFailed, Cause, Diagnosis, EventKind, Observation, Severity, State, Unreachable
+
+ORDER = re.compile(r'<article [^>]*id="cluster-([^"]+)"')
+
+
+EVERYTHING = Permissions(frozenset({Grant("all", Role.ADMIN)}))
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, "b", "c", "a") as running:
+        yield running
+
+
+def card(text: str, name: str) -> str:
+    """Return the part of a page that shows this cluster."""
+    found = re.search(rf'<article [^>]*id="cluster-{re.escape(name)}".*?</article>', text, re.DOTALL)
+    assert found, text
+    return found[0]
+
+
+async def test_clusters_are_sorted_by_state_and_name(site: Site) -> None:
+    assert ORDER.findall(await site.text("/")) == ["a", "b", "c"]
+    site["c"].drop()
+    assert ORDER.findall(await site.text("/")) == ["c", "a", "b"]
+    site["b"].drop()
+    site["b"].time_out()
+    assert ORDER.findall(await site.text("/")) == ["b", "c", "a"]
+
+
+async def test_long_names_in_the_sidebar_and_in_the_timeline_keep_their_last_part(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "recommendations-and-ads-prod", "recommendations-and-ads-staging") as site:
+        for page in ("/", "/timeline"):
+            text = await site.text(page)
+            assert text.count("recommendations-and-ads</span>-prod</span>") == (2 if page == "/timeline" else 1)
+
+
+async def test_recent_events_are_sorted_by_time(site: Site) -> None:
+    now = now_ms() + 60_000
+    for at, name in ((now, "first"), (now - 5_000, "second")):
+        site.platform.events.record(
+            Observation("a", at, EventKind.APPLICATION, Cause.APPLICATION, reason=f"{name} recorded")
+        )
+
+    async def recorded() -> list[str]:
+        names = re.findall(r"(\w+) recorded", await site.text("/"))
+        return names if len(names) == 2 else []
+
+    assert await until(recorded) == ["First", "Second"]
+
+
+async def test_parts_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a-prod", "b-test", "c-prod", "fine") as site:
+        site.add(config_of("a-new-prod"))
+        for name in ("a-prod", "b-test", "c-prod"):
+            site[name].drop()
+            site[name].time_out()
+        site["a-new-prod"].time_out()
+        await until(lambda: all(site.platform.alerts.current(name).groups for name in ("a-prod", "a-new-prod")))
+        await site.platform.alerts.acknowledge(site.platform.alerts.current("a-prod").groups[0].first.id, "Ada")
+        expected = ["c-prod", "b-test", "a-prod", "a-new-prod", "fine"]
+
+        async def ordered() -> bool:
+            return ORDER.findall(await site.text("/")) == expected
+
+        await until(ordered, what="the acknowledged one after the others")
+        titles = re.findall(r'class="part"[^>]*>([^<]+) <', await site.text("/"))
+        assert titles == ["Nobody is on it", "Somebody is on it", "Can wait", "Fine"]
+
+
+async def test_cluster_that_failed_while_zkdash_was_restarted_cannot_wait(site: Site) -> None:
+    site.add(config_of("new"))
+    site["new"].time_out()
+    await until(lambda: site.platform.alerts.current("new").groups)
+
+    async def part_is(title: str) -> bool:
+        return title in await site.text("/")
+
+    await until(lambda: part_is("Can wait"), what="a cluster that may not exist yet")
+    site["new"].has_worked = True
+    site.bus.PubSub.publish("Cluster.reason!", site["new"])
+    await until(lambda: part_is("Nobody is on it <"), what="a cluster that served before")
+
+
+async def test_cluster_cannot_wait_if_it_will_have_a_critical_incident(site: Site) -> None:
+    alerts, at_risk = site.platform.alerts, Verdict(Health.AT_RISK, "2 of 3 serving, no more may fail", serving=2)
+
+    async def part_is(title: str) -> bool:
+        return f">{title} <" in await site.text("/")
+
+    site.platform.ensemble.judged("a", at_risk)
+    await until(lambda: part_is("Can wait"), what="a cluster without an expected incident")
+    coming = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
+    alerts.expect("a", "RuleService", (coming,))
+    await until(lambda: part_is("Nobody is on it"), what="a cluster about which somebody will be notified")
+    alerts.expect("a", "RuleService", (replace(coming, severity=Severity.WARNING),))
+    await until(lambda: part_is("Can wait"), what="a cluster that only gets a warning")
+
+
+async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_incident_opens(site: Site) -> None:
+    alerts, down = site.platform.alerts, (EventKind.RULE, Cause.FIRING)
+    site.platform.ensemble.judged("a", Verdict(Health.AT_RISK, "2 of 3 serving, no more may fail", serving=2))
+    site.platform.events.record(
+        Observation("a", now_ms(), *down, rule="server-down", subject="zk3:2181", severity=Severity.CRITICAL)
+    )
+    await until(lambda: alerts.current("a").groups)
+    await alerts.acknowledge(alerts.current("a").groups[0].first.id, "Ada")
+    alerts.expect("a", "RuleService", (PendingRule("disk-use", "", Severity.CRITICAL, now_ms() + 3_600_000),))
+    await until(lambda: alerts.current("a").worsens)
+    page = await site.text("/")
+    assert "Ada is on it" in page
+    assert ">Somebody is on it <" in page
+
+
+async def test_summary_is_on_the_page_in_the_title_and_in_the_icon(site: Site) -> None:
+    site["b"].drop()
+    site["b"].time_out()
+    site["c"].drop()
+    page = await site.text("/")
+    assert "<title>1 lost, 1 degraded, 1 fine · zkdash</title>" in page
+    assert 'data-summary="1 lost, 1 degraded, 1 fine"' in page
+    assert 'href="/favicon.svg?state=lost"' in page
+    assert "<svg" in await site.text("/favicon.svg?state=lost")
+    assert await site.text("/favicon.svg?state=../secret") == await site.text("/favicon.svg")
+
+
+async def test_a_row_says_the_state_and_why(site: Site) -> None:
+    site["a"].drop("connection reset by zk1.example:2181")
+    row = card(await site.text("/"), "a")
+    assert 'data-state="SUSPENDED"' in row
+    assert '<span class="state__word">suspended</span>' in row
+    assert "The connection broke: connection reset by zk1.example:2181." in row
+    assert '<time datetime="' in row
+
+
+async def test_clusters_on_the_same_servers_count_once(site: Site) -> None:
+    """Their outage is one incident to acknowledge, and one outage of the night."""
+    site.platform.clusters.paths = ["a", "b"]
+    for name in ("a", "b"):
+        site[name].drop()
+    for name in ("a", "b"):
+        site[name].time_out()
+    await until(lambda: site.platform.alerts.current("b").groups)
+
+    async def shown() -> bool:
+        return "1 to acknowledge" in re.sub(r"<[^>]+>", "", (await site.text("/")).partition('id="badge"')[2][:120])
+
+    await until(shown, what="a single incident to acknowledge")
+
+
+async def test_a_calm_overview_counts_the_outages_since_yesterday_evening(site: Site) -> None:
+    now = now_ms()
+    for seconds in (7200, 3600):
+        for observation in (lost("a", now - seconds * 1000), connected("a", now - seconds * 1000 + 600_000)):
+            site.platform.events.record(observation)
+
+    async def shown() -> bool:
+        night = re.search(r'id="night">(.*?)</p>', await site.text("/"), re.DOTALL)
+        text = re.sub(r"<[^>]+>", "", night[1]) if night else ""
+        return text.startswith("2 outages, the longest 10 min, since 20")
+
+    await until(shown, what="the outages of the night")
+
+
+async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem(site: Site) -> None:
+    assert '"state__word">fine<' in card(await site.text("/"), "a")
+    (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
+    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.bus.PubSub.publish("Applications.changed!", "a")
+    assert '"state__word">serving<' in card(await site.text("/"), "a")
+    verdict = re.search(r'verdict--lost".*?"verdict__sentence">(.*?)</p>', await site.text("/clusters/a"), re.DOTALL)
+    assert verdict
+    assert f">Kafka</a>: {trouble_of(kafka)[:20]}" in verdict[1]
+    assert "ZooKeeper itself is fine." in card(await site.text("/"), "a")
+    degraded = Verdict(Health.DEGRADED, "4 of 5 serving", quorum=True, serving=4, servers=5, may_fail=1, down=("e",))
+    site.platform.ensemble.judged("a", degraded)
+    text = (await site.text("/clusters/a")).partition("verdict__sentence")[2]
+    assert text.index(trouble_of(kafka)[:20]) < text.index("4 of 5 servers are serving.")
+    assert "ZooKeeper itself is fine." not in text
+
+
+async def test_open_overview_shows_a_new_verdict(site: Site) -> None:
+    degraded = Verdict(Health.DEGRADED, "4 of 5 serving", quorum=True, serving=4, servers=5, may_fail=1, down=("e",))
+    async with await site.listen("/") as viewer:
+        assert "4 of 5" not in await message(viewer)
+        site.platform.ensemble.judged("a", degraded)
+        await message_with(viewer, "4 of 5")
+
+
+async def test_what_is_known_of_an_application_is_outdated_once_its_cluster_is_suspended(site: Site) -> None:
+    apps = site.platform.apps
+    (kafka,) = await statuses_of(tree("kafka"), "kafka")
+    apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    assert "as of" not in (await site.text("/clusters/a")).partition(kafka.summary)[2][:40]
+
+    site["a"].drop()
+    assert "as of" in (await site.text("/clusters/a")).partition(kafka.summary)[2][:40]
+
+
+async def test_trouble_of_an_application_lasts_since_its_incident_and_not_since_the_last_reconnect(site: Site) -> None:
+    (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
+    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.bus.PubSub.publish("Applications.changed!", "a")
+    assert "verdict__for" not in await site.text("/clusters/a")
+    earlier = now_ms() - 3_600_000
+    site.platform.events.record(
+        Observation(
+            "a",
+            earlier,
+            EventKind.RULE,
+            Cause.FIRING,
+            rule="app-unavailable",
+            severity=Severity.CRITICAL,
+            subject="kafka /",
+        )
+    )
+    await until(lambda: bool(site.platform.alerts.current("a").groups))
+    site.bus.PubSub.publish("Applications.changed!", "a")
+    since = re.compile(rf'verdict__for[^>]*>.{{0,60}}<time datetime="{iso(earlier)[:19]}')
+
+    async def shown() -> bool:
+        return since.search(await site.text("/clusters/a")) is not None
+
+    await until(shown, what="the time of the incident")
+
+
+async def test_port_of_another_server_is_questioned_instead_of_the_network(site: Site) -> None:
+    site.add(config_of("new"))
+    site["new"].signal(Unreachable("zk1:8080: an HTTP server answers on this port", Diagnosis.NOT_ZOOKEEPER))
+    site["new"].time_out()
+    found = card(await site.text("/"), "new")
+    assert "Is the port right?" in found
+    assert "nc -vz" not in found
+    assert "Is the port right?" in await site.text("/clusters/new")
+    site["new"].signal(Unreachable(f"zk1:2281: {EXPECTS_TLS}", Diagnosis.TLS_MISMATCH))
+    page = await site.text("/clusters/new")
+    assert "set tls = yes" in page
+    assert "Is the" not in page
+
+
+async def test_first_connection_attempt_is_not_a_loss_until_the_session_timeout(site: Site) -> None:
+    site.add(config_of("new"))
+    page = await site.text("/")
+    assert 'data-state="LOST" data-display-state="connecting"' in page
+    assert 'data-summary="1 connecting, 3 fine"' in page
+    site["new"].time_out()
+    page = await site.text("/")
+    assert 'data-state="LOST" data-display-state="lost"' in page
+    assert 'data-summary="1 lost, 3 fine"' in page
+    assert "zkdash couldn&#39;t connect" in card(page, "new")
+
+
+async def test_rejected_credentials_are_reported(site: Site) -> None:
+    site["a"].signal(AuthFailed("authentication failed"))
+    assert "The servers denied access: authentication failed." in card(await site.text("/"), "a")
+
+
+async def test_labels_and_reasons_are_shown_as_text(site: Site) -> None:
+    site.add(config_of("x", label="<script>alert(1)</script>"))
+    site["x"].drop()
+    site["a"].drop('"><img src=x onerror=alert(1)>')
+    page = await site.text("/")
+    assert "<script>alert" not in page
+    assert "<img" not in page
+    assert "&lt;script&gt;alert(1)&lt;/script&gt;" in page
+
+
+async def test_a_page_without_clusters_says_how_to_add_one(tmp_path: Path) -> None:
+    async with running_site(tmp_path) as site:
+        page = await site.text("/")
+    assert "No cluster is configured" in page
+    assert "zkdash prod=zk1:2181" in page
+    assert "<title>no clusters · zkdash</title>" in page
+
+
+@pytest.mark.parametrize("path", ["/search", "/timeline", "/compare", "/alerts"])
+async def test_pages_without_clusters_link_to_the_instructions(path: str, tmp_path: Path) -> None:
+    async with running_site(tmp_path) as site:
+        assert '<a href="/">how to add one</a>' in await site.text(path)
+
+
+async def test_loss_is_dated_from_the_start_of_its_outage(site: Site) -> None:
+    site["a"].drop()
+    began = iso(site["a"].status.since)
+    await site.recorded(7)
+    site["a"].time_out()
+    assert iso(site["a"].status.since) != began
+
+    async def is_shown() -> bool:
+        return f'datetime="{began}" data-as="for"' in card(await site.text("/"), "a")
+
+    await until(is_shown, what="since when it hasn't answered")
+
+
+async def test_lane_shows_recorded_states_and_unwatched_time(site: Site) -> None:
+    board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
+    site["a"].drop()
+    await until(lambda: "suspended" in board.content(EVERYTHING))
+    await site.recorded(7)
+    row = card(await site.text("/"), "a")
+    assert "lane__bar--suspended" in row
+    assert 'lane__bar--unknown"' in row
+    assert 'fill="url(#hatch)"' in row
+    assert re.search(r'aria-label="a: [^"]*unknown ', row)
+
+
+async def test_states_stay_current_with_a_warning_while_log_is_unwritable(site: Site) -> None:
+    async with site.platform.store.begin() as connection:
+        await connection.execute(sql("ALTER TABLE events RENAME TO elsewhere"))
+    site["a"].drop()
+    site["a"].time_out()
+    await until(lambda: site.platform.events.trouble)
+    page = await site.text("/")
+    assert 'id="banner-history"' in page
+    assert 'data-state="LOST"' in card(page, "a")
+    assert 'class="lane__bar lane__bar--lost"' in card(page, "a")
+    async with site.platform.store.begin() as connection:
+        await connection.execute(sql("ALTER TABLE elsewhere RENAME TO events"))
+    await until(lambda: not site.platform.events.trouble, 10.0)
+    assert 'id="banner-history"' not in await site.text("/")
+
+
+async def test_rejected_configuration_is_shown_on_every_page(site: Site) -> None:
+    site.platform.reload_trouble = "zkdash.conf: [zookeeper:x] servrs: there is no such key"
+    site.bus.PubSub.publish("Clusters.changed!")
+    for path in ("/", "/timeline", "/clusters/a"):
+        assert "servrs: there is no such key" in await site.text(path)
+
+
+async def test_a_clusters_page_has_the_facts_of_its_session(site: Site) -> None:
+    site["a"].connect(session_id=-2)
+    page = await site.text("/clusters/a")
+    assert "0xfffffffffffffffe" in page
+    assert "zk1.example:2181" in page
+    assert "10 s negotiated" in page
+    assert 'href="/clusters/a" aria-current="page"' in page
+    assert '"/live?page=%2Fframe&amp;page=%2Fclusters%2Fa"' in page
+
+
+def test_the_summary_counts_worst_first() -> None:
+    assert summary([]) == "no clusters"
+    assert summary([DisplayState.CONNECTED, DisplayState.LOST, DisplayState.CONNECTED]) == "1 lost, 2 fine"
+    assert summary(list(DisplayState)) == "1 lost, 1 degraded, 1 connecting, 1 fine"
+    assert worst([]) is None
+    assert worst([DisplayState.CONNECTED, DisplayState.SUSPENDED]) is DisplayState.SUSPENDED
+
+
+@pytest.mark.parametrize("cause", list(Cause))
+def test_every_cause_has_a_description(cause: Cause) -> None:
+    ends = {Cause.STOPPED: "it.", Cause.FIRING: "Why.", Cause.RESOLVED: "Why.", Cause.APPLICATION: "Why."}
+    ends[Cause.STARTING] = "why."
+    assert explain(cause, "why").endswith(ends.get(cause, ": why."))
+    assert explain(cause, "") == explain(cause, "").strip()
+    assert display_state(State.LOST, cause) in (DisplayState.LOST, DisplayState.CONNECTING)
+
+
+async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path) -> None:
+    async with running_site(tmp_path, *(f"c{number}" for number in range(35))) as site:
+        board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
+        for task in board._tasks:
+            task.cancel()  # they render cards as well
+        for number in range(35):
+            site[f"c{number}"].drop()
+        missing = partial(board._cards.undrawn, OPERATOR_OF_ALL, is_large=True)
+        assert len(missing()) == 35
+        turns: list[int] = []
+
+        async def other() -> None:
+            while True:
+                turns.append(len(missing()))
+                await asyncio.sleep(0)
+
+        watching = asyncio.create_task(other())
+        await board.drawn(OPERATOR_OF_ALL)
+        watching.cancel()
+        assert missing() == []
+        assert len(set(turns)) >= 3
+
+
+async def test_first_day_shows_findings_and_next_steps(site: Site) -> None:
+    page = await site.text("/")
+    assert "Getting started" in page
+    assert "Nobody is notified yet." in page
+    site.platform.ensemble.told(serving("zk1:2181"), serving("zk2:2181"))
+    text = re.sub(r"<[^>]+>", "", await site.text("/?q=+a"))
+    assert "a ZooKeeper 3.9.3, 2 servers, 24 connections, 1,204 znodes." in text
+    await site.text("/?start=hide")
+    assert "Getting started" not in await site.text("/")
+
+
+def test_settings_that_show_more_are_named_once_for_all_clusters() -> None:
+    settings = ("admin.enableServer=true",)
+    found = [(name, settings if name != "c" else ()) for name in "abc"]
+    connected = SimpleNamespace(state=State.CONNECTED)
+    clusters = [(SimpleNamespace(label=name, status=connected), "", "", needed) for name, needed in found]
+    text = fragment("overview/_found.html", clusters=clusters)
+    assert "To see more of a and b, add <code>admin.enableServer=true</code> to their zoo.cfg." in text
+    assert text.count("admin.enableServer") == 1
+
+
+async def test_overview_of_a_single_cluster_shows_its_page(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "only") as site:
+        assert 'id="cluster-only"' in await site.text("/")
+        assert 'id="facts"' in await site.text("/?start=hide")
+        assert 'id="cluster-only"' in await site.text("/?q=")
+
+
+async def test_a_configured_path_that_does_not_exist_is_named(
+    site: Site, tree: Tree, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(container, "PATH_EVERY_S", 0.1)
+    async with watched(site, "typo", tree, "/nosuch"):
+        path = f"{tree.root}/nosuch"
+
+        async def missing() -> bool:
+            return "path not found" in card(await site.text("/"), "typo")
+
+        await until(missing, what="the overview to name the path")
+        assert site.platform.clusters.get("typo").status.state is State.CONNECTED
+        page = await site.text("/clusters/typo")
+        assert f"{path} doesn" in page
+        assert "Clients can read and write." not in page
+
+        # A znode that zkdash has no permission to read isn't missing.
+        await asyncio.to_thread(tree.make, "/nosuch", acl=[make_digest_acl("ann", "secret", all=True)])
+
+        async def found() -> bool:
+            return not await missing()
+
+        await until(found, what="the overview to be well")
+
+
+async def test_a_visitor_does_not_see_what_another_one_has_typed_into_the_url(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("zkdash.features.overview.pages.KEEP_S", 1e9)
+    await site.text("/")
+    site.client.app[BOARD].version.increase()  # forget the kept page
+    assert "zqtyped" in await site.text("/?next=zqtyped")
+    assert "zqtyped" not in await site.text("/")

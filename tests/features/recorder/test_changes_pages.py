@@ -1,0 +1,362 @@
+"""Lists of recorded changes: texts, permissions and live updates."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from html import unescape
+from pathlib import Path
+
+import pytest
+
+from tests.support.models import statuses_of
+from tests.support.replay import tree
+from tests.support.site import Site, config_of, message_with, running_site
+from tests.web.core.test_permissions import Door
+from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Person, Role
+from zkdash.apps.application import ClusterApplications
+from zkdash.common.clock import iso, now_ms
+from zkdash.features.recorder import queries
+from zkdash.features.recorder.changes import Change, KnownZnode, Operation, columns_of, row_of
+from zkdash.features.recorder.pages import RECORDER, ChangesQuery, read_changes
+from zkdash.web.core.visibility import Visible
+from zkdash.znodes.masking.fields import MARK
+
+NOW = now_ms() - 60_000
+
+
+def change(path: str, operation: Operation, value: bytes | None = None, at: int = NOW, **more: object) -> Change:
+    made = Change("prod", path, operation, at, client="10.0.0.7:4711", session=7)
+    made = made if operation is Operation.DELETE else replace(made, **columns_of(value))
+    return replace(made, **more)  # type: ignore[arg-type]  # the test's own
+
+
+async def record(site: Site, *changes: Change) -> None:
+    async with site.platform.store.begin() as connection:
+        await queries.add(connection, [row_of(one) for one in changes])
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path) as running:
+        running.add(config_of("prod", record=("/",)))
+        async with running.platform.store.begin() as connection:
+            await queries.open_gap(connection, "prod", "/", 0)
+            await queries.close_gaps(connection, "prod", "/", NOW - 50_000)
+        yield running
+
+
+async def test_a_change_is_shown_with_its_client_and_difference(site: Site) -> None:
+    await record(site, change("/a", Operation.SEEN, b'{"n": 1}', NOW - 60_000))
+    await record(site, change("/a", Operation.SET, b'{"n": 2}', version=3))
+    text = await site.text("/clusters/prod/changes")
+    assert all(part in text for part in ("10.0.0.7:4711", "0x7", "version 3", "Nothing is recorded of"))
+    assert "<del>-   &#34;n&#34;: 1</del>" in text
+    assert "set -v 3 /a &#39;{&#34;n&#34;: 1}&#39;" in text
+    assert "as recording began" not in text
+    assert "as recording began" in await site.text("/clusters/prod/changes?path=/a&only=1")
+    assert "No changes match" in await site.text("/clusters/prod/changes?client=10.9")
+    assert "is not a time like" in await site.text("/clusters/prod/changes?from=yesterday", 400)
+
+
+async def test_the_clients_that_write_most_are_named(site: Site) -> None:
+    now = now_ms()
+    await record(
+        site,
+        *(
+            change(f"/locks/a/lock-{number}", Operation.CREATE, at=now, client="10.0.0.9:1", zxid=number)
+            for number in range(4)
+        ),
+        change("/counter", Operation.SET, b"1", at=now, client="10.0.0.7:1", writes=700, zxid=9),
+        change("/counter", Operation.SET, b"1", at=now, client="10.0.0.7:2", writes=800, zxid=10),
+        change("/long-ago", Operation.SET, b"1", at=now - 600_000, client="10.0.0.8:1", writes=9000, zxid=11),
+    )
+    text = await site.text("/clusters/prod/changes")
+    writers = text.partition('id="writers"')[2].partition("</details>")[0]
+    assert '10.0.0.7</span>, <data value="1500">' in writers
+    assert writers.index("/counter") < writers.index("10.0.0.9") < writers.index("/locks/a")
+    assert "10.0.0.8" not in writers
+    assert 'id="writers"' not in await site.text("/clusters/prod/changes?path=/counter")
+
+
+async def test_clients_are_named_by_their_role_in_applications(site: Site) -> None:
+    kafka = await statuses_of(tree("kafka-broker-down"), "kafka")
+    site.platform.apps._of(site["prod"]).known = ClusterApplications(tuple(kafka), at=1)
+    site.find(RECORDER)._running["prod"].recorders[0]._known = {"/kafka/brokers/ids/3": KnownZnode(owner=7)}
+    await record(site, change("/a", Operation.SET, b"1"), change("/b", Operation.SET, b"1", session=8))
+    await record(site, change("/kafka/controller", Operation.DELETE, session=9, owner=9))
+    by = re.findall(r'class="change__who">by ([^<]*)<a', await site.text("/clusters/prod/changes"))
+    assert by == ["Kafka controller, ", "", "Kafka broker 3, "]
+
+
+async def test_unknown_clients_of_changes_are_marked(site: Site) -> None:
+    await record(site, change("/a", Operation.SET, b"new", client="", session=None), change("/b", Operation.DELETE))
+    text = await site.text("/clusters/prod/changes")
+    assert all(part in text for part in ("client not known", "The value before isn", "Its last value isn"))
+
+
+async def test_the_option_that_names_every_client_is_suggested_once_where_one_is_missing(site: Site) -> None:
+    three = tuple((f"zk{number}.example", 2181) for number in (1, 2, 3))
+    site.add(config_of("three", record=("/",), servers=three))
+    await record(site, change("/a", Operation.CREATE, b"", cluster="three"))
+    assert "observer = yes" not in await site.text("/clusters/three/changes")
+    unknown = [change(path, Operation.CREATE, b"", client="", session=None) for path in ("/b", "/c")]
+    await record(site, *(replace(one, cluster="three") for one in unknown))
+    assert (await site.text("/clusters/three/changes")).count("observer = yes") == 1
+    site.add(config_of("listens", record=("/",), servers=three, observer=()))
+    await record(site, *unknown, *(replace(one, cluster="listens") for one in unknown))
+    for name in ("listens", "prod"):  # prod is a single server, which an observer can't join
+        text = await site.text(f"/clusters/{name}/changes")
+        assert ("client not known" in text, "observer = yes" in text) == (True, False)
+    site.add(config_of("only-listens", servers=three, observer=()))
+    for name, warns in (("listens", True), ("only-listens", False)):
+        assert ("even if the ACL of their znode" in await site.text(f"/clusters/{name}/changes")) is warns
+
+
+async def test_changes_of_access_lists_can_be_chosen(site: Site) -> None:
+    await record(site, change("/a", Operation.SET, b"1"), change("/b", Operation.ACL, b"world:anyone:r", version=1))
+    page = await site.text("/clusters/prod/changes?operation=acl")
+    assert ('id="difference-2"' in page, 'id="change-1"' in page) == (True, False)
+    assert re.search(r'value="acl" checked><span class="choice__text">ACL<', page)
+    found = json.loads(await site.text("/api/v1/clusters/prod/changes?operation=acl"))["changes"]
+    assert [(one["path"], one["operation"]) for one in found] == [("/b", "acl")]
+
+
+async def test_people_with_partial_access_see_changes_without_clients(site: Site) -> None:
+    await record(site, change("/mine/a", Operation.CREATE, b"password=sesame"), change("/other", Operation.CREATE, b""))
+    some = Permissions(frozenset({Grant("g", Role.VIEWER, users=("*",), paths=("/mine",))}))
+    container = Visible(site.platform, some).clusters.get("prod")
+    assert container is not None
+    listed = await read_changes(site.find(RECORDER), container, ChangesQuery("prod"))
+    assert [one.change.path for one in listed.changes] == ["/mine/a"]
+    assert (listed.clients, listed.changes[0].change.client, listed.changes[0].change.session) == (False, "", None)
+    assert b"sesame" not in (listed.changes[0].change.value or b"")
+
+
+async def test_a_denied_subtree_looks_like_one_that_is_not_recorded(tmp_path: Path) -> None:
+    no = Grant("no", None, users=("*",), paths=("/apps/zqdenied",))
+    async with running_site(tmp_path) as site:
+        site.add(config_of("prod", record=("/apps/zqdenied",)))
+        async with site.platform.store.begin() as connection:
+            await queries.open_gap(connection, "prod", "/apps/zqdenied", 0)
+            await queries.close_gaps(connection, "prod", "/apps/zqdenied", NOW - 50_000)
+        await record(site, change("/apps", Operation.CHILDREN, writes=7), change("/apps/zqdenied", Operation.SET, b"1"))
+        assert "zqdenied" in await site.text("/clusters/prod/changes")
+        site.platform.access = door = Door()
+        door.person = Person(Permissions(OPERATOR_OF_ALL.grants | {no}))
+        text = await site.text("/clusters/prod/changes")
+        assert ("zqdenied" in text, "7 children" in text, "No changes" in text) == (False, False, True)
+        for query in ("changes?path=/apps/{}&only=1", "restore?path=/apps/{}&at=" + iso(NOW)):
+            denied, missing = [
+                re.sub(rf"{name}|[\d:.]+Z|\d\d:\d\d:\d\d", "", await site.text(f"/clusters/prod/{query.format(name)}"))
+                for name in ("zqdenied", "zqabsent")
+            ]
+            assert denied == missing
+
+
+async def test_a_recorder_that_fails_is_named_wherever_its_changes_are_expected(
+    site: Site, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO")
+    site.add(config_of("fails", record=("/config",)))
+    recorder = site.find(RECORDER)._running["fails"].recorders[0]
+    recorder.trouble = "zkdash may not read /config."
+    for _ in range(3):
+        site.bus.PubSub.publish("Application.tick!")
+    listed = await site.text("/clusters/fails/changes")
+    assert ("may not read /config" in listed, "New ones appear here" in listed) == (True, False)
+    found = json.loads(await site.text("/api/v1/clusters/fails/changes"))
+    assert found["gaps"] == [{"path": "/config", "from": None, "to": None}]
+    restored = await site.text("/clusters/fails/restore?path=/config/a&at=" + iso(NOW))
+    assert ("may not read /config" in restored, "name it in the option record" in restored) == (True, False)
+    assert "may not read /config" in await site.text("/clusters/fails")
+    assert 'zkdash_recorder_trouble{cluster="fails"} 1.0' in await site.text("/metrics")
+    recorder.trouble = ""
+    site.bus.PubSub.publish("Application.tick!")
+    assert [one.message for one in caplog.records if one.name == "zkdash.recorder.service"] == [
+        "Not all changes of znodes are recorded.",
+        "Changes of znodes are recorded again.",
+    ]
+    assert "may not read /config" not in await site.text("/clusters/fails")
+    assert 'zkdash_recorder_trouble{cluster="fails"} 0.0' in await site.text("/metrics")
+
+
+async def test_a_client_is_found_by_its_address_or_session(site: Site) -> None:
+    high = 0xF000_0000_0000_0001
+    await record(site, change("/a", Operation.CREATE, b""), change("/b", Operation.CREATE, b"", session=high))
+    await record(site, change("/c", Operation.CREATE, b"", client="[fd00::1]:4711", session=8))
+
+    async def found(client: str) -> list[str]:
+        answer = json.loads(await site.text("/api/v1/clusters/prod/changes", params={"client": client}))
+        return [one["path"] for one in answer["changes"]]
+
+    assert await found("0x7") == ["/a"]
+    assert await found(f"0x{high:X}") == ["/b"]
+    assert await found("10.0.0.7:") == ["/b", "/a"]
+    assert await found("[fd00::1]:") == ["/c"]
+    for unknown in ("Kafka", "300028ef9d20000", "0x"):
+        page = await site.text("/clusters/prod/changes", 400, params={"client": unknown})
+        assert "or by a session id such" in page
+
+
+async def test_a_path_that_is_not_recorded_is_named(site: Site) -> None:
+    site.add(config_of("some", record=("/config/app",)))
+    for path, is_recorded in (("/", True), ("/config", True), ("/config/app/a", True), ("/jobs", False)):
+        page = await site.text(f"/clusters/some/changes?path={path}")
+        assert ("isn’t recorded" in page, "No changes" in page) == (not is_recorded, is_recorded), path
+
+
+async def test_an_open_page_shows_new_changes(site: Site) -> None:
+    async with await site.listen("/clusters/prod/changes") as socket:
+        await record(site, change("/fresh", Operation.CREATE, b"1"))
+        site.bus.PubSub.publish("Znodes.recorded!", "prod")
+        await message_with(socket, "/fresh")
+
+
+async def test_pruned_changes_move_the_start_of_the_list(site: Site) -> None:
+    day = 86_400_000
+    await record(site, change("/a", Operation.SEEN, b"1", NOW - 99 * day))
+    await record(site, change("/a", Operation.SET, b"2", NOW - 98 * day), change("/a", Operation.SET, b"3", NOW - 5000))
+    await site.find(RECORDER).tidy()
+    found = await site.find(RECORDER).find("prod", path="/a")
+    assert [one.value for one in found] == [b"3", b"2"]
+    site.platform.config = replace(site.platform.config, store=replace(site.platform.config.store, record_bytes=300))
+    await site.find(RECORDER).tidy()
+    assert [one.value for one in await site.find(RECORDER).find("prod", path="/a")] == [b"3"]
+    assert "Nothing is recorded before" in await site.find(RECORDER).unknown_at("prod", "/", NOW - 6000)
+    assert await site.find(RECORDER).unknown_at("prod", "/", NOW) == ""
+    await site.find(RECORDER).tidy()
+
+
+async def test_a_parent_whose_children_were_counted_keeps_its_last_state(site: Site) -> None:
+    await record(site, change("/a", Operation.CREATE, b"1", NOW - 9000))
+    await record(site, change("/a", Operation.CHILDREN, at=NOW - 8000, since=NOW - 8500, writes=200))
+    assert [(one.path, one.value) for one in await site.find(RECORDER).at("prod", "/a", NOW)] == [("/a", b"1")]
+    async with site.platform.store.begin() as connection:
+        assert await queries.prune(connection, NOW, 100) == 1  # removes the record of the number of children
+        assert [row["path"] for row in await queries.known(connection, "prod", "/a")] == ["/a"]
+
+
+async def test_past_with_only_counted_children_is_marked_incomplete(site: Site) -> None:
+    await record(site, *(change(path, Operation.CREATE, b"1", NOW - 9000) for path in ("/a", "/a/b")))
+    await record(site, change("/a", Operation.CHILDREN, at=NOW - 7000, since=NOW - 8000, writes=200))
+
+    async def incomplete(ago: int, path: str = "/a") -> bool:
+        warning = "Some children of /a may be missing"
+        page = await site.text(f"/clusters/prod/restore?path={path}&at={iso(NOW - ago)}")
+        text = await site.text(
+            f"/api/v1/clusters/prod/export?path={path}&at={iso(NOW - ago)}", 404 if path == "/a/unknown" else 200
+        )
+        assert (warning in page) == ('"children_of":["/a"]' in text or warning in text)
+        return warning in page
+
+    assert [await incomplete(ago) for ago in (8500, 7500, 6500)] == [False, True, False]
+    assert await incomplete(7500, "/a/unknown")
+    assert not await incomplete(7500, "/a/b")
+    # Without a start time, the counted children may still exist.
+    await record(site, change("/a", Operation.CHILDREN, at=NOW - 6000, writes=200))
+    assert [await incomplete(ago) for ago in (6500, 5500, 500)] == [False, True, True]
+    async with site.platform.store.begin() as connection:
+        assert await queries.prune(connection, NOW, 100) == 1
+    assert await incomplete(500)
+    await record(site, change("/a", Operation.DELETE, at=NOW - 400))
+    assert [await incomplete(ago) for ago in (500, 300)] == [True, False]
+
+
+async def test_past_and_current_subtrees_are_compared(site: Site) -> None:
+    await record(
+        site, change("/a", Operation.CREATE, b"1", NOW - 9000), change("/b", Operation.CREATE, b"", NOW - 9000)
+    )
+    await record(site, change("/a", Operation.DELETE, at=NOW))
+    then = await site.text("/clusters/prod/restore?path=/&at=" + iso(NOW - 1))
+    assert "change.create(&#39;/a&#39;, b&#39;1&#39;, ACL)" in then
+    assert f'value="{iso(NOW - 1)[:-1]}"' in then
+    assert "No differences" in await site.text("/clusters/prod/restore?path=/&at=" + iso(NOW + 1))
+
+
+async def test_masked_data_that_was_written_since_may_be_different(site: Site) -> None:
+    masked = b"user=app\npassword=" + MARK.encode()
+    await record(site, change("/a", Operation.CREATE, masked, NOW - 9000, zxid=1))
+    await record(site, change("/b", Operation.CREATE, masked, NOW - 9000, zxid=2))
+    asked = "/clusters/prod/restore?path=/&at=" + iso(NOW - 1)
+    assert "The znodes and their data are the same as at that time" in await site.text(asked)
+    await record(site, change("/a", Operation.SET, masked, zxid=3, version=1))
+    page = await site.text(asked)
+    assert ("No visible differences" in page, "are the same as at that time" in page) == (True, False)
+    assert "1 znode with masked data was written since then, so the data may have changed" in page
+    history = await site.text("/clusters/prod/changes?path=/a&only=1&operation=set")
+    assert "Masked values may have" in history
+    assert "Changes in the data" not in history
+
+
+async def test_masked_data_can_be_compared_but_not_restored(site: Site) -> None:
+    for path, value, verb in (("/a", b"x", "Restore"), ("/b", f"password={MARK}".encode(), "Compare with")):
+        await record(site, change(path, Operation.CREATE, value, NOW - 2000), change(path, Operation.SET, b"y"))
+        assert f">{verb} the data before this<" in await site.text(f"/clusters/prod/changes?path={path}")
+
+
+async def test_recursive_deletion_links_to_the_subtree_before_it(site: Site) -> None:
+    names = ["/t/a", "/t/a/b", "/t/a/c", "/t/a/c/d"]
+    await record(site, *(change(name, Operation.CREATE, b"1", NOW - 30_000) for name in names))
+    await record(site, change("/t/a/old", Operation.DELETE, at=NOW - 20_000, session=8))
+    await record(site, change("/t/a/lock", Operation.CREATE, b"", NOW - 2500, owner=5))
+    deleted = [change(name, Operation.DELETE, at=NOW - 1000 * before) for before, name in enumerate(names)]
+    await record(site, *reversed(deleted))
+    listed = await site.text("/clusters/prod/changes?path=/t/a&only=1")
+    link = re.search(r'href="([^"]*)"[^>]*>Restore the data before this', listed)
+    assert link is not None
+    page = await site.text(unescape(link[1]))
+    assert "Restore 4 znodes" in page
+    assert "1 znode in this subtree was deleted shortly before" in page  # the one that was deleted separately
+
+
+async def test_a_time_shortly_after_deletions_is_pointed_out(site: Site) -> None:
+    await record(site, *(change(name, Operation.CREATE, b"1", NOW - 30_000) for name in ("/t", "/t/a", "/t/b")))
+    await record(site, change("/t/a", Operation.DELETE, at=NOW - 3000), change("/t/b", Operation.DELETE, at=NOW - 2000))
+    page = await site.text("/clusters/prod/restore?path=/t&at=" + iso(NOW))
+    assert "2 znodes in this subtree were deleted shortly before this time" in page
+    link = re.search(r'href="([^"]*)"[^>]*>Compare with the state before the deletion', page)
+    assert link is not None
+    page = await site.text(unescape(link[1]))
+    assert "Restore 2 znodes" in page
+    assert "shortly before" not in page
+    exported = await site.text("/api/v1/clusters/prod/export?path=/t&before=" + iso(NOW - 2000))
+    assert ("/t/a" in exported, "/t/b" in exported) == (True, True)
+
+
+async def test_unrelated_deletions_are_not_grouped(site: Site) -> None:
+    names = itertools.count()
+
+    async def deletion(*before: Change) -> tuple[int, int] | None:
+        path = f"/{next(names)}"
+        moved = [replace(one, path=f"{path}/{number}") for number, one in enumerate(before)]
+        await record(site, *moved, change(path, Operation.DELETE, at=NOW))
+        found = await site.find(RECORDER).last_deletion("prod", path, NOW)
+        return None if found is None else (found.znodes, NOW - found.before)
+
+    child = change("/", Operation.DELETE, at=NOW - 5000)
+    assert await deletion(child) == (2, 5001)
+    assert await deletion(replace(child, session=None)) == (2, 5001)
+    assert await deletion(replace(child, session=8)) == (1, 1)
+    assert await deletion(replace(child, owner=7)) == (1, 1)
+    assert await deletion(replace(child, at=NOW - 61_000)) == (1, 1)
+    written = change("/", Operation.SET, b"1", NOW - 4000)
+    assert await deletion(child, written) == (2, 5001)
+    assert await deletion(replace(child, at=NOW - 11_000), written) == (1, 1)
+    assert await deletion(child, change("/", Operation.CREATE, b"", NOW - 4000)) == (1, 1)
+    assert await deletion(replace(child, at=NOW - 59_000), child) == (3, 59_001)
+    assert await site.find(RECORDER).last_deletion("prod", "/elsewhere", NOW) is None
+
+
+async def test_clients_of_shared_servers_are_hidden_from_people_who_see_only_one_cluster(site: Site) -> None:
+    await record(site, change("/a", Operation.CREATE, b"x", version=0))
+    site.platform.access = door = Door()
+    door.person = Person(Permissions(frozenset({Grant("one", Role.VIEWER, users=("*",), clusters=("prod",))})), "ada")
+    assert "10.0.0.7" in await site.text("/clusters/prod/changes")
+    site.platform.clusters.paths = ["prod", "other"]
+    text = await site.text("/clusters/prod/changes") + await site.text("/api/v1/clusters/prod/changes")
+    assert "/a" in text
+    assert "10.0.0.7" not in text

@@ -1,0 +1,69 @@
+"""Recorded changes on both engines."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from zkdash.features.recorder import queries
+from zkdash.features.recorder.changes import Change, Operation, change_of, columns_of, row_of
+from zkdash.store import Store
+
+
+def change(path: str, operation: Operation, zxid: int | None, value: bytes | None = b"", at: int = 5) -> Change:
+    made = Change("prod", path, operation, at, zxid=zxid, session=0xF000_0000_0000_0001, client="10.0.0.7:1")
+    return made if operation is Operation.DELETE else replace(made, **columns_of(value))
+
+
+async def test_changes_are_found_by_subtree_and_recorded_once(store: Store) -> None:
+    made = [change("/a", Operation.SET, 1, b"1"), change("/a/b", Operation.CREATE, 2), change("/A/c", Operation.SET, 3)]
+    made += [change("/a", Operation.SET, 4, b"\0\xff", 9), change("/a/b", Operation.DELETE, None, at=9)]
+    for _ in range(2):  # as if another replica recorded the same
+        async with store.begin() as connection:
+            await queries.add(connection, [row_of(one) for one in made])
+    async with store.connect() as connection:
+        stored = [change_of(row) for row in await queries.find(connection, "prod", path="/a", limit=9)]
+        before = await queries.previous(connection, [one.id for one in stored])
+        then = await queries.latest(connection, "prod", below="/a", at=8)
+        known = await queries.known(connection, "prod", "/")
+        size = await queries.weigh(connection)
+    assert [(one.path, str(one.operation)) for one in stored] == [
+        ("/a/b", "delete"), ("/a", "set"), ("/a/b", "create"), ("/a", "set"),
+    ]  # fmt: skip
+    assert (stored[1].value, stored[1].session) == (b"\0\xff", 0xF000_0000_0000_0001)
+    assert before[stored[1].id]["value"] == b"1"
+    assert [(row["path"], row["operation"]) for row in then] == [("/a", "set"), ("/a/b", "create")]
+    assert {row["path"] for row in known} == {"/a", "/A/c"}
+    assert size == 5 * queries.ROW_BYTES + 3
+
+
+async def test_pruning_moves_the_start_of_the_recording(store: Store) -> None:
+    async with store.begin() as connection:
+        await queries.open_gap(connection, "prod", "/", 0)
+        await queries.close_gaps(connection, "prod", "/", 1)
+        rows = [row_of(change("/a", Operation.SET, at, b"x", at)) for at in (2, 4, 6)]
+        await queries.add(connection, rows)
+        assert await queries.prune(connection, 5, 10) == 1
+        (gap,) = await queries.gaps(connection, "prod", 0, 10)
+        assert (gap["since"], gap["until"]) == (0, 4)
+        assert await queries.forget_values(connection, 10) == 2
+        assert await queries.forget_values(connection, 10) == 0
+
+
+async def test_children_that_were_only_counted_are_unknown_until_their_parent_is_read_again(store: Store) -> None:
+    async with store.begin() as connection:
+        short_lived = replace(change("/a", Operation.CHILDREN, None, at=6), since=4)
+        lasting = change("/a/b", Operation.CHILDREN, None, at=10)
+        await queries.add(connection, [row_of(one) for one in (short_lived, lasting)])
+
+        async def counted(path: str, *times: int) -> list[list[str]]:
+            return [await queries.counted(connection, "prod", path, at) for at in times]
+
+        assert await counted("/", 3, 4, 6, 10, 99) == [[], ["/a"], [], ["/a/b"], ["/a/b"]]
+        assert await counted("/a/b/c", 99) == [["/a/b"]]
+        assert await counted("/a/bc", 99) == [[]]
+        for path, until in (("/a/bc", 20), ("/a", 30)):
+            await queries.open_gap(connection, "prod", path, 15)
+            await queries.close_gaps(connection, "prod", path, until)
+        assert await counted("/", 29, 30) == [["/a/b"], []]
+        assert await queries.prune(connection, 50, 10) == 1
+        assert await counted("/", 4, 29) == [[], ["/a/b"]]

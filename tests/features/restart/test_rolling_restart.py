@@ -1,0 +1,182 @@
+"""Which server can be restarted next."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+import pytest
+
+from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole, first_of_process
+from zkdash.ensemble.verdict import EnsembleStatus, judge
+from zkdash.features.restart.advice import SETTLED_MS, RestartAdvice, advise, has_settled
+from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
+
+NOW = 1_750_000_000_000
+BEGAN = NOW - 600_000
+L, F, OUT, DOWN = ServerRole.LEADER, ServerRole.FOLLOWER, ServerRole.READ_ONLY, None
+
+
+def advice(
+    *roles: ServerRole | None,
+    restarted: Mapping[int, int] = {},
+    away: Mapping[int, int] = {},
+    uptime_ms: int | None = 9_000_000,
+    synced: int = -1,
+) -> RestartAdvice:
+    """Return the advice for zk1, zk2, … with these roles. `restarted` and `away` map server numbers to times."""
+    return advise(status_of(*roles, restarted=restarted, away=away, uptime_ms=uptime_ms, synced=synced), BEGAN)
+
+
+def status_of(
+    *roles: ServerRole | None,
+    restarted: Mapping[int, int] = {},
+    away: Mapping[int, int] = {},
+    uptime_ms: int | None = 9_000_000,
+    synced: int = -1,
+) -> EnsembleStatus:
+    servers = tuple(
+        Server(f"zk{number}", f"zk{number}", 2181, number, peer=MemberType.PARTICIPANT, listed=True)
+        for number in range(1, len(roles) + 1)
+    )
+    samples = {}
+    for server, role in zip(servers, roles, strict=True):
+        refusal = CommandFailure(
+            server.name, Command.SRVR, FailureReason.UNREACHABLE, "connection refused", is_port_closed=True
+        )
+        samples[server.name] = (
+            Sample("c", server.name, NOW, False, refusal=refusal)
+            if role is DOWN
+            else Sample(
+                "c", server.name, NOW, True, None, role, "3.9.4", (1 << 32) + 9, uptime_ms,
+                {"synced_followers": synced} if role is L and synced >= 0 else {},
+            )
+        )  # fmt: skip
+    return EnsembleStatus(
+        "c",
+        servers,
+        samples,
+        samples,
+        verdict=judge(servers, samples, NOW, full=samples, voters=len(roles)),
+        restarts={f"zk{number}": at for number, at in restarted.items()},
+        away={f"zk{number}": at for number, at in away.items()},
+    )
+
+
+def test_a_restart_is_only_called_safe_if_the_quorum_is_known_to_survive_it() -> None:
+    status = status_of(L, F, F)
+    assert advise(status, BEGAN).sentence == "It's safe to restart zk2 next."
+    weighted = judge(status.servers, status.samples, NOW, full=status.full, voters=3, majority=False)
+    assert "zkdash can't tell" in advise(replace(status, verdict=weighted), BEGAN).sentence
+    assert advice(L, F, ServerRole.OBSERVER, restarted={2: NOW - 9}).sentence == "It's safe to restart zk3 next."
+
+
+def test_followers_come_first_and_the_leader_last() -> None:
+    assert advice(L, F, F).next == "zk2"
+    assert advice(L, F, F, restarted={2: NOW - 9}).next == "zk3"
+    last = advice(L, F, F, restarted={2: NOW - 9, 3: NOW - 8})
+    assert last.next == "zk1"
+    assert "Restart zk1 last: it leads" in last.sentence
+
+
+@pytest.mark.parametrize("size", [3, 5])
+def test_following_the_advice_restarts_every_server_once_and_the_leader_last(size: int) -> None:
+    restarted: dict[int, int] = {}
+    while not (now := advice(F, L, *[F] * (size - 2), restarted=restarted)).done:
+        number = int(now.next.removeprefix("zk"))
+        assert number not in restarted
+        restarted[number] = NOW - 9
+    assert sorted(restarted) == list(range(1, size + 1))
+    assert list(restarted)[-1] == 2
+
+
+def test_restart_before_the_rolling_restart_does_not_count() -> None:
+    assert advice(L, F, F, restarted={2: BEGAN - 1}).next == "zk2"
+
+
+def test_rolling_restart_waits_for_a_server_that_is_down() -> None:
+    waiting = advice(L, DOWN, F)
+    assert (waiting.next, waiting.sentence) == ("", "Wait: zk2 is not serving yet. Start zk2 if it's stopped.")
+
+
+def test_rolling_restart_waits_for_a_server_that_is_not_in_sync() -> None:
+    waiting = advice(L, F, F, restarted={2: NOW - 9}, synced=1)
+    assert (waiting.next, waiting.sentence) == ("", "Wait: 2 of 3 voting servers are in sync with the leader.")
+
+
+def test_rolling_restart_waits_until_a_restart_is_confirmed() -> None:
+    waiting = advice(L, F, F, away={2: NOW + 1})
+    assert (waiting.next, waiting.sentence) == ("", "Wait: zkdash doesn't know yet whether zk2 has restarted.")
+    assert [step.known for step in waiting.steps] == [False, True, True]
+    # A restart before this rolling restart doesn't count.
+    assert advice(L, F, F, restarted={2: BEGAN - 1}, away={2: NOW + 1}).next == ""
+    # The election that follows doesn't matter for a server that has restarted.
+    assert advice(L, F, F, restarted={2: NOW - 9}, away={2: NOW + 1}).next == "zk3"
+
+
+def test_a_restart_while_zkdash_was_not_running_is_known_by_the_first_election_since() -> None:
+    status = status_of(L, F, F, uptime_ms=60_000)
+    counts = {"zk1": 2, "zk2": 1, "zk3": 3}
+    full = {name: replace(status.full[name], metrics={"looking_count": count}) for name, count in counts.items()}
+    unsure = advise(replace(status, full=full), BEGAN)
+    assert unsure.next == "zk3"  # the others may only have had an election
+    assert unsure.sentence.endswith(" zk3 may have restarted already: zkdash can't tell that from an election.")
+    assert [(step.server, step.known) for step in unsure.steps] == [("zk2", True), ("zk3", False), ("zk1", False)]
+    assert advise(replace(status, full=full), NOW - 59_000).next == "zk2"
+
+
+def test_a_restart_of_a_server_that_had_just_started_is_not_taken_for_an_election() -> None:
+    status = status_of(L, F, F)
+    first = before = None
+    advices = []
+    for at, uptime_ms, looking_count, election_ms in (
+        (NOW, 400, 1, 497),
+        (NOW + 2_000, 500, 1, 91),  # it has restarted, and began to serve only 1.9 s later than before
+        (NOW + 9_000, 600, 2, 300),  # an election
+        (NOW + 10_000, 500, 2, 300),  # another leader after a reconfiguration, without an election
+    ):
+        counted = {"looking_count": looking_count, "cnt_election_time": looking_count, "sum_election_time": election_ms}
+        after = replace(status.full["zk2"], at=at, uptime_ms=uptime_ms, metrics=counted)
+        first, before = first_of_process(first, before, after), after
+        now = replace(status, full={**status.full, "zk2": after}, first={"zk2": first})
+        advices.append([advise(now, since).steps[0] for since in (NOW, NOW + 3_000)])
+    assert [[step.restarted_at for step in steps] for steps in advices] == [[None, None], *[[NOW + 1_500, None]] * 3]
+    assert all(step.known for steps in advices for step in steps)
+
+
+def test_servers_without_counters_may_have_restarted_or_had_an_election() -> None:
+    status = status_of(L, F, F)
+    before = replace(status.full["zk2"], at=NOW, uptime_ms=60_000, metrics={})
+    after = replace(before, at=NOW + 9_000, uptime_ms=1_000)
+    first = first_of_process(first_of_process(None, None, before), before, after)
+    step = advise(replace(status, full={**status.full, "zk2": after}, first={"zk2": first}), NOW).steps[0]
+    assert (step.server, step.restarted_at, step.known) == ("zk2", None, False)
+
+
+def test_servers_that_are_down_must_be_started_first() -> None:
+    assert advice(DOWN, DOWN, OUT).sentence == "Start zk1 and zk2 first: they're down."
+    assert advice(DOWN).sentence == "Start zk1 first: it's down."
+    assert advice(OUT, OUT, OUT).sentence == "Wait until zk1, zk2 and zk3 can serve: there is no quorum."
+
+
+def test_restart_of_a_single_server_is_announced_as_an_outage() -> None:
+    assert "No server can be missing here" in advice(ServerRole.STANDALONE).sentence
+
+
+def test_restart_advice_does_not_guess_which_servers_restarted() -> None:
+    assert "doesn't report its uptime" in advice(L, F, F, uptime_ms=None).sentence
+
+
+@pytest.mark.parametrize("size", [1, 3, 5])
+def test_rolling_restart_is_done_when_all_servers_have_restarted(size: int) -> None:
+    roles = (L, *[F] * (size - 1)) if size > 1 else (ServerRole.STANDALONE,)
+    done = advice(*roles, restarted=dict.fromkeys(range(1, size + 1), NOW - 9))
+    assert (done.done, done.next, done.sentence) == (True, "", "All servers have restarted and serve.")
+
+
+def test_a_restart_has_settled_some_minutes_after_the_last_server_has_restarted() -> None:
+    restarted = {1: NOW - 1000, 2: NOW - 3000, 3: NOW - 2000}
+    assert not has_settled(status_of(L, F, F, restarted=restarted), BEGAN, NOW)
+    assert has_settled(status_of(L, F, F, restarted=restarted), BEGAN, NOW + SETTLED_MS)
+    assert not has_settled(status_of(L, F, DOWN, restarted=restarted), BEGAN, NOW + SETTLED_MS)
+    assert not has_settled(status_of(L, F, F, restarted={2: NOW - 1000}), BEGAN, NOW + SETTLED_MS)

@@ -1,0 +1,260 @@
+"""The pages and the API of lost sessions."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import orjson
+import pytest
+
+from tests.ensemble.test_clients import cons, taken
+from tests.features.sharing.test_share_links import share
+from tests.support.html import Page
+from tests.support.site import Site, config_of, running_site
+from tests.web.core.test_permissions import Door, someone
+from zkdash.access.permissions import Role
+from zkdash.common.clock import iso, now_ms
+from zkdash.ensemble.clients import ConnectedClients
+from zkdash.features.sessions import queries
+from zkdash.features.sessions.losses import LostSession
+from zkdash.features.sessions.verdict import PAUSED
+from zkdash.timeline.events import LaneSegment
+from zkdash.zookeeper.states import Cause, EventKind, Observation, State
+
+NOW = now_ms() - 60_000
+CLIENT = "10.0.3.14"
+SENTENCE = "10.0.3.14 lost its session: it froze or was cut off"
+
+
+async def lose(site: Site, client: str = CLIENT, kind: str = "client", at: int = NOW, **more: Any) -> None:
+    """Store a loss of one session."""
+    paths = "/brokers/ids/4", "/controller"
+    session = LostSession("0x2000a", client, "zk2:2181", 18_000, None, at - 18_000, at, at + 24_000, 2, paths)
+    evidence = json.dumps(["61 other sessions on zk2:2181 weren't affected."])
+    row = {"cluster": "prod", "first": at, "last": at, "number": 1, "kind": kind, "subject": client}
+    row |= {"sentence": SENTENCE, "evidence": evidence, "sessions": orjson.dumps([session]).decode(), "announced": kind}
+    await site.platform.store.write(queries.put, 0, row | more)
+
+
+@pytest.fixture
+async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+    async def fetch_clients(*_: Any, **__: Any) -> ConnectedClients:
+        own = f"{CLIENT}:4712[1](queued=0,recved=9,sid=0x2000c,est={NOW},to=10003)"
+        return taken(cons("zk2:2181", f"{CLIENT}:4711[1](queued=0,recved=600,sid=0x2000b,est={NOW},to=18000)", own))
+
+    monkeypatch.setattr("zkdash.features.sessions.pages.fetch_clients", fetch_clients)
+    async with running_site(tmp_path, "prod") as running:
+        yield running
+
+
+@pytest.mark.parametrize("page", ["/clusters/prod/losses", f"/clusters/prod/clients/{CLIENT}"])
+async def test_loss_is_explained_with_its_evidence(site: Site, page: str) -> None:
+    assert "No lost sessions." in await site.text(page)
+    await lose(site)
+    text = await site.text(page)
+    assert f"{SENTENCE}." in text
+    assert "61 other sessions on zk2:2181 weren&#39;t affected." in text
+    assert 'href="/clusters/prod/znodes/brokers/ids/4"' in text
+    assert "A new session came from this address at" in text
+    assert "What to check: Long garbage collections" in text
+
+
+@pytest.mark.parametrize(
+    ("loss", "expected"),
+    [
+        (
+            {"sentence": f"{CLIENT} lost its session: ended without closing it, or didn't reconnect"},
+            "A crash, a killed process",
+        ),
+        (
+            {"kind": "server", "sentence": "zk2 was down"},
+            f"Whether this client knows only {CLIENT}. If so",
+        ),
+        (
+            {"kind": "server", "sentence": "zk2 hung", "evidence": json.dumps([PAUSED])},
+            "Garbage collections, swapping",
+        ),
+        ({"sentence": "Reworded", "finding": "ended client"}, "A crash, a killed process"),
+        ({"sentence": "Reworded", "finding": "frozen client"}, "Long garbage collections"),
+        ({"sentence": "Reworded", "finding": "paused leader", "kind": "server"}, "Garbage collections, swapping"),
+        ({"kind": "timeout", "sentence": "Its timeout is too short"}, "Why the client pauses"),
+    ],
+)
+async def test_people_who_run_a_client_read_what_fits_its_loss(site: Site, loss: dict[str, str], expected: str) -> None:
+    await lose(site, **loss)
+    assert f"What to check: {expected}" in await site.text(f"/clusters/prod/clients/{CLIENT}")
+
+
+async def test_client_that_was_back_before_its_session_expired_was_not_silent_until_then(site: Site) -> None:
+    session = LostSession("0x2000a", CLIENT, "zk2:2181", 18_000, None, NOW - 18_000, NOW, NOW - 17_000, 0, ())
+    await lose(site, sessions=orjson.dumps([session]).decode())
+    text = await site.text(f"/clusters/prod/clients/{CLIENT}")
+    assert "silent since" not in text
+    assert "A new session came from this address at" in text
+
+
+@pytest.mark.parametrize("page", ["/clusters/prod/losses", f"/clusters/prod/clients/{CLIENT}"])
+async def test_lost_sessions_can_be_shared_with_the_people_who_run_the_client(site: Site, page: str) -> None:
+    await lose(site)
+    assert "can&#39;t be shared" not in await site.text(f"/shares/new?of={page}")
+    shared = await site.text(await share(site, page, "fixed"))
+    assert SENTENCE in shared
+    assert "observer = yes" not in shared  # they can't change it
+
+
+async def test_page_of_a_client_shows_its_connections_and_only_its_losses(site: Site) -> None:
+    await lose(site, "10.0.3.140", sentence="Another client")
+    text = await site.text(f"/clusters/prod/clients/{CLIENT}")
+    assert "Another client" not in text
+    assert "0x2000b" in text
+    assert re.search(r"4711\s*zk2:2181.*4712\s*zkdash\s*zk2:2181", Page(text).text, re.DOTALL), "its own is marked"
+    assert "Not connected now." in await site.text("/clusters/prod/clients/10.0.3.140")
+
+
+async def test_short_form_of_an_ipv6_address_finds_the_client(site: Site) -> None:
+    await lose(site, "2001:db8:0:0:0:0:0:1e")  # as ZooKeeper writes it
+    assert SENTENCE in await site.text("/clusters/prod/clients/2001:db8::1e")
+    assert len(json.loads(await site.text("/api/v1/clusters/prod/losses?client=2001:DB8::1E"))["losses"]) == 1
+
+
+async def test_page_of_a_client_folds_many_sessions_and_says_nothing_unknown(site: Site) -> None:
+    session = LostSession("0x2000a", CLIENT, None, 0, None, NOW, NOW, None, None, ())
+    await lose(site, sessions=orjson.dumps([session] * 5).decode())
+    text = await site.text(f"/clusters/prod/clients/{CLIENT}")
+    assert "<details open>" in text
+    assert "silent since" not in text  # its timeout isn't known
+    await lose(site, sessions=orjson.dumps([session] * 6).decode())
+    assert "<details><summary>6 sessions" in await site.text(f"/clusters/prod/clients/{CLIENT}")
+
+
+async def test_pages_say_how_losses_are_noticed(site: Site) -> None:
+    assert 'set <span class="mono">observer = yes</span>' in await site.text("/clusters/prod/losses")
+    site.add(config_of("heard", observer=()), config_of("quiet", probe=False))
+    assert "listens to the ensemble as an observer" in await site.text("/clusters/heard/losses")
+    assert 'Set <span class="mono">probe = yes</span>' in await site.text("/clusters/quiet/losses")
+    assert "another port than zkdash" not in await site.text("/clusters/prod/losses")
+    await lose(site, kind="not known")
+    assert "another port than zkdash" in await site.text("/clusters/prod/losses")
+
+
+@pytest.mark.parametrize("page", ["/clusters/prod/losses", f"/clusters/prod/clients/{CLIENT}"])
+async def test_pages_say_when_zkdash_was_not_watching(site: Site, page: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "wasn’t watching" not in await site.text(page)
+    seen, unseen = (LaneSegment(state, NOW - 9000 + start, NOW) for state, start in ((State.CONNECTED, 0), (None, 1)))
+
+    async def lanes(*_: object) -> dict[str, tuple[LaneSegment, ...]]:
+        return {"prod": (seen, unseen, seen)}
+
+    monkeypatch.setattr(site.platform.events, "lanes", lanes)
+    assert "wasn’t watching this cluster from" in await site.text(page)
+
+
+@pytest.mark.parametrize("page", ["losses", f"clients/{CLIENT}"])
+async def test_loss_that_was_noticed_late_is_listed_at_its_time(site: Site, page: str) -> None:
+    await lose(site, sentence="The later one.")
+    await lose(site, at=NOW - 5000, sentence="The earlier one.")
+    text = await site.text(f"/clusters/prod/{page}")
+    assert text.index("The later one.") < text.index("The earlier one.")
+
+
+async def test_older_losses_are_on_further_pages(site: Site) -> None:
+    for number in range(51):
+        await lose(site, sentence=f"Loss {number}.")
+    text = await site.text("/clusters/prod/losses")
+    assert "Loss 50." in text
+    assert "Loss 0." not in text
+    assert "Loss 0." in await site.text("/clusters/prod/losses?before=2")
+
+
+async def test_api_lists_losses(site: Site) -> None:
+    await lose(site)
+    await lose(site, "10.0.9.1", kind="not known", at=NOW - 600_000)
+
+    async def listed(query: str = "") -> Any:
+        return json.loads(await site.text(f"/api/v1/clusters/prod/losses{query}"))
+
+    both = await listed()
+    assert [one["kind"] for one in both["losses"]] == ["not known", "client"]
+    (loss,) = (await listed(f"?client={CLIENT}"))["losses"]
+    assert (loss["last"], loss["number"], loss["sentence"]) == (iso(NOW), 1, SENTENCE)
+    (session,) = loss["sessions"]
+    assert (session["silent"], session["ephemerals"]) == (iso(NOW - 18_000), 2)
+    assert len((await listed(f"?since={iso(NOW - 1000)}"))["losses"]) == 1
+    assert len((await listed(f"?until={iso(NOW - 1000)}"))["losses"]) == 1
+    assert (await listed("?limit=1"))["next"] == 2
+    assert "is not a time like" in await site.text("/api/v1/clusters/prod/losses?since=yesterday", 400)
+
+
+@pytest.mark.parametrize(
+    "path", ["/clusters/prod/losses", f"/clusters/prod/clients/{CLIENT}", "/api/v1/clusters/prod/losses"]
+)
+async def test_losses_need_the_same_permission_as_clients(site: Site, path: str) -> None:
+    site.add(config_of("other"))
+    site.platform.access = door = Door()
+    door.person = someone(Role.VIEWER, "prod")
+    await site.text(path)
+    site.platform.clusters.paths = ["prod", "other"]
+    await site.text(path, 403)
+
+
+async def test_clusters_on_one_ensemble_share_their_losses(site: Site) -> None:
+    site.add(config_of("other", path="/brokers"))
+    await lose(site)
+    assert SENTENCE not in await site.text("/clusters/other/losses")
+    site.platform.clusters.paths = ["prod", "other"]
+    text = await site.text("/clusters/other/losses")
+    assert 'href="/clusters/other/znodes/ids/4"' in text
+    assert "/controller" not in text  # it's outside the cluster's path
+
+
+async def test_losses_are_counted_by_kind(site: Site) -> None:
+    for number in (3, 2):
+        site.bus.PubSub.publish("Sessions.lost!", "prod", {"connection limit": number})
+    assert 'zkdash_sessions_lost_total{cluster="prod",kind="connection limit"} 5.0' in await site.text("/metrics")
+
+
+async def test_event_leads_to_the_lost_sessions(site: Site) -> None:
+    kind = EventKind.APPLICATION, Cause.APPLICATION
+    site.platform.events.record(Observation("prod", NOW, *kind, subject="sessions", reason=SENTENCE))
+    await site.recorded(3)
+    event = site.bus.heard["Event.recorded!"][-1]
+    text = await site.text(f"/timeline/events/{event.id}")
+    assert 'href="/clusters/prod/losses">Which clients lost their sessions, and why' in text
+
+
+async def test_page_of_an_outage_explains_the_lost_sessions(site: Site) -> None:
+    site["prod"].drop()
+    site["prod"].time_out()
+    await site.recorded(4)
+    story = f"events/{site.bus.heard['Event.recorded!'][-1].id}/story"
+    await lose(site, at=now_ms() - 600_000, sentence="It was earlier")
+    assert json.loads(await site.text(f"/api/v1/{story}"))["sessions_gone"] == []
+    await lose(site, at=now_ms())
+    await lose(site, at=now_ms(), number=22, sentence="zk2 was down: 22 clients lost their sessions")
+    page = await site.text(f"/timeline/{story}?ask=1")
+    assert '<a href="#losses">23 clients</a>' in page
+    assert "zk2 was down: 22 clients lost their sessions." in page
+    assert 'href="/clusters/prod/znodes/brokers/ids/4"' in page
+    assert "It was earlier" not in page
+    gone = json.loads(await site.text(f"/api/v1/{story}"))["sessions_gone"]
+    assert {(one["session_id"], one["client"], one["ephemerals"]) for one in gone} == {("0x2000a", CLIENT, 2)}
+    assert f"- 0x2000a of {CLIENT}: /brokers/ids/4, /controller" in await site.text(f"/timeline/{story}.md")
+
+
+async def test_page_of_an_outage_names_no_clients_to_people_who_may_not_see_them(site: Site) -> None:
+    site.add(config_of("other"))
+    site["prod"].drop()
+    site["prod"].time_out()
+    await site.recorded(5)
+    story = f"events/{site.bus.heard['Event.recorded!'][-1].id}/story"
+    await lose(site, at=now_ms())
+    site.platform.access = door = Door()
+    door.person = someone(Role.VIEWER, "prod")
+    assert CLIENT in await site.text(f"/timeline/{story}")
+    site.platform.clusters.paths = ["prod", "other"]
+    for path in (f"/timeline/{story}", f"/timeline/{story}.md", f"/api/v1/{story}"):
+        assert CLIENT not in await site.text(path)

@@ -1,0 +1,45 @@
+"""Lost sessions have a limit of size."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from zkdash.features.sessions import queries
+from zkdash.features.sessions.service import SessionService
+from zkdash.store import Store
+
+NOW = 1_700_000_000_000
+LOSS_BYTES = 10_000
+
+
+async def add_losses(store: Store, cluster: str, number: int) -> list[int]:
+    texts = dict.fromkeys(("kind", "subject", "sentence", "evidence", "announced"), "")
+    sessions = "ä" * (LOSS_BYTES // 2 - queries.ROW_BYTES)
+    row = {"cluster": cluster, "first": NOW, "last": NOW, "number": 1, "sessions": sessions, **texts}
+    async with store.begin() as connection:
+        return [await queries.put(connection, 0, row) for _ in range(number)]
+
+
+async def find_ids(store: Store, cluster: str) -> list[int]:
+    return sorted(row["id"] for row in await store.read(queries.find, [cluster], limit=100))
+
+
+async def test_clusters_with_the_most_losses_lose_their_oldest(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    quiet = await add_losses(store, "quiet", 2)
+    noisy = await add_losses(store, "noisy", 12)
+    busy = await add_losses(store, "busy", 6)
+    service: Any = SimpleNamespace(_store=store)
+    monkeypatch.setattr("zkdash.store.BATCH", 3)
+
+    monkeypatch.setattr(queries, "MAX_BYTES", 20 * LOSS_BYTES)
+    await SessionService._on_housekeeping(service, "Application.housekeeping!")
+    assert await find_ids(store, "noisy") == noisy
+
+    monkeypatch.setattr(queries, "MAX_BYTES", 10 * LOSS_BYTES)
+    await SessionService._on_housekeeping(service, "Application.housekeeping!")
+    assert await find_ids(store, "quiet") == quiet
+    assert await find_ids(store, "noisy") == noisy[-4:]
+    assert await find_ids(store, "busy") == busy[-4:]

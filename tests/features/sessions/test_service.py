@@ -1,0 +1,548 @@
+"""Lost sessions are stored and announced once, whatever happens to zkdash meanwhile."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from tests.features.sessions.test_known import ID, cons, dump, end_unclearly, mntr
+from tests.support.bus import Bus
+from tests.support.clock import Clock
+from tests.support.scripted_server import scripted_server
+from tests.support.until import until
+from tests.zookeeper.test_admin_commands import word
+from zkdash.config.access import AccessConfig, GrantConfig
+from zkdash.config.clusters import ClusterConfig
+from zkdash.demo import free_port
+from zkdash.ensemble.samples import Sample, ServerRole
+from zkdash.ensemble.server_states import ServerState, ServerStateChange
+from zkdash.features.sessions import queries
+from zkdash.features.sessions.service import LONGEST_S, SessionService
+from zkdash.rules.engine import FiringRule, RuleLog
+from zkdash.store import Store
+from zkdash.store.rows import Row
+from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, CommandTarget, FailureReason, Members
+from zkdash.zookeeper.observer import Transaction, WriteKind, ZnodeWrite
+from zkdash.zookeeper.states import Cause, Observation, Severity
+
+T0 = 1_700_000_000_000
+
+
+class Ensemble:
+    """An ensemble whose transactions the test sends, with a clock of its own."""
+
+    def __init__(self, store: Store, clock: Clock, bus: Any, service: SessionService) -> None:
+        self.store, self.clock, self.bus, self.service = store, clock, bus, service
+        self.recorded: list[Observation] = []
+        self.sent = 0
+
+    def send(self, session: int, *, timeout: int | None = None, closed_by: int | None = None) -> None:
+        self.sent += 1
+        removed = (ZnodeWrite(WriteKind.DELETE, f"/ids/{session}", ephemeral=True),) if closed_by is not None else ()
+        one = Transaction(self.sent, session, self.clock.now(), removed, 0, timeout, closed_by)
+        self.bus.PubSub.publish("Sessions.heard!", "prod", [one])
+
+    def expire(self, session: int) -> None:
+        """Let a session expire that had a connection until then."""
+        self.send(session, timeout=6000)
+        self.clock.advance(20)
+        self.send(session, closed_by=0)
+
+    async def tick(self, seconds: int = 0) -> None:
+        """Let time pass, and wait until the service has done its work."""
+        self.clock.advance(seconds)
+        followed = self.service._followed["prod"]
+        followed.rests_until = 0.0
+        self.bus.PubSub.publish("Application.tick!")
+        await until(lambda: len(followed.tasks) == 1, what="losses to be explained")
+
+    async def losses(self) -> list[Row]:
+        return await self.store.read(queries.find, ["prod"], limit=100)
+
+
+@asynccontextmanager
+async def following(
+    store: Store, clock: Clock | None = None, firing: tuple[Any, ...] = (), **config: Any
+) -> AsyncIterator[Ensemble]:
+    clock, recorded = clock or Clock(T0), list[Observation]()
+    bus: Any = Bus("Sessions.lost!")
+    container = SimpleNamespace(
+        name="prod",
+        config=ClusterConfig("prod", (("zk1", 2181),)),
+        members=Members(()),
+        status=SimpleNamespace(session_id=99),
+    )
+    bus.clusters = SimpleNamespace(
+        names=lambda: ["prod"], get=lambda _: container, together=lambda _: ("prod",), __iter__=lambda: iter(())
+    )
+    bus.config = replace(bus.config, **config)
+
+    async def between(*_: object) -> list[ServerStateChange]:
+        return [ServerStateChange("prod", "zk2:2181", T0 - 1000, None, ServerState.LEADER, epoch=5)]
+
+    engine = bus.rule_engine(RuleLog(recorded.append, now=clock.now))
+    service = SessionService(bus, store, bus.late("clusters"), bus.ensemble, SimpleNamespace(between=between), engine)
+    engine.load(FiringRule(*entry) for entry in firing)
+    await service.start()
+    ensemble = Ensemble(store, clock, bus, service)
+    ensemble.recorded = recorded
+    try:
+        yield ensemble
+    finally:
+        await service.stop()
+
+
+async def test_loss_is_stored_at_once_and_announced_when_no_more_follow(store: Store) -> None:
+    async with following(store) as ensemble:
+        ensemble.expire(7)
+        ensemble.service._followed["prod"].known.by_id[7].address = "10.0.3.14"
+        await ensemble.tick()
+        (loss,) = await ensemble.losses()
+        (session,) = json.loads(loss["sessions"])
+        assert loss["number"] == 1
+        assert (session["session_id"], session["client"], session["paths"]) == ("0x7", "10.0.3.14", ["/ids/7"])
+        assert ensemble.recorded == []
+        ensemble.expire(8)
+        await ensemble.tick()
+        await ensemble.tick(70)
+        assert [one.cause for one in ensemble.recorded] == [Cause.APPLICATION] * 2
+        await ensemble.tick(70)
+        assert len(ensemble.recorded) == 2
+        assert len(ensemble.bus.heard["Sessions.lost!"]) >= 2
+
+
+async def test_loss_while_zkdash_was_down_for_long_is_listed_once(store: Store) -> None:
+    clock = Clock(T0)
+    removed = (ZnodeWrite(WriteKind.DELETE, "/ids/7", ephemeral=True),)
+    clock.advance(3600)
+    missed = [Transaction(1, 7, T0, removed, 0, closed_by=0), Transaction(2, 5, clock.now(), (), 0, timeout=4003)]
+    for _ in range(2):  # after a crash, zkdash may receive them again
+        async with following(store, clock) as ensemble:
+            ensemble.bus.PubSub.publish("Sessions.heard!", "prod", missed)
+            followed = ensemble.service._followed["prod"]
+            followed.known.add([], clock.now())
+            await ensemble.tick()
+            (loss,) = await ensemble.losses()
+            assert (loss["number"], loss["last"], loss["announced"]) == (1, T0, "not known")
+            assert followed.ends == {}  # it doesn't count as a loss of the last minutes
+            clock.advance(3600)
+
+
+async def test_sessions_of_zkdash_itself_are_not_reported(store: Store) -> None:
+    async with following(store) as ensemble:
+        followed = ensemble.service._followed["prod"]
+        await ensemble.service._ask(followed, ())
+        ensemble.expire(99)
+        await ensemble.tick()
+        assert await ensemble.losses() == []
+
+
+async def test_busy_machine_does_not_delay_explanations(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.features.sessions.service.rows_of", lambda *_: time.sleep(0.1) or [])
+    async with following(store) as ensemble:
+        ensemble.expire(7)
+        await ensemble.tick()
+        assert ensemble.service._followed["prod"].rests_until < time.monotonic() + 1  # 5 s if it counted the waiting
+
+
+async def test_many_losses_do_not_delay_the_next_for_long(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.features.sessions.service._timed_rows_of", lambda *_: ([], 0.2))
+    async with following(store) as ensemble:
+        ensemble.expire(7)
+        await ensemble.tick()
+        assert ensemble.service._followed["prod"].rests_until < time.monotonic() + 3
+
+
+async def test_losses_are_explained_as_often_as_servers_are_asked(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("zkdash.features.sessions.service._timed_rows_of", lambda *_: ([], 0.2))
+    async with following(store) as ensemble:
+        followed = ensemble.service._followed["prod"]
+        await until(lambda: followed.every_s < LONGEST_S, what="the servers to be asked")
+        ensemble.expire(7)
+        await ensemble.tick()
+        assert followed.rests_until <= time.monotonic() + followed.every_s
+
+
+async def test_closed_sessions_are_no_losses(store: Store) -> None:
+    async with following(store) as ensemble:
+        ensemble.send(7, timeout=6000)
+        ensemble.clock.advance(20)
+        ensemble.send(7, closed_by=3)
+        await ensemble.tick(10)
+        assert await ensemble.losses() == []
+
+
+async def test_reason_is_final_after_two_minutes(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with following(store) as ensemble:
+        ensemble.expire(7)
+        await ensemble.tick()
+        ensemble.expire(8)
+        await ensemble.tick()
+        before = await ensemble.losses()
+        assert len(before) == 2
+        row = {**before[0], "sentence": "A network was cut off"}
+        del row["id"], row["announced"], row["number"]
+        monkeypatch.setattr("zkdash.features.sessions.service.rows_of", lambda *_: [(row, {7, 8})])
+        ensemble.clock.advance(200)
+        ensemble.service._followed["prod"].known.lost_at = ensemble.clock.now()
+        await ensemble.tick()
+        assert [loss["sentence"] for loss in await ensemble.losses()] == [loss["sentence"] for loss in before]
+
+
+async def test_loss_that_is_split_when_its_reason_becomes_final_keeps_all_sessions(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """At first, an election seemed to be the reason. A minute later, none of the clients is back."""
+    async with following(store) as ensemble:
+        ensemble.send(7, timeout=6000)
+        ensemble.send(8, timeout=6000)
+        ensemble.clock.advance(20)
+        ensemble.send(7, closed_by=0)
+        ensemble.send(8, closed_by=0)
+        await ensemble.tick()
+        (together,) = await ensemble.losses()
+        row = {name: together[name] for name in together.keys() - {"id", "announced", "number"}}
+        rows = [({**row, "sentence": f"client {id} ended"}, {id}) for id in (7, 8)]
+        monkeypatch.setattr(
+            "zkdash.features.sessions.service.rows_of", lambda *_: [(dict(row), ids) for row, ids in rows]
+        )
+        await ensemble.tick(66)
+        losses = await ensemble.losses()
+        assert {(loss["sentence"], loss["number"]) for loss in losses} == {("client 7 ended", 1), ("client 8 ended", 1)}
+
+
+async def test_return_of_a_client_is_shown_soon(store: Store) -> None:
+    async with following(store) as ensemble:
+        known = ensemble.service._followed["prod"].known
+        ensemble.send(7, timeout=6000)
+        known.by_id[7].address = "10.0.3.14"
+        ensemble.clock.advance(20)
+        ensemble.send(7, closed_by=0)
+        await ensemble.tick()
+        await ensemble.tick(10)
+        ensemble.clock.advance(2)
+        known.add([cons(4)], back := ensemble.clock.now())
+        await ensemble.tick(5)
+        (loss,) = await ensemble.losses()
+        assert [session["back"] for session in json.loads(loss["sessions"])] == [back]
+
+
+async def test_another_cause_is_announced_as_a_correction(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with following(store) as ensemble:
+        ensemble.expire(7)
+        await ensemble.tick()
+        await ensemble.tick(61)
+        (before,) = await ensemble.losses()
+        row = {name: before[name] for name in before.keys() - {"id", "announced", "number"}}
+        rows = [({**row, "kind": "server", "sentence": "zk2 was down", "evidence": "[]"}, {7})]
+        monkeypatch.setattr("zkdash.features.sessions.service.rows_of", lambda *_: rows)
+        await ensemble.tick(5)
+        first, second = (event.reason for event in ensemble.recorded if event.subject == "sessions")
+        assert (first.startswith(before["sentence"]), second) == (True, "Correction: zk2 was down")
+
+
+async def test_reason_is_final_after_the_first_minute(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with following(store) as ensemble:
+        ensemble.expire(7)
+        await ensemble.tick()
+        await ensemble.tick(66)
+        (before,) = await ensemble.losses()
+        row = {name: before[name] for name in before.keys() - {"id", "announced", "number"}}
+        rows = [({**row, "evidence": '["1 other session was affected."]'}, {7})]
+        monkeypatch.setattr("zkdash.features.sessions.service.rows_of", lambda *_: rows)
+        ensemble.service._followed["prod"].known.lost_at = ensemble.clock.now()
+        await ensemble.tick(3)
+        assert [loss["evidence"] for loss in await ensemble.losses()] == [before["evidence"]]
+
+
+@pytest.mark.parametrize("is_announced", [False, True])
+async def test_loss_that_turns_out_wrong_is_withdrawn(store: Store, is_announced: bool) -> None:
+    async with following(store) as ensemble:
+        followed = ensemble.service._followed["prod"]
+        for session in (7, 8, 9):
+            ensemble.send(session, timeout=6000)
+        ensemble.clock.advance(20)
+        for session in (7, 8, 9):
+            ensemble.send(session, closed_by=0)
+        await ensemble.tick()
+        await ensemble.tick(7 if not is_announced else 66)
+        followed.final.clear()
+        for still_open, numbers in (((7,), [2]), ((7, 8, 9), [])):
+            for session in still_open:
+                followed.known.by_id[session].ended = followed.known.by_id[session].expired = None
+            followed.known.lost_at = ensemble.clock.now()
+            await ensemble.tick(3)
+            assert [loss["number"] for loss in await ensemble.losses()] == numbers
+            assert len(followed.ends) == sum(numbers)
+        told = [one.reason.partition(".")[0] for one in ensemble.recorded]
+        expected = ["3 clients lost their sessions", "2 clients lost their sessions"]
+        assert told == ([*expected, "2 sessions that seemed lost didn't expire"] if is_announced else [])
+
+
+@pytest.mark.parametrize(("metrics", "expired"), [({"stale_sessions_expired": 7.0}, True), ({}, None)])
+async def test_leader_is_asked_at_once_whether_a_session_has_expired(
+    store: Store, monkeypatch: pytest.MonkeyPatch, metrics: dict[str, float], expired: bool | None
+) -> None:
+    """Only a leader that has the counter is asked, and only until it has answered."""
+    asked: list[Command] = []
+
+    async def ask(target: CommandTarget, command: Command) -> CommandAnswer:
+        asked.append(command)
+        nobody = replace(cons(4, target.name), body=b"\n\n")
+        return {Command.CONS: nobody, Command.DUMP: dump(3, None), Command.MNTR: mntr(3.1, 8)}[command]
+
+    monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
+    async with following(store) as ensemble:
+        followed = ensemble.service._followed["prod"]
+        followed.container.members = Members((CommandTarget("zk1:2181", "127.0.0.1", 2181, "127.0.0.1"),))
+        samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=True, role=ServerRole.LEADER, metrics=metrics)}
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full=samples, facts={})
+        followed.known.tick_ms = 500
+        followed.known.count_expired("zk1:2181", 7, T0)
+        end_unclearly(followed.known, ID, 0)
+        for _ in range(2):
+            await ensemble.service._ask(followed, ())
+        assert followed.known.by_id[ID].expired is expired
+        assert asked.count(Command.MNTR) == len(metrics)
+
+
+async def test_session_that_ends_while_no_server_is_serving_may_have_been_closed(store: Store) -> None:
+    async with following(store) as ensemble:
+        followed = ensemble.service._followed["prod"]
+        followed.known.tick_ms = 500
+        followed.known.add([cons(4), dump(0, 6)], T0)
+        samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=False, role=ServerRole.LOOKING)}
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full={}, facts={})
+        await ensemble.service._ask(followed, ())
+        followed.known.add([dump(9, None), dump(10, None)], T0)
+        assert followed.known.by_id[ID].ended is not None
+        assert followed.known.by_id[ID].expired is None
+
+
+async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    asked: list[str] = []
+
+    async def ask(target: CommandTarget, command: Command) -> CommandAnswer:
+        asked.extend([target.name] if command is Command.DUMP else [])
+        return cons(4, target.name) if command is Command.CONS else dump(len(asked), 8 + len(asked))
+
+    monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
+    async with following(store) as ensemble:
+        followed = ensemble.service._followed["prod"]
+        followed.container.members = Members(
+            tuple(CommandTarget(name, "127.0.0.1", 2181, "127.0.0.1") for name in ("zk1", "zk2"))
+        )
+        samples = {
+            name: Sample("prod", name, T0, ok=True, role=ServerRole.LEADER, zxid=epoch << 32)
+            for name, epoch in (("zk2", 6), ("zk1", 5))  # zk1 was frozen, and doesn't know about the election yet
+        }
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full={}, facts={})
+        await ensemble.service._ask(followed, ())
+        assert asked == ["zk2"]
+
+
+async def test_leader_behind_a_load_balancer_is_found(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each request reaches another server, and the followers' answers have no times."""
+    asked: list[Command] = []
+
+    async def ask(_: object, command: Command) -> CommandAnswer:
+        asked.append(command)
+        is_leader = asked.count(Command.DUMP) % 3 == 2
+        number = (asked.count(Command.DUMP) - 1) // 3
+        return (
+            cons(4, "lb")
+            if command is Command.CONS
+            else dump(2 * number, 8 if number < 5 else None)
+            if is_leader
+            else replace(dump(0, None), body=b"")
+        )
+
+    monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
+    async with following(store) as ensemble:
+        followed = ensemble.service._followed["prod"]
+        followed.container.members = Members((CommandTarget("lb", "127.0.0.1", 2181, "127.0.0.1"),))
+        sample = Sample("prod", "lb", T0, ok=True, role=ServerRole.LOAD_BALANCER)
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples={"lb": sample}, full={}, facts={})
+        for _ in range(6):
+            await ensemble.service._ask(followed, ())
+        assert followed.known.by_id[ID].expired
+
+
+async def test_restart_neither_repeats_nor_forgets_a_loss(store: Store) -> None:
+    clock = Clock(T0)
+    async with following(store, clock) as ensemble:
+        ensemble.expire(7)
+        await ensemble.tick()
+        assert ensemble.recorded == []
+    async with following(store, clock) as ensemble:
+        ensemble.send(7, closed_by=0)  # the leader sends what followed the last recorded transaction
+        await ensemble.tick()
+        await ensemble.tick(130)
+        assert len(await ensemble.losses()) == 1
+        assert len(ensemble.recorded) == 1
+
+
+async def test_rule_fires_with_the_newest_reason_and_resolves(store: Store) -> None:
+    async with following(store) as ensemble:
+        for session in range(11):
+            ensemble.send(session, timeout=6000)
+        ensemble.clock.advance(20)
+        for session in range(11):
+            ensemble.send(session, closed_by=0)
+        for _ in range(5):
+            await ensemble.tick(1)
+        (fired,) = [one for one in ensemble.recorded if one.rule]
+        assert (fired.rule, fired.cause) == ("sessions-lost", Cause.FIRING)
+        assert fired.reason.startswith("11 clients lost their sessions. It's not known why (limit 10)")
+        for _ in range(5):
+            await ensemble.tick(100)
+        assert [one.cause for one in ensemble.recorded if one.rule] == [Cause.FIRING, Cause.RESOLVED]
+
+
+async def test_rule_counts_all_losses_if_there_are_several(store: Store) -> None:
+    async with following(store) as ensemble:
+        for first, number in ((0, 2), (100, 11)):
+            for session in range(first, first + number):
+                ensemble.send(session, timeout=6000)
+            ensemble.clock.advance(40)
+            for session in range(first, first + number):
+                ensemble.send(session, closed_by=0)
+        for _ in range(5):
+            await ensemble.tick(1)
+        (fired,) = [one for one in ensemble.recorded if one.rule]
+        assert fired.reason.startswith(
+            "11 clients lost their sessions. It's not known why. 13 clients lost their sessions in 5 minutes (limit 10)"
+        )
+
+
+async def test_silent_clients_are_reported_before_they_lose_their_sessions(store: Store) -> None:
+    async with following(store) as ensemble:
+        known = ensemble.service._followed["prod"].known
+        known.add([cons(4)], T0)
+        known.silent = dict.fromkeys([*known.by_id, *range(40)], 3300)
+        for _ in range(5):
+            await ensemble.tick(1)
+        (fired,) = ensemble.recorded
+        assert fired.rule == "sessions-silent"
+        assert "41 clients have been silent for up to 3 s of 6 s" in fired.reason
+
+
+async def test_clients_that_have_yet_to_return_after_an_outage_are_not_reported(store: Store) -> None:
+    async with following(store) as ensemble:
+        known = ensemble.service._followed["prod"].known
+        known.add([cons(4)], T0)
+        known.by_id.update({id: replace(known.by_id[ID], id=id) for id in range(40)})
+        for silent_ms, causes in ((75_000, []), (3300, [Cause.FIRING]), (75_000, [Cause.FIRING, Cause.RESOLVED])):
+            known.silent = dict.fromkeys(known.by_id, silent_ms)
+            for _ in range(5):
+                await ensemble.tick(15)
+            assert [one.cause for one in ensemble.recorded] == causes
+
+
+async def test_events_name_no_client_if_some_people_may_not_see_clients(store: Store) -> None:
+    access = AccessConfig(grants=(GrantConfig("team", paths=("/team",), clusters=("*",)),))
+    async with following(store, access=access) as ensemble:
+        ensemble.expire(7)
+        ensemble.service._followed["prod"].known.by_id[7].address = "10.0.3.14"
+        await ensemble.tick()
+        await ensemble.tick(130)
+        assert [one.reason for one in ensemble.recorded] == ["1 session expired"]
+
+
+async def test_two_commits_at_once_are_not_started(store: Store) -> None:
+    async with following(store) as ensemble:
+        ensemble.expire(7)
+        for _ in range(3):
+            ensemble.bus.PubSub.publish("Application.tick!")
+        assert len(ensemble.service._followed["prod"].tasks) == 2
+        await asyncio.sleep(0)
+        await ensemble.tick()
+        assert len(await ensemble.losses()) == 1
+
+
+async def test_firing_rule_is_kept_after_a_restart_until_the_losses_are_known(store: Store) -> None:
+    async with following(store, firing=(("prod", "sessions-lost", "", Severity.WARNING, T0 - 60_000),)) as ensemble:
+        for _ in range(5):
+            await ensemble.tick(1)
+        assert ensemble.recorded == []
+        for _ in range(5):
+            await ensemble.tick(100)
+        assert [one.cause for one in ensemble.recorded] == [Cause.RESOLVED]
+
+
+async def test_servers_list_their_connections_only_if_these_may_have_changed(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    asked: list[Command] = []
+
+    async def ask(_: object, command: Command) -> CommandAnswer:
+        asked.append(command)
+        return cons(4, "zk1") if command is Command.CONS else dump(len(asked), 8 + len(asked))
+
+    monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
+    async with following(store) as ensemble:
+        service, followed = ensemble.service, ensemble.service._followed["prod"]
+        followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", 2181, "127.0.0.1"),))
+        for number, expected in ((5, True), (5, True), (5, False), (5, False), (4, True), (4, False)):
+            sample = Sample(
+                "prod", "zk1", T0, ok=True, role=ServerRole.LEADER, metrics={"num_alive_connections": number}
+            )
+            ensemble.bus.ensemble.latest = lambda _, sample=sample: SimpleNamespace(
+                samples={"zk1": sample}, full={}, facts={}
+            )
+            asked.clear()
+            await service._ask(followed, ())
+            assert asked == [*([Command.CONS] if expected else []), Command.DUMP]
+        for timeout, expected in ((3000, True), (4000, False)):  # probes are too rare for the first one
+            followed.known.by_id[ID].timeout = timeout
+            asked.clear()
+            await service._ask(followed, ())
+            assert (Command.CONS in asked) is expected
+        followed.known.leaderless(reached=True)
+        asked.clear()
+        await service._ask(followed, ())
+        assert asked == [Command.CONS, Command.DUMP]
+
+
+@pytest.mark.parametrize(("answers_probes", "expired"), [(True, None), (False, True)])
+async def test_clients_can_close_sessions_while_the_leader_is_only_slow_to_list_them(
+    store: Store, monkeypatch: pytest.MonkeyPatch, answers_probes: bool, expired: bool | None
+) -> None:
+    silent = CommandFailure("zk1", Command.DUMP, FailureReason.SILENT, "no complete answer within 2 s")
+    answers = iter([dump(0, 6), silent, dump(9, None), dump(14, None)])
+
+    async def ask(_: object, command: Command) -> CommandAnswer | CommandFailure:
+        return cons(4, "zk1") if command is Command.CONS else next(answers)
+
+    monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
+    async with following(store) as ensemble:
+        service, followed = ensemble.service, ensemble.service._followed["prod"]
+        followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", 2181, "127.0.0.1"),))
+        sample = Sample("prod", "zk1", T0 + answers_probes, ok=True, role=ServerRole.LEADER)
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples={"zk1": sample}, full={}, facts={})
+        for _ in range(4):
+            await service._ask(followed, ())
+        assert followed.known.by_id[ID].ended is not None
+        assert followed.known.by_id[ID].expired is expired
+
+
+async def test_only_servers_that_refuse_to_list_connections_are_asked_less_often(store: Store) -> None:
+    refusal = word(b"cons is not executed because it is not in the whitelist.\n")
+    async with following(store) as ensemble, scripted_server(refusal) as server:
+        followed = ensemble.service._followed["prod"]
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
+            samples={"zk1": Sample("prod", "zk1", T0, ok=True)}, full={}, facts={}
+        )
+        for port, size in ((server.port, None), (free_port(), 0)):  # nobody listens at the second one
+            followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", port, "127.0.0.1"),))
+            assert await ensemble.service._ask(followed, ()) == size

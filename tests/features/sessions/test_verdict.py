@@ -1,0 +1,401 @@
+"""Why sessions were lost, from facts such as those that real ensembles gave for each fault."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pytest
+
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, states_at
+from zkdash.features.sessions.known import ANY_LEADER, Session
+from zkdash.features.sessions.verdict import Facts, Kind, Verdict, explain
+
+T0 = 1_700_000_000_000
+LEADER, FOLLOWER = ServerState.LEADER, ServerState.FOLLOWER
+DOWN, SILENT, LOOKING = ServerState.DOWN, ServerState.SILENT, ServerState.NOT_SERVING
+CALM = (("zk1", -900, LEADER), ("zk2", -900, FOLLOWER), ("zk3", -900, FOLLOWER))
+
+
+def at(seconds: float) -> int:
+    return T0 + round(seconds * 1000)
+
+
+def session(
+    id: int,
+    ended: float | None = None,
+    listed: float | None = None,
+    *,
+    server: str = "zk2",
+    address: str = "10.0.3.14",
+    opened: float = -600,
+    timeout: float = 18,
+    heard: float | None = None,
+    left: tuple[str, float] | None = None,
+    closed: float | None = None,
+) -> Session:
+    """Return a session that expired at `ended` (s after T0), or is still open, and was last listed at `listed`.
+
+    `left` is the server that it was connected to before, and when it moved.
+    """
+    return Session(
+        id,
+        opened=at(opened),
+        timeout=round(timeout * 1000),
+        ended=None if ended is None else at(ended),
+        expired=None if ended is None else True,
+        address=address,
+        server=server,
+        left=() if left is None else ((left[0], at(left[1])),),
+        first=at(opened + 1),
+        listed=None if listed is None else at(listed),
+        heard=None if heard is None else at(heard),
+        closed=None if closed is None else at(closed),
+    )
+
+
+def others(number: int, server: str = "zk2") -> list[Session]:
+    return [session(1000 + one, None, 80, server=server, address=f"10.9.{one}.1") for one in range(number)]
+
+
+def facts(
+    sessions: Sequence[Session],
+    *states: tuple[str, float, ServerState] | tuple[str, float, ServerState, int],
+    now: float = 100,
+    tick: float = 2,
+    limit: int = 0,
+    before: tuple[tuple[str, float, ServerState], ...] = CALM,
+) -> Facts:
+    """Return what is known if servers had these states, and answered on each tick while they were serving."""
+    changes = [
+        ServerStateChange("prod", name, at(when), None, state, epoch=epoch[0] if epoch else 5)
+        for name, when, state, *epoch in sorted((*before, *states), key=lambda state: state[1])
+    ]
+    answers: dict[str, list[int]] = {change.server: [] for change in changes}
+    for when in range(at(-900), at(now) + 1, round(tick * 1000)):
+        for server, state in states_at(changes, when - 1).items():
+            if state.serves:
+                answers[server].append(when)
+    return Facts(list(sessions), changes, at(now), round(tick * 1000), 4000, limit, answers)
+
+
+def only(given: Facts) -> Verdict:
+    (verdict,) = explain(given)
+    return verdict
+
+
+def test_frozen_client_is_told_from_a_killed_one_by_its_connection() -> None:
+    frozen = only(facts([session(1, 50, 49), *others(61)]))
+    assert (frozen.kind, frozen.subject) == (Kind.CLIENT, "10.0.3.14")
+    assert frozen.sentence == (
+        "10.0.3.14 lost its session: it froze or was cut off. It was silent for at least 18 s, with its connection open"
+    )
+    assert "61 other sessions on zk2 weren't affected." in frozen.evidence
+    assert not any("new session" in evidence for evidence in frozen.evidence)
+    killed = only(facts([session(1, 50, 31)]))
+    assert killed.kind is Kind.CLIENT
+    assert "ended without closing it, or didn't reconnect within 18 s" in killed.sentence
+
+
+def test_frozen_client_was_silent_for_longer_than_its_timeout() -> None:
+    """Otherwise, people raise the timeout by a second, and lose the session again."""
+    frozen = only(facts([session(1, 50, 49, timeout=4), session(2, None, 95, opened=58)], tick=0.5))
+    assert "silent for at least 4 s" in frozen.sentence
+    assert frozen.evidence[0] == "A new session came from this address 12 s after it fell silent."
+
+
+def test_clients_with_different_timeouts_were_silent_for_the_shortest_one() -> None:
+    lost = [session(1, 50, 49, timeout=18), session(2, 42, 41, timeout=10)]
+    assert "silent for at least 10 s" in only(facts(lost)).sentence
+
+
+def test_frozen_and_killed_clients_of_one_address_share_a_true_sentence() -> None:
+    assert "it froze, was cut off or ended" in only(facts([session(1, 50, 49), session(2, 50.2, 31)])).sentence
+
+
+def test_evidence_is_about_the_time_of_the_loss() -> None:
+    later = [session(number, 90, 89, address=f"10.0.4.{number}") for number in range(2, 9)]
+    first = next(
+        each
+        for each in explain(facts([session(1, 50, 49), *later], now=95))
+        if [lost.id for lost in each.sessions] == [1]
+    )
+    assert "7 other sessions on zk2 weren't affected." in first.evidence
+
+
+def test_sessions_that_no_server_lists_any_more_are_not_called_unaffected() -> None:
+    """Local and read-only sessions end without a transaction."""
+    gone, open_until_later = session(2, None, 20), session(3, None, 60)
+    evidence = only(facts([session(1, 50, 49), gone, open_until_later], now=125)).evidence
+    assert "1 other session on zk2 wasn't affected." in evidence
+
+
+def test_evidence_counts_sessions_where_they_were_at_the_loss() -> None:
+    lost, stayed = session(1, 50, 49), others(3)
+    moved = [session(10 + one, None, 95, server="zk3", left=("zk2", 70), address=f"10.8.{one}.1") for one in range(4)]
+    came = session(20, None, 95, left=("zk3", 70), address="10.8.9.1")
+    assert "7 other sessions on zk2 weren't affected." in only(facts([lost, *stayed, *moved, came])).evidence
+
+
+def test_sessions_that_leave_a_server_later_did_not_move_because_it_failed() -> None:
+    tied, moved = session(1, 50, 31), session(2, None, 95, server="zk3", left=("zk2", 36), address="10.8.0.1")
+    later = session(3, None, 95, server="zk1", left=("zk2", 90), address="10.8.0.2")
+    evidence = only(facts([tied, moved, later], ("zk2", 32, SILENT), ("zk2", 56, FOLLOWER))).evidence
+    assert evidence == ("1 other moved to another server in time. Do the lost ones know all servers?",)
+
+
+def test_clients_with_a_common_address_are_told_apart() -> None:
+    neighbour, frozen = session(9, None, 80), [session(1, 50, 49), session(2, 50, 49)]
+    single, both = only(facts([frozen[0], neighbour])), only(facts([*frozen, neighbour]))
+    assert single.sentence.startswith("A client on 10.0.3.14 lost its session: it froze or was cut off. It was silent")
+    assert both.sentence.startswith("2 clients on 10.0.3.14 lost their sessions: each froze or was cut off. Each was")
+    assert "1 other session from 10.0.3.14 wasn't affected." in single.evidence
+
+
+@pytest.mark.parametrize(
+    ("states", "sentence"),
+    [
+        ([("zk2", 32, SILENT), ("zk2", 56, FOLLOWER)], "zk2 didn't answer for 24 s: 3 clients lost their sessions"),
+        ([("zk2", 32, DOWN), ("zk2", 60, FOLLOWER)], "zk2 was down for 28 s: 3 clients lost their sessions"),
+        ([("zk2", 32, SILENT)], "zk2 didn't answer: 3 clients lost their sessions"),
+    ],
+)
+def test_server_that_fails_is_to_blame(states: list[tuple[str, float, ServerState]], sentence: str) -> None:
+    tied = [session(one, 48 + one / 10, 31) for one in range(3)]
+    moved = [session(10 + one, None, 80, server="zk3", left=("zk2", 36)) for one in range(38)]
+    verdict = only(facts([*tied, *moved], *states))
+    assert (verdict.kind, verdict.subject, verdict.sentence) == (Kind.SERVER, "zk2", sentence)
+    assert verdict.evidence[0].startswith("38 others moved to another server in time.")
+
+
+def test_paused_leader_costs_the_sessions_of_other_servers() -> None:
+    lost = [session(one, 50, 49, server=f"zk{2 + one % 2}", heard=47, address=f"10.0.{one}.1") for one in range(12)]
+    verdict = only(facts(lost, ("zk1", 32, SILENT), ("zk1", 51, LEADER)))
+    assert (verdict.kind, verdict.subject, len(verdict.sessions)) == (Kind.SERVER, "zk1", 12)
+    assert "It was the leader, which alone decides when sessions expire." in verdict.evidence
+
+
+def test_paused_leader_is_one_reason_for_sessions_with_different_timeouts() -> None:
+    lost = [session(one, 91, 89, server="zk2", timeout=timeout) for one, timeout in enumerate((6, 18, 30, 50))]
+    later = session(9, 190, 171, server="zk1")
+    pauses = ("zk1", 32, SILENT), ("zk1", 90, LEADER), ("zk1", 172, SILENT), ("zk1", 195, LEADER)
+    verdicts = explain(facts([*lost, later], *pauses, now=200))
+    assert [(one.kind, one.subject, len(one.sessions)) for one in verdicts] == [
+        (Kind.SERVER, "zk1", 4),
+        (Kind.SERVER, "zk1", 1),
+    ]
+
+
+def test_short_failure_of_a_server_costs_no_session() -> None:
+    assert only(facts([session(1, 50, 49)], ("zk2", 33, SILENT), ("zk2", 35, FOLLOWER))).kind is Kind.CLIENT
+
+
+def test_failure_that_began_after_the_client_fell_silent_is_not_the_cause() -> None:
+    assert only(facts([session(1, 50, 42)], ("zk2", 43, SILENT), ("zk2", 70, FOLLOWER))).kind is Kind.CLIENT
+
+
+def test_client_that_froze_after_its_server_had_recovered_lost_its_session_by_itself() -> None:
+    assert only(facts([session(1, 50, 48)], ("zk2", 20, LOOKING), ("zk2", 30, FOLLOWER))).kind is Kind.CLIENT
+
+
+def test_clients_that_return_too_late_after_an_election() -> None:
+    election = ("zk1", 20, DOWN), ("zk2", 20, LOOKING), ("zk2", 22, LEADER, 6)
+    slow = [session(one, 41, 19, server="zk3") for one in range(4)]
+    back = [session(10 + one, None, 80, opened=60, server="zk3") for one in range(4)]
+    verdict = only(facts([*slow, *back], *election, now=130))
+    assert verdict.kind is Kind.ELECTION
+    assert (
+        verdict.sentence == "4 clients lost their sessions, because they didn't reconnect within 18 s after an election"
+    )
+    gone = only(facts(slow, *election, now=130))  # they never came back
+    assert gone.kind is Kind.CLIENT
+    assert "froze, was cut off or ended" in gone.sentence, "the election closed their connections, not they"
+    assert only(facts(slow, *election, now=45)).kind is Kind.ELECTION  # they may still come back
+    tied = only(facts([session(1, 41, 19, server="zk1")], *election))
+    assert (tied.kind, tied.subject) == (Kind.SERVER, "zk1")
+
+
+@pytest.mark.parametrize("early", [(), (("zk2", 30, LEADER, 5),)])  # its epoch may be noticed later
+def test_frozen_leader_that_continues_after_an_election_costs_the_sessions_of_clients_that_return_to_it(
+    early: tuple[tuple[str, float, ServerState, int], ...],
+) -> None:
+    """It tells them that their sessions have expired. So they open new ones, and the new leader ends the old ones."""
+    frozen = *early, ("zk1", 20, SILENT), ("zk1", 32, LEADER), ("zk2", 32, LEADER, 6), ("zk1", 34, FOLLOWER, 6)
+    lost = [session(one, 49, 19, server="zk1", address=f"10.0.{one}.1") for one in range(3)]
+    back = [session(10 + one, None, 95, opened=32.3, address=f"10.0.{one}.1") for one in range(3)]
+    verdict = only(facts([*lost, *back], *frozen))
+    assert (verdict.kind, verdict.subject) == (Kind.SERVER, "zk1")
+    assert verdict.sentence == "zk1 didn't answer for 12 s: 3 clients lost their sessions"
+    assert "another one was elected meanwhile" in verdict.evidence[0]
+
+
+def test_client_that_had_reconnected_after_an_election_lost_its_session_by_itself() -> None:
+    election = ("zk1", 20, DOWN), ("zk2", 22, LEADER, 6)
+    assert only(facts([session(1, 46, 45, server="zk3")], *election)).kind is Kind.CLIENT
+
+
+def test_ensemble_without_a_quorum() -> None:
+    stopped = [(name, 20.0, DOWN) for name, *_ in CALM]
+    back = ("zk1", 40, FOLLOWER), ("zk2", 40, LEADER, 6), ("zk3", 40, FOLLOWER)
+    slow, later = session(1, 60, 19, server="zk3"), session(2, None, 90, opened=75)
+    assert only(facts([slow, later], *stopped, *back, now=150)).kind is Kind.ENSEMBLE
+
+
+def test_network_is_named_if_all_of_its_clients_fell_silent_together() -> None:
+    cut = [session(one, 50 + one / 4, 49, address=f"10.0.2.{one}") for one in range(1, 5)]
+    verdict = only(facts([*cut, *others(3)]))
+    assert (verdict.kind, verdict.subject) == (Kind.NETWORK, "10.0.2.0/24")
+    assert verdict.sentence.startswith("The clients in 10.0.2.0/24 were cut off or froze together: 4 clients lost")
+    spared, closed = session(9, None, 80, address="10.0.2.9"), session(10, 70, 69, address="10.0.2.9")
+    closed.expired = False
+    for other in (spared, closed):
+        assert {one.kind for one in explain(facts([*cut, other]))} == {Kind.CLIENT}
+
+
+def test_address_without_a_connection_left() -> None:
+    full = [session(100 + one, None, 49, server=f"zk{1 + 2 * (one % 2)}") for one in range(16)]
+    given = [session(1, 50, 31), *full], ("zk2", 32, DOWN), ("zk2", 60, FOLLOWER)
+    assert only(facts(*given, limit=8)).kind is Kind.LIMIT
+    assert only(facts(*given, limit=9)).kind is Kind.SERVER
+
+
+def test_client_that_crashes_after_each_start_is_reported_once() -> None:
+    loop = [session(one, 18.5 + one / 3, one / 3, opened=one / 3) for one in range(30)]
+    verdict = only(facts(loop))
+    assert (verdict.kind, len(verdict.sessions)) == (Kind.CLIENT, 30)
+    assert verdict.sentence == "A client on 10.0.3.14 opens a new session every 0.3 s and doesn't close it"
+    earlier = [session(100 + one, one / 3 - 481.5, one / 3 - 500, opened=one / 3 - 500) for one in range(30)]
+    twice = [(each.sentence, len(each.sessions)) for each in explain(facts([*earlier, *loop]))]
+    assert twice == 2 * [(verdict.sentence, 30)], "it wasn't running in between"
+    for lost in loop:
+        lost.opened = None  # without the observer, zkdash doesn't see all of them
+    assert only(facts(loop)).sentence == "A client on 10.0.3.14 keeps opening new sessions and doesn't close them"
+
+
+def test_losses_of_unknown_clients_that_follow_each_other_are_one_entry() -> None:
+    unlisted = [Session(one, ended=at(50 + 3 * one), expired=True, paths=("/lock",)) for one in range(9)]
+    assert only(facts(unlisted, tick=0.5)).sentence == "9 clients lost their sessions. It's not known why"
+
+
+def test_clients_that_were_open_together_do_not_crash_after_each_start() -> None:
+    """Clients of one host that have just started lose their sessions at once if their server fails."""
+    started = [session(one, 50 + one / 4, 31, opened=20 + one) for one in range(8)]
+    verdict = only(facts(started, ("zk2", 32, DOWN), ("zk2", 60, FOLLOWER)))
+    assert (verdict.kind, verdict.subject, len(verdict.sessions)) == (Kind.SERVER, "zk2", 8)
+
+
+def test_timeout_is_too_short_if_the_client_is_back_each_time() -> None:
+    pauses = [session(one, 10 * one, 10 * one - 1, opened=10 * one - 8.5, timeout=2) for one in range(1, 4)]
+    verdict = only(facts([*pauses, session(9, None, 80, opened=31.5, timeout=2)], tick=0.5))
+    assert (verdict.kind, len(verdict.sessions)) == (Kind.TIMEOUT, 3)
+    assert "it's 2 s, and the client was silent for up to 3.5 s" in verdict.sentence
+
+
+def test_client_that_is_started_again_before_its_session_expires_has_not_paused() -> None:
+    restarts = [session(one, 20 * one + 18, 20 * one, opened=20 * one - 10) for one in (0, 0.6)]
+    assert {one.kind for one in explain(facts(restarts))} == {Kind.CLIENT}
+
+
+def test_job_that_is_killed_and_started_again_has_not_paused() -> None:
+    """Its supervisor waits until the session has expired, so it's back about as late as after a pause."""
+    killed = [session(one, 30 * one + 10, 30 * one - 8, opened=30 * one - 17) for one in range(3)]
+    verdicts = explain(facts([*killed, *others(3)], now=200))
+    assert {(one.kind, "ended without closing it" in one.sentence) for one in verdicts} == {(Kind.CLIENT, True)}
+
+
+def test_two_sessions_lost_at_once_are_not_repeated_losses() -> None:
+    verdict = only(facts([session(1, 50, 49), session(2, 50.1, 49), session(3, None, 80, opened=55)]))
+    assert (verdict.kind, len(verdict.sessions)) == (Kind.CLIENT, 2)
+
+
+def test_session_that_did_not_expire_is_not_reported() -> None:
+    at_once = session(1, 50, opened=49)  # a client that counts its requests from 0 closed it
+    ended_by_command = session(2, 50, 49, heard=47)  # JMX: its client had pinged
+    local = session(3)  # no transaction says that it was opened or closed
+    closed = session(4, 50, 49)
+    closed.expired = False
+    assert explain(facts([at_once, ended_by_command, local, closed])) == []
+
+
+def test_session_without_any_traces_may_have_been_an_earlier_zkdash() -> None:
+    unseen = Session(1, ended=at(50), expired=True, paths=())
+    assert explain(facts([unseen])) == []
+    unseen.paths = ("/brokers/ids/4",)
+    assert only(facts([unseen])).kind is Kind.UNKNOWN
+
+
+def test_nothing_is_blamed_without_facts() -> None:
+    """Each of these facts is needed: without it, the same loss would look like the client's fault."""
+    unlisted = Session(1, at(-600), 18_000, at(50), expired=True)
+    assert only(facts([unlisted, *others(5)])).kind is Kind.UNKNOWN
+    assert "addresses aren't known" in only(facts([unlisted])).evidence[0]
+    assert only(facts([session(1, 50, 49)], before=())).kind is Kind.UNKNOWN  # zkdash doesn't probe the servers
+    never_reached = [(name, -800.0, ServerState.NOT_REACHABLE) for name, *_ in CALM]
+    assert only(facts([session(1, 50, 49)], *never_reached)).kind is Kind.UNKNOWN
+
+
+def test_client_is_not_blamed_if_its_server_or_the_leader_may_have_been_frozen() -> None:
+    """Probes don't notice every pause, but it shows in the times of the answers."""
+    lost = session(1, 50, 44)
+    assert only(facts([lost])).kind is Kind.CLIENT
+    for server in ("zk1", "zk2"):
+        for since, until in ((33, 46), (33, 200)):  # the second one hasn't answered again yet
+            given = facts([lost])
+            given.answers[server][:] = [when for when in given.answers[server] if not at(since) < when < at(until)]
+            assert only(given).kind is Kind.UNKNOWN
+    given = facts([lost])
+    given.answers["zk1"][:] = [when for when in given.answers["zk1"] if not at(33) < when < at(46)]
+    given.answers = {**given.answers, ANY_LEADER: [at(38), at(43)]}  # its transactions show that it was at work
+    assert only(given).kind is Kind.CLIENT
+    later = facts([lost])  # the client should have pinged zk2 before
+    later.answers["zk2"][:] = [when for when in later.answers["zk2"] if when < at(41)]
+    assert only(later).kind is Kind.CLIENT
+
+
+def test_zkdash_that_was_cut_off_does_not_blame_the_servers() -> None:
+    cut_off = [(name, 32.0, SILENT) for name, *_ in CALM]
+    back = [(name, 60.0, state) for name, _, state in CALM]
+    assert only(facts([session(1, 50, 31)], *cut_off, *back)).kind is Kind.UNKNOWN
+
+
+def test_only_server_that_freezes_costs_all_of_its_clients_their_sessions() -> None:
+    """If only zkdash had been cut off, some would have survived."""
+    alone = ("zk2", 32, SILENT), ("zk2", 60, ServerState.STANDALONE)
+    before = (("zk2", -900, ServerState.STANDALONE),)
+    lost = [session(one, 50, 31, address=f"10.0.{one}.1") for one in range(2)]
+    frozen = only(facts(lost, *alone, before=before))
+    assert (frozen.kind, frozen.sentence) == (Kind.SERVER, "zk2 didn't answer for 28 s: 2 clients lost their sessions")
+    assert only(facts([*lost, *others(1)], *alone, before=before)).kind is Kind.UNKNOWN
+
+
+def test_clients_of_a_load_balancer_are_not_blamed_if_a_server_behind_it_may_have_failed() -> None:
+    before = (("zk2", -900, ServerState.LOAD_BALANCER),)
+    flaps = ("zk2", 36, SILENT), ("zk2", 38, ServerState.LOAD_BALANCER)
+    for listed, states, kind in ((49, (), Kind.CLIENT), (49, flaps, Kind.UNKNOWN), (31, (), Kind.UNKNOWN)):
+        assert only(facts([session(1, 50, listed), *others(1)], *states, before=before)).kind is kind
+
+
+def test_client_that_had_gone_before_its_server_failed_lost_its_session_by_itself() -> None:
+    gone = session(1, 46, 27, closed=29)
+    follower = ("zk2", 32, DOWN), ("zk2", 60, FOLLOWER)
+    assert only(facts([gone, *others(3, "zk1")], *follower)).kind is Kind.CLIENT
+    election = ("zk1", 32, DOWN), ("zk3", 34, LEADER, 6), ("zk1", 60, FOLLOWER, 6)
+    for server in ("zk1", "zk2"):
+        gone = session(1, 53, 27, closed=29, server=server)
+        assert only(facts([gone, *others(3, "zk3")], *election, now=56)).kind is Kind.CLIENT
+
+
+def test_server_that_fails_again_and_again_is_to_blame_though_it_had_closed_the_connection_before() -> None:
+    flaps = ("zk2", 30, DOWN), ("zk2", 33, FOLLOWER), ("zk2", 35, DOWN), ("zk2", 55, FOLLOWER)
+    verdict = only(facts([session(1, 48, 29, closed=33.5)], *flaps))
+    assert (verdict.kind, verdict.subject) == (Kind.SERVER, "zk2")
+
+
+def test_client_that_does_not_return_after_a_short_failure_may_have_ended() -> None:
+    assert only(facts([session(1, 50, 31)], ("zk2", 32, DOWN), ("zk2", 42, FOLLOWER))).kind is Kind.UNKNOWN
+
+
+def test_nothing_is_known_about_the_time_before_zkdash_was_started() -> None:
+    given = facts([session(1, 50, 49)])
+    for times in given.answers.values():
+        times[:] = [when for when in times if when > at(35)]
+    assert only(given).kind is Kind.UNKNOWN

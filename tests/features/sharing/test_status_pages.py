@@ -1,0 +1,271 @@
+"""Public status pages: what outsiders see, and that internal details stay hidden."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+from xml.etree import ElementTree as Xml
+
+import pytest
+
+from tests.support.config import Configured
+from tests.support.models import statuses_of
+from tests.support.replay import tree
+from tests.support.site import SERVER, Site, config_of, running_site
+from tests.support.until import until
+from tests.web.components.test_incident_marks import T0, incident
+from tests.web.core.test_permissions import Door, someone
+from zkdash.access.permissions import Role
+from zkdash.apps.application import ClusterApplications
+from zkdash.common.clock import now_ms
+from zkdash.config.web import SharingConfig, StatusConfig
+from zkdash.features.sharing import status
+from zkdash.features.sharing.status import parts_of, usable
+from zkdash.store.access import AuditFilter
+from zkdash.store.incidents import IncidentFilter
+from zkdash.timeline.events import Availability, Outage
+from zkdash.timeline.service import availability_by_window
+from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
+
+ATOM = "{http://www.w3.org/2005/Atom}"
+OURS = {"Sec-Fetch-Site": "same-origin"}
+NASTY = '<script>&"</text>'
+
+
+@pytest.fixture
+async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+    monkeypatch.setattr(status, "KEEP_S", 0.0)
+    async with running_site(tmp_path) as running:
+        running.add(config_of("prod", label=NASTY), config_of("hidden"))
+        for name in ("prod", "hidden"):
+            running[name].connect()
+        await running.recorded(4)
+        pages = (
+            StatusConfig("shop", ("prod",), title=NASTY, public=True),
+            StatusConfig("house", ("*",), title="House"),
+        )
+        running.platform.config = replace(running.platform.config, sharing=SharingConfig(statuses=pages))
+        running.platform.access = Door()
+        yield running
+
+
+async def lose(site: Site) -> None:
+    """Lose a cluster for a reason that contains internal details, and wait for its incident."""
+    site["prod"].drop("refused by 10.1.2.3")
+    site["prod"].time_out()
+    await site.recorded(6)
+
+
+async def test_public_status_page_shows_only_the_status(site: Site) -> None:
+    await lose(site)
+    text = await site.text("/status/shop")
+    assert "Some services have problems" in text or ">Down<" in text
+    assert "The service could not be reached" in text
+    assert [
+        secret for secret in (SERVER, "zk1", "10.1.2.3", "service-hidden", "LOST", "session", NASTY) if secret in text
+    ] == []
+    assert "&lt;script&gt;" in text
+
+
+async def test_private_status_page_requires_sign_in(site: Site) -> None:
+    for path in ("/status/house/feed.atom", "/status/house/badge.svg", "/status/nowhere/badge.svg"):
+        assert "Sign in to see this." in await site.text(path, 401)
+    for path in ("/status/house", "/status/nowhere"):
+        async with site.client.get(path, allow_redirects=False) as answer:
+            assert (answer.status, answer.headers["Location"].startswith("/sign-in?")) == (303, True)
+    site.platform.access.person = someone(Role.VIEWER, "prod")
+    text = await site.text("/status/house")
+    assert "service-prod" in text
+    assert "service-hidden" not in text
+    await site.text("/status/nowhere", 404)
+    await site.text("/status/house/badge.svg?cluster=hidden", 404)
+
+
+async def test_status_is_unknown_until_all_clusters_have_been_reached(site: Site) -> None:
+    site.platform.access.person = someone(Role.VIEWER)
+    assert "All services are operational" in await site.text("/status/house")
+    site.add(config_of("new"))
+    text = await site.text("/status/house")
+    assert ("Status unknown" in text, "have problems" in text) == (True, False)
+
+
+async def test_badge_is_well_formed_with_any_title(site: Site) -> None:
+    async with site.client.get("/status/shop/badge.svg?cluster=prod") as answer:
+        assert answer.headers["Cross-Origin-Resource-Policy"] == "cross-origin"
+        assert answer.content_type == "image/svg+xml"
+        svg = Xml.fromstring(await answer.text())  # noqa: S314 - what zkdash itself has written
+    assert (svg.attrib["aria-label"], svg.attrib["width"].isdigit()) == (f"{NASTY}: operational", True)
+    await lose(site)
+    assert ">down<" in await site.text("/status/shop/badge.svg")
+    for name in ("hidden", "nowhere"):
+        await site.text(f"/status/shop/badge.svg?cluster={name}", 404)
+
+
+async def test_the_feed_is_valid_atom(site: Site) -> None:
+    await lose(site)
+    async with site.client.get("/status/shop/feed.atom") as answer:
+        assert answer.content_type == "application/atom+xml"
+        text = await answer.text()
+    feed = Xml.fromstring(text)  # noqa: S314 - what zkdash itself has written
+    entries = feed.findall(f"{ATOM}entry")
+    assert len(entries) == 1
+    for each in (feed, *entries):
+        assert all(len(each.findall(f"{ATOM}{tag}")) == 1 for tag in ("id", "title", "updated"))
+        assert each.findtext(f"{ATOM}updated", "").endswith("Z")
+    assert feed.find(f"{ATOM}author/{ATOM}name") is not None
+    assert {each.attrib["rel"] for each in feed.findall(f"{ATOM}link")} == {"self", "alternate"}
+    assert entries[0].findtext(f"{ATOM}title") == f"{NASTY}: The service could not be reached"
+    assert "10.1.2.3" not in text
+    links = {each.attrib["href"] for each in feed.iter(f"{ATOM}link")}
+    assert all(each.startswith("/status/shop") for each in links)  # regardless of the Host header
+
+
+async def test_operator_can_publish_a_note(site: Site) -> None:
+    await lose(site)
+    site.platform.access.person = someone(Role.OPERATOR)
+    path = "/alerts/incidents/1"
+    assert "Public notes" in await site.text(path)
+    published = await site.client.post(f"{path}/note", data={"text": "We are <b>on it</b>"}, headers=OURS)
+    assert "Note published" in await published.text()
+    empty = await site.client.post(f"{path}/note", data={"text": " "}, headers=OURS)
+    assert empty.status == 400
+    site.platform.access.person = None
+    text = await site.text("/status/shop")
+    assert "We are &lt;b&gt;on it&lt;/b&gt;" in text
+    assert "ada" not in text
+    assert "We are &lt;b&gt;on it" in await site.text("/status/shop/feed.atom")
+    assert [each.action for each in await site.platform.audit.entries(AuditFilter(), 9)] == ["note-publish"]
+
+
+async def test_viewers_cannot_publish_notes(site: Site) -> None:
+    site.platform.access.person = someone(Role.VIEWER)
+    assert (await site.client.post("/alerts/incidents/1/note", data={"text": "x"}, headers=OURS)).status == 403
+
+
+async def test_status_page_is_rendered_once_for_all_readers(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(status, "KEEP_S", 60.0)
+    made = []
+
+    async def counted(*args: object) -> object:
+        made.append(1)
+        return await availability_by_window(*args)  # type: ignore[arg-type]  # as it was called
+
+    monkeypatch.setattr(status, "availability_by_window", counted)
+    await asyncio.gather(*(site.text("/status/shop") for _ in range(20)))
+    assert len(made) == 1
+
+
+def test_status_page_options_are_read(tmp_path: Path) -> None:
+    configured = Configured(tmp_path)
+    text = "[status:shop]\nclusters = prod, eu-*\npublic = yes\n[sharing]\nlongest = 1h\n"
+    assert configured(text).sharing == SharingConfig(
+        longest_s=3600.0, statuses=(StatusConfig("shop", ("prod", "eu-*"), title="shop", public=True),)
+    )
+    assert configured.error("[status:shop]\n").endswith("set the clusters that it shows: clusters")
+    assert "a name has 1 to 100 letters" in configured.error("[status:a b]\nclusters = x\n")
+    assert "write a duration from 60s" in configured.error("[sharing]\nlongest = 1s\n")
+
+
+async def test_service_is_down_while_an_application_in_it_cannot_be_used(site: Site) -> None:
+    (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
+    assert kafka.severity is Severity.CRITICAL
+    site.platform.apps._of(site["prod"]).known = ClusterApplications((kafka,), at=1)
+    text = await site.text("/status/shop")
+    assert ("All services are operational" in text, ">down<" in text) == (False, True)
+
+
+async def test_service_is_down_before_its_application_has_been_read_after_a_restart(site: Site) -> None:
+    unusable = Observation(
+        "prod",
+        now_ms(),
+        EventKind.RULE,
+        Cause.FIRING,
+        rule="app-unavailable",
+        severity=Severity.CRITICAL,
+        subject="solr /",
+    )
+    site.platform.events.record(unusable)
+    await until(lambda: site.platform.alerts.current("prod").groups)
+    assert ">down<" in await site.text("/status/shop")
+
+
+def test_time_without_a_usable_application_lowers_the_availability() -> None:
+    availability = Availability(T0, T0, T0 + 1000, up_ms=900, suspended_ms=0, lost_ms=100, unknown_ms=0, outages=())
+    topic, other = (incident(id, 100 * id, Severity.CRITICAL, 100 * id + 200) for id in (2, 3))
+    assert usable(availability, []) == 0.9
+    assert usable(availability, [other, topic]) == 0.6
+    assert usable(availability, [incident(3, 600, Severity.CRITICAL)]) == 0.5
+
+
+async def test_incidents_of_one_outage_are_one_entry_without_contradictions(site: Site) -> None:
+    site["prod"].drop("refused")
+    await site.recorded(5)
+    assert "for a moment" not in await site.text("/status/shop")
+    site["prod"].time_out()
+    await site.recorded(6)
+    for rule in ("no-leader", "server-down"):
+        observation = Observation(
+            "prod", now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, severity=Severity.CRITICAL, subject="a"
+        )
+        site.platform.events.record(observation)
+    await site.recorded(8)
+    text = await site.text("/status/shop")
+    assert text.count("public-incident__title") == 1
+    assert "The service could not be reached" in text
+
+
+async def test_service_that_comes_and_goes_was_only_down_in_between(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("zkdash.alerts.incidents._SHORTEST_LOSS_MS", 0)  # these sessions time out at once
+    for recorded in range(4, 16, 3):
+        site["prod"].drop("refused")
+        site["prod"].time_out()
+        await site.recorded(recorded + 2)  # meanwhile, time passes
+        site["prod"].connect(recorded)
+        await site.recorded(recorded + 3)
+    (flapping,) = await site.platform.alerts.incidents(IncidentFilter(("prod",), rules=("lost",), is_open=True))
+    assert flapping.flapping_since is not None
+    text = await site.text("/status/shop")
+    assert re.search(r"4 times, for .+ in total", text)
+    assert "ongoing" not in text
+    assert "It happened 4 times" in await site.text("/status/shop/feed.atom")
+
+
+def test_parts_of_an_outage_are_only_those_of_its_incident() -> None:
+    outages = [Outage(start, start + 20, lost=True, ended=True) for start in (T0 + 900, T0 + 200, T0 + 90, T0)]
+    lost = replace(incident(1, 100, Severity.CRITICAL, 800), rule="lost")
+    assert parts_of([lost], outages, T0 + 1000) == (outages[2], outages[1])
+    assert parts_of([lost], outages[2:], T0 + 1000) == ()
+    assert parts_of([replace(lost, rule="no-leader")], outages, T0 + 1000) == ()
+
+
+async def test_warnings_that_an_outage_leaves_neither_prolong_nor_hide_it(site: Site) -> None:
+    site["prod"].drop("refused")
+    site["prod"].time_out()
+    await site.recorded(6)
+    site.platform.events.record(
+        Observation(
+            "prod", now_ms(), EventKind.RULE, Cause.FIRING, rule="sessions-lost", severity=Severity.WARNING, subject=""
+        )
+    )
+    site["prod"].connect()
+    await site.recorded(8)
+    text = await site.text("/status/shop")
+    assert "The service could not be reached" in text
+    assert "ongoing" not in text
+
+
+async def test_each_service_on_the_same_servers_has_an_entry_for_their_outage(site: Site) -> None:
+    site.platform.clusters.paths = ["hidden", "prod"]
+    outage = Observation("hidden", now_ms(), EventKind.RULE, Cause.FIRING, rule="no-leader", severity=Severity.CRITICAL)
+    site.platform.events.record(outage)
+    await until(lambda: site.platform.alerts.current("prod").groups)
+    for shown in (("prod",), ("prod", "hidden")):
+        pages = (StatusConfig("shop", shown, title="Shop", public=True),)
+        site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=pages))
+        entries = re.findall('<article class="public-incident" id="([^"]+)"', await site.text("/status/shop"))
+        assert len(entries) == len(set(entries)) == len(shown)

@@ -1,0 +1,235 @@
+"""A cluster's page says why the cluster is slow."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from tests.support.api import fits_document
+from tests.support.ensembles import serving
+from tests.support.html import Page
+from tests.support.scripted_server import Wire, scripted_server
+from tests.support.site import Site, running_site
+from tests.support.until import until
+from zkdash.common.clock import now_ms
+from zkdash.ensemble.samples import Sample, ServerRole
+from zkdash.features.slowness.pages import SLOWNESS
+from zkdash.features.znodes.usage import UsageQuery
+from zkdash.znodes.usage import UsageJob
+from zkdash.zookeeper.admin import CommandTarget, Members, PathLoad
+
+SERVERS = ("zk1:2181", "zk2:2181", "zk3:2181")
+EVERY_MS = 15_000
+
+
+def rounds(number: int, began: int, **rates: float) -> list[list[Sample]]:
+    """Return full samples of all servers, whose counters grow at these rates per second."""
+    return [
+        [
+            serving(
+                server,
+                ServerRole.LEADER if server == SERVERS[0] else ServerRole.FOLLOWER,
+                began + step * EVERY_MS,
+                **{name: 1000 + rate * step * EVERY_MS / 1000 for name, rate in rates.items()},
+            )
+            for server in SERVERS
+        ]
+        for step in range(number)
+    ]
+
+
+async def page_after(site: Site, expected: str, *samples: list[Sample]) -> str:
+    """Publish rounds of samples, and return the page's text as soon as it contains something."""
+    for of_round in samples:
+        site.platform.ensemble.told(*of_round)
+    texts: list[str] = []
+
+    async def shown() -> Any:
+        texts[:] = [Page(await site.text("/clusters/a")).text]
+        return expected in texts[0]
+
+    await until(shown, what=f"“{expected}” on the page")
+    return texts[0]
+
+
+async def write_history(site: Site) -> None:
+    """Let the servers have had 33 requests per second."""
+    for samples in rounds(8, now_ms() - 1_800_000, packets_received=33.0):
+        site.platform.history.record(samples)
+    await until(lambda: not site.platform.history.waiting, what="written history")
+
+
+async def test_slow_disk_is_explained(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        disk = {"sum_fsynctime": 900.0, "cnt_fsynctime": 20.0, "sum_quorum_ack_latency": 960.0}
+        text = await page_after(
+            site,
+            "for each write",
+            *rounds(4, now_ms() - 60_000, **disk, cnt_quorum_ack_latency=20.0, packets_received=30.0),
+        )
+        assert "The disks of zk1:2181, zk2:2181 and zk3:2181 need 45 ms for each write" in text
+        assert "every write waits for it (48 ms)" in text
+        assert "Check what else writes to the disk of dataLogDir." in text
+        assert "Clients by requests" not in text, "they don't make the disk slow"
+        site.platform.ensemble.told(*(Sample("a", server, now_ms(), ok=False) for server in SERVERS))
+
+        async def gone() -> Any:
+            return "for each write" not in await site.text("/clusters/a")
+
+        await until(gone, what="no old cause while no server answers")
+
+
+async def test_unusual_load_is_compared_with_the_history(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        await write_history(site)
+        load = {"packets_received": 2081.0, "cnt_readlatency": 2080.0, "cnt_updatelatency": 1.0}
+        text = await page_after(site, "reads per second", *rounds(4, now_ms() - 60_000, **load))
+        assert "gets 2,081 reads per second instead of 33" in text
+        assert "who owns it. Clients by requests" in " ".join(text.split())
+
+
+async def test_load_that_has_ended_is_no_cause_any_more(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        await write_history(site)
+        heard = Explanations()
+        site.bus.PubSub.subscribe("Slowness.explained!", heard.hear)
+        requests = [0, 30_000, 60_000, 90_000, 120_000, 120_500, 121_000]
+        for number, (samples, received) in enumerate(zip(rounds(7, now_ms() - 120_000), requests, strict=True), 1):
+            site.platform.ensemble.told(*(replace(one, metrics={"packets_received": received}) for one in samples))
+            await until(lambda number=number: len(heard.causes) == number, what="an explanation")
+        assert [SERVERS[0] in (causes or {}) for causes in heard.causes] == [False] + [True] * 4 + [False] * 2
+
+
+async def test_single_write_that_took_long_is_no_slow_disk(tmp_path: Path) -> None:
+    """It makes the average of a minute high if hardly anybody writes."""
+    async with running_site(tmp_path, "a") as site:
+        heard = Explanations()
+        site.bus.PubSub.subscribe("Slowness.explained!", heard.hear)
+        for number, samples in enumerate(rounds(8, now_ms() - 120_000, cnt_fsynctime=1.0, packets_received=3.0), 1):
+            took_ms = {"sum_fsynctime": 15.0 * number + (1900 if number > 5 else 0)}
+            site.platform.ensemble.told(*(replace(one, metrics={**one.metrics, **took_ms}) for one in samples))
+            await until(lambda number=number: len(heard.causes) == number, what="an explanation")
+        assert not any(heard.causes)
+
+
+async def test_client_behind_a_load_is_named(tmp_path: Path) -> None:
+    answers = 0
+
+    async def talk(wire: Wire) -> None:
+        nonlocal answers
+        await wire.reader.readexactly(4)
+        answers += 1
+        lines = (
+            f" /10.0.0.7:1[1](queued=0,recved={answers * 9000},sid=0x1)\n /10.0.0.8:1[1](queued=0,recved=5,sid=0x2)\n"
+        )
+        wire.writer.write(lines.encode())
+
+    async with scripted_server(talk) as server, running_site(tmp_path, "a") as site:
+        await write_history(site)
+        target = CommandTarget(SERVERS[0], "127.0.0.1", server.port, "127.0.0.1")
+        site["a"].members = Members((target,))
+        assert site.client.server is not None
+        site.client.server.app[SLOWNESS]._clients_s = 0.05  # type: ignore[attr-defined]  # aiohttp's TestServer has it
+        load = {"packets_received": 2081.0, "cnt_readlatency": 2080.0, "cnt_updatelatency": 1.0}
+        text = await page_after(site, "10.0.0.7 sends", *rounds(4, now_ms() - 60_000, **load))
+        assert "reads per second to zk1:2181, which usually gets 33 requests per second" in text
+
+
+async def test_nothing_is_reported_when_nothing_is_wrong(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        for samples in rounds(4, now_ms() - 60_000, packets_received=90.0, sum_fsynctime=30.0, cnt_fsynctime=20.0):
+            site.platform.ensemble.told(*samples)
+        assert 'aria-label="Why it\'s slow"' not in await site.text("/clusters/a")
+
+
+class Explanations:
+    """Collects the published causes."""
+
+    def __init__(self) -> None:
+        self.causes: list[Any] = []
+
+    def hear(self, _message: str, _cluster: str, causes: Any) -> None:
+        self.causes.append(causes)
+
+
+async def test_slowness_is_only_ruled_out_after_enough_samples(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        heard = Explanations()
+        site.bus.PubSub.subscribe("Slowness.explained!", heard.hear)
+        for number, samples in enumerate(rounds(4, now_ms() - 60_000, packets_received=33.0), 1):
+            site.platform.ensemble.told(*samples)
+            await until(lambda number=number: len(heard.causes) == number, what="an explanation")
+        assert heard.causes == [None, None, None, {}]
+
+
+async def test_rates_are_not_counted_across_a_clock_change(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        heard = Explanations()
+        site.bus.PubSub.subscribe("Slowness.explained!", heard.hear)
+        assert site.client.server is not None
+        clock = site.client.server.app[SLOWNESS]._clock  # type: ignore[attr-defined]  # aiohttp's TestServer has it
+        for number, samples in enumerate(rounds(8, now_ms() - 120_000, packets_received=33.0), 1):
+            if number == 5:
+                clock._began += 40_000  # as if the clock had been set back since then
+            site.platform.ensemble.told(*samples)
+            await until(lambda number=number: len(heard.causes) == number, what="an explanation")
+        assert heard.causes == [None, None, None, {}] * 2
+
+
+async def test_pauses_are_over_after_several_rounds_without_any(tmp_path: Path) -> None:
+    """Regular pauses may miss all probes of a round."""
+    late = [3, 3, 3, 3, 0, 0, 0, 1, 0, 0, 0, 0, 0]
+    async with running_site(tmp_path, "a") as site:
+        heard = Explanations()
+        site.bus.PubSub.subscribe("Slowness.explained!", heard.hear)
+        for number, samples in enumerate(rounds(len(late), now_ms() - 600_000, packets_received=33.0)):
+            for probe in range(8):
+                for sample in samples:
+                    took_ms = 150.0 if sample.server == SERVERS[1] and probe < late[number] else 2.0
+                    at = sample.at - EVERY_MS + 1800 * (probe + 1)
+                    site.platform.ensemble.told(replace(sample, at=at, full=False, took_ms=took_ms))
+            site.platform.ensemble.told(*samples)
+            await until(lambda number=number: len(heard.causes) == number + 1, what="an explanation")
+        assert [SERVERS[1] in (causes or {}) for causes in heard.causes] == [False] * 3 + [True] * 8 + [False] * 2
+
+
+async def test_late_answers_are_compared_at_the_same_time(tmp_path: Path) -> None:
+    """zkdash was busy when it started, and had found only one of the servers by then."""
+    async with running_site(tmp_path, "a") as site:
+        heard = Explanations()
+        site.bus.PubSub.subscribe("Slowness.explained!", heard.hear)
+        for number, samples in enumerate(rounds(5, now_ms() - 120_000, packets_received=33.0)):
+            known = samples[: 1 if number < 2 else 3]
+            for probe in range(10):
+                at = samples[0].at - EVERY_MS + 1400 * (probe + 1)
+                took_ms = 150.0 if number == 1 and probe % 2 else 2.0
+                site.platform.ensemble.told(*(replace(one, at=at, full=False, took_ms=took_ms) for one in known))
+            site.platform.ensemble.told(*known)
+            await until(lambda number=number: len(heard.causes) == number + 1, what="an explanation")
+        assert not any(heard.causes)
+
+
+async def test_usage_shows_reads_of_all_servers_and_the_writes_that_each_counts(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        for step, samples in enumerate(rounds(2, now_ms() - 60_000, packets_received=1.0)):
+            paths = {"/kafka": PathLoad(30.0 * step, 45.0 * step)}
+            site.platform.ensemble.told(*(replace(sample, paths=paths) for sample in samples))
+        assert site.client.server is not None
+        loads = site.find(SLOWNESS).loads("a")
+        assert loads == {"/kafka": PathLoad(6, 3)}
+        cluster: Any = SimpleNamespace(name="a", frontier=lambda root, data: None)
+        job = UsageJob(cluster, "/")
+        job.usage.see("/kafka", 5, 0, ephemeral=False)
+        table = Page(UsageQuery(cluster, loads=loads).pieces(job)["found"]).text
+        assert re.search(r"Reads/s\s*Writes/s", table)
+        assert re.search(r"/?kafka\s*5\s*1\s*0\s*6.0\s*3.0", table), table
+        assert "Reads/s" not in UsageQuery(cluster).pieces(job)["found"]
+
+
+async def test_cluster_that_is_not_slow_has_no_causes_in_the_api(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        assert await fits_document(site, "/api/v1/clusters/a/slowness") == {"causes": []}
+        await fits_document(site, "/api/v1/clusters/nope/slowness", 404)

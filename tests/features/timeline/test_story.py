@@ -1,0 +1,421 @@
+"""The report of an outage names the likely cause, if there is enough evidence."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from zkdash.ensemble.server_states import ServerState, ServerStateChange
+from zkdash.features.timeline.story import Evidence, FaultLocation, explain_outage
+from zkdash.timeline.events import Event
+from zkdash.zookeeper.states import Cause, EventKind, State
+
+T0 = 1_750_000_000_000
+LEADING = {"zk1": ServerState.FOLLOWER, "zk2": ServerState.LEADER, "zk3": ServerState.FOLLOWER}
+
+
+def moved(at_s: float, cause: Cause, before: State, after: State, server: str = "zk1") -> Event:
+    return Event("prod", T0 + round(at_s * 1000), EventKind.STATE, cause, before, after, 1, server, 5_000, id=1)
+
+
+SUSPENDED = moved(0, Cause.CONNECTION_LOST, State.CONNECTED, State.SUSPENDED)
+LOST = moved(10, Cause.SESSION_TIMEOUT, State.SUSPENDED, State.LOST)
+BACK = moved(20, Cause.CONNECTED, State.LOST, State.CONNECTED)
+
+
+def change(
+    at_s: float,
+    server: str,
+    was: ServerState | None,
+    now: ServerState,
+    *,
+    restarted: bool = False,
+    epoch: int | None = 4,
+) -> ServerStateChange:
+    return ServerStateChange("prod", server, T0 + round(at_s * 1000), was, now, restarted, epoch)
+
+
+def evidence(
+    *changes: ServerStateChange, first: dict[str, ServerState] | None = None, first_s: float = -60, **others: object
+) -> Evidence:
+    """Return evidence of three servers that were healthy a minute earlier, and of these changes since then."""
+    before = [change(first_s, server, None, stand) for server, stand in (LEADING if first is None else first).items()]
+    given: dict[str, object] = {"episode": (SUSPENDED, LOST, BACK), "now": T0 + 60_000, "probed_often": True, **others}
+    return Evidence(changes=(*before, *sorted(changes, key=lambda one: one.at)), **given)  # type: ignore[arg-type]  # a test's shorthand
+
+
+def test_connection_is_blamed_if_all_servers_kept_serving() -> None:
+    story = explain_outage(evidence())
+    assert story.whose is FaultLocation.LINK
+    assert story.sentence == (
+        "The connection to zk1 broke, although that server answered all probes and didn't restart. "
+        "There was no election."
+    )
+    assert [one.hurt for one in story.witnesses] == [False, False, False]
+
+
+def test_unreachable_servers_are_neither_down_nor_serving() -> None:
+    hidden = {"zk2": ServerState.NOT_REACHABLE, "zk3": ServerState.NOT_REACHABLE}
+    link = explain_outage(evidence(first=LEADING | hidden))
+    assert link.whose is FaultLocation.LINK
+    killed = explain_outage(evidence(change(-1, "zk1", ServerState.FOLLOWER, ServerState.DOWN), first=LEADING | hidden))
+    assert killed.whose is FaultLocation.SERVER
+    assert not any("zk2" in reason for reason in killed.why)
+    nobody = explain_outage(evidence(first=dict.fromkeys(LEADING, ServerState.NOT_REACHABLE)))
+    assert nobody.whose is FaultLocation.UNKNOWN
+    assert "couldn't reach them" in nobody.sentence
+
+
+def test_the_server_of_the_session_was_killed() -> None:
+    story = explain_outage(
+        evidence(
+            change(-1, "zk1", ServerState.FOLLOWER, ServerState.DOWN),
+            change(15, "zk1", ServerState.DOWN, ServerState.NOT_SERVING),
+            change(16, "zk1", ServerState.NOT_SERVING, ServerState.FOLLOWER),
+        )
+    )
+    assert story.whose is FaultLocation.SERVER
+    assert story.sentence == (
+        "zk1, which the session was connected to, refused connections: it wasn't running, or a firewall rejected them."
+    )
+    assert story.why == ("zk2, zk3 answered all probes.",)
+    assert story.witnesses[0].during == (ServerState.FOLLOWER, ServerState.DOWN, ServerState.NOT_SERVING)
+    assert (story.witnesses[0].before, story.witnesses[0].after) == (ServerState.FOLLOWER, ServerState.FOLLOWER)
+
+
+def test_a_later_outage_does_not_count_as_the_state_afterwards() -> None:
+    story = explain_outage(
+        evidence(
+            change(-1, "zk1", ServerState.FOLLOWER, ServerState.DOWN),
+            change(15, "zk1", ServerState.DOWN, ServerState.NOT_SERVING),
+            change(40, "zk1", ServerState.NOT_SERVING, ServerState.FOLLOWER),
+            change(90, "zk1", ServerState.FOLLOWER, ServerState.DOWN),
+            change(95, "zk1", ServerState.DOWN, ServerState.LEADER),
+        )
+    )
+    assert story.witnesses[0].after == ServerState.FOLLOWER
+
+
+def test_frozen_server_differs_from_a_killed_one() -> None:
+    story = explain_outage(evidence(change(1, "zk1", ServerState.FOLLOWER, ServerState.SILENT)))
+    assert story.whose is FaultLocation.SERVER
+    assert "didn't answer: it was frozen or unreachable" in story.sentence
+
+
+def test_a_restart_that_no_probe_saw_has_no_exact_time() -> None:
+    story = explain_outage(evidence(change(12, "zk1", ServerState.FOLLOWER, ServerState.FOLLOWER, restarted=True)))
+    assert (story.whose, story.witnesses[0].restarted) == (FaultLocation.UNKNOWN, False)
+    assert story.why == ("zk1 restarted at about the same time, which may be the reason.",)
+
+
+def test_another_server_that_was_down_does_not_explain_it() -> None:
+    story = explain_outage(evidence(change(1, "zk3", ServerState.FOLLOWER, ServerState.DOWN)))
+    assert story.whose is FaultLocation.LINK
+    assert "although that server answered all probes" in story.sentence
+    assert "zk3 refused connections: it wasn't running, or a firewall rejected them." in story.why
+
+
+def test_two_of_three_servers_down_is_a_lost_quorum() -> None:
+    story = explain_outage(
+        evidence(
+            change(-1, "zk1", ServerState.FOLLOWER, ServerState.DOWN),
+            change(-1, "zk2", ServerState.LEADER, ServerState.DOWN),
+            change(0, "zk3", ServerState.FOLLOWER, ServerState.NOT_SERVING),
+        )
+    )
+    assert story.whose is FaultLocation.ENSEMBLE
+    assert story.sentence == "The ensemble lost its quorum: 2 of 3 servers were down, and 2 are needed."
+
+
+NO_QUORUM = [
+    change(0, "zk1", ServerState.FOLLOWER, ServerState.DOWN),
+    change(1, "zk2", ServerState.LEADER, ServerState.DOWN),
+    change(2, "zk3", ServerState.FOLLOWER, ServerState.NOT_SERVING),
+]
+
+
+@pytest.mark.parametrize(
+    ("changes", "sentence"),
+    [
+        (NO_QUORUM, "The ensemble has no quorum: 2 of 3 servers are down, and 2 are needed."),
+        (
+            [
+                *NO_QUORUM,
+                change(5, "zk2", ServerState.DOWN, ServerState.LEADER),
+                change(5, "zk3", ServerState.NOT_SERVING, ServerState.FOLLOWER),
+            ],
+            "The ensemble lost its quorum: 2 of 3 servers were down, and 2 are needed.",
+        ),
+        (
+            NO_QUORUM[:1],
+            "zk1, which the session was connected to, refuses connections: "
+            "it isn't running, or a firewall rejects them.",
+        ),
+        (
+            [change(0, server, stand, ServerState.NOT_SERVING) for server, stand in LEADING.items()],
+            "The ensemble has no leader.",
+        ),
+    ],
+)
+def test_ongoing_outage_is_described_in_the_present_tense(changes: list[ServerStateChange], sentence: str) -> None:
+    assert explain_outage(evidence(*changes, episode=(SUSPENDED, LOST))).sentence == sentence
+
+
+def test_failed_leader_causes_an_election() -> None:
+    story = explain_outage(
+        evidence(
+            change(-1, "zk2", ServerState.LEADER, ServerState.DOWN),
+            change(0, "zk1", ServerState.FOLLOWER, ServerState.NOT_SERVING),
+            change(0, "zk3", ServerState.FOLLOWER, ServerState.NOT_SERVING),
+            change(2, "zk3", ServerState.NOT_SERVING, ServerState.LEADER, epoch=5),
+            change(2, "zk1", ServerState.NOT_SERVING, ServerState.FOLLOWER),
+        )
+    )
+    assert story.whose is FaultLocation.ELECTION
+    assert story.sentence == (
+        "The ensemble elected a leader after its leader zk2 refused connections: "
+        "it wasn't running, or a firewall rejected them."
+    )
+    assert "zk3 became the leader, epoch 5." in story.why
+
+
+SHORT = (SUSPENDED, moved(1, Cause.RECONNECTED, State.SUSPENDED, State.CONNECTED, "zk3"))
+
+
+@pytest.mark.parametrize("removed", [True, False])
+def test_standalone_server_beside_an_ensemble_is_ignored(removed: bool) -> None:
+    """From a recording: zk9 belonged to another ensemble and was removed. Then the other three were down for 27 s."""
+    removal = [change(-20, "zk9", ServerState.STANDALONE, ServerState.NOT_PROBED)] if removed else []
+    killed = [change(1 + at / 10, server, LEADING[server], ServerState.DOWN) for at, server in enumerate(LEADING)]
+    again = [change(27, server, ServerState.DOWN, LEADING[server], epoch=5) for server in LEADING]
+    flags = [change(38, server, LEADING[server], LEADING[server], restarted=True, epoch=5) for server in LEADING]
+    back = moved(28, Cause.CONNECTED, State.LOST, State.CONNECTED)
+    story = explain_outage(
+        evidence(
+            *removal,
+            *killed,
+            *again,
+            *flags,
+            first=LEADING | {"zk9": ServerState.STANDALONE},
+            episode=(SUSPENDED, LOST, back),
+        )
+    )
+    assert story.whose is FaultLocation.ENSEMBLE
+    assert story.sentence == "The ensemble lost its quorum: 3 of 3 servers were down, and 2 are needed."
+    assert [one.server for one in story.witnesses] == ["zk1", "zk2", "zk3"]
+    assert not any("zk9" in reason for reason in story.why)
+
+
+def test_an_election_between_two_probes_is_known_by_the_new_epoch() -> None:
+    story = explain_outage(
+        evidence(change(2, "zk1", ServerState.FOLLOWER, ServerState.FOLLOWER, epoch=5), episode=SHORT)
+    )
+    assert (story.whose, story.sentence) == (FaultLocation.ELECTION, "The ensemble elected a leader.")
+    assert story.why == ("A leader began epoch 5.",)
+
+
+def test_a_frozen_leader_that_the_session_was_with_is_an_election() -> None:
+    story = explain_outage(
+        evidence(
+            change(-3, "zk2", ServerState.LEADER, ServerState.SILENT),
+            change(4, "zk3", ServerState.FOLLOWER, ServerState.LEADER, epoch=5),
+            episode=(moved(0, Cause.CONNECTION_LOST, State.CONNECTED, State.SUSPENDED, "zk2"), SHORT[1]),
+        )
+    )
+    assert story.whose is FaultLocation.ELECTION
+    assert "after its leader zk2 didn't answer" in story.sentence
+    assert not any("answered all probes" in reason for reason in story.why)
+
+
+def test_an_epoch_that_another_server_has_shown_before_is_no_new_election() -> None:
+    story = explain_outage(
+        evidence(
+            change(-12, "zk2", ServerState.LEADER, ServerState.LEADER, epoch=5),
+            change(1, "zk1", ServerState.FOLLOWER, ServerState.FOLLOWER, epoch=5),
+        )
+    )
+    assert story.whose is FaultLocation.LINK
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"now": T0 + 21_000},
+        {"probed_often": False},
+        {"episode": (SUSPENDED, replace(LOST, reason="all 2 servers: closed the connection, not serving"), BACK)},
+    ],
+    ids=["no full probe since", "probed rarely", "the session found servers that don't serve"],
+)
+def test_the_connection_is_blamed_only_with_proof(given: dict[str, object]) -> None:
+    story = explain_outage(evidence(**given))  # type: ignore[arg-type]  # a test's shorthand
+    assert story.whose is FaultLocation.UNKNOWN
+    assert story.sentence.startswith("zkdash can't tell")
+
+
+def test_a_rolling_restart_s_outage_is_explained_by_the_server_that_was_stopped_then() -> None:
+    """From a recording: zk1 restarted 25 s before the outage, the leader zk2 when it began, and zk3 10 s later."""
+    restarts = [
+        change(-25, "zk1", ServerState.FOLLOWER, ServerState.DOWN),
+        change(-18, "zk1", ServerState.DOWN, ServerState.FOLLOWER),
+        change(-4, "zk1", ServerState.FOLLOWER, ServerState.FOLLOWER, restarted=True),
+        change(1, "zk2", ServerState.LEADER, ServerState.DOWN),
+        change(2, "zk1", ServerState.FOLLOWER, ServerState.LEADER, epoch=5),
+        change(7, "zk2", ServerState.DOWN, ServerState.FOLLOWER, epoch=5),
+        change(10, "zk3", ServerState.FOLLOWER, ServerState.DOWN),
+        change(16, "zk3", ServerState.DOWN, ServerState.FOLLOWER, epoch=5),
+        change(18, "zk2", ServerState.FOLLOWER, ServerState.FOLLOWER, restarted=True, epoch=5),
+        change(19, "zk3", ServerState.FOLLOWER, ServerState.FOLLOWER, restarted=True, epoch=5),
+    ]
+    for server in LEADING:
+        suspended = moved(0, Cause.CONNECTION_LOST, State.CONNECTED, State.SUSPENDED, server)
+        story = explain_outage(evidence(*restarts, episode=(suspended, SHORT[1])))
+        assert story.sentence == "The ensemble elected a leader after its leader zk2 was restarted."
+        assert story.why == ("zk2 was restarted.", "zk1 became the leader, epoch 5.")
+
+
+def test_a_restart_before_the_outage_does_not_explain_it() -> None:
+    story = explain_outage(
+        evidence(
+            change(-25, "zk1", ServerState.FOLLOWER, ServerState.DOWN),
+            change(-18, "zk1", ServerState.DOWN, ServerState.FOLLOWER),
+            change(-4, "zk1", ServerState.FOLLOWER, ServerState.FOLLOWER, restarted=True),
+        )
+    )
+    assert story.whose is FaultLocation.UNKNOWN
+    assert not any("restarted" in reason for reason in story.why)
+
+
+def test_servers_that_were_down_one_after_the_other_lost_no_quorum() -> None:
+    story = explain_outage(
+        evidence(
+            change(1, "zk1", ServerState.FOLLOWER, ServerState.DOWN),
+            change(6, "zk1", ServerState.DOWN, ServerState.FOLLOWER),
+            change(12, "zk3", ServerState.FOLLOWER, ServerState.DOWN),
+        )
+    )
+    assert story.whose is FaultLocation.SERVER
+
+
+def test_sentence_for_a_single_server_is_singular() -> None:
+    silent = change(1, "zk1", ServerState.STANDALONE, ServerState.SILENT)
+    story = explain_outage(evidence(silent, first={"zk1": ServerState.STANDALONE}, others={"prod-2": "prod-2"}))
+    assert story.sentence == (
+        "The only server stopped answering. From here, a network problem and a failure of its host look the same."
+    )
+    assert story.why == ("1 other cluster wasn't affected.",)
+
+
+def test_failure_of_the_only_server_is_a_failure_of_the_ensemble() -> None:
+    story = explain_outage(
+        evidence(change(0, "zk1", ServerState.STANDALONE, ServerState.DOWN), first={"zk1": ServerState.STANDALONE})
+    )
+    assert (story.whose, story.sentence) == (
+        FaultLocation.ENSEMBLE,
+        "Its only server, zk1, refused connections: it wasn't running, or a firewall rejected them.",
+    )
+
+
+@pytest.mark.parametrize("removed_s", [-3_600, -2])
+def test_a_server_that_was_removed_before_the_outage_is_not_counted(removed_s: float) -> None:
+    story = explain_outage(
+        evidence(
+            change(removed_s, "old", ServerState.STANDALONE, ServerState.NOT_PROBED),
+            change(removed_s, "new", None, ServerState.STANDALONE),
+            change(0, "new", ServerState.STANDALONE, ServerState.DOWN),
+            first={"old": ServerState.STANDALONE},
+            first_s=removed_s - 60,
+        )
+    )
+    assert story.sentence == (
+        "Its only server, new, refused connections: it wasn't running, or a firewall rejected them."
+    )
+    assert [one.server for one in story.witnesses] == ["new"]
+
+
+def test_a_server_that_replaces_another_during_the_outage_is_not_counted() -> None:
+    story = explain_outage(
+        evidence(
+            change(0, "old", ServerState.STANDALONE, ServerState.DOWN),
+            change(15, "old", ServerState.DOWN, ServerState.NOT_PROBED),
+            change(15, "new", None, ServerState.STANDALONE),
+            first={"old": ServerState.STANDALONE},
+        )
+    )
+    assert story.sentence == (
+        "Its only server, old, refused connections: it wasn't running, or a firewall rejected them."
+    )
+    assert [(one.server, one.after) for one in story.witnesses] == [("old", None)]
+
+
+@pytest.mark.parametrize(
+    ("others", "hit", "whose"),
+    [
+        ({"a": "a", "b": "b", "c": "c", "d": "d"}, ("a", "b", "c"), FaultLocation.ZKDASH),
+        ({"a": "a", "b": "a", "c": "a", "d": "d", "e": "e"}, ("a", "b", "c"), FaultLocation.UNREACHABLE),
+        ({"a": "a"}, (), FaultLocation.UNREACHABLE),
+        ({}, (), FaultLocation.UNREACHABLE),
+    ],
+)
+def test_zkdash_is_blamed_if_other_clusters_fell_silent_too(
+    others: dict[str, str], hit: tuple[str, ...], whose: FaultLocation
+) -> None:
+    silent = [change(1, server, stand, ServerState.SILENT) for server, stand in LEADING.items()]
+    assert explain_outage(evidence(*silent, others=others, hit=hit)).whose is whose
+
+
+def test_outage_without_probes_has_no_explanation() -> None:
+    story = explain_outage(evidence(first={}))
+    assert (story.whose, story.witnesses) == (FaultLocation.UNKNOWN, ())
+
+
+def test_rejected_credentials_are_not_an_outage() -> None:
+    refused = moved(0, Cause.AUTH_FAILED, State.CONNECTED, State.LOST)
+    assert explain_outage(evidence(episode=(refused,))).whose is FaultLocation.CREDENTIALS
+
+
+def test_an_observer_has_no_vote() -> None:
+    first = {**LEADING, "zk4": ServerState.OBSERVER, "zk5": ServerState.OBSERVER, "zk6": ServerState.OBSERVER}
+    gone = [change(0, server, ServerState.OBSERVER, ServerState.DOWN) for server in ("zk4", "zk5", "zk6")]
+    session = moved(0, Cause.CONNECTION_LOST, State.CONNECTED, State.SUSPENDED, "zk5")
+    assert explain_outage(evidence(*gone, first=first, episode=(session,))).whose is FaultLocation.SERVER
+
+
+STEPS = st.lists(
+    st.builds(
+        change,
+        st.floats(-100, 100),
+        st.sampled_from(["zk1", "zk2", "zk3"]),
+        st.none(),
+        st.sampled_from(list(ServerState)),
+        restarted=st.booleans(),
+    ),
+    max_size=12,
+)
+
+
+@pytest.mark.slow
+@given(STEPS, st.sampled_from([(SUSPENDED,), (SUSPENDED, LOST), (SUSPENDED, LOST, BACK)]), st.booleans())
+def test_explanation_claims_only_what_was_observed(
+    changes: list[ServerStateChange], episode: tuple[Event, ...], compared: bool
+) -> None:
+    seen = Evidence(
+        episode=episode,
+        changes=tuple(sorted(changes, key=lambda change: change.at)),
+        others={"other": "other"} if compared else {},
+        now=T0 + 100_000,
+        probed_often=True,
+    )
+    story = explain_outage(seen)
+    assert story.sentence.endswith(".")
+    assert story.whose is FaultLocation.UNKNOWN or any(witness.known for witness in story.witnesses)
+    if story.whose is FaultLocation.SERVER:
+        assert next(witness for witness in story.witnesses if witness.server == "zk1").hurt
+    if story.whose is FaultLocation.LINK:
+        assert all(ServerState.SILENT not in witness.during or witness.server != "zk1" for witness in story.witnesses)
+    for witness in story.witnesses:
+        assert witness.before is None or witness.before in [
+            each.now for each in changes if each.server == witness.server and each.at <= seen.seen_since
+        ]

@@ -1,0 +1,156 @@
+"""The report of an outage as lines and as Markdown."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from tests.features.timeline.test_story import BACK, LOST, SUSPENDED, T0, change, evidence, moved
+from zkdash.ensemble.server_states import ServerState
+from zkdash.features.sessions.losses import Loss, LostSession
+from zkdash.features.sessions.verdict import Kind
+from zkdash.features.timeline.pages import as_markdown, escaped
+from zkdash.features.timeline.story import Evidence, explain_outage
+from zkdash.features.timeline.story_report import StoryReport, explain, lines
+from zkdash.timeline.events import Event, LaneSegment
+from zkdash.zookeeper.states import Cause, EventKind, State
+
+
+def killed() -> Evidence:
+    return evidence(
+        change(-1, "zk2", ServerState.LEADER, ServerState.DOWN),
+        change(2, "zk3", ServerState.FOLLOWER, ServerState.LEADER, epoch=5),
+    )
+
+
+def test_story_lists_session_and_servers_in_order_of_time() -> None:
+    found = [(line.at - T0, line.who, line.bad) for line in lines(killed())]
+    assert found == [
+        (-1_000, "zk2", True),
+        (0, "session", True),
+        (2_000, "zk3", False),
+        (10_000, "session", True),
+        (20_000, "session", False),
+    ]
+
+
+def test_events_are_described_in_words() -> None:
+    rule = replace(SUSPENDED, kind=EventKind.RULE, rule="no-leader", cause=Cause.FIRING, reason="2 of 3 are down.")
+    resolved = replace(rule, cause=Cause.RESOLVED)
+    described = [line.what for line in lines(replace(evidence(), rules=(rule, resolved)))]
+    assert described == [
+        "zkdash's session is suspended: the connection broke",
+        "no leader: 2 of 3 are down",
+        "no leader: resolved",
+        "zkdash's session is lost: zkdash couldn't reconnect within the session timeout",
+        "zkdash is connected to zk1: a server opened a new session",
+    ]
+
+
+def test_frozen_leader_that_answers_again_was_not_elected() -> None:
+    seen = evidence(
+        change(1, "zk2", ServerState.LEADER, ServerState.SILENT),
+        change(5, "zk3", ServerState.FOLLOWER, ServerState.LEADER, epoch=5),
+        change(9, "zk2", ServerState.SILENT, ServerState.LEADER),
+    )
+    described = [line.what for line in lines(seen) if line.who != "session"]
+    assert described == [
+        "leader → silent",
+        "follower → leader; elected, epoch 5",
+        "silent → leader; another server leads now",
+    ]
+
+
+def test_story_omits_earlier_states() -> None:
+    assert {line.who for line in lines(evidence())} == {"session"}
+
+
+def test_the_document_has_the_verdict_each_server_and_every_line() -> None:
+    seen = killed()
+    session = LostSession("0xa", "10.0.0.1", "zk2", 6000, None, T0, T0 + 6000, None, 3, ("/a_b", "/c"))
+    lost = Loss(1, Kind.SERVER, "zk2", "zk2 was down: 1 client lost its session", (), T0, T0, 1, (session,))
+    report = StoryReport(SUSPENDED, seen, explain_outage(seen), (lost,))
+    text = as_markdown(report, "What happened to prod", "https://zkdash.example/x")
+    for line in (
+        "# What happened to prod",
+        "- From: 2025-06-15T15:06:40.000Z",
+        "- Lasted: 20 s",
+        "Source: https://zkdash.example/x",
+        "| zk2 | leader | leader, down | down |",
+        "- zk2 was down: 1 client lost its session",
+        "- 0xa of 10.0.0.1: /a\\_b, /c and 1 more",
+        "| 2025-06-15T15:06:42.000Z | zk3 | follower → leader; elected, epoch 5 |",
+    ):
+        assert line in text.split("\n"), line
+
+
+def test_markdown_in_server_messages_is_escaped() -> None:
+    assert escaped("a|b <script>`x`\n# y") == "a\\|b \\<script\\>\\`x\\` \\# y"
+
+
+def test_the_sequence_begins_shortly_before_the_outage() -> None:
+    earlier = [
+        change(-40, "zk2", ServerState.LEADER, ServerState.DOWN),
+        change(-30, "zk2", ServerState.DOWN, ServerState.LEADER),
+    ]
+    seen = replace(killed(), notices=(replace(SUSPENDED, at=T0 - 35_000, kind=EventKind.NOTICE),))
+    seen = replace(seen, changes=(*seen.changes[:3], *earlier, *seen.changes[3:]))
+    assert min(line.at for line in lines(seen)) == T0 - 1_000
+
+
+def test_the_sequence_ends_with_the_outage() -> None:
+    later = change(300, "zk1", ServerState.FOLLOWER, ServerState.DOWN)
+    assert max(line.at for line in lines(evidence(later, now=T0 + 600_000))) == T0 + 20_000
+
+
+def sources(paths: tuple[str, ...] = (), later: Sequence[Event] = (LOST, BACK)) -> Any:
+    """Return an event log in which `later` follows the suspension, with other clusters that it can be compared with."""
+
+    async def find(
+        *, clusters: list[str], after: int | None = None, before: int | None = None, **_: Any
+    ) -> list[Event]:
+        if clusters != ["prod"]:
+            return []
+        return [*later] if after is not None else [SUSPENDED] if before else []
+
+    async def lanes(clusters: list[str], since: int, until: int) -> dict[str, tuple[LaneSegment, ...]]:
+        states = {"long gone": [State.LOST], "just back": [State.LOST, State.CONNECTED], "not watched": [None]}
+        return {
+            name: tuple(LaneSegment(state, since, until) for state in states.get(name, [State.CONNECTED]))
+            for name in clusters
+        }
+
+    async def nothing(*_: object) -> Any:
+        return []
+
+    async def series(*_: object) -> Any:
+        return SimpleNamespace(series={})
+
+    return SimpleNamespace(
+        events=SimpleNamespace(find=find, lanes=lanes, about=nothing),
+        server_states=SimpleNamespace(between=nothing),
+        history=SimpleNamespace(series=series),
+        clusters=SimpleNamespace(get=lambda _: None, together=lambda name: paths if name in paths else (name,)),
+    )
+
+
+@pytest.mark.parametrize("paths", [(), ("prod", "same servers"), ("fine", "same servers")])
+async def test_cluster_is_compared_with_connected_clusters_of_other_ensembles(paths: tuple[str, ...]) -> None:
+    watched = ["prod", "long gone", "just back", "fine", "not watched", *paths[1:]]
+    report = await explain(sources(paths), SUSPENDED, watched, T0 + 60_000)
+    assert report is not None
+    others = {"just back": "just back", "fine": "fine"} | ({"same servers": "fine"} if "fine" in paths else {})
+    assert (report.evidence.lost_before, report.evidence.others) == (("long gone",), others)
+
+
+async def test_outage_goes_on_while_zkdash_is_restarted() -> None:
+    stopped = moved(8, Cause.STOPPED, State.SUSPENDED, State.LOST)
+    started = replace(moved(12, Cause.STARTING, State.LOST, State.LOST), from_state=None)
+    for later in ([LOST, started, BACK], [stopped, started, BACK]):
+        report = await explain(sources(later=later), SUSPENDED, [], T0 + 60_000)
+        assert report is not None
+        assert (report.evidence.start, report.evidence.end) == (T0, T0 + 20_000)

@@ -1,0 +1,233 @@
+"""The timeline's pages: filters in the URL, pagination, and a URL for each event."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from html import unescape
+from pathlib import Path
+from typing import Any
+
+import pytest
+from multidict import MultiDict
+from yarl import URL
+
+from tests.support.site import Site, message, message_with, running_site
+from zkdash.common.clock import now_ms
+from zkdash.features.timeline import views
+from zkdash.features.timeline.pages import was
+from zkdash.web.core.time_range import TimelineQuery, parse_timeline_query
+from zkdash.zookeeper.states import Cause, EventKind, Expired, Observation, State
+
+NOON = 1_750_000_000_000
+ROW = re.compile(r'<li class="event [^"]*" id="event-(\d+)"')
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, "a", "b") as running:
+        yield running
+
+
+async def outage(site: Site, name: str, after: int) -> None:
+    """Let a cluster be suspended, lost and connected again, and wait until the log has `after` events."""
+    site[name].drop("the cable")
+    site[name].time_out()
+    site[name].signal(Expired("zk1.example:2181"))
+    site[name].connect(session_id=2)
+    await site.recorded(after)
+
+
+async def test_events_are_listed_newest_first(site: Site) -> None:
+    await outage(site, "a", 8)
+    ids = [int(found) for found in ROW.findall(await site.text("/timeline"))]
+    assert ids == sorted((event.id for event in site.bus.heard["Event.recorded!"]), reverse=True)
+
+
+async def test_event_that_is_recorded_late_stands_at_its_time(site: Site) -> None:
+    """The reason for lost sessions is only known after a while."""
+    for minutes in (5, 1, 3):
+        what = EventKind.APPLICATION, Cause.APPLICATION
+        late = Observation("a", now_ms() - 60_000 * minutes, *what, subject="sessions", reason=f"{minutes} min ago")
+        site.platform.events.record(late)
+    await site.recorded(7)
+    assert re.findall(r"(\d) min ago", await site.text("/timeline")) == ["1", "3", "5"]
+
+
+async def test_clusters_and_states_are_selected_by_the_url(site: Site) -> None:
+    await outage(site, "a", 8)
+    page = await site.text("/timeline?cluster=a&state=SUSPENDED&state=lost")
+    assert re.findall(r'class="event event--(\w+)"', page) == ["lost", "suspended", "connecting"]
+    assert 'id="lane-a"' in page
+    assert 'id="lane-b"' not in page
+    assert 'name="cluster" value="a" checked' in page
+    assert "No events in this period" in await site.text("/timeline?cluster=gone")
+
+
+async def test_next_page_continues_after_the_last_event(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(views, "PAGE", 3)
+    await outage(site, "a", 8)
+    seen: list[str] = []
+    url: str | None = "/timeline?state=CONNECTED&state=LOST&state=SUSPENDED"
+    while url:
+        page = await site.text(url)
+        seen += ROW.findall(page)
+        older = re.search(r'rel="next" href="([^"]+)"', page)
+        url = unescape(older[1]) if older else None
+        assert "topic=timeline" not in page or "before=" not in (url or "") or len(seen) == 3
+    assert [int(each) for each in seen] == sorted(
+        (event.id for event in site.bus.heard["Event.recorded!"] if event.to_state), reverse=True
+    )
+
+
+async def test_invalid_filters_are_named_and_valid_ones_kept(site: Site) -> None:
+    page = await site.text("/timeline?range=own&from=yesterday&cluster=a&state=GONE&before=x", 400)
+    for text in (
+        "&#39;yesterday&#39; is not a time",
+        "Unknown state &#39;GONE&#39;",
+        "&#39;x&#39; isn&#39;t the number of an event",
+    ):
+        assert text in page
+    assert 'name="from" type="text" value="yesterday" aria-invalid="true"' in page
+    assert 'name="cluster" value="a" checked' in page
+    assert "topic=timeline" not in page
+
+
+async def test_an_event_has_a_page_of_its_own(site: Site) -> None:
+    await outage(site, "a", 8)
+    events = {event.cause: event for event in site.bus.heard["Event.recorded!"]}
+    timeout, expired = events["session-timeout"], events["session-expired"]
+    page = await site.text(f"/timeline/events/{timeout.id}")
+    assert "No server of the cluster accepted the session again within its timeout" in page
+    assert "suspended for" in page
+    assert f'href="/timeline/events/{expired.id}"' in page
+    assert "Learned later" in page
+    assert 'rel="prev"' in page
+    assert 'rel="next"' in page
+    assert f'data-copy-url="/timeline/events/{timeout.id}"' in page
+    assert f'href="/timeline/events/{timeout.id}"' in await site.text(f"/timeline/events/{expired.id}")
+    last = await site.text(f"/timeline/events/{site.bus.heard['Event.recorded!'][-1].id}")
+    assert "<dd>ongoing</dd>" in last
+
+
+async def test_first_connection_is_a_loss_only_if_it_took_too_long(site: Site) -> None:
+    started, connected = (event for event in site.bus.heard["Event.recorded!"] if event.cluster == "a")
+    page = await site.text(f"/timeline/events/{connected.id}")
+    assert re.search(r"<dt>Before</dt><dd>connecting for ", page)
+    assert "lost" not in re.sub(r"<[^>]*>", " ", page.partition('id="event"')[2].partition("</section>")[0])
+    assert re.search(rf'id="event-{connected.id}".*?no session for</span>', await site.text("/timeline"), re.DOTALL)
+    never = replace(started, id=started.id + 1, kind=EventKind.NOTICE, cause=Cause.NEVER_CONNECTED)
+    assert was(connected, [started]) == "connecting"
+    assert was(connected, [never, started]) == was(connected, []) == "lost"
+
+
+async def test_missing_event_is_404(site: Site) -> None:
+    for event_id in ["0", "999", "x", "-1", "1e3", "99999999999999999999", "%0a"]:
+        assert "Event not found" in await site.text(f"/timeline/events/{event_id}", 404)
+
+
+async def test_incidents_are_open_until_the_cluster_is_back(site: Site) -> None:
+    assert "No alert route is configured" in await site.text("/alerts")
+    site["a"].drop()
+    site["a"].time_out()
+    await site.recorded(6)
+    assert 'class="incident incident--open"' in await site.text("/alerts")
+    site["a"].connect()
+    await site.recorded(7)
+    page = await site.text("/alerts")
+    assert "No open incidents" in page
+    assert 'id="incidents-over"' in page
+
+
+@pytest.mark.parametrize(
+    ("query", "view"),
+    [
+        ({}, TimelineQuery()),
+        ({"range": "7d"}, TimelineQuery("7d")),
+        ({"from": "2025-06-15T15:06:40"}, TimelineQuery("own", NOON)),
+        ({"range": "own", "from": "2025-06-15T17:06:40+02:00", "to": "2025-06-15T15:07:40Z"},
+         TimelineQuery("own", NOON, NOON + 60_000)),
+        ({"range": "1h", "from": "2025-06-15T15:06:40"}, TimelineQuery("1h")),
+        ({"state": "lost", "cluster": "a", "before": "7"},
+         TimelineQuery(clusters=("a",), states=(State.LOST,), before=7)),
+        ({"state": "", "cluster": "", "before": "", "from": "", "to": ""}, TimelineQuery()),
+    ],
+)  # fmt: skip
+def test_timeline_query_is_parsed(query: dict[str, str], view: TimelineQuery) -> None:
+    assert parse_timeline_query(MultiDict(query)) == (view, {})
+
+
+@pytest.mark.parametrize(
+    ("query", "field"),
+    [
+        ({"range": "2h"}, "range"),
+        ({"range": "own"}, "from"),
+        ({"range": "own", "from": "noon"}, "from"),
+        ({"range": "own", "from": "0000-00-00"}, "from"),
+        ({"range": "own", "from": "2025-06-15", "to": "2025-06-14"}, "to"),
+        ({"state": "DEAD"}, "state"),
+        ({"cluster": "a/b"}, "cluster"),
+        ({"before": "-1"}, "before"),
+        ({"before": "9" * 30}, "before"),
+        ({"before": "²"}, "before"),
+    ],
+)
+def test_invalid_timeline_fields_are_named(query: dict[str, str], field: str) -> None:
+    assert set(parse_timeline_query(MultiDict(query))[1]) == {field}
+
+
+@pytest.mark.parametrize(
+    "view",
+    [
+        TimelineQuery(),
+        TimelineQuery("24h", clusters=("b", "a"), states=(State.CONNECTED, State.LOST)),
+        TimelineQuery("own", NOON, NOON + 1000),
+        TimelineQuery("own", NOON, clusters=("a.b-c_d",), before=5),
+    ],
+)
+def test_timeline_url_can_be_parsed_again(view: TimelineQuery) -> None:
+    assert parse_timeline_query(URL(view.url()).query) == (view, {})
+
+
+async def test_empty_timeline_explains_how_to_add_a_cluster(tmp_path: Path) -> None:
+    async with running_site(tmp_path) as site:
+        for path in ("/timeline", "/search"):
+            assert "how to add one" in await site.text(path)
+
+
+async def test_new_state_does_not_wait_for_the_database(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    find, may_read = site.platform.events.find, asyncio.Event()
+
+    async def slow_find(**filters: Any) -> object:
+        await may_read.wait()
+        return await find(**filters)
+
+    async with await site.listen("/timeline") as viewer:
+        await message(viewer)
+        monkeypatch.setattr(site.platform.events, "find", slow_find)
+        async with site.platform.store.begin():  # so that the event is only recorded afterwards
+            site["a"].drop("the cable")
+            update = await message_with(viewer, "lane__bar--suspended")
+            assert "The database can" not in update  # which it says if it has waited in vain
+        may_read.set()
+        await message_with(viewer, 'id="event-5"')
+
+
+async def test_open_page_is_read_again_when_its_events_may_have_left_the_range(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with await site.listen("/timeline") as viewer:
+        assert 'id="event-1"' in await message(viewer)
+        monkeypatch.setattr(views, "now_ms", lambda: now_ms() + 2 * 3_600_000)
+        site.bus.PubSub.publish("Cluster.reason!", site["a"])
+        assert 'id="event-' not in await message_with(viewer, '<hx-partial id="events"')
+
+
+async def test_open_page_links_to_the_events_that_have_left_it(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(views, "PAGE", 4)
+    async with await site.listen("/timeline") as viewer:
+        assert "Older" not in await message(viewer)
+        site["a"].drop()
+        await message_with(viewer, 'href="/timeline?before=2">Older')

@@ -1,0 +1,85 @@
+"""The data about ZooKeeper's releases."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.matrix import VERSIONS, pom_of
+from tests.releases import updated
+from zkdash.common import StartError
+from zkdash.features.versions.releases import SHIPPED, load_releases
+
+
+@pytest.mark.parametrize(
+    ("version", "upgrade", "has", "has_not"),
+    [
+        ("3.10.0", "", set(), {"CVE-2026-100252"}),
+        ("3.9.7", "", set(), {"CVE-2026-100252"}),
+        ("3.9.6", "3.9.7", {"CVE-2026-100252"}, {"CVE-2026-79993"}),
+        ("3.8.8", "", set(), {"CVE-2026-100252"}),
+        ("3.8.4", "3.8.8", {"CVE-2026-24281"}, {"CVE-2024-23944"}),
+        ("3.7.2", "3.10.0", {"CVE-2024-23944"}, {"CVE-2023-44981"}),
+        ("3.4.13", "3.10.0", {"CVE-2019-0201", "CVE-2023-44981"}, {"CVE-2018-8012"}),
+        ("3.5.4-beta", "3.10.0", {"CVE-2019-0201"}, {"CVE-2018-8012"}),
+    ],
+)
+def test_a_version_has_its_vulnerabilities_and_a_release_to_upgrade_to(
+    version: str, upgrade: str, has: set[str], has_not: set[str]
+) -> None:
+    status = load_releases().of(version)
+    ids = {one.id for one in status.vulnerabilities}
+    assert status.upgrade == upgrade
+    assert has <= ids
+    assert not has_not & ids
+
+
+@pytest.mark.parametrize("version", ["", "24.8.5", "3.99.0", "v3.9.1", "3.9"])
+def test_unknown_version_has_no_release_information(version: str) -> None:
+    status = load_releases().of(version)
+    assert (status.branch, status.vulnerabilities, status.upgrade) == (None, (), "")
+
+
+def test_a_newer_table_can_be_read_from_a_file(tmp_path: Path) -> None:
+    told = json.loads(SHIPPED.read_text())
+    told["branches"]["3.9"]["latest"] = "3.9.12"
+    (tmp_path / "releases.json").write_text(json.dumps(told))
+    assert load_releases(tmp_path / "releases.json").of("3.9.7").upgrade == "3.9.12"
+
+
+@pytest.mark.parametrize("text", ["", "[]", "{}", '{"as_of": "yesterday"}', "\udc80"])
+def test_an_invalid_table_is_named(tmp_path: Path, text: str) -> None:
+    (tmp_path / "releases.json").write_bytes(text.encode("utf-8", "surrogateescape"))
+    with pytest.raises(StartError, match=r"releases.json isn't a table of releases: .* \(\[web\] releases\)"):
+        load_releases(tmp_path / "releases.json")
+    with pytest.raises(StartError, match="can't read"):
+        load_releases(tmp_path / "none.json")
+
+
+def test_new_releases_are_taken_from_the_metadata_of_maven() -> None:
+    table = {
+        "as_of": "2026-01-01",
+        "branches": {
+            "3.9": {"latest": "3.9.7", "ended": None},
+            "3.8": {"latest": "3.8.8", "ended": None},
+            "3.4": {"latest": "3.4.13", "ended": "2020-06-01"},
+        },
+    }
+    found = ("3.3.6", "3.4.14", "3.5.4-beta", "3.8.7", "3.9.10", "3.9.9", "3.11.0-alpha", "3.10.0")
+    after = updated(table, "".join(f"<version>{version}</version>" for version in found))
+    assert list(after["branches"].items()) == [
+        ("3.10", {"latest": "3.10.0", "ended": None}),
+        ("3.9", {"latest": "3.9.10", "ended": None}),
+        ("3.8", {"latest": "3.8.8", "ended": None}),
+        ("3.4", {"latest": "3.4.14", "ended": "2020-06-01"}),
+    ]
+    with pytest.raises(ValueError, match="no releases"):
+        updated(table, "<html>Please sign in</html>")
+
+
+def test_the_matrix_includes_every_branch_with_the_jetty_of_its_admin_server() -> None:
+    assert {version.rpartition(".")[0] for version in VERSIONS} == load_releases().branches.keys()
+    assert "jetty-servlet" in pom_of("3.9.3")
+    assert "<artifactId>jetty-ee10-servlet</artifactId><version>12." in pom_of("3.10.0")

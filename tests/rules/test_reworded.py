@@ -1,0 +1,59 @@
+"""Nothing depends on the words of a sentence, except for what released versions have stored."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from tests.rules.test_rules import Desk
+from tests.support.ensembles import dead
+from zkdash.alerts.incidents import ClusterNames, Incident
+from zkdash.alerts.wording import advice, seen
+from zkdash.common.sentences import Phrase
+from zkdash.ensemble.server_states import ServerState, state_of
+from zkdash.zookeeper.admin import Command, CommandTarget, refusal_of, unreachable
+from zkdash.zookeeper.states import Cause, Severity
+
+LATER = 1_800_000_000_000
+
+
+def incident_with(reason: str, phrases: str = "") -> Incident:
+    rule = "outstanding-requests"
+    return Incident(
+        1, "prod", rule, "zk1", Severity.WARNING, Cause.FIRING, reason, LATER, 1, LATER, reason_phrases=phrases
+    )
+
+
+async def test_incident_knows_its_beginning_and_advice_in_any_words(monkeypatch: pytest.MonkeyPatch) -> None:
+    def reworded(*_: object) -> tuple[Phrase, ...]:
+        return Phrase("Too many. Look at this!"), Phrase(" Try something.", is_advice=True)
+
+    monkeypatch.setattr("zkdash.rules.firing._reason", reworded)
+    desk = await Desk().start()
+    began = desk.now + 15_000
+    for _ in range(5):
+        desk.see(outstanding_requests=30)
+
+    incident = incident_with(desk.recorded[0].reason, desk.recorded[0].reason_phrases)
+    assert incident.began_at == began
+    assert seen(incident) == "Too many. Look at this!"
+    assert advice(incident, ClusterNames()) == "Fsync time, CPU and the busiest clients."
+
+
+def test_incident_of_a_released_version_has_its_beginning_and_advice() -> None:
+    incident = incident_with("zk1 has 30 outstanding requests, since 1970-01-01T00:00:07.000Z. Look at fsync time.")
+    assert incident.began_at == 7_000
+    assert seen(incident) == "zk1 has 30 outstanding requests, since 1970-01-01T00:00:07.000Z."
+    assert advice(incident, ClusterNames()) == "Fsync time."
+
+
+@pytest.mark.parametrize(
+    ("error", "state"), [(ConnectionRefusedError(), ServerState.DOWN), (OSError("refused"), ServerState.SILENT)]
+)
+def test_server_is_down_by_the_type_of_its_error(error: OSError, state: ServerState) -> None:
+    failure = unreachable(error)
+    if state is ServerState.DOWN:
+        failure.reason = "nothing listens"
+    refusal = refusal_of(CommandTarget("zk1:2181", "zk1", 2181, "10.0.0.1"), Command.SRVR, [failure])
+    assert state_of(replace(dead("zk1:2181"), refusal=refusal)) is state

@@ -1,0 +1,8 @@
+"""The message about applications."""
+
+from __future__ import annotations
+
+from zkdash.common.bus import Topic
+
+APPLICATIONS_CHANGED: Topic[[str]] = Topic("Applications.changed!")
+"""What is known about this cluster's applications has changed, or has become outdated."""

@@ -1,0 +1,63 @@
+"""asab's PubSub with typed topics, so that mypy checks the arguments of publishers and handlers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Concatenate, Generic, ParamSpec
+
+if TYPE_CHECKING:
+    import asab
+
+P = ParamSpec("P")
+
+
+@dataclass(frozen=True)
+class Topic(Generic[P]):
+    """A type of message, with the types of its arguments: `RENAMED: Topic[[str]] = Topic(name)`."""
+
+    name: str
+
+
+TICK: Topic[[]] = Topic("Application.tick!")
+"""Every second."""
+MINUTE: Topic[[]] = Topic("Application.tick/60!")
+HOUSEKEEPING: Topic[[]] = Topic("Application.housekeeping!")
+"""Once a night."""
+HUP: Topic[[]] = Topic("Application.hup!")
+
+
+@dataclass(frozen=True, slots=True)
+class Subscriber:
+    """A handler for a topic, which a service subscribes while it runs."""
+
+    pubsub: asab.PubSub
+    message: str
+    handler: Callable[..., object]
+
+    def subscribe(self) -> None:
+        self.pubsub.subscribe(self.message, self.handler)
+
+    def unsubscribe(self) -> None:
+        self.pubsub.unsubscribe(self.message, self.handler)
+
+
+class Bus:
+    """Delivers messages on the event loop. A handler gets the topic's name, and then the message's arguments.
+
+    asab keeps only weak references, so a handler must be a method of an object that lives on.
+    """
+
+    def __init__(self, pubsub: asab.PubSub) -> None:
+        self.PubSub = pubsub
+
+    def publish(self, topic: Topic[P], /, *arguments: P.args, **keywords: P.kwargs) -> None:
+        self.PubSub.publish(topic.name, *arguments, **keywords)
+
+    def on(self, topic: Topic[P], handler: Callable[Concatenate[str, P], object]) -> Subscriber:
+        """Return a subscriber for `Service.subscribers`. It isn't subscribed yet."""
+        return Subscriber(self.PubSub, topic.name, handler)
+
+    def subscribe(self, topic: Topic[P], handler: Callable[Concatenate[str, P], object]) -> None:
+        """Call a handler for as long as its object exists."""
+        self.on(topic, handler).subscribe()

@@ -1,0 +1,49 @@
+"""Read facts from sentences that versions up to 1.1 have stored without them. No other code looks into a sentence.
+
+The words here are those of these versions. Never change them when you reword something.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from datetime import datetime
+
+_SINCE = re.compile(r", since (\d{4}-\S+Z)\.")
+_LOOK_AT = " Look at "
+_ONGOING_OUTAGE = re.compile(r": (lost|suspended) since \d\d:\d\d UTC, \w+ \d+$")
+
+
+def find_since(reason: str) -> int | None:
+    """Return when a rule's condition began (UTC ms)."""
+    since = _SINCE.search(reason)
+    return round(datetime.fromisoformat(since[1]).timestamp() * 1000) if since else None
+
+
+def split_advice(reason: str) -> tuple[str, str]:
+    """Split a rule's reason into what was seen and what to check; the latter is "" if it has none."""
+    seen, found, advice = reason.rpartition(_LOOK_AT)
+    return (seen, advice) if found else (reason, "")
+
+
+def says_not_serving(reason: str) -> bool:
+    """Return whether a connection failed because a server wasn't serving."""
+    return "not serving" in reason
+
+
+def is_weekly_message(payload: str) -> bool:
+    """Return whether a test message is the weekly one. If it was sent again, its id doesn't show that."""
+    return '"title": "What breaks next:' in payload
+
+
+def is_title_of_ongoing_outage(title: str) -> bool:
+    return _ONGOING_OUTAGE.search(title) is not None
+
+
+def find_loss_finding(sentence: str, evidence: Collection[str]) -> str:
+    """Return the value of the `Finding` about lost sessions, "" for none."""
+    if "froze or was cut off" in sentence:
+        return "frozen client"
+    if "ended without closing it" in sentence:
+        return "ended client"
+    return "paused leader" if any(text.startswith("It was the leader, ") for text in evidence) else ""

@@ -1,0 +1,1 @@
+"""Sign-in, the user's account, and the audit log."""

@@ -1,0 +1,126 @@
+"""The audit log as JSON, CSV and JSON lines: /api/v1/audit."""
+
+from __future__ import annotations
+
+import csv
+import enum
+import io
+from collections.abc import AsyncGenerator
+from typing import Annotated, Any
+
+import orjson
+from aiohttp import web
+
+from zkdash.access.audit import AuditEntry
+from zkdash.access.permissions import RequiredRole
+from zkdash.features.account.audit import PAGE, TYPES, wanted
+from zkdash.store.access import AuditFilter
+from zkdash.web.api import Fields, Id, Keywords, get
+from zkdash.web.api.streams import stream
+from zkdash.web.core import ZKDASH
+from zkdash.web.core.audit import visible_entry, write_audit_entry
+from zkdash.web.core.query import Query
+
+MAX_LIMIT = 1000
+
+
+class AuditEntryJson(Fields, of=AuditEntry):
+    """An entry in the audit log: somebody's action.
+
+    id: The entry's id. Later entries have higher ones.
+    at: When it happened.
+    who: The signed-in user; empty without sign-in.
+    via: How the user was identified: none, basic, proxy, oidc, token or share (a share link).
+    address: The IP address of the client.
+    action: The action, such as sign-in, share-open or silence-create.
+    what: The object of the action; may be empty. It's (no permission) if you may not see the znode that it names.
+    cluster: The cluster's name; empty if the action concerned none or several.
+    details: Further details, which depend on the action. They never contain secrets.
+    """
+
+
+class AuditEntries(Fields):
+    """The entries that match the filters, newest first."""
+
+    entries: list[AuditEntryJson]
+
+
+class AuditFormat(enum.StrEnum):
+    """The formats of the audit log."""
+
+    JSON = "json"
+    CSV = "csv"
+    LINES = "jsonl"
+
+
+class AuditQuery(Fields):
+    """The filters of the audit log.
+
+    who: Only these users.
+    action: Only these actions, such as sign-in.
+    cluster: Only these clusters.
+    from: Only from this time on, such as 2026-11-03T12:00. UTC unless it has a time zone.
+    to: Only before this time.
+    before: Only entries with a lower id, for the next page.
+    limit: The maximum number of entries. Ignored for csv and jsonl, which contain all.
+    format: The format. csv and jsonl (JSON lines) are downloads.
+    """
+
+    who: list[str]
+    action: list[str]
+    cluster: list[str]
+    before: Id
+    limit: Annotated[int, Keywords(minimum=1, maximum=MAX_LIMIT, default=PAGE)]
+    format: Annotated[AuditFormat, Keywords(default=AuditFormat.JSON)]
+
+
+TEXT = {"schema": {"type": "string"}}
+
+
+@get(
+    "/api/v1/audit",
+    "about",
+    503,
+    role=RequiredRole.ADMIN,
+    query=AuditQuery,
+    answer=AuditEntries,
+    also={"text/csv": TEXT, "application/jsonl": TEXT},
+)
+async def list_audit(request: web.Request) -> AuditEntries | web.StreamResponse:
+    """Read the audit log, or download it as a file.
+
+    This requires the role admin.
+    """
+    query = Query(request)
+    asked, form = wanted(query), query.choice("format", AuditFormat) or AuditFormat.JSON
+    if form is not AuditFormat.JSON:
+        await write_audit_entry(request, "export", "the audit log", format=str(form))
+        return await stream(request, TYPES[form], _lines(request, asked, form), f"zkdash-audit.{form}")
+    limit = query.integer("limit", PAGE, 1, MAX_LIMIT) or PAGE
+    page = await request.app[ZKDASH].audit.entries(asked, limit)
+    return AuditEntries(entries=[await _entry(request, entry) for entry in page])
+
+
+async def _entry(request: web.Request, entry: AuditEntry) -> AuditEntryJson:
+    return AuditEntryJson.of(await visible_entry(request, entry))
+
+
+async def _lines(request: web.Request, asked: AuditFilter, form: AuditFormat) -> AsyncGenerator[bytes, None]:
+    """Yield all entries as the lines of a file."""
+    yield _line(AuditEntryJson.types()) if form is AuditFormat.CSV else b""
+    async for entry in request.app[ZKDASH].audit.all(asked):
+        row = await _entry(request, entry)
+        if form is AuditFormat.LINES:
+            yield orjson.dumps(row) + b"\n"
+        else:
+            yield _line((row | {"details": orjson.dumps(row["details"]).decode()}).values())
+
+
+def _line(values: Any) -> bytes:
+    """Return a line of CSV. Values that a spreadsheet would run as formulas are marked as text."""
+    out = io.StringIO()
+    texts = (f"{value}" for value in values)
+    csv.writer(out).writerow(
+        [f"'{text}" if text.startswith(("=", "+", "-", "@", "\t", "\r")) else text for text in texts]
+    )
+    return out.getvalue().encode()

@@ -1,0 +1,190 @@
+"""Signing in by password or OpenID Connect, and signing out: GET /sign-in."""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+from urllib.parse import urlsplit
+
+from aiohttp import web
+
+from zkdash.access.oidc import FLOW_S, Flow, Provider, ProviderDown, SignInRejected, UnusableClaims, check_response
+from zkdash.access.passwords import LONGEST, TooManySignIns
+from zkdash.access.service import RetryLater, sign_in_with_password, start_session
+from zkdash.access.sessions import Session
+from zkdash.common.log import RepeatedWarning, get_logger
+from zkdash.web.core import ZKDASH, forms
+from zkdash.web.core.forms import read_form
+from zkdash.web.core.permissions import current_person, safe_return_url, url_for_sign_in
+from zkdash.web.core.query import Query
+from zkdash.web.core.rendering import render
+from zkdash.web.core.urls import at
+
+WRONG = "Wrong name or password."
+L = get_logger("zkdash.web.account.sign_in")  # its name in released versions
+CALLBACK = "/sign-in/callback"
+LONGEST_NEXT = 1000
+DOWN = "The sign-in provider doesn't answer. Existing sessions still work."
+REFUSED = "Signing in at the provider failed. Try again."
+INSECURE = "Browsers don't keep a sign-in over http. If the address of this page begins with http, open {} instead."
+TOO_MANY = "Too many sign-ins from your network have failed. Try again in a minute."
+
+
+_down = RepeatedWarning(L, "The OpenID provider is down.")
+_too_many = RepeatedWarning(L, "Too many failed sign-ins: the OpenID provider isn't asked about this one.")
+
+
+async def show(request: web.Request) -> web.Response:
+    """GET /sign-in?next="""
+    after = safe_return_url(Query(request, ("next",)).text("next"))
+    method = request.app[ZKDASH].config.access.sign_in
+    if method == "none" or current_person(request) is not None:
+        raise web.HTTPSeeOther(after)
+    return page(request, after, status=401 if method == "proxy" else 200)
+
+
+def page(request: web.Request, after: str, *, status: int = 200, problem: str = "", user: str = "") -> web.Response:
+    """Return the sign-in page, with an error message if there is a problem."""
+    method = request.app[ZKDASH].config.access.sign_in
+    oidc = request.app[ZKDASH].config.access.oidc
+    if not problem and _may_be_insecure(request):
+        problem = INSECURE.format(request.app[ZKDASH].config.web.public_url)
+    return render(
+        request,
+        "account/sign_in.html",
+        status=status,
+        method=method,
+        after=after,
+        problem=problem,
+        user=user,
+        provider=urlsplit(oidc.issuer).hostname if oidc is not None else "",
+    )
+
+
+async def sign_in(request: web.Request) -> web.Response:
+    """POST /sign-in (user, password, next)"""
+    access = request.app[ZKDASH].access
+    form = await read_form(request, ("user", "password", "next"))
+    after = safe_return_url(form["next"])
+    if access.config.sign_in != "basic":
+        raise web.HTTPConflict(text="Signing in with a password isn't available.")
+    try:
+        signed_in = await sign_in_with_password(access, form["user"], form["password"][:LONGEST], request)
+    except RetryLater as wait:
+        seconds = math.ceil(wait.seconds)
+        problem = f"Too many failed sign-ins. Try again in {seconds} s."
+        response = page(request, after, status=429, problem=problem, user=form["user"])
+        response.headers["Retry-After"] = f"{seconds}"
+        return response
+    except TooManySignIns:
+        return page(request, after, status=503, problem="Too many people are signing in. Try again.", user=form["user"])
+    if signed_in is None:
+        return page(request, after, status=403, problem=WRONG, user=form["user"])
+    return welcome(request, signed_in, after)
+
+
+def welcome(request: web.Request, signed_in: tuple[Session, str], after: str) -> web.Response:
+    """Set the cookie of the new session, and redirect to the originally requested page."""
+    access = request.app[ZKDASH].access
+    response = web.Response(status=303, headers={"Location": after})
+    response.set_cookie(
+        access.cookie_name(request), signed_in[1], max_age=round(access.config.lifetime_s), **_cookie_options(request)
+    )
+    return response
+
+
+async def sign_out(request: web.Request) -> web.Response:
+    """POST /sign-out"""
+    dashboard = request.app[ZKDASH]
+    session = dashboard.access.session_of(request)
+    if session is not None:
+        await dashboard.audit.record("sign-out", current_person(request), address=request.remote or "")
+        await dashboard.access.end([session])
+    return signed_out(request)
+
+
+def signed_out(request: web.Request) -> web.Response:
+    """Delete the session cookie, and redirect to the sign-in page."""
+    response = forms.redirect(url_for_sign_in(), "signed-out")
+    response.del_cookie(request.app[ZKDASH].access.cookie_name(request), **_cookie_options(request))
+    return response
+
+
+async def start(request: web.Request) -> web.StreamResponse:
+    """GET /sign-in/start?next="""
+    provider = find(request)
+    after = safe_return_url(Query(request, ("next",)).text("next"))
+    flow = Flow(after if len(after) <= LONGEST_NEXT else at("/"))
+    try:
+        address = await provider.address(flow, redirect_uri(request))
+    except ProviderDown as error:
+        _down(issuer=provider.config.issuer, error=f"{error}")
+        return page(request, after, status=503, problem=DOWN)
+    response = web.Response(status=303, headers={"Location": address})
+    response.set_cookie(cookie_name(request), flow.packed(), max_age=FLOW_S, **_cookie_options(request))
+    return response
+
+
+async def callback(request: web.Request) -> web.StreamResponse:
+    """GET /sign-in/callback?code=&state="""
+    provider, access, address = find(request), request.app[ZKDASH].access, request.remote or ""
+    query = {name: request.query.getall(name)[0] for name in request.query}
+    after = at("/")
+    try:
+        flow = Flow.unpacked(request.cookies.get(cookie_name(request), ""))
+        after = safe_return_url(flow.after)
+        check_response(query, flow)
+        if not access.codes.allows(address):
+            _too_many(address=address)
+            response = page(request, after, status=429, problem=TOO_MANY)
+            response.headers["Retry-After"] = "60"
+            return response
+        identity = await provider.finish(query, flow, redirect_uri(request))
+    except SignInRejected as error:
+        await access.audit.record("sign-in-failed", None, "oidc", address=address, reason=f"{error}")
+        reason = f"Signing in failed: {error}." if isinstance(error, UnusableClaims) else REFUSED
+        response = page(request, after, status=403, problem=reason)
+    except ProviderDown as error:
+        _down(issuer=provider.config.issuer, error=f"{error}")
+        response = page(request, after, status=503, problem=DOWN)
+    else:
+        access.codes.forgive(address)
+        access.throttle.trust(access.config.normalize(identity.name), address)
+        response = welcome(request, await start_session(access, identity.name, identity.groups, "oidc", request), after)
+    response.del_cookie(cookie_name(request), **_cookie_options(request))
+    return response
+
+
+def _may_be_insecure(request: web.Request) -> bool:
+    """Return whether the browser may have opened zkdash over http, and drops the session's cookie, which needs TLS.
+
+    A proxy may hide that the browser uses TLS, but browsers send Sec-Fetch-Site only with TLS and to localhost.
+    """
+    is_browser = request.headers.get("User-Agent", "").startswith("Mozilla/")
+    is_secure = request.secure or "Sec-Fetch-Site" in request.headers
+    return is_browser and not is_secure and request.app[ZKDASH].access.is_secure(request)
+
+
+def _cookie_options(request: web.Request) -> dict[str, Any]:
+    secure = request.app[ZKDASH].access.is_secure(request)
+    return {"path": at("/"), "httponly": True, "samesite": "Lax", "secure": secure}
+
+
+def find(request: web.Request) -> Provider:
+    """Return the OpenID provider. Raises 404 if none is used for sign-in."""
+    dashboard = request.app[ZKDASH]
+    provider = None if dashboard.config.access.oidc is None else dashboard.access.provider
+    if provider is None:
+        raise web.HTTPNotFound(text="Signing in at a provider isn't available.")
+    return provider
+
+
+def redirect_uri(request: web.Request) -> str:
+    """Return the URL that the provider redirects to. It must be registered there."""
+    public_url = request.app[ZKDASH].config.web.public_url
+    return (public_url or f"{request.scheme}://{request.host}{at('')}") + CALLBACK
+
+
+def cookie_name(request: web.Request) -> str:
+    """Return the name of the cookie that stores the state of a sign-in."""
+    return request.app[ZKDASH].access.cookie_name(request).replace("session", "way")

@@ -1,0 +1,1 @@
+"""Alerts: incidents, deliveries, silences and routes."""

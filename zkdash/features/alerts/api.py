@@ -1,0 +1,607 @@
+"""Incidents, deliveries, silences and routes as JSON: /api/v1/incidents..."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+from aiohttp import web
+
+from zkdash.access import permissions
+from zkdash.access.permissions import may_silence
+from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryState, Notification
+from zkdash.alerts.incidents import Incident
+from zkdash.alerts.replay import PastMessage
+from zkdash.alerts.silences import LONGEST_TEXT, MOST_PATTERNS, Silence, SilenceSource
+from zkdash.common.clock import now_ms
+from zkdash.config.alerts import AlertConfig
+from zkdash.features.alerts import deliveries, silences
+from zkdash.features.alerts import incidents as alerts_incidents
+from zkdash.features.alerts import routes as alerts_routes
+from zkdash.features.alerts.incidents import LONGEST_NOTE
+from zkdash.features.alerts.routes import PREVIEWING, SPANS_MS, Preview
+from zkdash.features.alerts.silences import LONGEST_PATTERN, LONGEST_WINDOW
+from zkdash.store.deliveries import DeliveryFilter
+from zkdash.store.incidents import IncidentFilter
+from zkdash.web.api import Fields, Id, Keywords, Limit, Time, act, get, read_limit
+from zkdash.web.core import ZKDASH
+from zkdash.web.core.audit import write_audit_entry
+from zkdash.web.core.forms import LONGEST_ACTOR_NAME, SCRIPT, InvalidFields, as_conflict, read_json, text_field
+from zkdash.web.core.permissions import require_operator_somewhere, require_person
+from zkdash.web.core.query import Query
+from zkdash.web.core.rendering import json_response
+from zkdash.web.core.urls import at
+from zkdash.web.core.visibility import VisibleAlerts, visible_to
+from zkdash.web.core.words import silence_state
+from zkdash.zookeeper.states import Severity
+
+Patterns = Annotated[
+    list[Annotated[str, Keywords(minLength=1, maxLength=LONGEST_PATTERN)]], Keywords(maxItems=MOST_PATTERNS), list
+]
+Person = Annotated[
+    str,
+    "Your name, for the record. Ignored if you're signed in or use a token.",
+    Keywords(maxLength=LONGEST_ACTOR_NAME),
+]
+
+
+class IncidentOfMessage(Fields, of=Incident):
+    """The main facts of an incident.
+
+    cluster: The cluster's name.
+    rule: The rule that found the problem: lost, no-answer, never-connected, suspended, session-replaced, or a
+        monitoring rule such as server-down.
+    subject: What is affected, usually a server (host:port); empty for the whole cluster.
+    severity: The severity.
+    opened_at: When it opened.
+    resolved_at: When it resolved; null while it's open.
+    """
+
+
+class IncidentJson(IncidentOfMessage):
+    """A problem of a cluster or server, from the event that opened it to the one that resolved it.
+
+    id: The incident's id. Later incidents have higher ones.
+    clusters: All affected clusters. Clusters that are paths of the same ensemble share the incidents of its servers.
+    group: Open incidents with the same group have the same cause. Acknowledging one also acknowledges the others,
+        except more severe ones.
+    cause: The cause of the event that opened it.
+    reason: Details in words, such as the measured value; may be empty.
+    open: Whether it's open, that is, not resolved.
+    firing: Whether the problem exists at the moment. A flapping incident can be open without firing.
+    opened_event_id: The id of the event that opened it.
+    last_seen_at: When the problem was last observed.
+    flapping_since: When it started to open and resolve repeatedly; null if it isn't flapping.
+    acknowledged_at: When it was acknowledged; null if it wasn't.
+    acknowledged_by: Who acknowledged it; empty for nobody.
+    acknowledged_note: The note of the person who acknowledged it; may be empty.
+    resolved_event_id: The id of the event that resolved it; null for none.
+    resolved_why: Why it resolved; may be empty.
+    """
+
+    clusters: list[str]
+    open: bool
+
+
+class Incidents(Fields):
+    """The incidents that match the filters: open ones first, then newest first. With `before`, all are newest first."""
+
+    incidents: list[IncidentJson]
+
+
+class NotificationJson(Fields, of=Notification):
+    """A route's notification about an incident.
+
+    route: The route's name.
+    state: waiting: not sent yet. told: sent, and the incident is open. done: the incident has resolved. skipped: it
+        resolved before the notification was due. dropped: the route no longer matches, or the cluster isn't watched any
+        more.
+    muted: Whether it's held back at the moment: by a silence, a lost cluster, the route's active hours, or a problem of
+        zkdash.
+    why: What it waits for, or why it wasn't sent; may be empty.
+    escalation: Whether this route is notified because nobody acknowledged the incident in time.
+    told_at: When the first message was created; null for none.
+    last_told_at: When the latest message was created; null for none.
+    resolved_told_at: When the resolved notice was created; null for none.
+    """
+
+    muted: Annotated[bool, bool]
+
+
+class IncidentDetails(IncidentJson):
+    """An incident with its notifications.
+
+    notifications: The notifications, one for each route that it concerns.
+    """
+
+    notifications: list[NotificationJson]
+
+
+class Actor(Fields, optional=("by",)):
+    """The person who does this."""
+
+    by: Person
+
+
+class Acknowledgement(Fields, optional=("note",)):
+    """The person who acknowledges an incident.
+
+    note: A note for your team, shown on the incident's page.
+    """
+
+    by: Person
+    note: Annotated[str, Keywords(maxLength=LONGEST_NOTE)]
+
+
+class DeliveryJson(Fields, of=Delivery):
+    """A message to a route's receiver. zkdash retries until the receiver accepts it.
+
+    id: The message's id, which is the same for every attempt, so that receivers can ignore duplicates.
+    kind: Why the message is sent.
+    incident_id: The id of the incident, or of the first one if there are several; null for a test.
+    event_id: The id of the event that opened or resolved that incident; null for none.
+    cluster: The cluster's name; empty for several clusters or a test.
+    route: The route's name.
+    what: LOST: it reports a problem. RECOVERED: it reports that the problem has resolved.
+    state: owed: not accepted yet. sent: accepted. failed: zkdash has given up. dropped: its route has been removed.
+    tries: The number of attempts so far.
+    created_at: When it was created.
+    next_try_at: When the next attempt is due; null if no more are planned.
+    sent_at: When the receiver accepted it; null if it hasn't.
+    last_status: The HTTP status or exit code of the last attempt; null for none.
+    last_error: Why the last attempt failed, or a remark on an accepted one.
+    """
+
+    next_try_at: Time | None
+
+
+class Deliveries(Fields):
+    """The deliveries that match the filters, newest first."""
+
+    deliveries: list[DeliveryJson]
+
+
+class AttemptJson(Fields, of=Attempt):
+    """An attempt to send a message.
+
+    n: The number of the attempt, starting at 1.
+    at: When it was made.
+    took_ms: How long it took, in milliseconds.
+    status: The HTTP status or exit code; null for none.
+    error: Why it failed, or a remark if the receiver accepted the message.
+    request: The beginning of the request, without secrets.
+    response: The beginning of the response.
+    """
+
+
+class DeliveryDetails(DeliveryJson):
+    """A delivery with its message and attempts.
+
+    payload: The message as JSON text. It's the same for every attempt.
+    attempts: The attempts, oldest first.
+    """
+
+    attempts: list[AttemptJson]
+
+
+class MatchersJson(Fields):
+    """The incidents that a silence matches. All lists that aren't empty must match.
+
+    clusters: Names of clusters, or shell patterns such as prod-*. Empty: all.
+    rules: Names of rules such as lost, or shell patterns such as server-*. Empty: all.
+    severities: Severities: critical, warning or info. Empty: all.
+    labels: Labels of clusters, or shell patterns. Empty: all.
+    subjects: Servers as host:port, or shell patterns. Empty: all.
+    """
+
+    clusters: Patterns
+    rules: Patterns
+    severities: Patterns
+    labels: Patterns
+    subjects: Patterns
+
+
+class SilenceJson(Fields, of=Silence):
+    """A silence: it suppresses notifications about matching incidents for a while.
+
+    id: The silence's id. Later silences have higher ones.
+    state: over: it has ended. upcoming: it hasn't started, or its recurring window isn't open.
+    starts_at: When it starts.
+    ends_at: When it ends; null if its window recurs without end.
+    window: The recurring window, such as Sat,Sun 02:00-04:00 Europe/Prague; null for none.
+    reason: Why it was created.
+    author: Who created it.
+    source: Where it was created: on a page, through the API or in the configuration.
+    created_at: When it was created.
+    ended_at: When somebody ended it early; null if nobody has.
+    ended_by: Who ended it early; empty for nobody.
+    """
+
+    state: Literal["active", "upcoming", "over"]
+    matchers: MatchersJson
+    window: str | None
+
+
+class Silences(Fields):
+    """All silences, newest first, including those that have ended."""
+
+    silences: list[SilenceJson]
+
+
+class SilenceDetails(SilenceJson):
+    """A silence and the incidents that it matched.
+
+    muted: The incidents whose notifications it held back, newest first.
+    """
+
+    muted: list[IncidentJson]
+
+
+class DraftMatchers(MatchersJson, optional=("clusters", "rules", "severities", "labels", "subjects")):
+    """The incidents to silence. All lists that aren't empty must match, and at least one must not be empty."""
+
+
+class SilenceDraftJson(Fields, optional=("starts_at", "lasts", "ends_at", "window")):
+    """A silence to create. `lasts`, `ends_at` or `window` is required.
+
+    starts_at: When it starts, in ISO 8601; UTC unless it has a time zone. Default: now.
+    lasts: How long it lasts, such as 90m, 2h or 1d. Ignored if `ends_at` is given.
+    ends_at: When it ends, in ISO 8601; UTC unless it has a time zone.
+    window: A recurring window, such as Sat,Sun 02:00-04:00 Europe/Prague.
+    reason: Why you create it, for your team.
+    """
+
+    matchers: DraftMatchers
+    window: Annotated[str, Keywords(maxLength=LONGEST_WINDOW)]
+    reason: Annotated[str, Keywords(maxLength=LONGEST_TEXT)]
+    by: Person
+
+
+class AlertRoute(Fields, of=AlertConfig):
+    """A route: who is notified of which incidents, and when. It's a section [alert:NAME] of the configuration.
+
+    name: The route's name.
+    type: The type of receiver, such as webhook or alertmanager.
+    for: How long an incident must last before the route is notified, in seconds.
+    on: What it notifies about: LOST, CRITICAL, RECOVERED, and names or patterns of rules.
+    clusters: Names or patterns of clusters.
+    labels: Patterns of clusters' labels. Empty: all.
+    severities: Severities. Empty: all.
+    group_wait: How long to wait for related incidents, in seconds; null: 0 for critical incidents, 30 for others.
+    group_interval: How long to collect resolved notices while other incidents of the message are open, in seconds.
+    repeat_interval: How often to repeat the notification of an open incident, in seconds; null: never.
+    send_resolved: Whether resolved notices are sent.
+    escalate_after: How long to wait for an acknowledgement before escalating, in seconds; null: never escalate.
+    escalate_to: The name of the route to escalate to; null for none.
+    failing: Whether the last attempt to send a message failed.
+    """
+
+    on: Annotated[list[str], sorted]
+    severities: Annotated[list[str], sorted]
+    send_resolved: bool
+    escalate_to: str | None
+    failing: bool
+
+
+class AlertRoutes(Fields):
+    """The routes, in the order of the configuration."""
+
+    routes: list[AlertRoute]
+
+
+class ReplayedMessage(Fields, of=PastMessage):
+    """A message that a route would have sent.
+
+    at: When it would have been sent.
+    kind: Why it would have been sent.
+    incidents: The incidents in the message.
+    """
+
+    incidents: list[IncidentOfMessage]
+
+
+class ReplayJson(Fields, of=Preview):
+    """The messages that a route would have sent for past events.
+
+    since: The start of the period.
+    events: The number of events in the period.
+    cut: Whether the period was shortened because it had too many events.
+    total: The number of messages that would have been sent.
+    messages: The newest 200 of these messages, oldest first.
+    """
+
+    messages: list[ReplayedMessage]
+
+
+class IncidentsParameters(Fields):
+    """The parameters of the list of incidents.
+
+    open: 1: only open incidents.
+    cluster: Only these clusters: repeated, or separated by commas.
+    rule: Only these rules, such as lost or server-down.
+    severity: Only these severities.
+    before: Only incidents with a lower id, newest first.
+    limit: The maximum number of incidents.
+    """
+
+    open: Literal[0, 1]
+    cluster: list[str]
+    rule: list[str]
+    severity: list[Severity]
+    before: Id
+    limit: Limit
+
+
+class DeliveriesParameters(Fields):
+    """The parameters of the list of deliveries.
+
+    incident: Only deliveries about the incident with this id.
+    event: Only deliveries caused by the event with this id.
+    route: Only to these routes. Can't be combined with `incident` or `event`.
+    state: Only in these states. Can't be combined with `incident` or `event`.
+    limit: The maximum number of deliveries.
+    """
+
+    incident: Id
+    event: Id
+    route: list[str]
+    state: list[DeliveryState]
+    limit: Limit
+
+
+class EndParameters(Fields):
+    """The parameter of DELETE /api/v1/silences/{id}.
+
+    by: Your name, for the record. Ignored if you're signed in or use a token.
+    """
+
+
+class ReplayQuery(Fields):
+    """The parameters of a preview, which replace settings of the route.
+
+    since: The length of the period up to now.
+    for: How long an incident must last before the route is notified, such as 30s or 5m.
+    group_wait: How long to wait for related incidents, or `by severity`: 0s for critical incidents, 30s for others.
+    group_interval: How long to collect resolved notices while other incidents of the message are open.
+    repeat_interval: How often to repeat the notification of an open incident, or `never`.
+    send_resolved: Whether to send resolved notices: yes or no.
+    """
+
+    since: Annotated[str, Keywords(enum=list(SPANS_MS), default="7d")]
+
+
+@get("/api/v1/incidents", "alerts", 503, query=IncidentsParameters)
+async def list_incidents(request: web.Request) -> Incidents:
+    """List incidents, open ones first."""
+    query = Query(request)
+    wanted = IncidentFilter(
+        clusters=tuple(query.texts("cluster")),
+        rules=tuple(query.texts("rule")),
+        severities=tuple(query.choices("severity", Severity)),
+        is_open=True if query.flag("open") else None,
+        before=query.integer("before"),
+    )
+    alerts = visible_to(request).alerts
+    page = await alerts.page(wanted, read_limit(query), open_first=wanted.before is None)
+    return Incidents(incidents=[incident_json(alerts, each) for each in page])
+
+
+def incident_json(alerts: VisibleAlerts, incident: Incident) -> IncidentJson:
+    """Return an incident as somebody may see it, with all clusters that it is about."""
+    return IncidentJson.of(
+        incident,
+        clusters=alerts.clusters_of(incident),
+        group=alerts.group_of(incident),
+        open=incident.is_open,
+        firing=incident.firing and incident.is_open,
+    )
+
+
+def delivery_json(delivery: Delivery) -> DeliveryJson:
+    """Return a delivery as JSON."""
+    return DeliveryJson.of(
+        delivery, next_try_at=delivery.next_try_at if delivery.state is DeliveryState.PENDING else None
+    )
+
+
+def silence_json(silence: Silence) -> SilenceJson:
+    """Return a silence as JSON."""
+    return SilenceJson.of(silence, state=silence_state(silence, now_ms()))
+
+
+def route_json(route: AlertConfig, failing: bool) -> AlertRoute:
+    """Return a route without its secrets."""
+    return AlertRoute.of(route, send_resolved=route.notifies_resolved, failing=failing)
+
+
+@get("/api/v1/incidents/{id}", "alerts", 503)
+async def get_incident(request: web.Request) -> IncidentDetails:
+    """Get an incident and its notifications."""
+    return await _incident_now(request)
+
+
+@act("POST", "/api/v1/incidents/{id}/acknowledge", 409, body=Acknowledgement)
+async def acknowledge_incident(request: web.Request) -> IncidentDetails:
+    """Acknowledge an incident.
+
+    This stops repeat notifications and escalation, also for other open incidents with the same `group`, except more
+    severe ones. The resolved notice is still sent.
+    """
+    person, incident = await alerts_incidents.find_to_operate(request)
+    body, errors = await read_json(request, ("by", "note")), dict[str, str]()
+    note = text_field(body, "note", LONGEST_NOTE, errors)
+    by = _named(person, body, errors)
+    if errors:
+        raise InvalidFields(errors)
+    await _do(
+        "note", request.app[ZKDASH].alerts.acknowledge(incident.id, by, note, operates=person.permissions.operates)
+    )
+    await alerts_incidents.audit_incident(request, "incident-acknowledge", incident, by)
+    return await _incident_now(request)
+
+
+@act("POST", "/api/v1/incidents/{id}/unacknowledge", 409, body=Actor)
+async def unacknowledge_incident(request: web.Request) -> IncidentDetails:
+    """Remove the acknowledgement of an incident."""
+    person, incident = await alerts_incidents.find_to_operate(request)
+    by = _actor(request, await read_json(request, ("by",)))
+    await _do("by", request.app[ZKDASH].alerts.unacknowledge(incident.id, by, operates=person.permissions.operates))
+    await alerts_incidents.audit_incident(request, "incident-unacknowledge", incident, by)
+    return await _incident_now(request)
+
+
+@get("/api/v1/deliveries", "alerts", 503, query=DeliveriesParameters)
+async def list_deliveries(request: web.Request) -> Deliveries:
+    """List deliveries, which are the messages to receivers, newest first."""
+    query = Query(request)
+    about, event, limit = query.integer("incident"), query.integer("event"), read_limit(query)
+    routes, states = query.texts("route"), query.choices("state", DeliveryState)
+    if (routes or states) and (about, event) != (None, None):
+        raise web.HTTPBadRequest(text="route and state can't be combined with incident or event.")
+    page = await visible_to(request).alerts.deliveries(DeliveryFilter(routes, states, about, event), limit)
+    return Deliveries(deliveries=[delivery_json(each) for each in page])
+
+
+@get("/api/v1/deliveries/{id}", "alerts", 503)
+async def get_delivery(request: web.Request) -> DeliveryDetails:
+    """Get a delivery with its message and attempts."""
+    delivery = await deliveries.find(request)
+    attempts = await visible_to(request).alerts.attempts(delivery.id)
+    return DeliveryDetails(
+        delivery_json(delivery), payload=delivery.payload, attempts=[AttemptJson.of(attempt) for attempt in attempts]
+    )
+
+
+@act("POST", "/api/v1/deliveries/{id}/resend", 409, body=Actor, ok=202)
+async def resend_delivery(request: web.Request) -> DeliveryJson:
+    """Send a message again.
+
+    A message that the receiver hasn't accepted is retried now, with the same id. One that it has accepted is sent again
+    as a new delivery.
+    """
+    delivery = await deliveries.find(request)
+    await deliveries.may_resend(request, delivery)
+    by = _actor(request, await read_json(request, ("by",)))
+    made = await _do("by", request.app[ZKDASH].alerts.resend(delivery.id, by))
+    await deliveries.audit(request, delivery, by)
+    return delivery_json(made)
+
+
+@get("/api/v1/silences", "alerts", 503)
+async def list_silences(request: web.Request) -> Silences:
+    """List all silences."""
+    return Silences(silences=[silence_json(each) for each in await visible_to(request).alerts.silences()])
+
+
+@get("/api/v1/silences/{id}", "alerts", 503)
+async def get_silence(request: web.Request) -> SilenceDetails:
+    """Get a silence and the incidents whose notifications it held back."""
+    return await _silence(request, await silences.find(request))
+
+
+@act("POST", "/api/v1/silences", body=SilenceDraftJson, answer=SilenceJson, ok=201)
+async def add_silence(request: web.Request) -> web.Response:
+    """Create a silence."""
+    person = require_person(request)
+    body, errors = await read_json(request, silences.JSON_FIELDS), dict[str, str]()
+    matchers = silences.matchers_in(body.get("matchers"), errors)
+    if not errors and (problem := may_silence(person.permissions, matchers.clusters)):
+        errors["matchers.clusters"] = problem
+    draft = silences.read_draft(body, matchers, _named(person, body, errors), SilenceSource.API, errors)
+    if draft is None:
+        raise InvalidFields(errors)
+    made = await _do("silence", request.app[ZKDASH].alerts.add_silence(draft))
+    await silences.audit_silence(request, "silence-create", made, made.author)
+    response = json_response(silence_json(made), status=201)
+    response.headers["Location"] = at(f"/api/v1/silences/{made.id}")
+    return response
+
+
+@act("DELETE", "/api/v1/silences/{id}", 409, query=EndParameters)
+async def end_silence(request: web.Request) -> SilenceDetails:
+    """End a silence now.
+
+    It stays in the list of silences.
+    """
+    silence = await silences.find(request)
+    silences.may_end(require_person(request), silence)
+    by = _actor(request, {"by": Query(request).text("by")})
+    ended = await _do("id", request.app[ZKDASH].alerts.end_silence(silence.id, by))
+    await silences.audit_silence(request, "silence-end", ended, by)
+    return await _silence(request, await silences.find(request))
+
+
+@get("/api/v1/alert-routes", "alerts")
+async def list_alert_routes(request: web.Request) -> AlertRoutes:
+    """List the alert routes."""
+    alerts = visible_to(request).alerts
+    failing = set(alerts.failing())
+    return AlertRoutes(routes=[route_json(each, each.name in failing) for each in alerts.routes()])
+
+
+@act("POST", "/api/v1/alert-routes/{route}/test", body=Actor, ok=202)
+async def test_alert_route(request: web.Request) -> DeliveryJson:
+    """Send a test message to a route's receiver.
+
+    To see whether the receiver has accepted it, get the returned delivery a moment later.
+    """
+    route = alerts_routes.find(request)
+    require_operator_somewhere(require_person(request))
+    by = _actor(request, await read_json(request, ("by",)))
+    made = await _do("by", request.app[ZKDASH].alerts.send_test(route.name, by))
+    await write_audit_entry(request, "route-test", f"route {route.name}", by=by)
+    return delivery_json(made)
+
+
+@get("/api/v1/alert-routes/{route}/replay", "alerts", 503, query=ReplayQuery)
+async def replay_alert_route(request: web.Request) -> ReplayJson:
+    """List the messages that a route would have sent for past events.
+
+    Nothing is sent. The parameters replace settings of the route, so that you can try other values.
+    """
+    query = Query(request)
+    tuning = alerts_routes.RouteTrial(
+        alerts_routes.find(request), {name: query.text(name) for name in alerts_routes.FIELDS if name in query}
+    )
+    if tuning.problems:
+        raise InvalidFields(tuning.problems)
+    replay = await alerts_routes.look(visible_to(request), tuning, request.app[PREVIEWING])
+    return ReplayJson.of(replay, messages=replay.messages[::-1])
+
+
+async def _do(field: str, doing: Any) -> Any:
+    """Return the result of an action. Raises 400 for an error in this field, and 409 if it's no longer possible."""
+    try:
+        return await doing
+    except ValueError as error:
+        raise InvalidFields({field: f"{field}: {error}."}) from None
+    except LookupError as error:
+        raise as_conflict(error) from None
+
+
+async def _incident_now(request: web.Request) -> IncidentDetails:
+    incident, alerts = await alerts_incidents.find(request), visible_to(request).alerts
+    notifications = [NotificationJson.of(each) for each in (await alerts.notifications([incident.id]))[incident.id]]
+    return IncidentDetails(incident_json(alerts, incident), notifications=notifications)
+
+
+async def _silence(request: web.Request, silence: Silence) -> SilenceDetails:
+    alerts = visible_to(request).alerts
+    muted = [incident_json(alerts, each) for each in await alerts.muted_by(silence.id)]
+    return SilenceDetails(silence_json(silence), muted=muted)
+
+
+def _actor(request: web.Request, body: dict[str, Any]) -> str:
+    """Return who acts: the signed-in user, else the field `by`, else SCRIPT. Raises 400 for an invalid name."""
+    errors: dict[str, str] = {}
+    by = require_person(request).name or text_field(body, "by", LONGEST_ACTOR_NAME, errors) or SCRIPT
+    if errors:
+        raise InvalidFields(errors)
+    return by
+
+
+def _named(person: permissions.Person, body: dict[str, Any], errors: dict[str, str]) -> str:
+    """Return who acts: the signed-in user, else the field `by`, which is required."""
+    by = person.name or text_field(body, "by", LONGEST_ACTOR_NAME, errors)
+    if not by:
+        errors.setdefault("by", "by is missing: who does this?")
+    return by

@@ -1,0 +1,61 @@
+"""The OpenAPI document: GET /api/openapi.json and /api/docs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Annotated, Any
+
+import orjson
+from aiohttp import web
+from markupsafe import Markup
+
+import zkdash
+from zkdash.common.files import read_table
+from zkdash.web.api import SCHEMAS, Operation, Schema, get
+from zkdash.web.core.rendering import fragment, render
+from zkdash.web.core.urls import at
+
+
+class ApiDocument:
+    """The document about the operations of all features. It's made when it's first needed, which takes 0.2 s."""
+
+    def __init__(self, operations: Sequence[Operation]) -> None:
+        self._operations = operations
+
+    @cached_property
+    def content(self) -> dict[str, Any]:
+        paths: dict[str, Schema] = {}
+        for operation in sorted(self._operations, key=lambda operation: operation.path):
+            paths.setdefault(operation.path, {})[operation.method.lower()] = operation.described()
+        document: Schema = read_table(__file__, "openapi.toml")
+        document["info"]["version"] = zkdash.__version__
+        document["components"]["schemas"] = SCHEMAS
+        return document | {"paths": paths}
+
+    @cached_property
+    def html(self) -> Markup:
+        """The operations and schemas, for the web page."""
+        return fragment("api_docs/_document.html", document=self.content, schemas=SCHEMAS)
+
+
+DOCUMENT: web.AppKey[ApiDocument] = web.AppKey("API document")
+
+
+@get(
+    "/api/openapi.json", "about", refused=(401, 403), answer=Annotated[dict[str, Any], "The document, in OpenAPI 3.1."]
+)
+async def get_document(request: web.Request) -> web.Response:
+    """Get this document."""
+    document = request.app[DOCUMENT]
+    here = await asyncio.to_thread(lambda: document.content) | {"servers": [{"url": at("/")}]}
+    return web.Response(body=orjson.dumps(here, option=orjson.OPT_INDENT_2), content_type="application/json")
+
+
+@get("/api/docs", "about", refused=(401, 403), answer=Annotated[str, "The web page."], of="text/html")
+async def get_docs(request: web.Request) -> web.Response:
+    """Get this document as a web page."""
+    document = request.app[DOCUMENT]
+    sections = await asyncio.to_thread(lambda: document.html)
+    return render(request, "api_docs/docs.html", document=document.content, sections=sections)

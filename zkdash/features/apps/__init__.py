@@ -1,0 +1,1 @@
+"""Pages about the applications that use ZooKeeper."""

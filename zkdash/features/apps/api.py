@@ -1,0 +1,128 @@
+"""The applications of a cluster as JSON: /api/v1/clusters/{name}/apps."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import Any
+
+from aiohttp import web
+
+from zkdash.apps.application import ApplicationStatus
+from zkdash.apps.model import Problem, Unclear
+from zkdash.common.clock import now_ms
+from zkdash.features.apps.pages import FRESH_S, asked_application
+from zkdash.web.api import Fields, Time, get
+from zkdash.web.components.applications import visible_applications
+from zkdash.web.core import ZKDASH
+from zkdash.web.core.visibility import cluster_of
+
+COMMON = ("summary", "problems", "since", "owner_roles")
+"""The fields that every model has."""
+
+
+class ApplicationProblem(Fields, of=Problem):
+    """A problem of an application.
+
+    rule: The monitoring rule that reports it, such as app-unavailable.
+    severity: Its severity.
+    subject: The affected part of the application; may be empty.
+    text: The problem in a sentence.
+    path: The path of the znode that shows it; null for none.
+    since: When it began, if ZooKeeper knows; null if not.
+    """
+
+    rule: str
+    path: str | None
+    since: Time | None
+
+
+class ApplicationJson(Fields, of=ApplicationStatus):
+    """An application that keeps data in the cluster, such as Kafka, and its state.
+
+    app: Its type, as used in URLs, such as kafka.
+    title: The display name of its type.
+    path: The path of its root znode; / if its znodes are in several places of the cluster.
+    at: When zkdash read its znodes.
+    outdated: Whether zkdash hasn't been able to read the cluster since `at`, so that the state may have changed.
+    summary: Its state in one line.
+    since: If the summary ends with a duration, such as the longest wait for a lock: when it began.
+    problems: Its current problems.
+    complete: Whether zkdash read all its znodes. A very large application is only read in part.
+    """
+
+    since: Time | None
+    problems: list[ApplicationProblem]
+    complete: bool
+
+
+class Applications(Fields):
+    """The applications that zkdash has recognised in a cluster, those with the most severe problems first.
+
+    cluster: The cluster's name.
+    complete: Whether zkdash searched the whole cluster. If not, applications may be missing.
+    trouble: Why the cluster can't be read at the moment; empty if it can.
+    """
+
+    applications: list[ApplicationJson]
+    complete: bool
+
+
+class NotUnderstood(Fields, of=Unclear):
+    """A znode of an application whose data zkdash can't read or interpret.
+
+    path: The znode's path.
+    reason: Why zkdash can't use it.
+    """
+
+
+class ApplicationDetails(ApplicationJson):
+    """An application with all details that zkdash has read from its znodes.
+
+    details: Its state as an object whose fields depend on the type. Times are milliseconds since 1970.
+    not_understood: Znodes that zkdash can't interpret.
+    """
+
+    details: dict[str, Any]
+    not_understood: list[NotUnderstood]
+
+
+@get("/api/v1/clusters/{name}/apps", "clusters")
+async def list_applications(request: web.Request) -> Applications:
+    """List the applications that use a cluster."""
+    container = cluster_of(request)
+    known = visible_applications(await request.app[ZKDASH].apps.look(container.name, FRESH_S), container)
+    applications = [application_json(status) for status in known.statuses]
+    return Applications.of(known, cluster=container.name, applications=applications)
+
+
+class ApplicationParameters(Fields):
+    """The parameters of an application's URL.
+
+    path: The path of its root znode. Required if the cluster has several applications of this type.
+    """
+
+
+@get("/api/v1/clusters/{name}/apps/{app}", "clusters", query=ApplicationParameters)
+async def get_application(request: web.Request) -> ApplicationDetails:
+    """Get the state of an application."""
+    status, _ = await asked_application(request)
+    model = asdict(status.model) if status.model is not None else {}
+    return ApplicationDetails(
+        application_json(status),
+        details={name: value for name, value in model.items() if name not in COMMON},
+        not_understood=[NotUnderstood.of(unclear) for unclear in status.unclear],
+    )
+
+
+def application_json(status: ApplicationStatus) -> ApplicationJson:
+    """Return an application for a list."""
+    kind, model = status.application.type, status.model
+    return ApplicationJson.of(
+        status,
+        app=kind.name,
+        title=kind.title,
+        summary=status.summary_at(now_ms()),
+        path=status.application.root,
+        since=None if model is None else model.since,
+        complete=not status.incomplete,
+    )

@@ -1,0 +1,415 @@
+"""Clusters as JSON: /api/v1/clusters, and their servers, series and availability."""
+
+from __future__ import annotations
+
+import math
+from types import SimpleNamespace
+from typing import Annotated
+
+from aiohttp import web
+
+from zkdash.common.clock import iso, now_ms
+from zkdash.ensemble.samples import MemberType, Server, ServerRole
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
+from zkdash.features.clusters import chart_data
+from zkdash.features.clusters import servers as server_rows
+from zkdash.features.clusters.chart_data import BY_METRIC, CHARTS, POINTS, ChartKind, ChartSeries
+from zkdash.features.clusters.pages import OUTAGES_LISTED, asked_server
+from zkdash.features.clusters.views import CLUSTER_VIEWS
+from zkdash.timeline.events import WINDOWS_MS, Availability, Outage
+from zkdash.timeline.service import availability_by_window
+from zkdash.web.api import SESSION_STATE, Fields, Id, Keywords, Rounded, Time, get
+from zkdash.web.core import ZKDASH, Dashboard, words
+from zkdash.web.core.query import Query
+from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.znodes.stat import hex_id
+from zkdash.zookeeper.admin import Transport
+from zkdash.zookeeper.facts import ClusterFacts
+from zkdash.zookeeper.states import Cause, CheckStatus, ClusterStatus, State
+
+DEFAULT_SPAN_MS = 3_600_000
+HEALTH = {State.CONNECTED: "ok", State.SUSPENDED: "suspended", State.LOST: "lost"}
+JUDGED = tuple(health for health in Health if health not in (Health.UNKNOWN, Health.NOT_PROBED))
+
+NO_ANSWER = SimpleNamespace(role=ServerRole.UNKNOWN, at=None, way=None, took_ms=None, version="", uptime_ms=None)
+
+
+class ClusterJson(Fields, of=ClusterStatus):
+    """A watched cluster.
+
+    name: The cluster's name in zkdash's configuration, which is also used in URLs.
+    label: The cluster's display name, which is `name` unless the configuration sets another one.
+    since: When `state` started.
+    cause: What led to `state`. starting: zkdash is still opening its first connection.
+    reason: Details of the cause in words; may be empty.
+    server: The server that zkdash is or was last connected to, host:port; null for none.
+    session_id: The id of zkdash's current or last session, in hex; null for none.
+    health: The cluster's status in one word. While zkdash is connected, it's the `health` of the ensemble, or ok if
+        that is unknown. Otherwise it's suspended or lost, or unknown while zkdash is still opening its first
+        connection.
+    """
+
+    state: Annotated[State, SESSION_STATE]
+    health: Annotated[str, Keywords(enum=[*HEALTH.values(), *JUDGED, Health.UNKNOWN])]
+
+
+class Clusters(Fields):
+    """The clusters that you may see, in the order of the configuration."""
+
+    clusters: list[ClusterJson]
+
+
+class WriteCheck(Fields, of=CheckStatus):
+    """The result of a regular check of whether the cluster accepts writes.
+
+    `sync` sends a sync request, which the leader answers if it has a quorum and processes requests. `commits` opens and
+    closes a session, which is answered once a quorum has written the transaction to disk.
+
+    answered: Whether the check is answered. false: several requests in a row weren't. null: unknown.
+    confirmed_at: When the last answer arrived.
+    latency_ms: How long the last answer took, in milliseconds.
+    unanswered_since: When the first unanswered request was sent; null if the check is answered.
+    reason: Why `answered` is null; may be empty.
+    """
+
+
+class WriteChecksJson(Fields):
+    """Two checks of whether the cluster accepts writes. Neither of them writes a znode."""
+
+    sync: WriteCheck
+    commits: WriteCheck
+
+
+class ClusterDetails(ClusterJson):
+    """A watched cluster with its configuration and the checks of writes.
+
+    path: The chroot path of zkdash's connection. All znode paths in the API are relative to it.
+    servers: The servers in zkdash's configuration, host:port.
+    session_timeout: The session timeout in seconds: as negotiated, or as requested before the first connection.
+    """
+
+    servers: list[str]
+    writes: WriteChecksJson
+
+
+class ServerJson(Fields):
+    """A server of the ensemble and its last answer to a probe.
+
+    name: Its client address, host:port.
+    id: Its id in the ensemble, N in server.N; null if unknown.
+    peer: Whether it votes, according to the ensemble's configuration or else its last role; empty if unknown.
+    configured: Whether zkdash's configuration lists it.
+    told: Whether the ensemble lists it as a member.
+    state: Its state. behind: it serves, but with old data. not told: unknown, because it doesn't say enough.
+    role: Its role, as it reports it.
+    at: When the last probe was answered or timed out; null before the first one.
+    way: The interface that answered; null for none.
+    took_ms: How long the last probe took, in milliseconds.
+    version: Its ZooKeeper version, such as 3.9.3; empty if unknown.
+    zxid: Its last zxid in hex; null if unknown.
+    uptime_ms: How long it has been serving, in milliseconds; null if unknown.
+    reason: Why it didn't answer, or why it belongs to another ensemble; else empty.
+    """
+
+    id: int | None
+    peer: MemberType
+    configured: bool
+    told: bool
+    state: Annotated[str, Keywords(enum=list(server_rows.SERVER_DISPLAY_STATES))]
+    role: ServerRole
+    at: Time | None
+    way: Transport | None
+    took_ms: Rounded | None
+    zxid: Annotated[str | None, Keywords(pattern="^0x[0-9a-f]+$")]
+    uptime_ms: int | None
+
+
+class ServerRefusal(Fields):
+    """A command that a server doesn't allow.
+
+    command: The four-letter word or the AdminServer command.
+    reason: Why it failed.
+    settings: ZooKeeper settings that would allow it. Changing one of them is enough.
+    """
+
+    settings: list[str]
+
+
+class ServerDetails(ServerJson):
+    """A server with all its metrics.
+
+    cluster: The cluster's name.
+    metrics: Its metrics by name, as in AdminServer's `monitor`, which are those of `mntr` without zk_.
+    metrics_at: When all metrics were last read. Some may be newer.
+    """
+
+    metrics: dict[str, float]
+    metrics_at: Time | None
+    refusals: list[ServerRefusal]
+
+
+class EnsembleJson(Fields, of=Verdict):
+    """The health of an ensemble, from the answers of all its servers and zkdash's own session.
+
+    cluster: The cluster's name.
+    health: at-risk: one more failure loses the quorum. no-writes: there is a quorum, but writes get no answer.
+        not-probed: probing is off.
+    sentence: The health in a sentence, such as: 3 of 3 serving, leader zk1, 1 more may fail.
+    quorum: Whether there is a quorum; null if unknown.
+    leader: The leader, host:port; null if unknown.
+    voters: The number of voting servers; null if unknown.
+    quorum_size: How many voting servers a quorum needs; null if unknown.
+    serving: How many servers are serving clients.
+    synced: How many voting servers are in sync, as counted by the leader, which includes itself; null if unknown.
+    may_fail: How many more voting servers can fail, at least, before the quorum is lost; null if unknown.
+    warnings: Anomalies in sentences, such as different versions or servers that are behind.
+    """
+
+    warnings: list[str]
+    servers: list[ServerJson]
+
+
+class Line(Fields):
+    """The history of one metric of one server: one value for each of `times`, null if unknown.
+
+    Counters are shown as their increase per second.
+
+    server: The server, host:port.
+    metric: The metric's name.
+    unit: The unit: ms, B (bytes), /s, ms/s, or empty for a plain number.
+    avg: The averages.
+    min: The minimums; null if `min` and `max` are the same everywhere.
+    max: The maximums; null if `min` and `max` are the same everywhere.
+    """
+
+    avg: list[float | None]
+    min: list[float | None] | None
+    max: list[float | None] | None
+
+
+class SeriesJson(Fields, of=ChartSeries):
+    """The history of metrics, in at most 600 intervals of equal length.
+
+    cluster: The cluster's name.
+    step_ms: The length of an interval in milliseconds.
+    rolled: Whether the values come from stored averages of a minute or more, not from single samples.
+    times: The start of each interval, in milliseconds since 1970 (UTC).
+    """
+
+    series: list[Line]
+
+
+class OutageJson(Fields, of=Outage):
+    """A period in which zkdash's session with the cluster was SUSPENDED or LOST.
+
+    start: When it started, or the start of the window if that is later.
+    end: When it ended or was last observed.
+    lost: Whether the session was LOST, not only SUSPENDED.
+    ended: Whether zkdash saw it end. Otherwise it's ongoing, or zkdash stopped watching.
+    event_id: The id of the event that started it.
+    """
+
+
+class WindowJson(Fields, of=Availability):
+    """The availability in a window of time that ends now.
+
+    `up`, `suspended`, `lost` and `unknown` add up to the length of the window.
+
+    window: The length of the window.
+    since: When it starts.
+    until: When it ends: now.
+    ratio: The share of the monitored time in which the cluster was available, 0 to 1; null if it wasn't monitored.
+    up: Seconds CONNECTED.
+    suspended: Seconds SUSPENDED.
+    lost: Seconds LOST.
+    unknown: Seconds in which zkdash wasn't running or was still connecting. They don't count in `ratio`.
+    outages_total: The number of outages in the window.
+    """
+
+    window: Annotated[str, Keywords(enum=list(WINDOWS_MS))]
+    up: float
+    suspended: float
+    lost: float
+    unknown: float
+    outages_total: int
+    outages: Annotated[list[OutageJson], f"The latest {OUTAGES_LISTED} outages, newest first."]
+
+
+class AvailabilityJson(Fields):
+    """The availability of a cluster: how much of the time zkdash's session was connected.
+
+    cluster: The cluster's name.
+    """
+
+    windows: list[WindowJson]
+
+
+@get("/api/v1/clusters", "clusters")
+async def list_clusters(request: web.Request) -> Clusters:
+    """List all clusters with their current states."""
+    dashboard, clusters = request.app[ZKDASH], visible_to(request).clusters
+    return Clusters(clusters=[cluster_json(cluster, _verdict(dashboard, cluster.name)) for cluster in clusters])
+
+
+@get("/api/v1/clusters/{name}", "clusters")
+async def get_cluster(request: web.Request) -> ClusterDetails:
+    """Get a cluster's current state."""
+    container = cluster_of(request)
+    return ClusterDetails(
+        cluster_json(container, _verdict(request.app[ZKDASH], container.name)),
+        path=container.config.path,
+        servers=container.connection_string.split(","),
+        session_timeout=container.status.session_timeout_s,
+        writes=WriteChecksJson.of(container.writes),
+    )
+
+
+def cluster_json(container: ClusterFacts, verdict: Verdict | None = None) -> ClusterJson:
+    """Return a cluster for a list."""
+    status = container.status
+    return ClusterJson(
+        name=container.name,
+        label=container.label,
+        state=status.state,
+        since=iso(status.since),
+        cause=status.cause,
+        reason=status.reason,
+        server=status.server,
+        session_id=hex_id(status.session_id) if status.session_id else None,
+        health=health(status.state, status.cause, verdict),
+    )
+
+
+def health(state: State, cause: Cause, verdict: Verdict | None) -> str:
+    """Return one word for a traffic light: the verdict on the servers if the cluster is connected, otherwise its
+    state.
+    """
+    if cause is Cause.STARTING:
+        return Health.UNKNOWN
+    if state is State.CONNECTED and verdict is not None and verdict.health in JUDGED:
+        return verdict.health
+    return HEALTH[state]
+
+
+def _verdict(dashboard: Dashboard, name: str) -> Verdict | None:
+    view = dashboard.ensemble.latest(name)
+    return None if view is None else view.verdict
+
+
+@get("/api/v1/clusters/{name}/ensemble", "clusters")
+async def get_ensemble(request: web.Request) -> EnsembleJson:
+    """Get the health of an ensemble and the state of each server."""
+    view = request.app[CLUSTER_VIEWS].view(cluster_of(request).name)
+    warnings = [*words.warnings(view), *words.notes(view)]
+    servers = [server_json(view, server) for server in view.servers]
+    return EnsembleJson.of(view.verdict, cluster=view.cluster, warnings=warnings, servers=servers)
+
+
+@get("/api/v1/clusters/{name}/servers/{server}", "clusters")
+async def get_server(request: web.Request) -> ServerDetails:
+    """Get a server's state and metrics."""
+    view, server = asked_server(request)
+    full, metrics = view.full.get(server.name), server_rows.metrics_of(view, server.name)
+    refusals = view.refusals.get(server.name, ())
+    return ServerDetails(
+        server_json(view, server),
+        cluster=view.cluster,
+        metrics={name: value for name, value in metrics.items() if math.isfinite(value)},
+        metrics_at=None if full is None else iso(full.at),
+        refusals=[ServerRefusal.of(refusal, command=refusal.command.title) for refusal in refusals],
+    )
+
+
+def server_json(view: EnsembleStatus, server: Server) -> ServerJson:
+    """Return a server with its last answer."""
+    sample = view.samples.get(server.name)
+    return ServerJson.of(
+        sample or NO_ANSWER,
+        name=server.name,
+        id=server.number,
+        peer=server.peer,
+        configured=server.configured,
+        told=server.listed,
+        state=server_rows.state_word(server.name, sample, view.verdict),
+        zxid=None if sample is None or sample.zxid is None else f"0x{sample.zxid:x}",
+        reason=server.other_ensemble or (sample.refusal.reason if sample is not None and sample.refusal else ""),
+    )
+
+
+class SeriesParameters(Fields):
+    """The parameters of the history of metrics.
+
+    metric: Only these metrics: repeated, or separated by commas.
+    server: Only these servers, host:port: repeated, or separated by commas.
+    since: The start, in milliseconds since 1970 (UTC). Default: an hour before `until`.
+    until: The end, in milliseconds since 1970 (UTC). Default: now.
+    points: The maximum number of intervals.
+    """
+
+    metric: list[Annotated[str, Keywords(enum=list(BY_METRIC))]]
+    server: list[str]
+    since: Id
+    until: Id
+    points: Annotated[int, Keywords(minimum=2, maximum=POINTS, default=POINTS)]
+
+
+@get("/api/v1/clusters/{name}/series", "clusters", 503, query=SeriesParameters)
+async def get_series(request: web.Request) -> SeriesJson:
+    """Get the history of servers' metrics."""
+    query = Query(request)
+    container, dashboard, now = cluster_of(request), request.app[ZKDASH], now_ms()
+    charts = list(dict.fromkeys(_chart(name) for name in query.texts("metric"))) or list(CHARTS)
+    until = query.integer("until", now) or now
+    since = query.integer("since", until - DEFAULT_SPAN_MS) or 0
+    if since >= until:
+        raise web.HTTPBadRequest(text="The parameter since must be before until.")
+    points = query.integer("points", POINTS, 2, POINTS) or POINTS
+    view = dashboard.ensemble.latest(container.name)
+    names = query.texts("server") or [server.name for server in (view.servers if view is not None else ())]
+    numbers = await chart_data.read_series(dashboard.history, container.name, names, charts, since, until, points)
+    lines = [_line(chart, name, numbers) for chart in charts for name in names if (name, chart.metric) in numbers.lines]
+    return SeriesJson.of(numbers, cluster=container.name, series=lines)
+
+
+def _chart(name: str) -> ChartKind:
+    chart = BY_METRIC.get(name)
+    if chart is None:
+        raise web.HTTPBadRequest(text=f"There is no history of {name!r}. Allowed: {', '.join(BY_METRIC)}.")
+    return chart
+
+
+def _line(chart: ChartKind, server: str, numbers: ChartSeries) -> Line:
+    points = numbers.lines[server, chart.metric]
+    lowest, average, highest = ([None if point is None else point[place] for point in points] for place in range(3))
+    alike = lowest == highest
+    return Line(
+        server=server,
+        metric=chart.metric,
+        unit=chart.unit,
+        avg=average,
+        min=None if alike else lowest,
+        max=None if alike else highest,
+    )
+
+
+@get("/api/v1/clusters/{name}/availability", "clusters", 503)
+async def get_availability(request: web.Request) -> AvailabilityJson:
+    """Get a cluster's availability over the last 24 hours, 7, 30 and 90 days."""
+    container = cluster_of(request)
+    by_window = await availability_by_window(visible_to(request).events, container, now_ms())
+    return AvailabilityJson(
+        cluster=container.name, windows=[_window(name, window) for name, window in by_window.items()]
+    )
+
+
+def _window(name: str, availability: Availability) -> WindowJson:
+    return WindowJson.of(
+        availability,
+        window=name,
+        up=availability.up_ms / 1000,
+        suspended=availability.suspended_ms / 1000,
+        lost=availability.lost_ms / 1000,
+        unknown=availability.unknown_ms / 1000,
+        outages_total=len(availability.outages),
+        outages=availability.outages[:OUTAGES_LISTED],
+    )

@@ -1,0 +1,174 @@
+"""The available charts, the selection in a URL, and the charts' data."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from multidict import MultiMapping
+
+from zkdash.common.files import read_table
+from zkdash.history import HistoryService
+from zkdash.web.core.time_range import TimelineQuery, parse_timeline_query
+from zkdash.web.core.urls import url_for_cluster, with_query
+
+FORMS = {"charts": "Charts", "tables": "Tables"}
+MIN_SPAN_MS = 5_000
+POINTS = 600
+"""The maximum number of points in a series."""
+Point = tuple[float, float, float] | None
+"""(minimum, average, maximum) of an interval; None if there's no data."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChartKind:
+    """A chart. `metric` is its name in URLs and the API; `unit` is "ms", "B", "/s", "ms/s" or "".
+
+    Of an `average`, the server reports the sum and the number of values, which are stored instead of `metric` itself.
+    The scale starts at 0, except for a `level`: a large value that hardly changes would look flat, so its scale covers
+    only its range. `full` metrics are only reported by AdminServer or `mntr`.
+    """
+
+    metric: str
+    title: str
+    text: str
+    unit: str = ""
+    average: bool = False
+    level: bool = False
+    full: bool = True
+
+    @property
+    def stored(self) -> tuple[str, ...]:
+        """The stored metrics that this chart needs."""
+        return (f"sum_{self.metric}", f"cnt_{self.metric}") if self.average else (self.metric,)
+
+
+CHARTS = tuple(ChartKind(metric, **fields) for metric, fields in read_table(__file__, "charts.toml").items())
+BY_METRIC = {chart.metric: chart for chart in CHARTS}
+
+
+@dataclass(frozen=True, slots=True)
+class ChartQuery:
+    """A selection of charts. Empty `servers` and `metrics` mean all. `form` is one of FORMS."""
+
+    cluster: str
+    time: TimelineQuery
+    servers: tuple[str, ...] = ()
+    metrics: tuple[str, ...] = ()
+    form: str = "charts"
+
+    @property
+    def charts(self) -> tuple[ChartKind, ...]:
+        """The selected charts, in the same order as CHARTS."""
+        return tuple(chart for chart in CHARTS if not self.metrics or chart.metric in self.metrics)
+
+    def url(self, **changes: Any) -> str:
+        """Return the URL of this selection, with changes."""
+        return with_query(f"{url_for_cluster(self.cluster)}/charts", replace(self, **changes).parameters())
+
+    def parameters(self) -> Mapping[str, object]:
+        """Return the query parameters that differ from their defaults."""
+        time = self.time.parameters()
+        return {key: time[key] for key in ("range", "from", "to")} | {
+            "server": list(self.servers),
+            "metric": list(self.metrics),
+            "as": self.form if self.form != "charts" else None,
+        }
+
+    def moved(self, now: int, part: float) -> str:
+        """Return the URL of the range, moved back by `part` of its length (forward if negative).
+
+        It ends now at the latest.
+        """
+        since, until = self.time.since(now), self.time.until(now)
+        shift = min(round((until - since) * -part), now - until)
+        return self._own(since + shift, until + shift, now)
+
+    def wider(self, now: int) -> str:
+        """Return the URL of a range twice as long with the same centre, ending now at the latest."""
+        since, until = self.time.since(now), self.time.until(now)
+        half = (until - since) // 2
+        end = min(until + half, now)
+        return self._own(end - 4 * half, end, now)
+
+    def _own(self, since: int, until: int, now: int) -> str:
+        """Return the URL of a custom range, rounded to seconds. A range that ends now stays live."""
+        start, end = since // 1000 * 1000, until // 1000 * 1000
+        return self.url(time=replace(self.time, range="own", start=start, end=end if until < now else None))
+
+
+def parse_chart_query(
+    cluster: str, query: MultiMapping[str], servers: Collection[str]
+) -> tuple[ChartQuery, dict[str, str]]:
+    """Return the selection in a query, and errors by field. `servers` are the existing ones; others are an error."""
+    times, problems = parse_timeline_query(query)
+    view = replace(times, clusters=(), states=(), before=None)
+    chosen = tuple(dict.fromkeys(name for name in query.getall("server", []) if name))
+    for name in chosen:
+        if name not in servers:
+            problems["server"] = f"{cluster} has no server {name!r}."
+    metrics = tuple(dict.fromkeys(name for name in query.getall("metric", []) if name))
+    for name in metrics:
+        if name not in BY_METRIC:
+            problems["metric"] = f"There is no chart of {name!r}. Allowed: {', '.join(BY_METRIC)}."
+    form = query.get("as") or "charts"
+    if form not in FORMS:
+        problems["as"] = f"{form!r} isn't a format. Allowed: {' or '.join(FORMS)}."
+        form = "charts"
+    if view.end is not None and view.start is not None and view.end - view.start < MIN_SPAN_MS:
+        problems.setdefault("to", f"A custom range must be at least {MIN_SPAN_MS // 1000} s long.")
+    known = tuple(name for name in chosen if name in servers)
+    shown = tuple(name for name in metrics if name in BY_METRIC)
+    return ChartQuery(cluster, view, known, shown, form), problems
+
+
+@dataclass(frozen=True, slots=True)
+class ChartSeries:
+    """The data of charts. `times` (UTC ms) are the starts of intervals of `step_ms`."""
+
+    times: Sequence[int]
+    step_ms: int
+    rolled: bool
+    lines: dict[tuple[str, str], list[Point]]
+    """The points by (server, metric of the chart)."""
+
+    def line(self, server: str, metric: str) -> list[Point]:
+        """Return a server's points; empty if there's no data."""
+        return self.lines.get((server, metric)) or [None] * len(self.times)
+
+
+async def read_series(
+    history: HistoryService,
+    cluster: str,
+    servers: Collection[str],
+    charts: Collection[ChartKind],
+    since: int,
+    until: int,
+    points: int = POINTS,
+) -> ChartSeries:
+    """Read the data of these charts. Raises StoreUnavailable."""
+    metrics = list(dict.fromkeys(name for chart in charts for name in chart.stored))
+    recorded = await history.series(cluster, list(servers), metrics, since, until, points)
+    lines: dict[tuple[str, str], list[Point]] = {}
+    for chart in charts:
+        for server in servers:
+            parts = [recorded.series.get((server, name)) for name in chart.stored]
+            if any(parts):
+                lines[server, chart.metric] = mean(*parts) if chart.average else list(parts[0] or [])
+    return ChartSeries(recorded.times, recorded.step_ms, recorded.rolled, lines)
+
+
+def mean(sums: Sequence[Point] | None, counts: Sequence[Point] | None) -> list[Point]:
+    """Return average durations: the increase of the sum divided by that of the count. None if the count is unchanged.
+
+    The minimum and maximum aren't known, so both are set to the average.
+    """
+    means: list[Point] = []
+    for total, count in zip(sums or (), counts or (), strict=False):
+        if total is None or count is None or count[1] <= 0:
+            means.append(None)
+        else:
+            value = total[1] / count[1]
+            means.append((value, value, value))
+    return means

@@ -1,0 +1,271 @@
+"""What servers report about their clients: /api/v1/clusters/{name}/clients, holder and watchers."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from aiohttp import web
+
+from zkdash.ensemble.clients import (
+    NEAR_LIMIT,
+    Client,
+    ClientSession,
+    ClientSort,
+    ConnectedClients,
+    ConnectionCount,
+    fetch_clients,
+)
+from zkdash.features.clusters.clients import read_clients_query
+from zkdash.web.api import Fields, Flag, Keywords, PathParameters, SessionId, Time, get
+from zkdash.web.core import HOLDERS, REQUEST_COUNTS
+from zkdash.web.core.visibility import asked_znode, whole_cluster_of
+from zkdash.znodes.holders import HolderReport, MissingAnswer, Watcher, WatcherReport
+from zkdash.znodes.stat import hex_id
+from zkdash.zookeeper.admin.answers import ClientConnection
+
+
+class MissingAnswerJson(Fields, of=MissingAnswer):
+    """A server's missing answer to a command.
+
+    server: The server, host:port.
+    command: The command; empty if zkdash doesn't know how to reach the server at all.
+    reason: Why there is no answer.
+    settings: ZooKeeper settings that would allow the command. Changing one of them is enough.
+    """
+
+
+class Reported(Fields, of=HolderReport):
+    """The servers that were asked, and whether answers are missing.
+
+    servers: The servers that answered, host:port.
+    not_told: The missing answers. If there are any, the result may be incomplete.
+    settings: ZooKeeper settings that would make the missing answers available.
+    at: When the oldest answer arrived; null without answers.
+    """
+
+    servers: list[str]
+    not_told: list[MissingAnswerJson]
+
+
+class ConnectionJson(Fields, of=ClientConnection):
+    """A client's connection, as listed by its server (`cons`).
+
+    server: The server, host:port.
+    client: The client's address and port.
+    since: When the client connected, by the server's clock; null if unknown.
+    session_timeout_ms: The negotiated session timeout in milliseconds; null if unknown.
+    last_operation: The type of the last request, as ZooKeeper abbreviates it, such as PING or GETD; may be empty.
+    last_latency_ms: The latency of the last request in milliseconds; null if unknown.
+    queued: The number of outstanding requests; null if unknown.
+    received: The number of packets received from the client; null if unknown.
+    sent: The number of packets sent to the client; null if unknown.
+    secure: Whether AdminServer says that it's a TLS connection. Four-letter words don't say so: it's false then.
+    """
+
+
+class SessionConnectionJson(ConnectionJson):
+    """A connection of the session that owns the znode."""
+
+
+class Holder(Reported):
+    """The session that owns an ephemeral znode, and its other ephemeral znodes.
+
+    path: The znode's path.
+    kind: persistent or ephemeral. Only ephemeral znodes belong to a session.
+    session_id: The id of the session that owns it; null if it isn't ephemeral.
+    connections: The session's connections, the latest first; usually one.
+    others: The paths of the session's other ephemeral znodes below the cluster's chroot path: the first 200, sorted.
+    others_total: The total number of these; null if unknown.
+    others_outside: The number of its ephemeral znodes outside the chroot path; null if unknown.
+    one_port: Whether some servers listed only the connections to one of their ports (TLS or plain), as four-letter
+        words do.
+    """
+
+    session_id: SessionId | None
+    connections: list[SessionConnectionJson]
+    others_outside: int | None
+
+
+class WatcherJson(Fields):
+    """A session with a watch.
+
+    session_id: The session's id.
+    server: The server that the session is connected to, host:port.
+    client: The client's address and port; null if unknown.
+    since: When the client connected, by the server's clock; null if unknown.
+    """
+
+    session_id: SessionId
+    client: str | None
+    since: Time | None
+
+
+class Watchers(Reported, of=WatcherReport):
+    """The sessions that watch a znode's data or existence.
+
+    path: The znode's path.
+    exists: Whether the znode exists. A missing znode can be watched too.
+    watchers: The first 500 of the sessions.
+    total: The total number of sessions.
+    """
+
+    exists: bool
+    watchers: list[WatcherJson]
+
+
+class ClientSessionJson(ConnectionJson):
+    """A client's connection and its session.
+
+    session_id: The session's id.
+    ephemerals: The number of the session's ephemeral znodes in the whole ensemble; null if unknown.
+    watches: The number of paths whose data or existence it watches; null if unknown, or without `watches=1`.
+    """
+
+    session_id: SessionId
+    ephemerals: int | None
+    watches: int | None
+
+
+class ClientAtServer(Fields, of=ConnectionCount):
+    """The connections from one address to one server.
+
+    server: The server, host:port.
+    connections: The number of connections.
+    limit: The server's maxClientCnxns: 0 means no limit; null if unknown.
+    """
+
+
+class ClientJson(Fields, of=Client):
+    """The connections from one client address.
+
+    address: The client's address without the port.
+    connections: The number of its connections to all servers.
+    servers: The number of its connections to each server.
+    oldest: When its oldest connection was opened, by the server's clock; null if unknown.
+    received: The number of packets received over its current connections; null if unknown.
+    queued: The number of its outstanding requests; null if unknown.
+    last_latency_ms: The highest latency among the last requests of its connections, in milliseconds; null if unknown.
+    ephemerals: The number of its sessions' ephemeral znodes in the whole ensemble; null if unknown.
+    watches: The number of paths whose data or existence it watches; null if unknown, or without `watches=1`.
+    sessions: Its connections, each with its session.
+    """
+
+    connections: int
+    servers: list[ClientAtServer]
+    near_limit: Annotated[bool, f"Whether it uses {NEAR_LIMIT:.0%} or more of a server's maxClientCnxns."]
+    sessions: list[ClientSessionJson]
+
+
+class SessionAway(Fields):
+    """A session that owns ephemeral znodes, but that no server lists a connection for.
+
+    session_id: The session's id.
+    ephemerals: The number of its ephemeral znodes.
+    """
+
+    session_id: SessionId
+    ephemerals: int
+
+
+class Clients(Reported, of=ConnectedClients):
+    """The clients connected to a cluster, grouped by address.
+
+    clients: The clients that match the filters.
+    connections: The number of connections from all addresses, whether or not they match.
+    addresses: The number of all client addresses, whether or not they match.
+    sessions_away: Sessions without a listed connection: their clients are gone, or at a server that didn't answer.
+    one_port: Whether some servers listed only the connections to one of their ports (TLS or plain), as four-letter
+        words do.
+    """
+
+    clients: list[ClientJson]
+    addresses: int
+    sessions_away: list[SessionAway]
+
+
+class ClientsParameters(Fields):
+    """The parameters of the list of clients.
+
+    sort: The sort order. oldest: by the oldest connection; busiest: by packets received; waiting: by outstanding
+        requests.
+    find: Only addresses that contain this text.
+    address: Only this address.
+    watches: 1: also count watches, which is expensive for the servers.
+    """
+
+    sort: Annotated[ClientSort, Keywords(default=ClientSort.CONNECTIONS)]
+    watches: Flag
+
+
+@get("/api/v1/clusters/{name}/holder", "clusters", 503, query=PathParameters)
+async def get_holder(request: web.Request) -> Holder:
+    """Find the session and the client that own an ephemeral znode.
+
+    zkdash asks every server for its connections (`cons`), and one server for all ephemeral znodes (`dump`). It uses
+    AdminServer, or else four-letter words, and caches the answers for 5 s.
+    """
+    container, path = asked_znode(request)
+    report = await request.app[HOLDERS].holding(container, path)
+    return Holder.of(
+        report,
+        kind=report.kind.partition(":")[0],
+        session_id=report.session,
+        connections=[SessionConnectionJson.of(seat.connection, server=seat.server) for seat in report.seats],
+        others_outside=report.outside,
+        servers=report.heard,
+        not_told=report.gaps,
+    )
+
+
+@get("/api/v1/clusters/{name}/watchers", "clusters", 503, query=PathParameters)
+async def get_watchers(request: web.Request) -> Watchers:
+    """List the sessions that watch a znode.
+
+    zkdash asks every server for all its watches (`wchp`). A server with many watches answers nothing else meanwhile, so
+    don't call this regularly. ZooKeeper doesn't report watches on lists of children. Answers are cached for 5 s.
+    """
+    container, path = asked_znode(request)
+    report = await request.app[HOLDERS].watching(container, path)
+    watchers = [_watcher(watcher) for watcher in report.watchers]
+    return Watchers.of(report, exists=report.there, watchers=watchers, servers=report.heard, not_told=report.gaps)
+
+
+def _watcher(watcher: Watcher) -> WatcherJson:
+    client, since = (watcher.connection.client, watcher.connection.since) if watcher.connection else (None, None)
+    return WatcherJson.of(watcher, session_id=watcher.session, client=client, since=since)
+
+
+@get("/api/v1/clusters/{name}/clients", "clusters", query=ClientsParameters)
+async def get_clients(request: web.Request) -> Clients:
+    """List the clients connected to a cluster.
+
+    zkdash asks every server for its connections (`cons`) and its connection limit (`conf`), and one server for all
+    ephemeral znodes (`dump`). With `watches=1`, it also asks every server for all its watches (`wchp`): one with many
+    watches answers nothing else meanwhile. It uses AdminServer, or else four-letter words, and caches answers for 5 s.
+    """
+    container, query = whole_cluster_of(request), read_clients_query(request)
+    census = await fetch_clients(request.app[HOLDERS], request.app[REQUEST_COUNTS], container, watches=query.watches)
+    away = [{"session_id": hex_id(session), "ephemerals": count} for session, count in sorted(census.away.items())]
+    return Clients.of(
+        census,
+        clients=[_client(client) for client in query.chosen(census)],
+        addresses=len(census.clients),
+        sessions_away=away,
+        servers=census.heard,
+        not_told=census.gaps,
+    )
+
+
+def _client(client: Client) -> ClientJson:
+    sessions = [_session(session) for session in client.sessions]
+    return ClientJson.of(client, connections=len(sessions), sessions=sessions)
+
+
+def _session(session: ClientSession) -> ClientSessionJson:
+    return ClientSessionJson.of(
+        session.connection,
+        session_id=session.connection.session,
+        server=session.server,
+        ephemerals=session.ephemerals,
+        watches=session.watches,
+    )

@@ -1,0 +1,60 @@
+"""What breaks next, as JSON."""
+
+from __future__ import annotations
+
+from aiohttp import web
+
+from zkdash.features.forecast.checks import Forecast
+from zkdash.features.forecast.pages import read
+from zkdash.web.api import Fields, get
+from zkdash.web.core.query import Query
+from zkdash.web.core.visibility import visible_to
+
+
+class ForecastJson(Fields, of=Forecast):
+    """Something that will break, or that breaks if a server fails.
+
+    cluster: The cluster's name.
+    check: What was checked, such as election, certificate or disk.
+    at: When it breaks; null if it isn't a matter of time.
+    dated: Whether there is a week of history. If not, `at` only holds at today's rate.
+    path: The znode that breaks; null for none.
+    text: What breaks, in a sentence or two.
+    evidence: The numbers behind it.
+    fix: What prevents it.
+    setting: The setting or version that belongs to `fix`; null for none.
+    """
+
+    path: str | None
+    setting: str | None
+
+
+class Forecasts(Fields):
+    """What breaks next, the nearest first.
+
+    forecasts: What breaks within 30 days, or if a server fails.
+    unknown: The clusters without data, or not checked yet: each request checks some of them.
+    """
+
+    forecasts: list[ForecastJson]
+    unknown: list[str]
+
+
+class ForecastsParameters(Fields):
+    """The parameters of /api/v1/forecasts.
+
+    cluster: Only these clusters: repeated, or separated by commas.
+    """
+
+    cluster: list[str]
+
+
+@get("/api/v1/forecasts", "clusters", 503, query=ForecastsParameters)
+async def list_forecasts(request: web.Request) -> Forecasts:
+    """List what breaks next in all clusters, when, and what prevents it."""
+    wanted = Query(request).texts("cluster")
+    names = [name for name in visible_to(request).clusters.names() if not wanted or name in wanted]
+    known = await read(request, names)
+    rows = sorted(((forecast, name) for name in known for forecast in known[name]), key=lambda row: row[0].rank)
+    forecasts = [ForecastJson.of(forecast, cluster=name) for forecast, name in rows]
+    return Forecasts(forecasts=forecasts, unknown=[name for name in names if name not in known])

@@ -1,0 +1,95 @@
+"""What breaks next: GET /next for all clusters, GET /clusters/{name}/next for one, and a section on its page."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from aiohttp import web
+from markupsafe import Markup
+
+from zkdash.common.clock import now_ms
+from zkdash.common.spans import HOUR_MS
+from zkdash.common.words import listed
+from zkdash.ensemble.clients import ConnectedClients, fetch_clients
+from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.features.forecast.checks import Forecast, hosts, if_lost
+from zkdash.features.forecast.service import FRESH_MS, ForecastService, by_ensemble
+from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
+from zkdash.web.core.failures import if_readable
+from zkdash.web.core.query import Query
+from zkdash.web.core.rendering import fragment, render
+from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.znodes.reader import ClusterReader
+
+FORECASTS: web.AppKey[ForecastService] = web.AppKey("forecasts")
+
+
+async def index(request: web.Request) -> web.Response:
+    """GET /next"""
+    Query(request, ())
+    clusters = {cluster.name: cluster for cluster in visible_to(request).clusters}
+    known = await _read(request, *clusters)
+    rows = by_ensemble(known or {}, visible_to(request).alerts.names_of_clusters.together)
+    rows.sort(key=lambda row: row[1].rank)
+    unchecked = [] if known is None else request.app[FORECASTS].unchecked(clusters)
+    return render(
+        request,
+        "forecast/page.html",
+        rows=[([clusters[name] for name in names], forecast) for names, forecast in rows],
+        known=known,
+        unchecked=unchecked,
+        without_data=[name for name in clusters if known is not None and name not in (*known, *unchecked)],
+        now=now_ms(),
+    )
+
+
+async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:
+    """Render what breaks next on a cluster's page; empty if nothing does."""
+    known = await read(request, [cluster.name], fresh_ms=HOUR_MS)
+    forecasts = known.get(cluster.name, ())
+    return fragment("forecast/_section.html", cluster=cluster, forecasts=forecasts, now=now_ms())
+
+
+async def _read(request: web.Request, *names: str) -> dict[str, list[Forecast]] | None:
+    """Return the forecasts of these clusters that the user may see, None if the store can't be read."""
+    return await if_readable(request.app[ZKDASH], read(request, names))
+
+
+async def read(request: web.Request, names: Iterable[str], fresh_ms: int = FRESH_MS) -> dict[str, list[Forecast]]:
+    """Return the forecasts of these clusters that the user may see. Raises StoreUnavailable."""
+    known = await request.app[FORECASTS].of(names, fresh_ms)
+    seen = [cluster for cluster in visible_to(request).clusters if cluster.name in known]
+    return {one.name: [each for each in known[one.name] if not each.path or one.may_see_all(each.path)] for one in seen}
+
+
+async def of_cluster(request: web.Request) -> web.Response:
+    """GET /clusters/{name}/next?lost=: also what happens if servers fail. Each `lost` is one."""
+    cluster, lost = cluster_of(request), Query(request, ("lost",)).texts("lost")
+    view = request.app[ZKDASH].ensemble.latest(cluster.name) or EnsembleStatus(cluster.name)
+    servers = [server.name for server in view.servers if not server.other_ensemble]
+    if unknown := [name for name in lost if name not in servers]:
+        raise web.HTTPNotFound(text=f"{cluster.label} has no server {unknown[0]}.")
+    clients: ConnectedClients | None = None
+    if cluster.may_see_clients():
+        holders, counts = request.app[HOLDERS], request.app[REQUEST_COUNTS]
+        clients = await fetch_clients(holders, counts, cluster, watches=False, rates=False)
+    await request.app[FORECASTS].certificates(cluster.name)
+    return render(
+        request,
+        "forecast/cluster.html",
+        cluster=cluster,
+        known=await _read(request, cluster.name),
+        servers=servers,
+        verdict=view.verdict,
+        lost=lost,
+        failures=[(title, names, if_lost(view, names, clients)) for title, names in _failures(view, servers, lost)],
+        now=now_ms(),
+    )
+
+
+def _failures(view: EnsembleStatus, servers: list[str], lost: list[str]) -> Iterator[tuple[str, list[str]]]:
+    """Yield what can fail, with its servers: what the user has chosen, each host with several servers, each server."""
+    if len(lost) > 1:
+        yield listed(lost), lost
+    yield from ((f"Host {host}", names) for host, names in hosts(view).items() if len(names) > 1)
+    yield from ((name, [name]) for name in servers)

@@ -1,0 +1,30 @@
+"""Add the feature to zkdash."""
+
+from __future__ import annotations
+
+from zkdash.context import App
+from zkdash.features.forecast import api, pages
+from zkdash.features.forecast.rules import BREAKS_SOON, Outlook
+from zkdash.features.forecast.service import ForecastService
+from zkdash.features.forecast.weekly import WeeklyMessages
+from zkdash.features.versions.pages import RELEASES
+from zkdash.web.components.slots import CLUSTER_PAGE, Section
+from zkdash.web.core import menus
+from zkdash.web.core.menus import Menu, MenuItem
+
+
+def setup(app: App) -> None:
+    site = app.site
+    service = ForecastService(app.bus, app.config, app.clusters, app.ensemble, app.history, site.app[RELEASES])
+    app.services.add(service)
+    app.services.add(WeeklyMessages(app.config, app.clusters, app.alerts, service), only_in_active_replica=True)
+    app.server_rules.add(BREAKS_SOON, lambda probes: Outlook(service.sendable(probes.status.cluster), probes.now))
+
+    site.provide(pages.FORECASTS, service)
+    site.page("/next", pages.index)
+    site.page("/clusters/{name}/next", pages.of_cluster)
+    site.section(CLUSTER_PAGE, Section(id="next", title="What breaks next", render=pages.render_section))
+    site.api(api)
+    also = "forecast prediction what if capacity failure"
+    menus.add(Menu.OTHERS, MenuItem("next", "What breaks next", "/next", "g x", also))
+    menus.add(Menu.CLUSTER, MenuItem("next", "What breaks next", "/clusters/{name}/next", "c x", also, order=10))

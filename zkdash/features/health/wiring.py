@@ -1,0 +1,15 @@
+"""Add the feature to zkdash."""
+
+from __future__ import annotations
+
+from zkdash.access.permissions import RequiredRole
+from zkdash.context import App
+from zkdash.features.health import api
+from zkdash.web.core.urls import at
+
+
+def setup(app: App) -> None:
+    for path, handler in (("/healthz", api.healthz), ("/readyz", api.readyz)):
+        app.site.resource(path, handler, RequiredRole.NOTHING)
+        if at(""):
+            app.site.app.router.add_get(path, handler)  # health checks also work without base_path

@@ -1,0 +1,1 @@
+"""Help and navigation: the glossary, keyboard shortcuts, the "Go to" box and the About page."""

@@ -1,0 +1,1 @@
+"""The overview of all clusters, and the frame around every page."""

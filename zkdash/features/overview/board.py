@@ -1,0 +1,379 @@
+"""What the overview of all clusters and the frame around every page show."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, deque
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+
+from aiohttp import web
+from markupsafe import Markup
+
+from zkdash.access.permissions import Permissions
+from zkdash.access.topics import USERS_TROUBLE
+from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HOLD_CHANGED
+from zkdash.apps.topics import APPLICATIONS_CHANGED
+from zkdash.common.bus import Subscriber
+from zkdash.common.clock import now_ms
+from zkdash.common.log import get_logger
+from zkdash.common.tasks import Version, Work, few_at_a_time
+from zkdash.ensemble.topics import OFFLINE_CHANGED, VERDICT_CHANGED
+from zkdash.features.overview.cards import Cards, in_short, settings_of
+from zkdash.features.overview.groups import KEPT_LEVELS, Grouping, choices, grouped, guessed
+from zkdash.features.overview.night import evening_before, night_of
+from zkdash.replicas.topics import REPLICAS_CHANGED
+from zkdash.store.topics import HISTORY_TROUBLE
+from zkdash.timeline.events import Event, Outage, outages_of
+from zkdash.timeline.topics import EVENT_RECORDED
+from zkdash.web.components.notified import AttentionCache
+from zkdash.web.core import Dashboard, SitePart
+from zkdash.web.core.elements import live_part
+from zkdash.web.core.reader import Reader
+from zkdash.web.core.rendering import fragment
+from zkdash.web.core.urls import at
+from zkdash.web.core.words import DISPLAY_STATE_WORDS, DisplayState, of_event, summary, worst
+from zkdash.zookeeper.facts import ClusterFacts
+from zkdash.zookeeper.states import Cause, EventKind
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_TOPICS
+
+HELD, OFFLINE = "It is offline or overloaded.", "The states of the clusters aren't known."
+MOST_ROWS = 12
+"""Up to this number of clusters, each has a row. With more, only those that need attention have one."""
+MOST_NAMED = 100
+"""Up to this number of clusters, those without a row are shown by name. With more, each is a mark."""
+RECENT = 8
+NEW_MS = 86_400_000
+"""How long after the installation the overview shows the getting-started section."""
+KEPT_EVENTS = 200
+KEPT_FRAGMENTS = 500
+SHORTEST_OUTAGE_MS = 10_000
+"""Connecting for the first time may take this long without being an outage."""
+LANES_S = 1.0
+"""The minimum delay between two reads of the lanes. Rows always show the current state."""
+AGES_S = 60.0
+"""How often all rows are rendered again. In the meantime, the browser moves their lanes."""
+RETRY_S = 5.0
+TROUBLES = HISTORY_TROUBLE, USERS_TROUBLE, HOLD_CHANGED, OFFLINE_CHANGED
+"""The messages about zkdash's own problems."""
+L = get_logger("zkdash.web.overview.board")  # its name in released versions
+BOARD: web.AppKey[Board] = web.AppKey("board")
+
+
+@dataclass(frozen=True, slots=True)
+class Frame:
+    """The summary of all clusters that every page shows."""
+
+    summary: str
+    favicon: str
+    headline: Markup
+    banners: Markup
+    badge: Markup
+
+
+class Board(SitePart):
+    """What the overview and the frame show, rendered when it's needed and kept until it changes."""
+
+    def __init__(self, dashboard: Dashboard) -> None:
+        super().__init__(dashboard)
+        self.alerts = AttentionCache(dashboard)
+        self._cards = Cards(dashboard, self.alerts)
+        self._unread: set[str] = set()
+        """The clusters whose lanes must be read."""
+        self._reads = asyncio.Event()
+        self._frames: dict[Permissions, Frame] = {}
+        self._cached_fragment = lru_cache(KEPT_FRAGMENTS)(fragment)
+        """Renders small templates that depend only on their arguments. Most are the same after a change."""
+        self._events: deque[Event] = deque(maxlen=KEPT_EVENTS)
+        self._installed_at = 0
+        self._failing: tuple[str, ...] = ()
+        self._outages: dict[str, list[Outage]] = {}
+        """The outages of each cluster since yesterday evening."""
+        self._divided: Mapping[str, str] = {}
+        self._news: deque[tuple[str, str]] = deque(maxlen=KEPT_EVENTS)
+        """The latest changes of states, as clusters with sentences for screen readers, newest first."""
+        self.version = Version()
+
+    async def start(self) -> None:
+        try:
+            self._installed_at = await self._dashboard.events.first_start() or now_ms()
+            self._events.extend(await self._dashboard.events.find(limit=KEPT_EVENTS))
+        except Exception as error:
+            L.warning("The recent events can't be read.", struct_data={"error": str(error)})
+        await super().start()
+        self._on_clusters(CLUSTERS_CHANGED.name)
+
+    def background(self) -> Iterable[Work]:
+        return self._read_lanes, self._age
+
+    def subscribers(self) -> Iterable[Subscriber]:
+        for topic in STATE_TOPICS:
+            yield self._bus.on(topic, self._on_state)
+        for topic in TROUBLES:
+            yield self._bus.on(topic, self._changed)
+        yield self._bus.on(EVENT_RECORDED, self._on_event)
+        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
+        yield self._bus.on(REPLICAS_CHANGED, self._on_replicas)
+        yield self._bus.on(ALERTS_CHANGED, self._on_alerts)
+        yield self._bus.on(DELIVERY_CHANGED, self._on_delivery)
+        yield self._bus.on(VERDICT_CHANGED, self._on_cluster)
+        yield self._bus.on(APPLICATIONS_CHANGED, self._on_cluster)
+
+    # Content
+
+    async def drawn(self, level: Permissions) -> None:
+        """Render all missing rows, a few at a time."""
+        names = self._cards.undrawn(level, is_large=self.is_large(level))
+        await few_at_a_time(names, lambda name: self._cards.draw(name, level))
+
+    def names(self, level: Permissions) -> Collection[str]:
+        """Return the names of visible clusters, in the order of the configuration."""
+        return self._cards.names(level)
+
+    def is_large(self, level: Permissions) -> bool:
+        """Return whether the user sees so many clusters that only those that need attention have a row."""
+        return len(self._cards.names(level)) > MOST_ROWS
+
+    def counts(self, level: Permissions) -> Mapping[str, int]:
+        """Count the clusters in each state, the silenced ones, and all as ""."""
+        seen = self._cards.seen(level)
+        counted = Counter(DISPLAY_STATE_WORDS[card.shown.display_state] for card in seen)
+        counted["silenced"] = sum(self.alerts.of(card.container.name).is_silenced for card in seen)
+        counted[""] = len(seen)
+        return counted
+
+    def groupings(self, level: Permissions) -> dict[Grouping, str]:
+        """Return the groupings that the user can choose, each described by its first groups."""
+        return choices(tuple(card.label for card in self._cards.seen(level)))
+
+    def grouping(self, level: Permissions) -> Grouping:
+        """Return the grouping that fits the names of the visible clusters."""
+        return guessed(tuple(card.label for card in self._cards.seen(level)))
+
+    def content(self, level: Permissions, grouping: Grouping | None = None) -> Markup:
+        """Return the overview of all visible clusters."""
+        chosen, total = grouping or self.grouping(level), len(self._cards.names(level))
+        if not total:
+            return fragment("overview/_nothing.html", every=level.sees_every_cluster)
+        labels = tuple((card.container.name, card.label) for card in self._cards.seen(level))
+        cells = [
+            (title, [(f"cell-{name}", self._cards.cell(name, chosen, level)) for name, _ in members])
+            for title, members in (grouped(labels, chosen) if self.is_large(level) else ())
+        ]
+        return fragment(
+            "overview/_board.html",
+            rows=self._cards.rows(level, is_large=self.is_large(level)),
+            groups=cells,
+            total=total,
+            density="marks" if total > MOST_NAMED else "names",
+            recent=self._recent(level) if not cells else "",
+            watched_since=self._cards.watched_since(now_ms()),
+            night=night_of(self._outages, self._ensembles(level), now_ms()) if self._cards.is_calm(level) else None,
+        )
+
+    def _ensembles(self, level: Permissions) -> Collection[str]:
+        """Return one of the visible clusters on each ensemble, because their outages are the same."""
+        return {self._dashboard.clusters.together(name)[0]: name for name in self._cards.names(level)}.values()
+
+    def _recent(self, level: Permissions) -> Markup:
+        """Render the latest events of visible clusters."""
+        names = self._cards.names(level)
+        seen = [event for event in self._events if event.cluster in names and event.cause is not Cause.STOPPED]
+        latest = sorted(seen, key=lambda event: event.at, reverse=True)[:RECENT]
+        reader = Reader(self._dashboard, level)
+        return Markup("\n").join(self._recent_row(reader.word_event(event)) for event in latest)
+
+    def _recent_row(self, event: Event) -> Markup:
+        card = self._cards.get(event.cluster)
+        firing = {"critical": "lost", "warning": "suspended"}.get(event.severity or "", "unknown")
+        word = of_event(event)
+        symbol = (firing if word == "firing" else "connected") if event.kind is EventKind.RULE else word
+        if event.cause in (Cause.NEVER_CONNECTED, Cause.NO_ANSWER, Cause.AUTH_FAILED):
+            symbol = "lost"
+        label = card.label if card else event.cluster
+        row = self._cached_fragment("overview/_recent.html", event=event, label=label, symbol=symbol)
+        return live_part(f"recent-{event.id}", row)
+
+    @property
+    def is_new(self) -> bool:
+        """Whether zkdash was installed less than a day ago."""
+        return now_ms() - self._installed_at < NEW_MS
+
+    def summaries(self, level: Permissions) -> Markup:
+        """Summarise each cluster, with the server settings that would let zkdash show more."""
+        seen = [] if self.is_large(level) else [card.container for card in self._cards.seen(level)]
+        views = [(container, self._dashboard.ensemble.latest(container.name)) for container in seen]
+        clusters = [
+            (container, in_short(view), self._cards.runs(container.name, level), settings_of(view))
+            for container, view in views
+        ]
+        return fragment("overview/_found.html", clusters=clusters)
+
+    def side(self, level: Permissions, current: str = "") -> Markup:
+        """Return the list of clusters in the sidebar, in which the cluster of the current page is marked.
+
+        If there are many clusters, it has only those that need attention.
+        """
+        names: Iterable[str] = self.names(level)
+        if self.is_large(level):
+            bad = [card for card in self._cards.seen(level) if card.shown.needs_attention]
+            names = [card.container.name for card in sorted(bad, key=lambda card: card.sort)[:MOST_ROWS]]
+        return self._entries("side", names, current)
+
+    def own(self, level: Permissions, names: Iterable[str], current: str = "") -> Markup:
+        """Return the sidebar's entries for clusters that the user has pinned or visited."""
+        return self._entries("own", filter(self.names(level).__contains__, names), current)
+
+    def _entries(self, kind: str, names: Iterable[str], current: str = "") -> Markup:
+        entries = []
+        for name in names:
+            card = self._cards[name]
+            entry = self._cached_fragment(
+                "components/_side.html",
+                list=kind,
+                name=name,
+                label=card.label,
+                display_state=card.shown.display_state,
+                word=DISPLAY_STATE_WORDS[card.shown.display_state],
+                is_silenced=self.alerts.of(name).is_silenced,
+                is_current=name == current,
+            )
+            entries.append(live_part(f"{kind}-{name}", entry))
+        return Markup("\n").join(entries)
+
+    def news(self, level: Permissions) -> str:
+        """Return the latest change of a visible cluster's state, for screen readers."""
+        return next((text for name, text in self._news if name in self._cards.names(level)), "")
+
+    def frame(self, level: Permissions) -> Frame:
+        """Return the frame, rendered on demand and cached until something changes."""
+        frame = self._frames.get(level)
+        if frame is None:
+            if len(self._frames) >= KEPT_LEVELS:
+                self._frames.clear()
+            seen = self._cards.seen(level)
+            shown = [card.shown.display_state for card in seen]
+            alerts = [self.alerts.of(card.container.name) for card in seen]
+            waiting = {incident.id for each in alerts if each.waits for incident in each.waiting}
+            words, counts = summary(shown), Counter(shown)
+            favicon = at(f"/favicon.svg?state={worst(shown) or 'none'}")
+            counted = [(each, counts[each], DISPLAY_STATE_WORDS[each]) for each in DisplayState if counts[each]]
+            frame = self._frames[level] = Frame(
+                words,
+                favicon,
+                fragment("components/_headline.html", counts=counted, summary=words, favicon=favicon),
+                fragment("components/_banners.html", **troubles(self._dashboard, level)),
+                fragment("components/_badge.html", number=len(waiting)),
+            )
+        return frame
+
+    # Messages
+
+    def _on_state(self, _message: str, container: ClusterFacts) -> None:
+        if container.status.cause is Cause.STOPPED or self._dashboard.clusters.get(container.name) is not container:
+            return  # a reload is removing or replacing the cluster, and sends Clusters.changed! afterwards
+        self._on_change(container)
+
+    def _on_cluster(self, _message: str, name: str, *_: object) -> None:
+        self._out_of_date(name)
+
+    def _on_change(self, container: ClusterFacts) -> None:
+        before = self._cards.get(container.name)
+        card = self._cards.change(container)
+        if before is not None and before.state.word != card.state.word:
+            self._news.appendleft((container.name, f"{card.label}: {card.state.word}."))
+        self._changed()
+
+    def _on_event(self, _message: str, event: Event) -> None:
+        self._events.appendleft(event)
+        self._changed()
+        self._read(event.cluster)
+
+    def _on_clusters(self, _message: str) -> None:
+        containers = list(self._dashboard.clusters)
+        self.alerts.forget([each.name for each in containers])
+        self._cards.reset(containers)
+        self._changed()
+        for each in containers:
+            self._read(each.name)
+
+    def _on_alerts(self, _message: str, names: Collection[str]) -> None:
+        self.alerts.forget(names)
+        for name in names:
+            self._out_of_date(name)
+
+    def _on_delivery(self, message: str, _delivery: object) -> None:
+        failing = tuple(self._dashboard.alerts.failing())
+        if failing != self._failing:
+            self._failing = failing
+            self._changed()
+
+    def _on_replicas(self, message: str) -> None:
+        before, self._divided = self._divided, self._dashboard.replicas.divided
+        for name, _ in before.items() ^ self._divided.items():
+            self._out_of_date(name)
+        self._changed()
+
+    def _out_of_date(self, name: str) -> None:
+        container = self._dashboard.clusters.get(name)
+        if container is not None and name in self._cards:
+            self._on_change(container)
+
+    def _changed(self, *_: object) -> None:
+        self._frames = {}
+        self.version.increase()
+
+    # Background tasks
+
+    def _read(self, name: str) -> None:
+        """Schedule reading a cluster's lane."""
+        self._unread.add(name)
+        self._reads.set()
+
+    async def _read_lanes(self) -> None:
+        while True:
+            await self._reads.wait()
+            self._reads.clear()
+            names, self._unread, now = list(filter(self._cards.__contains__, self._unread)), set(), now_ms()
+            try:
+                lanes = await self._dashboard.events.lanes(names, evening_before(now), now)
+                await self._cards.read_impacts(names)
+            except Exception as error:
+                L.warning("The lanes can't be read.", struct_data={"error": str(error)})
+                self._unread.update(names)
+                self._reads.set()
+                await asyncio.sleep(RETRY_S)
+                continue
+            self._cards.recorded(lanes)
+            self._outages.update((name, outages_of(lane, SHORTEST_OUTAGE_MS)) for name, lane in lanes.items())
+            self._changed()
+            await asyncio.sleep(LANES_S)
+
+    async def _age(self) -> None:
+        """Forget every row once a minute, because lanes and numbers change without a message."""
+        while True:
+            await asyncio.sleep(AGES_S)
+            await few_at_a_time(list(self._cards), self._out_of_date)
+
+
+def troubles(dashboard: Dashboard, level: Permissions) -> dict[str, object]:
+    """Return zkdash's own problems. Details are only included for users who can see everything."""
+    every, failing = level.sees_everything, dashboard.alerts.failing_since
+    held = dashboard.alerts.held if dashboard.replicas.records else ""
+    reload_trouble = "\n".join(filter(None, (dashboard.reload_trouble, dashboard.access.users.trouble)))
+    return {
+        "reload_trouble": reload_trouble if every else "",
+        "history_trouble": dashboard.events.trouble,
+        "shares_database": not dashboard.store.is_file,
+        "kubernetes": dashboard.config.kubernetes if every else None,
+        "replicas_differ": dashboard.replicas.difference if every else "",
+        "unrecorded": dashboard.replicas.unrecorded if every else (),
+        "blind": dashboard.replicas.blind if every else (),
+        "held": held if every else held and HELD,
+        "sends": dashboard.replicas.records,
+        "failing": failing if every else {},
+        "others_delivered": len(failing) < len(dashboard.config.alerts),
+        "crowded": dashboard.access.crowded if every else "",
+        "offline": dashboard.ensemble.offline if every else dashboard.ensemble.offline and OFFLINE,
+    }

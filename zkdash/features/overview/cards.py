@@ -1,0 +1,424 @@
+"""The row and the cell of each cluster on the overview, cached until the cluster changes."""
+
+from __future__ import annotations
+
+import enum
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property, lru_cache
+
+from markupsafe import Markup
+
+from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER
+from zkdash.apps.application import ApplicationStatus
+from zkdash.common.clock import now_ms
+from zkdash.common.words import count
+from zkdash.ensemble.samples import Sample
+from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.features.overview.groups import KEPT_LEVELS, Grouping, stage_rank
+from zkdash.rules.catalog import is_about_data
+from zkdash.timeline.events import LaneSegment
+from zkdash.web.components.applications import trouble_of, url_of, with_problems
+from zkdash.web.components.cluster_state import (
+    ClusterState,
+    cluster_state,
+    connection_advice,
+    is_outdated,
+    server_marks,
+)
+from zkdash.web.components.labels import in_common
+from zkdash.web.components.lanes import SHORTEST_MS, lane_of, swimlane
+from zkdash.web.components.lost_at_once import NEARLY_ALL, lost_at_once
+from zkdash.web.components.notified import Attention, AttentionCache, word_attention
+from zkdash.web.components.outage import Impact, read_impact
+from zkdash.web.core import Dashboard
+from zkdash.web.core.formatting import value_in_words
+from zkdash.web.core.reader import Reader
+from zkdash.web.core.rendering import fragment
+from zkdash.web.core.words import DISPLAY_STATE_WORDS, DisplayState, display_state
+from zkdash.zookeeper.admin import merged
+from zkdash.zookeeper.facts import ClusterFacts
+from zkdash.zookeeper.states import Cause, Severity
+
+LANE_MS = 3_600_000
+LANES_MS = 300_000
+"""How often an unchanged lane is rendered again."""
+
+
+class Part(enum.IntEnum):
+    """The parts of the overview, in their order."""
+
+    NOBODY = 0
+    SOMEBODY = 1
+    CAN_WAIT = 2
+    FINE = 3
+
+    @property
+    def title(self) -> str:
+        return ("Nobody is on it", "Somebody is on it", "Can wait", "Fine")[self]
+
+
+@dataclass(eq=False)
+class Card:
+    """A cluster's state with its cached markup.
+
+    `since` is the start of the state (UTC ms), which is `exact` if zkdash saw the state begin. `shown` is the state
+    that pages show, which also depends on open incidents.
+    """
+
+    container: ClusterFacts
+    state: ClusterState
+    shown: ClusterState
+    since: int
+    exact: bool
+    part: Part
+    rows: dict[Permissions, Markup] = field(default_factory=dict)
+    """The row for each kind of reader. See `Cards._simplify`."""
+    cells: dict[tuple[Grouping, bool], Markup] = field(default_factory=dict)
+
+    @property
+    def label(self) -> str:
+        return str(self.container.label)
+
+    @cached_property
+    def sort(self) -> str:
+        """The sort key: the part of the overview, then production clusters, the worst state and the label."""
+        rank, stage = self.shown.display_state.rank, stage_rank(self.label)
+        order = f"{rank}{stage}" if self.part is Part.FINE else f"{stage}{rank}"
+        return f"{self.part:d}{order} {self.label.casefold()} {self.container.name}"
+
+
+class Cards(dict[str, Card]):
+    """The clusters in the order of the configuration, each with its cached markup."""
+
+    def __init__(self, dashboard: Dashboard, alerts: AttentionCache) -> None:
+        super().__init__()
+        self._dashboard = dashboard
+        self._alerts = alerts
+        self._lanes: dict[str, tuple[LaneSegment, ...]] = {}
+        self._drawn: dict[str, tuple[object, Markup]] = {}
+        """The rendered lanes, each with the value that changes with its content."""
+        self._names: dict[Permissions, dict[str, bool]] = {}
+        self._watched_since: int | None = None
+        self.impacts: dict[str, Impact] = {}
+        """What the clusters that are lost had right before."""
+
+    def reset(self, containers: Iterable[ClusterFacts]) -> None:
+        """Replace all cached clusters with these. Their markup is rendered again."""
+        before, self._names = self.copy(), {}
+        self.clear()
+        for container in containers:
+            self[container.name] = self._now(container, before.get(container.name))
+        self._lanes, self._drawn = {name: self._lanes.get(name, ()) for name in self}, {}
+
+    def change(self, container: ClusterFacts) -> Card:
+        """Update a cluster's state and discard its cached markup."""
+        card = self[container.name] = self._now(container, self.get(container.name))
+        return card
+
+    def _now(self, container: ClusterFacts, before: Card | None) -> Card:
+        status = container.status
+        view = self._dashboard.ensemble.latest(container.name)
+        state = cluster_state(status, view)
+        just_back = view is not None and is_outdated(status, view)  # its incidents resolve after the next probes
+        alerts = self._alerts.of(container.name)
+        shown = state if just_back else _shown_state(state, alerts)
+        part = _part(container, state, shown, alerts)
+        seen = before is not None and before.container is container
+        if before is not None and seen and before.state.display_state is state.display_state:
+            return Card(container, state, shown, before.since, before.exact, part)
+        by_session = display_state(status.state, status.cause) is state.display_state
+        newer = before is None or not seen or status.since >= before.since
+        since = status.since if by_session and newer else now_ms()
+        return Card(container, state, shown, since, seen or by_session, part)
+
+    async def read_impacts(self, names: Iterable[str]) -> None:
+        """Read what these clusters had before they were lost. Raises StoreUnavailable."""
+        for name in names:
+            card = self.get(name)
+            if card is None or card.state.display_state is not DisplayState.LOST:
+                self.impacts.pop(name, None)
+            elif name not in self.impacts:
+                view = self._dashboard.ensemble.latest(name)
+                began = _outage_since(card.since, self._alerts.of(name))
+                impact = await read_impact(self._dashboard.history, name, began, view)
+                self.impacts.update({name: impact} if impact else {})
+
+    def recorded(self, lanes: dict[str, tuple[LaneSegment, ...]]) -> None:
+        """Update the recorded states of these clusters, and render their rows again."""
+        for name in self.keys() & lanes.keys():
+            self._lanes[name] = lanes[name]
+            self[name].rows.clear()
+        known = (segment.start for lane in self._lanes.values() for segment in lane if segment.state is not None)
+        self._watched_since = min(known, default=None)
+
+    def watched_since(self, now: int) -> int | None:
+        """Return when zkdash began to watch (UTC ms) if that's less than the length of a lane ago, else None."""
+        since = self._watched_since or now
+        return since if since > now - LANE_MS else None
+
+    def names(self, level: Permissions) -> dict[str, bool]:
+        """Return the visible clusters, in the order of the configuration, and whether the user can see all of each."""
+        visible = self._names.get(level)
+        if visible is None:
+            if len(self._names) >= KEPT_LEVELS:
+                self._names.clear()
+            every = level.sees_every_cluster
+            visible = {name: level.sees_whole(name) for name in self if every or level.sees_cluster(name)}
+            self._names[level] = visible
+        return visible
+
+    def seen(self, level: Permissions) -> list[Card]:
+        """Return the clusters that the user can see."""
+        return [self[name] for name in self.names(level)]
+
+    def is_calm(self, level: Permissions) -> bool:
+        """Return whether nothing urgent has happened to the visible clusters."""
+        return all(card.part in (Part.CAN_WAIT, Part.FINE) for card in self.seen(level))
+
+    def _row(self, card: Card, level: Permissions) -> Markup:
+        permissions = self._simplify(card.container.name, level)
+        if permissions not in card.rows:
+            card.rows[permissions] = self._draw(card, permissions)
+        return card.rows[permissions]
+
+    def _simplify(self, name: str, level: Permissions) -> Permissions:
+        """Return permissions with which a cluster's row looks the same, so that most people share one rendering."""
+        together = {name, *self._dashboard.clusters.together(name)}
+        whole = frozenset(filter(self.names(level).get, together))
+        alerts = self._alerts.of(name)
+        if whole != together and (alerts.groups or alerts.is_silenced):
+            return level
+        return _permissions_for(whole)
+
+    def cell(self, name: str, grouping: Grouping, level: Permissions) -> Markup:
+        """Return a cluster's cell in a group, which leaves out the group's part of the label."""
+        card, whole = self[name], self.names(level)[name]
+        if (grouping, whole) not in card.cells:
+            card.cells[grouping, whole] = fragment(
+                "overview/_cell.html",
+                cluster=card.container,
+                shown=card.shown,
+                short=grouping.split(card.label)[1],
+                note=latency(self._dashboard.ensemble.latest(name)) if not card.state.needs_attention else "",
+                find=self._find(card, whole),
+            )
+        return card.cells[grouping, whole]
+
+    def draw(self, name: str, level: Permissions) -> None:
+        """Render a cluster's row, unless the cluster no longer exists."""
+        if name in self.names(level):
+            self._row(self[name], level)
+
+    def undrawn(self, level: Permissions, *, is_large: bool) -> list[str]:
+        """Return the clusters that need a row (see `rows`) and have none yet."""
+        return [
+            name
+            for name in self.names(level)
+            if not (is_large and self[name].part is Part.FINE) and self._simplify(name, level) not in self[name].rows
+        ]
+
+    def _applications(self, card: Card, whole: bool) -> tuple[ApplicationStatus, ...]:
+        return self._dashboard.apps.latest(card.container.name).statuses if whole else ()
+
+    def runs(self, name: str, level: Permissions) -> str:
+        """Return the names of the applications on a cluster that the user can see: "Kafka, SolrCloud"."""
+        return ", ".join(self._titles(self[name], self.names(level)[name]))
+
+    def _titles(self, card: Card, whole: bool) -> Iterable[str]:
+        return dict.fromkeys(status.application.type.title for status in self._applications(card, whole))
+
+    def _find(self, card: Card, whole: bool) -> str:
+        """Return a cluster's text for the filter to search. Words with a leading colon are for the filter by state."""
+        counted_as = DISPLAY_STATE_WORDS[card.shown.display_state]
+        silenced = " :silenced" if self._alerts.of(card.container.name).is_silenced else ""
+        applications = " ".join(self._titles(card, whole))
+        return f"{card.label} {card.container.name} {applications} {card.shown.word} :{counted_as}{silenced}".lower()
+
+    def _draw(self, card: Card, level: Permissions) -> Markup:
+        container, now = card.container, now_ms()
+        name = container.name
+        whole = level.sees_whole(name)
+        alerts = word_attention(self._alerts.of(name), Reader(self._dashboard, level))
+        since = card.since if card.exact else min(card.since, alerts.opened_at or card.since)
+        if card.shown is not card.state:
+            since = alerts.alert.began_at if alerts.alert else since
+        elif card.state.word == DisplayState.SUSPENDED:  # the session's state; the servers may have been at risk before
+            since = container.status.since
+        else:
+            since = _outage_since(since, alerts)
+        view = self._dashboard.ensemble.latest(name)
+        just_back = view is not None and is_outdated(container.status, view)
+        applications, shown = self._applications(card, whole), card.shown
+        troubled = with_problems(applications)
+        if shown.display_state is DisplayState.CONNECTED and troubled:
+            shown = replace(shown, word="serving")  # the servers are fine, but an application isn't
+        is_critical = alerts.alert is not None and alerts.alert.severity is Severity.CRITICAL and alerts.silence is None
+        return fragment(
+            "overview/_row.html",
+            cluster=container,
+            row_state=DisplayState.LOST if is_critical and shown.needs_attention else shown.display_state,
+            impact=self.impacts.get(name),
+            status=container.status,
+            shown=shown,
+            display_state=card.state.display_state,
+            since=since,
+            sort=card.sort,
+            find=self._find(card, whole),
+            numbers=numbers(self._dashboard.ensemble.latest(name)) if not card.state.needs_attention else "",
+            divided=self._dashboard.replicas.divided.get(name, ""),
+            applications=applications,
+            troubled=troubled,
+            trouble_of=trouble_of,
+            application_url=url_of,
+            advice=connection_advice(container),
+            marks=server_marks(self._dashboard.ensemble.latest(name)),
+            alerts=alerts,
+            alert=None if just_back else alerts.alert,
+            lane=self._lane(container, now),
+        )
+
+    def _lane(self, container: ClusterFacts, now: int) -> Markup:
+        """Return a cluster's lane. Without a change, it stays the same for a while, because browsers move it."""
+        lane = lane_of(container, self._lanes.get(container.name, ()), now)
+        content = [(span.word, span.start) for span in lane], now // LANES_MS
+        if container.name not in self._drawn or self._drawn[container.name][0] != content:
+            since = min(self.watched_since(now) or now - LANE_MS, now - SHORTEST_MS)
+            drawn = swimlane(container.name, lane, since, now, live=LANE_MS)
+            self._drawn[container.name] = content, drawn
+        return self._drawn[container.name][1]
+
+    def rows(self, level: Permissions, *, is_large: bool) -> list[tuple[str, Markup]]:
+        """Return rows by id for the visible clusters, each part of the overview after its title.
+
+        If there are many, only those that need attention have a row, and those that were lost together share one.
+        """
+        cards = self.seen(level)
+        rows = [card for card in cards if card.part is not Part.FINE] if is_large else cards
+        lost = [card for card in rows if is_large and card.state.display_state is DisplayState.LOST]
+        groups = [[card] for card in rows if card not in lost]
+        groups += lost_at_once(((card.since, card.label, card) for card in lost), len(cards))
+        groups = sorted(
+            (sorted(group, key=lambda card: card.sort) for group in groups), key=lambda group: group[0].sort
+        )
+        rendered: list[tuple[str, Markup]] = []
+        sizes, titled = Counter(card.part for card in cards), None
+        for group in groups:
+            first, name = group[0], group[0].container.name
+            if first.part is not titled:
+                titled = first.part
+                rendered.append((f"part-{titled:d}", fragment("overview/_part.html", part=titled, size=sizes[titled])))
+            if group[1:]:
+                rendered.append((f"together-{name}", self._together(group, level)))
+            else:
+                rendered.append((f"cluster-{name}", self._row(first, level)))
+        return rendered
+
+    def _together(self, group: Sequence[Card], level: Permissions) -> Markup:
+        """Render several clusters as one row."""
+        names = [card.container.name for card in group]
+        waiting = [name for name in names if self._alerts.of(name).waits]
+        words = {card.state.word for card in group}
+        return fragment(
+            "overview/_together.html",
+            clusters=[card.container for card in group],
+            is_nearly_all=len(group) >= NEARLY_ALL * len(self.names(level)),
+            common=in_common([card.label for card in group]),
+            display_state=DisplayState.LOST,
+            word=words.pop() if len(words) == 1 else "lost",
+            since=min(card.since for card in group),
+            sort=min(card.sort for card in group),
+            find=" ".join(self._find(card, self.names(level)[card.container.name]) for card in group),
+            alerts=word_attention(self._alerts.of((waiting or names)[0]), Reader(self._dashboard, level)),
+            waiting=waiting or names,
+            clients=sum(self.impacts[name].connections for name in names if name in self.impacts),
+            lane=self._lane(group[0].container, now_ms()),
+        )
+
+
+@lru_cache(maxsize=4096)
+def _permissions_for(clusters: frozenset[str]) -> Permissions:
+    """Return the permissions to see these clusters completely, and nothing else."""
+    return OPERATOR_OF_ALL.within(clusters)
+
+
+def _part(container: ClusterFacts, state: ClusterState, shown: ClusterState, alerts: Attention) -> Part:
+    """Return the part of the overview where a cluster belongs."""
+    if not shown.needs_attention:
+        return Part.FINE
+    incidents = [incident for group in alerts.groups for incident in group.incidents if incident.is_open]
+    # Before zkdash was restarted, it may have worked or been lost.
+    known = container.has_worked or any(incident.rule in (LOST, NO_ANSWER) for incident in incidents)
+    is_new = container.status.cause is Cause.NEVER_CONNECTED and not known
+    is_critical = alerts.worsens or any(incident.severity is Severity.CRITICAL for incident in incidents)
+    if alerts.silence is not None or is_new or not (is_critical or state.display_state is DisplayState.LOST):
+        return Part.CAN_WAIT
+    lost = state.display_state is DisplayState.LOST  # then applications fail, too
+    waiting = (incident for incident in alerts.waiting if not (lost and is_about_data(incident.rule)))
+    waits = any(incident.severity is Severity.CRITICAL for incident in waiting)
+    return Part.SOMEBODY if alerts.acknowledged is not None and not waits else Part.NOBODY
+
+
+def _shown_state(state: ClusterState, alerts: Attention) -> ClusterState:
+    """Return the state to show on pages. A connected cluster isn't shown as fine while it has an alert."""
+    if state.display_state is not DisplayState.CONNECTED or alerts.silence is not None:
+        return state
+    alert = alerts.alert
+    if alert is None:
+        return state
+    return replace(
+        state, display_state=DisplayState.SUSPENDED, word=f"{alert.severity} alert" if alert.firing else "flapping"
+    )
+
+
+def _answers(view: EnsembleStatus | None, *, full: bool = False) -> list[Sample]:
+    """Return the latest answers of the ensemble's own servers, with those to `full` probes if wanted."""
+    if view is None:
+        return []
+    samples = (*view.samples.values(), *(view.full.values() if full else ()))
+    return [one for one in samples if one.ok and one.server not in view.verdict.foreign]
+
+
+def _outage_since(since: int, alerts: Attention) -> int:
+    """Return when a cluster was lost (UTC ms), which may be before zkdash was started and saw its state begin."""
+    first = alerts.group.first if alerts.group else None
+    if first is None or first.rule not in CLUSTER_IS_GONE or first.flapping_since is not None:
+        return since  # a flapping incident stays open while the cluster recovers in between
+    return min(since, first.opened_at)
+
+
+def latency(view: EnsembleStatus | None) -> str:
+    """Return the highest average latency of a cluster's servers: "0.9 ms"; empty if unknown."""
+    known = [value for sample in _answers(view) if (value := sample.metrics.get("avg_latency")) is not None]
+    return value_in_words(round(max(known), 1), "ms") if known else ""
+
+
+def numbers(view: EnsembleStatus | None) -> str:
+    """Return a healthy cluster's latency and connections, including zkdash's: "0.9 ms, 311 connections"."""
+    return ", ".join(filter(None, (latency(view), _count_connections(view))))
+
+
+def _count_connections(view: EnsembleStatus | None) -> str:
+    known = [value for sample in _answers(view) if (value := sample.metrics.get("num_alive_connections")) is not None]
+    return count(int(sum(known)), "connection") if known else ""
+
+
+def in_short(view: EnsembleStatus | None) -> str:
+    """Summarise an ensemble: "ZooKeeper 3.8.4, 3 servers, 311 connections, 1,204 znodes."; empty if there's no data."""
+    samples = _answers(view, full=True)
+    if view is None or not samples:
+        return ""
+    versions = sorted({sample.version for sample in samples if sample.version})
+    znodes = max((int(sample.metrics.get("znode_count", 0)) for sample in samples), default=0)
+    connections = _count_connections(view)
+    own = len(view.servers) - len(view.verdict.foreign)
+    facts = [f"ZooKeeper {' and '.join(versions)}".strip(), count(own, "server"), connections]
+    return f"{', '.join(filter(None, (*facts, count(znodes, 'znode') if znodes else '')))}."
+
+
+def settings_of(view: EnsembleStatus | None) -> tuple[str, ...]:
+    """Return the server settings that would let zkdash show more about the cluster."""
+    refused = view.refusals.values() if view is not None else ()
+    return merged(setting for refusals in refused for refusal in refusals for setting in refusal.settings)

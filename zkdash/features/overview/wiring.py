@@ -1,0 +1,27 @@
+"""Add the feature to zkdash."""
+
+from __future__ import annotations
+
+from zkdash.access.permissions import RequiredRole
+from zkdash.context import App
+from zkdash.features.overview import pages
+from zkdash.features.overview.board import BOARD, Board
+from zkdash.features.overview.pages import KEPT_PAGES, KeptPages
+from zkdash.web.core import Live, Shared, menus
+from zkdash.web.core.menus import Menu, MenuItem
+from zkdash.web.core.rendering import FRAMES
+
+
+def setup(app: App) -> None:
+    site = app.site
+    board = app.services.add(Board(site.dashboard))
+    site.provide(BOARD, board)
+    site.provide(FRAMES, board)
+    site.provide(KEPT_PAGES, KeptPages())
+    site.page("/", pages.index, live=Live(follow=pages.follow, urgent=True), shared=Shared.LIVE)
+    site.resource("/frame", pages.frame, live=Live(follow=pages.follow, urgent=True))
+    site.resource("/favicon.svg", pages.favicon, RequiredRole.NOTHING)
+    site.resource("/favicon.ico", pages.favicon, RequiredRole.NOTHING)
+    site.action("/acknowledge", pages.acknowledge)
+    menus.add(Menu.MAIN, MenuItem("overview", "Overview", "/", "g o", "home clusters"))
+    menus.add(Menu.OTHERS, MenuItem("wall", "Wall screen", "/?view=wall", "g b", "big board kiosk tv"))

@@ -1,0 +1,164 @@
+"""Recorded changes of znodes as JSON: /api/v1/clusters/{name}/changes."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from aiohttp import web
+
+from zkdash.features.recorder.changes import Change, Operation
+from zkdash.features.recorder.pages import FILTERS, RECORDER, ShownChange, read_changes, read_changes_query
+from zkdash.web.api import Fields, Flag, Id, Keywords, Limit, SessionId, Time, ZnodePath, get, read_limit
+from zkdash.web.core.query import Query
+from zkdash.web.core.visibility import cluster_of
+from zkdash.znodes.data_view import for_json
+
+
+class ChangedValue(Fields):
+    """Recorded data of a znode. Secrets are masked.
+
+    data: The data: as text if it's valid UTF-8, otherwise in base64; null if there was none.
+    encoding: The encoding of `data`; null without data.
+    size: The size of the whole masked data in bytes.
+    sha256: If `data` contains only the beginning: the SHA-256 of the whole masked data. Otherwise null.
+    """
+
+    data: str | None
+    encoding: Literal["utf-8", "base64"] | None
+    size: int
+    sha256: str | None
+
+
+class ChangeJson(Fields, of=Change):
+    """A recorded change of a znode.
+
+    id: The change's id. Later changes have higher ones.
+    path: The znode's path.
+    operation: What happened. set: its data was written. acl: its ACL was set; `value` and `version` are those of the
+        ACL. seen: no change, but its data when recording began. children: so many children were created that zkdash
+        only counted them.
+    at: When it happened, or when zkdash noticed it.
+    since: If the exact time is unknown: the change happened between this time and `at`. Otherwise null.
+    zxid: The zxid of its transaction; null if unknown.
+    version: The version of the data after the change; null if unknown.
+    writes: How many writes this entry combines, or how many children were created. 0: it was removed when its session
+        ended.
+    client: The address and port of the client that made the change; null if unknown.
+    session_id: The id of that client's session; null if unknown.
+    ephemeral_owner: For an ephemeral znode: the id of the session that owns it. Otherwise null.
+    value: The data after the change; null if unknown.
+    before: The data before the change; null if unknown, or if the znode didn't exist.
+    """
+
+    client: str | None
+    session_id: SessionId | None
+    ephemeral_owner: SessionId | None
+    value: ChangedValue | None
+    before: ChangedValue | None
+
+
+class ChangesGap(Fields):
+    """A period in which changes may have been missed.
+
+    from: When the gap started; null if recording only began at its end.
+    to: When the gap ended; null if it's ongoing.
+    path: The recorded subtree.
+    """
+
+    from_: Time | None
+    to: Time | None
+
+
+class Recording(Fields):
+    """How zkdash currently records changes in the cluster.
+
+    paths: The root paths of the recorded subtrees; empty if recording is off.
+    by: watches: zkdash sets watches and reads the znodes that have changed. transactions: it receives every transaction
+        as an observer of the ensemble.
+    server: The server that sends the transactions to zkdash, host:port; null for none.
+    problems: What isn't recorded, and why. Always empty if you may only see some znodes.
+    """
+
+    paths: list[str]
+    by: Literal["watches", "transactions"]
+    server: str | None
+    problems: list[str]
+
+
+class Changes(Fields):
+    """Recorded changes of znodes, and the gaps in the record.
+
+    changes: The changes that match the filters, newest first.
+    gaps: The gaps in the period of the listed changes.
+    next: The value of `before` for the next page; null on the last page.
+    """
+
+    recording: Recording
+    changes: list[ChangeJson]
+    gaps: list[ChangesGap]
+    next: int | None
+
+
+class ChangesQuery(Fields):
+    """The filters of the list of changes.
+
+    path: Only the znode with this path, and those below it.
+    only: 1: only the znode itself, not those below it.
+    client: Only changes by clients whose address begins with this text, or by the session with this id, such as 0x1a.
+    operation: Only these operations: repeated, or separated by commas.
+    from: Only from this time on, in ISO 8601. UTC unless it has a time zone.
+    to: Only before this time.
+    before: Only changes with a lower id.
+    limit: The maximum number of changes.
+    """
+
+    path: ZnodePath
+    only: Flag
+    operation: list[Annotated[str, Keywords(enum=list(FILTERS))]]
+    before: Id
+    limit: Limit
+
+
+@get("/api/v1/clusters/{name}/changes", "clusters", query=ChangesQuery)
+async def list_changes(request: web.Request) -> Changes:
+    """List recorded changes of znodes: who changed what, when, and the data before and after.
+
+    zkdash records the subtrees that the cluster's option `record` names.
+    """
+    asked = Query(request)
+    asked.flag("only")
+    container = cluster_of(request)
+    query, problems = read_changes_query(container.name, request.query)
+    if problems:
+        raise web.HTTPBadRequest(text=" ".join(problems.values()))
+    recorder = request.app[RECORDER]
+    recording = Recording(
+        paths=[path for path in container.config.record if container.may_list(path)],
+        by="watches" if container.config.observer is None else "transactions",
+        server=(recorder.listening(container.name) if container.may_see_all() else "") or None,
+        problems=recorder.trouble(container.name) if container.may_see_all() else [],
+    )
+    shown = await read_changes(recorder, container, query, read_limit(asked))
+    gaps = [ChangesGap.of(gap, **{"from": gap.since}, to=gap.until) for gap in shown.gaps]
+    more = shown.changes[-1].change.id if shown.more else None
+    listed = [change_json(change) for change in shown.changes]
+    return Changes(recording=recording, changes=listed, gaps=gaps, next=more)
+
+
+def change_json(shown: ShownChange) -> ChangeJson:
+    """Return a change as JSON."""
+    change = shown.change
+    return ChangeJson.of(
+        change,
+        session_id=change.session,
+        ephemeral_owner=change.owner,
+        value=_value(change),
+        before=None if shown.before is None or shown.before.operation is Operation.DELETE else _value(shown.before),
+    )
+
+
+def _value(change: Change) -> ChangedValue | None:
+    if not change.has_value:
+        return None
+    data, encoding = for_json(change.value)
+    return ChangedValue(data=data, encoding=encoding, size=change.size, sha256=change.hash or None)

@@ -1,0 +1,144 @@
+"""Record only samples of znodes that change very often, and count the rest."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import Counter
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+from zkdash.common.spans import MINUTE_MS
+from zkdash.features.recorder.changes import Change, Operation
+from zkdash.zookeeper import paths
+
+SETS_A_MINUTE = 30
+"""If a znode is written more often, only a sample is recorded every SAMPLE_S, with the number of writes."""
+CHILDREN_A_MINUTE = 100
+"""If a znode gets more new children than this, the rest are only recorded if they still exist at the next sample."""
+SAMPLE_S = 10.0
+MOST_CHILDREN = 10_000
+"""The maximum number of new children recorded with a sample. Further ones are only counted."""
+HELD_BYTES = 8 * 1024 * 1024
+"""The maximum size of the data held in memory until the next sample."""
+T = TypeVar("T")
+
+
+class Flood:
+    """Detects names that occur more than `most` times in a minute."""
+
+    def __init__(self, most: int) -> None:
+        self._most = most
+        self._minute = 0
+        self._counts: Counter[str] = Counter()
+
+    def passes(self, name: str, now: int) -> bool:
+        """Count an occurrence at a time (UTC ms). Returns False if it exceeds the limit."""
+        if now // MINUTE_MS != self._minute:
+            self._minute = now // MINUTE_MS
+            self._counts.clear()
+        self._counts[name] += 1
+        return self._counts[name] <= self._most
+
+
+class CountedChildren:
+    """The numbers of children that have been counted instead of recorded since a time (UTC ms), by parent."""
+
+    def __init__(self, since: int) -> None:
+        self.since = since
+        self._deleted: Counter[str] = Counter()
+        self._left: Counter[str] = Counter()
+
+    def __contains__(self, parent: str) -> bool:
+        return parent in self._deleted or parent in self._left
+
+    def create(self, parent: str) -> None:
+        """Count a new child that isn't recorded and may still exist."""
+        self._left[parent] += 1
+
+    def forget(self, parent: str) -> None:
+        """Count a child that was deleted before it was recorded."""
+        self._deleted[parent] += 1
+
+    def delete(self, parent: str) -> bool:
+        """Count the deletion of an unrecorded child. Returns False if no such child is left."""
+        if not self._left[parent]:
+            del self._left[parent]
+            return False
+        self._left[parent] -= 1
+        self._deleted[parent] += 1
+        return True
+
+    def changes(self, cluster: str, now: int) -> list[Change]:
+        """Return the counts of children up to now (UTC ms) as changes."""
+        deleted = [
+            Change(cluster, path, Operation.CHILDREN, now, since=self.since, writes=number)
+            for path, number in self._deleted.items()
+        ]
+        left = [
+            Change(cluster, path, Operation.CHILDREN, self.since, writes=number)
+            for path, number in self._left.items()
+            if number
+        ]
+        return deleted + left
+
+
+class FrequentChanges(Generic[T]):
+    """Holds back frequent writes to a znode, and frequently created children, until the next sample is recorded.
+
+    `size_of` returns how many bytes of data are kept with a held item.
+    """
+
+    def __init__(self, size_of: Callable[[T], int] = lambda _: 0, before: FrequentChanges[T] | None = None) -> None:
+        self.held: dict[str, T] = {}
+        self.new: set[str] = set()
+        """Held new children. Those deleted before the sample is due are only counted."""
+        self.counted = CountedChildren(0)
+        self.size = 0
+        self.due_at = math.inf
+        """When the sample is due (monotonic clock); infinite if nothing is held or counted."""
+        self._size_of = size_of
+        self._sets: Flood = Flood(SETS_A_MINUTE) if before is None else before._sets
+        self._children: Flood = Flood(CHILDREN_A_MINUTE) if before is None else before._children
+
+    def following(self) -> FrequentChanges[T]:
+        """Return an empty sample that continues the counts of this one."""
+        return FrequentChanges(self._size_of, self)
+
+    def is_frequent(self, path: str, now: int) -> bool:
+        """Count a write at a time (UTC ms). Returns whether it must be held because there are too many."""
+        return path in self.held or not self._sets.passes(path, now)
+
+    def hold(self, path: str, item: T, now: int) -> None:
+        """Hold an item back, replacing the one already held for this path."""
+        self._begin(now)
+        self.size += self._size_of(item) - (self._size_of(self.held[path]) if path in self.held else 0)
+        self.held[path] = item
+
+    def create(self, path: str, item: T, now: int) -> bool:
+        """Hold or count a new child if its parent gets too many. Returns False if the child should be recorded now."""
+        parent = paths.parent(path) or "/"
+        if self._children.passes(parent, now):
+            return False
+        if len(self.new) < MOST_CHILDREN and self.size + self._size_of(item) <= HELD_BYTES:
+            self.new.add(path)
+            self.hold(path, item, now)
+        else:
+            self._begin(now)
+            self.counted.create(parent)
+        return True
+
+    def delete(self, path: str, *, known: bool) -> bool:
+        """Count a deleted child if its creation was held or counted. Returns False if it wasn't."""
+        parent = paths.parent(path) or "/"
+        if path in self.new:
+            self.new.remove(path)
+            self.size -= self._size_of(self.held.pop(path))
+            self.counted.forget(parent)
+            return True
+        return not known and self.counted.delete(parent)
+
+    def _begin(self, now: int) -> None:
+        if self.due_at == math.inf:
+            self.due_at = time.monotonic() + SAMPLE_S
+            self.counted.since = now

@@ -1,0 +1,358 @@
+"""RecorderService records the configured subtrees and reads the recorded changes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any, Unpack
+
+from zkdash.common.bus import TICK, Bus, Subscriber
+from zkdash.common.clock import iso, now_ms
+from zkdash.common.log import NOTICE, get_logger
+from zkdash.common.services import Service
+from zkdash.common.spans import DAY_MS
+from zkdash.common.tasks import Work, add_task, cancel
+from zkdash.config import Config
+from zkdash.features.recorder import queries
+from zkdash.features.recorder.changes import Change, Operation, change_of
+from zkdash.features.recorder.listening import ListeningRecorder
+from zkdash.features.recorder.queries import ChangeFilter
+from zkdash.features.recorder.subtree import Recorder, SubtreeRecorder
+from zkdash.features.recorder.topics import ZNODES_RECORDED
+from zkdash.features.recorder.writers import Writer, Writers, top_writers
+from zkdash.store import BATCH, Store, prune
+from zkdash.store.errors import StoreUnavailable
+from zkdash.store.rows import of_row
+from zkdash.znodes.masking.rules import rules_of
+from zkdash.zookeeper import paths
+from zkdash.zookeeper.facts import ClusterFacts
+from zkdash.zookeeper.observer import SESSIONS_HEARD, Transaction
+from zkdash.zookeeper.service import ClusterService
+from zkdash.zookeeper.states import signed
+from zkdash.zookeeper.topics import CLUSTER_LOST, CLUSTER_SUSPENDED, CLUSTERS_CHANGED
+
+if TYPE_CHECKING:
+    from zkdash.timeline.service import EventService
+    from zkdash.znodes.holders import MissingAnswer
+    from zkdash.zookeeper.container import ClusterContainer
+
+L = get_logger("zkdash.recorder.service")  # its name in released versions
+TIDY_S = 600.0
+"""How often the size of the recorded changes is checked."""
+SHRINK_TO = 0.9
+WRITERS_MS = 300_000
+WRITERS_CHANGES = 20_000
+WRITERS = 5
+STOP_S = 1.0
+PAUSE_MS = 60_000
+"""Deletions that follow each other within this time count as one recursive deletion: watches report them in batches."""
+WRITTEN_PAUSE_MS = 10_000
+"""The same limit if data was written in between: restoring an earlier state would lose that data."""
+
+
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """A period (UTC ms) in which changes of a subtree may have been missed. `until` is None while it's ongoing.
+
+    `since` is 0 for the time before recording began.
+    """
+
+    path: str
+    since: int
+    until: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class RecursiveDeletion:
+    """The number of znodes deleted in a row, and a time (UTC ms) just before the first deletion."""
+
+    znodes: int
+    before: int
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedCluster:
+    """The recorders of a cluster, with their tasks."""
+
+    container: ClusterContainer
+    writers: Writers
+    recorders: tuple[Recorder, ...]
+    tasks: tuple[asyncio.Task[None], ...]
+
+
+class RecordedChanges:
+    """Queries for recorded changes. Every method raises StoreUnavailable."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    async def at(self, cluster: str, path: str, at: int) -> list[Change]:
+        """Return the last change of each znode of a subtree before a time (UTC ms), deletions included."""
+        rows = await self._store.read(queries.latest, cluster, below=path, at=at)
+        return [change_of(row) for row in rows]
+
+    async def counted_at(self, cluster: str, path: str, at: int, recorded: Collection[Change]) -> list[str]:
+        """Return the znodes whose children weren't all recorded at a time (UTC ms).
+
+        `recorded` are the recorded znodes of the subtree. If `path` itself isn't among them, it may be such a child.
+        """
+        parents = await self._store.read(queries.counted, cluster, path, at)
+        is_known = any(change.path == path for change in recorded)
+        return [parent for parent in parents if paths.is_within(parent, path) or not is_known]
+
+    async def last_deletion(
+        self, cluster: str, path: str, at: int, sees: Callable[[str], bool] = lambda _: True
+    ) -> RecursiveDeletion | None:
+        """Return the recursive deletion in a subtree that ended at a time (UTC ms) or up to PAUSE_MS before.
+
+        ZooKeeper has no recursive delete: clients delete each znode separately, children first. So this goes back
+        through the deletions until it finds a pause or a created znode. Ephemeral znodes and those that `sees`
+        rejects don't count, nor do deletions by another client if both are known.
+        """
+        znodes, start, session, last, written = 0, at, None, None, False
+        async with self._store.connect() as connection:
+            while rows := await queries.find(
+                connection,
+                cluster,
+                path=path,
+                operations=(Operation.CREATE, Operation.SET, Operation.DELETE),
+                until=at + 1,
+                before=last,
+                limit=BATCH,
+            ):
+                last = rows[-1]["id"]
+                for row in rows:
+                    if start - row["at"] > (WRITTEN_PAUSE_MS if written else PAUSE_MS):
+                        return RecursiveDeletion(znodes, start - 1) if znodes else None
+                    if row["owner"] is not None or not sees(row["path"]):
+                        continue
+                    if row["operation"] != Operation.DELETE:
+                        if znodes and row["operation"] == Operation.CREATE:
+                            return RecursiveDeletion(znodes, start - 1)
+                        written = znodes > 0
+                    elif session is None or row["session"] in (None, session):
+                        znodes, start, written = znodes + 1, min(start, row["since"] or row["at"]), False
+                        session = row["session"] if session is None else session
+        return RecursiveDeletion(znodes, start - 1) if znodes else None
+
+    async def unknown_at(self, cluster: str, path: str, at: int, passes: Callable[[str], bool] = lambda _: True) -> str:
+        """Return the reason if the state of a subtree at a time (UTC ms) is unknown; "" if it's known.
+
+        Recorded subtrees that `passes` rejects count as not recorded.
+        """
+        gaps = [*await self._unstored_gaps(cluster), *await self._stored_gaps(cluster, 0, now_ms())]
+        over = [gap for gap in gaps if paths.is_within(path, gap.path) and passes(gap.path)]
+        if not over:
+            return f"{path} isn't recorded: name it in the option record."
+        for gap in over:
+            if gap.since <= at and (gap.until is None or at < gap.until):
+                if gap.since and gap.until is not None:
+                    return f"zkdash didn't watch {path} from {iso(gap.since)} to {iso(gap.until)}."
+                if gap.since:
+                    return f"zkdash hasn't watched {path} since {iso(gap.since)}."
+                if gap.until:
+                    return f"Nothing is recorded before {iso(gap.until)}."
+                return f"zkdash doesn't know all of {path}."
+        return ""
+
+    async def _stored_gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
+        return [of_row(Gap, row) for row in await self._store.read(queries.gaps, cluster, since, until)]
+
+    async def _unstored_gaps(self, _cluster: str) -> list[Gap]:
+        """Return gaps that aren't stored yet."""
+        return []
+
+
+class RecorderService(Service, RecordedChanges):
+    """Records the changes of znodes in all clusters that want it. Reading methods raise StoreUnavailable."""
+
+    def __init__(
+        self, bus: Bus, config: Callable[[], Config], store: Store, clusters: ClusterService, events: EventService
+    ) -> None:
+        super().__init__(store)
+        self._bus = bus
+        self._config = config
+        self._clusters = clusters
+        self._events = events
+        self._running: dict[str, RecordedCluster] = {}
+        self._ending: set[asyncio.Task[None]] = set()
+        self._logged: dict[str, str] = {}
+        """The last logged problem of each cluster; "" for none."""
+
+    def subscribers(self) -> Iterable[Subscriber]:
+        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
+        yield self._bus.on(TICK, self._on_tick)
+        yield self._bus.on(CLUSTER_SUSPENDED, self._on_lost)
+        yield self._bus.on(CLUSTER_LOST, self._on_lost)
+
+    def background(self) -> Iterable[Work]:
+        return (self._tidy,)
+
+    async def start(self) -> None:
+        """Start recording the watched clusters, and others as soon as they are watched."""
+        await super().start()
+        self._on_clusters("")
+
+    async def stop(self) -> None:
+        """Stop recording, and open a gap for each subtree."""
+        await super().stop()
+        for name in list(self._running):
+            self._end(name)
+        if self._ending:
+            await asyncio.wait(self._ending, timeout=STOP_S)
+
+    def _on_clusters(self, _message: str) -> None:
+        watched = {cluster.name: cluster for cluster in self._clusters}
+        for name, running in list(self._running.items()):
+            if watched.get(name) is not running.container:
+                self._end(name)
+        for name, container in watched.items():
+            if (container.config.record or container.config.observer is not None) and name not in self._running:
+                self._running[name] = self._begin(container)
+
+    def _begin(self, container: ClusterContainer) -> RecordedCluster:
+        writers = Writers(container)
+        shared: dict[str, Any] = {
+            "store": self._store,
+            "writers": writers,
+            "rules": lambda: rules_of(self._config().masking),
+            "now": now_ms,
+            "last_alive": self._events.last_alive,
+            "recorded": lambda: self._bus.publish(ZNODES_RECORDED, container.name),
+        }
+        recorders: tuple[Recorder, ...]
+        if container.config.observer is None:
+            recorders = tuple(SubtreeRecorder(container, root, **shared) for root in container.config.record)
+        else:
+            sessions = partial(self._publish_sessions, container.name)
+            recorders = (ListeningRecorder(container, sessions, **shared),)
+        name = "zkdash: record changes of znodes"
+        tasks = tuple(asyncio.create_task(recorder.run(), name=name) for recorder in recorders)
+        return RecordedCluster(container, writers, recorders, tasks)
+
+    def _publish_sessions(self, cluster: str, transactions: Sequence[Transaction]) -> None:
+        self._bus.publish(SESSIONS_HEARD, cluster, transactions)
+
+    def _end(self, name: str) -> None:
+        running = self._running.pop(name)
+
+        async def end() -> None:
+            await cancel(*running.tasks)
+            for recorder in running.recorders:
+                await recorder.miss()
+            await running.writers.stop()
+
+        add_task(self._ending, end())
+
+    def _on_lost(self, _message: str, container: ClusterFacts) -> None:
+        running = self._running.get(container.name)
+        if running is not None and running.container is container:
+            for recorder in running.recorders:
+                add_task(self._ending, recorder.lost_connection())
+
+    def _on_tick(self, _message: str) -> None:
+        """Log each problem once, and when it's resolved."""
+        before, self._logged = self._logged, {name: " ".join(self.trouble(name)) for name in self._running}
+        for name, why in self._logged.items():
+            if why == before.get(name, ""):
+                continue
+            if why:
+                L.warning("Not all changes of znodes are recorded.", struct_data={"cluster": name, "why": why})
+            else:
+                L.log(NOTICE, "Changes of znodes are recorded again.", struct_data={"cluster": name})
+            self._bus.publish(ZNODES_RECORDED, name)  # for open pages
+
+    # Queries for pages
+
+    def trouble(self, cluster: str) -> list[str]:
+        """Return sentences that say which parts of a cluster aren't recorded, and why."""
+        running = self._running.get(cluster)
+        return [] if running is None else [recorder.trouble for recorder in running.recorders if recorder.trouble]
+
+    def listening(self, cluster: str) -> str:
+        """Return the server that sends a cluster's transactions.
+
+        It's "" if the cluster is recorded with watches, or if there is no connection.
+        """
+        running = self._running.get(cluster)
+        return next((recorder.server for recorder in running.recorders if recorder.server), "") if running else ""
+
+    def owned(self, cluster: str, sessions: Collection[int]) -> dict[int, list[str]]:
+        """Return the existing recorded ephemeral znodes of these sessions, by session (unsigned). Thread-safe."""
+        running = self._running.get(cluster)
+        owned: dict[int, list[str]] = {}
+        for recorder in running.recorders if running is not None and sessions else ():
+            for path, znode in list(recorder.known.items()):
+                if znode.owner is not None and znode.owner in sessions:
+                    owned.setdefault(znode.owner, []).append(path)
+        return owned
+
+    def missing_writers(self, cluster: str) -> tuple[MissingAnswer, ...]:
+        """Return the servers that didn't list their connections, so that writers may be unknown."""
+        running = self._running.get(cluster)
+        return () if running is None else running.writers.gaps
+
+    async def find(self, cluster: str, **wanted: Unpack[ChangeFilter]) -> list[Change]:
+        """Return changes, newest first. `session` may be unsigned."""
+        wanted["session"] = signed(wanted.get("session"))
+        return [change_of(row) for row in await self._store.read(queries.find, cluster, **wanted)]
+
+    async def top_writers(self, cluster: str) -> list[Writer]:
+        """Return the clients with the most recorded writes in the last WRITERS_MS."""
+        writes = await self._store.read(queries.writes, cluster, now_ms() - WRITERS_MS, WRITERS_CHANGES)
+        return top_writers(writes, WRITERS)
+
+    async def previous(self, changes: Collection[Change]) -> dict[int, Change]:
+        """Return the change that preceded each of these changes to the same znode, keyed by the later change's id."""
+        if not changes:
+            return {}
+        rows = await self._store.read(queries.previous, [change.id for change in changes])
+        return {id: change_of(row) for id, row in rows.items()}
+
+    async def gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
+        """Return the gaps in which changes may have been missed, newest first."""
+        unstored = await self._unstored_gaps(cluster) if self.trouble(cluster) else []
+        return [*(gap for gap in unstored if gap.since < until), *await self._stored_gaps(cluster, since, until)]
+
+    async def _unstored_gaps(self, cluster: str) -> list[Gap]:
+        """Return the open gaps that aren't stored yet. They are stored when they end."""
+        running = self._running.get(cluster)
+        if running is None:
+            return []
+        hears = running.container.config.observer is None or self.listening(cluster)
+        stored = await self._stored_gaps(cluster, 0, now_ms())
+        gaps = []
+        for root in running.container.config.record:
+            ends = [gap.until for gap in stored if gap.path == root]
+            if not ends:
+                gaps.append(Gap(root, 0, None))
+            elif not hears and None not in ends:
+                gaps.append(Gap(root, max(self._events.last_alive or 0, *(end or 0 for end in ends)), None))
+        return gaps
+
+    # Pruning
+
+    async def tidy(self) -> None:
+        """Delete old changes and, if the rest is too large, superseded ones. Raises StoreUnavailable."""
+        config = self._config().store
+        before = now_ms() - config.record_days * DAY_MS
+        await prune(self._store, before, queries.prune, queries.prune_gaps)
+        size = await self._store.read(queries.weigh)
+        if size <= config.record_bytes:
+            return
+        while size > config.record_bytes * SHRINK_TO:
+            async with self._store.begin() as connection:
+                pruned = await queries.prune(connection, now_ms(), BATCH)
+                if not pruned and not await queries.forget_values(connection, BATCH):
+                    return
+                size = await queries.weigh(connection)
+
+    async def _tidy(self) -> None:
+        while True:
+            await asyncio.sleep(TIDY_S)
+            try:
+                await self.tidy()
+            except StoreUnavailable as error:
+                L.warning("Old changes of znodes could not be deleted.", struct_data={"why": str(error)})

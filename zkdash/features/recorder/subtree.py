@@ -1,0 +1,485 @@
+"""Record the changes of one subtree of a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import enum
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from kazoo.exceptions import NoAuthError, NoNodeError
+
+from zkdash.common.log import get_logger
+from zkdash.common.tasks import rest_after
+from zkdash.features.recorder import queries
+from zkdash.features.recorder.changes import (
+    Change,
+    KnownZnode,
+    Operation,
+    ReadZnode,
+    Step,
+    change_of_step,
+    columns_of,
+    known_znodes,
+    last_of_children,
+    missed_change,
+    missed_steps,
+    owner_of,
+    row_of,
+    steps_of,
+)
+from zkdash.features.recorder.frequent import FrequentChanges
+from zkdash.store import Store
+from zkdash.store.errors import StoreUnavailable
+from zkdash.znodes.masking import NOT_CHECKED, masked_by
+from zkdash.znodes.masking.cache import VALUES, on_masking_thread
+from zkdash.znodes.masking.rules import MaskingRules
+from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
+from zkdash.zookeeper.bulk_reads import BulkReads
+from zkdash.zookeeper.container import watch
+from zkdash.zookeeper.crawl import CrawlStopped, crawl
+from zkdash.zookeeper.observer import ZnodeWrite
+from zkdash.zookeeper.states import signed
+from zkdash.zookeeper.watches import ChangeKind, Subscription, ZnodeChange
+
+if TYPE_CHECKING:
+    from zkdash.features.recorder.writers import Writers
+    from zkdash.zookeeper.container import ClusterContainer
+
+L = get_logger("zkdash.recorder.subtree")  # its name in released versions
+MOST_WAITING = 20_000
+"""The maximum number of waiting messages. If there are more, the subtree is read again."""
+REST_S = 0.1
+"""After a batch, changes are gathered for at least this long."""
+REST_SHARE = 4.0
+"""After a slow batch, changes are gathered for this many times as long as the batch took."""
+MANY_A_SECOND = 200
+MANY_REST_S = 1.0
+"""When there are many changes, they are gathered for up to this long, which saves most reads."""
+RETRY_S = 5.0
+MOST_ZNODES = 100_000
+"""Larger subtrees aren't read as a whole: only their changes are recorded, not their initial state."""
+CRAWL_RATE = 10_000.0
+"""How many znodes are read per second when recording begins and after a gap."""
+SAMPLE_BYTES = 16 * 1024 * 1024
+"""How much data is read for a sample. After that, the remaining new children are only counted."""
+TOGETHER_BYTES = 4 * 1024 * 1024
+"""Changes with this much data are stored immediately."""
+MASKED_TOGETHER = 50
+"""How many values are searched for secrets at once, which is faster because few values contain one."""
+PARENTS = 20
+"""How many parents are read after a batch: their pzxid identifies the latest deletions, and so the clients."""
+ChangeWithData: TypeAlias = tuple[Change, ReadZnode | ZnodeWrite | None]
+
+
+@dataclass(eq=False)
+class Recorder(ABC):
+    """Records changes of a cluster. `recorded` is called after each commit, and when `trouble` or `server` changes."""
+
+    container: ClusterContainer
+    store: Store
+    writers: Writers
+    rules: Callable[[], MaskingRules]
+    now: Callable[[], int]
+    last_alive: int | None
+    recorded: Callable[[], None]
+    server = ""
+    """The server that this recorder listens to; "" for none."""
+    trouble = ""
+    """A description of what isn't recorded and why; empty if everything is recorded."""
+
+    def __post_init__(self) -> None:
+        self._cluster = self.container.name
+        self._known: dict[str, KnownZnode] = {}
+
+    @property
+    def known(self) -> Mapping[str, KnownZnode]:
+        """The recorded znodes that exist, by path."""
+        return self._known
+
+    @abstractmethod
+    async def run(self) -> None:
+        """Record until the cluster is no longer watched."""
+
+    @abstractmethod
+    async def lost_connection(self) -> None:
+        """Open a gap if changes arrive through zkdash's session, which was lost."""
+
+    @abstractmethod
+    async def miss(self) -> None:
+        """Open a gap, because recording stops now."""
+
+
+class Progress(enum.Enum):
+    """How complete the recorded changes of a subtree are."""
+
+    GAP = enum.auto()
+    """Changes may have been missed, so the subtree must be read again."""
+
+    RECORDING = enum.auto()
+    """Changes are being recorded."""
+
+    COMPLETE = enum.auto()
+    """All changes are recorded, and none is waiting."""
+
+
+class SubtreeRecorder(Recorder):
+    """Records the changes of a subtree until it's cancelled."""
+
+    def __init__(self, container: ClusterContainer, root: str, **shared: Any) -> None:
+        super().__init__(container, **shared)
+        self.root = root
+        self._is_loaded = False
+        """Whether `known` and the newest transaction have been read from the store."""
+        self._newest = 0
+        """The newest recorded transaction. After a gap, znodes with a later czxid are recorded as created."""
+        self._intact_at: int | None = None
+        """The time (UTC ms) up to which no change was missed; None before the first complete read."""
+        self._progress = Progress.GAP
+        self._next: list[ZnodeChange] = []
+        self._sample: FrequentChanges[list[ChangeKind]] = FrequentChanges()
+
+    async def run(self) -> None:
+        with contextlib.suppress(InvalidPath):
+            async with watch(self.container, self.root, recursive=True, most_waiting=MOST_WAITING) as changes:
+                while await self._wait(changes):
+                    began = time.monotonic()
+                    batch, self._next = [*self._next, *changes.take()], []
+                    await self._try(batch, changes)
+                    rest_s = max(REST_S, min(len(batch) / MANY_A_SECOND, MANY_REST_S))
+                    await rest_after(began, REST_SHARE, rest_s)
+
+    async def _try(self, batch: list[ZnodeChange], changes: Subscription) -> None:
+        try:
+            await self._work(batch, changes)
+        except (ClusterUnavailable, CrawlStopped):
+            await self.miss()
+            if self.container.is_connected():  # the server was slow; after a reconnect, the watch reports a gap
+                self._next = [ZnodeChange(ChangeKind.GAP, self.root)]
+        except Exception as error:
+            if isinstance(error, StoreUnavailable):
+                self.trouble = f"Changes can't be stored: {error}."
+            else:
+                self.trouble = "Changes can't be recorded because of an error in zkdash: its log has the details."
+                L.exception("Changes of znodes could not be recorded.", struct_data={"cluster": self._cluster})
+            self._progress = Progress.GAP
+            self._known, self._is_loaded = {}, False  # reload it from the store, which may lack the latest changes
+            self._next = [ZnodeChange(ChangeKind.GAP, self.root)]
+            await asyncio.sleep(RETRY_S)
+
+    async def _wait(self, changes: Subscription) -> bool:
+        """Wait for changes, or until a sample of frequent ones is due. Returns False when there won't be any more."""
+        if self._next:
+            return True
+        if self._progress is Progress.RECORDING:
+            self._progress = Progress.COMPLETE
+        try:
+            async with asyncio.timeout(max(self._sample.due_at - time.monotonic(), 0.0)):
+                self._next.append(await anext(changes))
+        except TimeoutError:
+            pass
+        except StopAsyncIteration:
+            return False
+        if self._progress is Progress.COMPLETE:
+            self._progress = Progress.RECORDING
+            if self._next:
+                self._intact_at = self.now()
+        return True
+
+    async def lost_connection(self) -> None:
+        # Changes since the server's last message may have been missed as well.
+        await self.miss(round(self.container.status.session_timeout_s * 2000 / 3))
+
+    async def miss(self, silence_ms: int = 0) -> None:
+        """Open a gap, because watching stops now. The server's last message arrived at most `silence_ms` ago."""
+        if self._progress is Progress.COMPLETE and self._intact_at is not None:
+            self._intact_at = max(self._intact_at, self.now() - silence_ms)
+        self._progress = Progress.GAP
+        if self._intact_at is not None:
+            with contextlib.suppress(StoreUnavailable):  # then the gap is opened when the subtree is read again
+                async with self.store.begin_recording() as connection:
+                    await queries.open_gap(connection, self._cluster, self.root, self._intact_at)
+
+    async def _work(self, batch: list[ZnodeChange], changes: Subscription) -> None:
+        if changes.shallow:
+            self.trouble = "Recording changes needs ZooKeeper 3.6 or newer."
+            return
+        if any(change.kind is ChangeKind.GAP for change in batch):
+            last = max(at for at, change in enumerate(batch) if change.kind is ChangeKind.GAP)
+            await self._read_all(changes)
+            self._next = [*batch[last + 1 :], *self._next]
+            return
+        took_at = self.now()
+        by_path, sampled = self._sorted_out(batch), None
+        if self._sample.due_at <= time.monotonic():
+            sampled, self._sample = self._sample, self._sample.following()
+            by_path |= sampled.held
+        await self._record(by_path, last_of_children(batch), changes, sampled)
+        if self._progress is not Progress.GAP:
+            self._intact_at = took_at
+
+    # After a gap
+
+    async def _read_all(self, changes: Subscription) -> None:
+        """Read the subtree, and record its differences from the last known state."""
+        self._progress = Progress.GAP
+        sample, self._sample = self._sample, self._sample.following()  # the read returns newer data
+        since = await self._begin()
+        known = self._known
+        self.trouble = ""
+        left, self.trouble = await read_since(
+            self.container, self.root, known, self._newest, since, self.now, self._store_all
+        )
+        self._next = changes.take()
+        reported = {change.path for change in self._next if change.kind is ChangeKind.DELETED}
+        now_at = self.now()
+        counted = sample.counted.changes(self._cluster, now_at)
+        await self._store_all(
+            [*deleted(self._cluster, known, left - reported, since, now_at), *((change, None) for change in counted)]
+        )
+        if self.container.is_connected():
+            async with self.store.begin_recording() as connection:
+                await queries.close_gaps(connection, self._cluster, self.root, now_at, whole=not self.trouble)
+            self._intact_at, self._progress = now_at, Progress.RECORDING
+        self.recorded()
+
+    async def _begin(self) -> int:
+        """Open a gap unless one is already open, and load the known znodes. Returns the gap's start (UTC ms)."""
+        async with self.store.begin_recording() as connection:
+            last = await queries.last_gap(connection, self._cluster, self.root)
+            if last is None or last["until"] is not None or (last["since"] == 0 and self._intact_at is not None):
+                # If this process hasn't watched it yet, either recording begins now or an earlier process was killed.
+                since = self._intact_at
+                if since is None:
+                    since = 0 if last is None else max(last["until"] or 0, self.last_alive or 0)
+                await queries.open_gap(connection, self._cluster, self.root, since)
+            else:
+                since = last["since"]
+            await queries.forget_position(connection, self._cluster)
+            if not self._is_loaded:
+                rows = await queries.known(connection, self._cluster, self.root)
+                self._newest = await queries.newest_zxid(connection, self._cluster, self.root)
+                self._known, self._is_loaded = known_znodes(rows), True
+        return int(since)
+
+    # Changes as they happen
+
+    def _sorted_out(self, batch: Iterable[ZnodeChange]) -> dict[str, list[ChangeKind]]:
+        """Group the messages by path. Messages that are too frequent are held for the next sample."""
+        now, known, sample = self.now(), self._known, self._sample
+        by_path: dict[str, list[ChangeKind]] = {}
+        for kind, path in batch:
+            unknown = path not in by_path and path not in known
+            if kind is ChangeKind.DELETED and path in sample.counted:
+                sample.due_at = 0.0  # record the counts now: a restore must know that some children are missing
+            if kind is ChangeKind.CREATED and unknown and sample.create(path, [kind], now):
+                continue
+            if kind is ChangeKind.DELETED and unknown and sample.delete(path, known=False):
+                continue
+            if path in sample.held or (kind is ChangeKind.CHANGED and sample.is_frequent(path, now)):
+                if path not in sample.held:
+                    sample.hold(path, by_path.pop(path, []), now)
+                sample.held[path].append(kind)
+            else:
+                by_path.setdefault(path, []).append(kind)
+        return by_path
+
+    async def _record(
+        self,
+        by_path: Mapping[str, list[ChangeKind]],
+        last: Mapping[str, str],
+        changes: Subscription,
+        sample: FrequentChanges[list[ChangeKind]] | None,
+    ) -> None:
+        reads, wanted, read_bytes = BulkReads(self.container), list(by_path), 0
+        while wanted:
+            if sample is not None and read_bytes > SAMPLE_BYTES:
+                for path in sample.new.intersection(wanted):
+                    sample.counted.create(paths.parent(path) or "/")
+                wanted = [path for path in wanted if path not in sample.new]
+                read_bytes = 0
+                continue
+            some: dict[str, list[ChangeKind]] = {}
+            answers: dict[str, ReadZnode] = {}
+            some_bytes = 0
+            while wanted and some_bytes < TOGETHER_BYTES:
+                more, wanted = wanted[: reads.size], wanted[reads.size :]
+                some |= {path: by_path[path] for path in more}
+                there = [path for path in more if by_path[path][-1] is not ChangeKind.DELETED]
+                for path, answer in zip(there, await reads.data(there) if there else (), strict=True):
+                    if isinstance(answer, tuple):
+                        answers[path] = ReadZnode(*answer)
+                        some_bytes += len(answer[0] or b"")
+            read_bytes += some_bytes
+            await self._record_some(some, answers, last, changes, sample)
+        if sample is not None and (counted := sample.counted.changes(self._cluster, self.now())):
+            await self._store_all([(change, None) for change in counted])
+            self.recorded()
+
+    async def _record_some(
+        self,
+        by_path: Mapping[str, list[ChangeKind]],
+        answers: Mapping[str, ReadZnode],
+        last: Mapping[str, str],
+        changes: Subscription,
+        sample: FrequentChanges[list[ChangeKind]] | None,
+    ) -> None:
+        known = self._known
+        # The server reports a change before any reply that reflects it. So if a deletion has been reported by now,
+        # the data may belong to a znode that was created later.
+        self._next += changes.take()
+        again = {change.path for change in self._next if change.kind is not ChangeKind.CHANGED}
+        gone = {path for path, kinds in by_path.items() if kinds[-1] is ChangeKind.DELETED}
+        deletions = await self._deletions([deletion for deletion in last.items() if deletion[1] in gone], changes)
+        recorded: list[ChangeWithData] = []
+        for path, kinds in by_path.items():
+            now = answers.get(path) if path not in again else None
+            before = known.get(path)
+            steps = steps_of(kinds, before, now)
+            for at, step in enumerate(steps):
+                change = change_of_step(self._cluster, path, step, self.now())
+                if sample is not None and path in sample.new:
+                    change = missed_change(self._cluster, path, step, sample.counted.since, self.now())
+                if step.operation is Operation.DELETE and before is not None:
+                    change, before = replace(change, owner=before.owner), None
+                if step.operation is Operation.DELETE and at == len(steps) - 1:
+                    change = replace(change, zxid=deletions.get(path))
+                recorded.append((change, step.now))
+            if kinds[-1] is ChangeKind.DELETED:
+                known.pop(path, None)
+            elif now is not None:
+                known[path] = now.known
+            elif steps:
+                known[path] = KnownZnode()
+        await self._store_all(recorded)
+        if recorded:
+            self.recorded()
+
+    async def _deletions(self, last: Sequence[tuple[str, str]], changes: Subscription) -> dict[str, int]:
+        """Return the transactions of the latest deletions, by path.
+
+        `last` are pairs of a parent and its last deleted child.
+        """
+        wanted = [(parent, path) for parent, path in last if paths.is_within(parent, self.root)][-PARENTS:]
+        stats = await asyncio.gather(*(self.container.stat(parent) for parent, _ in wanted))
+        self._next += changes.take()
+        later = last_of_children(self._next)
+        return {
+            path: stat.pzxid
+            for (parent, path), stat in zip(wanted, stats, strict=True)
+            if stat is not None and parent not in later
+        }
+
+    async def _store_all(self, changes: Sequence[ChangeWithData]) -> None:
+        """Add the writers, mask the values, and store all changes in one transaction."""
+        if not changes:
+            return
+        zxids = [0 if change.operation is Operation.SEEN else change.zxid or 0 for change, _ in changes]
+        writers = await self.writers.find({*zxids} - {0})
+        clients = await self.writers.clients({change.session for change, _ in changes if change.session is not None})
+        rows = await masked_rows(changes, self.rules())
+        for row, zxid, (change, _) in zip(rows, zxids, changes, strict=True):
+            row["client"] = clients.get(change.session or 0, "")
+            if (writer := writers.get(zxid)) is not None:
+                row |= {"session": signed(writer.session), "client": writer.client}
+        async with self.store.begin_recording() as connection:
+            await queries.add(connection, rows)
+        self._newest = max(self._newest, *(change.zxid or 0 for change, _ in changes))
+
+
+async def read_since(
+    container: ClusterContainer,
+    root: str,
+    known: dict[str, KnownZnode],
+    newest: int,
+    since: int,
+    now: Callable[[], int],
+    save: Callable[[list[ChangeWithData]], Awaitable[None]],
+    until: int | None = None,
+) -> tuple[set[str], str]:
+    """Read a subtree, and save its differences from `known`, ignoring changes after the transaction `until`.
+
+    Returns the known znodes that no longer exist, and why the subtree couldn't be read as a whole, or "".
+    """
+    left = {path for path in known if paths.is_within(path, root)}
+    unreadable: list[str] = []
+    try:
+        async with contextlib.aclosing(crawl(container, root, data=True, rate_limit=CRAWL_RATE)) as batches:
+            async for batch in batches:
+                if limit := too_many(root, batch.progress.total or 0):
+                    return set(), limit
+                unreadable += [path for path, _ in batch.failed]
+                left.difference_update(batch.paths)
+                changes: list[ChangeWithData] = []
+                for path, value, stat in zip(batch.paths, batch.data, batch.stats, strict=True):
+                    if until is not None and stat.mzxid > until:
+                        known.setdefault(path, KnownZnode(None, stat.version, owner_of(stat)))
+                        continue
+                    znode = ReadZnode(value, stat)
+                    changes += [
+                        (missed_change(container.name, path, step, since, now()), step.now)
+                        for step in missed_steps(known.get(path), znode, newest)
+                    ]
+                    known[path] = znode.known
+                await save(changes)
+    except NoNodeError:
+        pass  # the whole subtree was deleted or doesn't exist yet
+    except NoAuthError:
+        return set(), f"zkdash may not read {root}."
+    return {path for path in left if not any(paths.is_within(path, each) for each in unreadable)}, ""
+
+
+def deleted(
+    cluster: str, known: dict[str, KnownZnode], gone: Collection[str], since: int, at: int
+) -> list[ChangeWithData]:
+    """Return the deletions of znodes that no longer exist, and remove them from `known`."""
+    for path in gone:
+        del known[path]
+    return [(missed_change(cluster, path, Step(Operation.DELETE), since, at), None) for path in sorted(gone)]
+
+
+async def masked_rows(changes: Sequence[ChangeWithData], rules: MaskingRules) -> list[dict[str, Any]]:
+    """Return the changes as rows, with secrets masked in their values."""
+    by_index = await on_masking_thread(_find_values_to_mask, changes, rules)
+    masked_values = await VALUES.mask_all(list(by_index.values()), rules)
+    return await on_masking_thread(_to_rows, changes, dict(zip(by_index, masked_values, strict=True)))
+
+
+def _find_values_to_mask(changes: Sequence[ChangeWithData], rules: MaskingRules) -> dict[int, tuple[str, bytes]]:
+    """Return the paths and values that may contain secrets, by the index of their change."""
+    by_index: dict[int, tuple[str, bytes]] = {}
+    for start in range(0, len(changes), MASKED_TOGETHER):
+        written = {}
+        for index, (change, now) in enumerate(changes[start : start + MASKED_TOGETHER], start):
+            if now is not None and now.value and change.operation is not Operation.ACL:  # an ACL has no secrets
+                written[index] = change.path, now.value
+        if rules.any_in(list(written.values())):
+            by_index |= written
+    return by_index
+
+
+def _to_rows(changes: Sequence[ChangeWithData], masked_by_index: dict[int, bytes]) -> list[dict[str, Any]]:
+    """Return the rows. A value that couldn't be checked is stored as unknown, not as one that was all secret."""
+    rows = []
+    for index, (change, now) in enumerate(changes):
+        row = row_of(change)
+        if now is not None:
+            value = masked_by_index.get(index, now.value)
+            if NOT_CHECKED not in masked_by(value):
+                row |= columns_of(value)
+        rows.append(row)
+    return rows
+
+
+def too_many(root: str, total: int) -> str:
+    """Explain why a subtree isn't read as a whole; "" if it is."""
+    if total <= MOST_ZNODES:
+        return ""
+    return (
+        f"{root} has {total:,} znodes. With more than {MOST_ZNODES:,}, zkdash records only changes, and not what was "
+        "there before. Name smaller subtrees in the option record."
+    )

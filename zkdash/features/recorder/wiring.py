@@ -1,0 +1,29 @@
+"""Add the feature to zkdash."""
+
+from __future__ import annotations
+
+from zkdash.apps.topics import APPLICATIONS_CHANGED
+from zkdash.context import App
+from zkdash.features.recorder import api, pages, restore_page
+from zkdash.features.recorder.service import RecorderService
+from zkdash.features.recorder.topics import ZNODES_RECORDED
+from zkdash.web.components.slots import CLUSTER_WARNINGS, Section
+from zkdash.web.core import Live, Shared, menus
+from zkdash.web.core.menus import Menu, MenuItem
+
+LIVE = Live((ZNODES_RECORDED, APPLICATIONS_CHANGED))
+
+
+def setup(app: App) -> None:
+    service = RecorderService(app.bus, app.config, app.store, app.clusters, app.events)
+    app.services.add(service, only_in_active_replica=True)
+
+    site = app.site
+    site.provide(pages.RECORDER, service)
+    section = Section(id="recording", title="Recording of changes", render=pages.render_section)
+    site.section(CLUSTER_WARNINGS, section)
+    site.page("/clusters/{name}/changes", pages.index, live=LIVE, shared=Shared.LIVE)
+    site.page("/clusters/{name}/restore", restore_page.show, shared=Shared.SNAPSHOT)
+    site.api(api)
+    also = "history recorder who changed deleted"
+    menus.add(Menu.CLUSTER, MenuItem("changes", "Changes", "/clusters/{name}/changes", "c h", also, order=7))

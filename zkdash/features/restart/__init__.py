@@ -1,0 +1,1 @@
+"""Guide operators through a rolling restart."""

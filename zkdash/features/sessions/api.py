@@ -1,0 +1,93 @@
+"""Lost sessions as JSON: /api/v1/clusters/{name}/losses."""
+
+from __future__ import annotations
+
+from aiohttp import web
+
+from zkdash.ensemble.clients import as_listed
+from zkdash.features.sessions.losses import Loss, LostSession
+from zkdash.features.sessions.views import read_losses
+from zkdash.web.api import Fields, Id, Limit, Time, get, read_limit
+from zkdash.web.core.query import Query
+from zkdash.web.core.visibility import whole_cluster_of
+
+
+class LostSessionJson(Fields, of=LostSession):
+    """A lost session.
+
+    session_id: The session's id, in hex.
+    client: The client's address; null if unknown.
+    name: The client's role in an application, such as Kafka broker 4; null if unknown.
+    server: The server that the client was connected to, host:port; null if unknown.
+    timeout_ms: The session timeout in milliseconds; 0 if unknown.
+    opened: When the session was opened; null if unknown.
+    silent: The last time when the servers can have heard from the client.
+    ended: When the session expired.
+    back: When a new session was opened from the same address within a minute; null if none was.
+    ephemerals: How many ephemeral znodes were removed with it; null if unknown.
+    paths: The first of them.
+    """
+
+    opened: Time | None
+    silent: Time
+    ended: Time
+    back: Time | None
+
+
+class LossJson(Fields, of=Loss):
+    """Sessions that were lost together, and why.
+
+    id: The loss's id. Later losses have higher ones.
+    kind: Whose fault it was. connection limit: the address had too many connections. timeout: it's too short.
+    subject: The address, the network or the server in question; may be empty.
+    sentence: What happened, in a sentence.
+    evidence: Sentences that support it.
+    first: When the first of the sessions expired.
+    last: When the last one expired.
+    number: How many sessions were lost.
+    sessions: Up to 1,000 of them, those with the most ephemeral znodes first.
+    """
+
+    first: Time
+    last: Time
+    sessions: list[LostSessionJson]
+
+
+class Losses(Fields):
+    """Lost sessions, newest first.
+
+    next: The value of `before` for the next page; null on the last page.
+    """
+
+    losses: list[LossJson]
+    next: int | None
+
+
+class LossesQuery(Fields):
+    """The filters of the list of losses.
+
+    client: Only losses of the client with this address.
+    since: Only from this time on, in ISO 8601. UTC unless it has a time zone.
+    until: Only before this time.
+    before: Only losses with a lower id.
+    limit: The maximum number of losses.
+    """
+
+    before: Id
+    limit: Limit
+
+
+@get("/api/v1/clusters/{name}/losses", "clusters", query=LossesQuery)
+async def list_losses(request: web.Request) -> Losses:
+    """List the sessions that clients have lost, and why."""
+    query, cluster = Query(request), whole_cluster_of(request)
+    limit, since, until = read_limit(query), query.time("since") or 0, query.time("until")
+    wanted = {
+        "client": as_listed(query.text("client")),
+        "since": since,
+        "until": until,
+        "before": query.integer("before"),
+    }
+    page = await read_losses(request, cluster, limit + 1, **wanted)
+    more = page[limit - 1].id if len(page) > limit else None
+    return Losses(losses=[LossJson.of(loss) for loss in page[:limit]], next=more)

@@ -1,0 +1,65 @@
+"""Why clients lost their sessions: GET /clusters/{name}/losses and /clusters/{name}/clients/{address}."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from aiohttp import web
+
+from zkdash.common.clock import now_ms
+from zkdash.common.spans import DAY_MS
+from zkdash.ensemble.clients import as_listed, fetch_clients
+from zkdash.features.sessions.losses import Loss
+from zkdash.features.sessions.views import read_losses, what_to_check
+from zkdash.web.components.applications import holders_in
+from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
+from zkdash.web.core.query import Query
+from zkdash.web.core.rendering import render
+from zkdash.web.core.visibility import visible_to, whole_cluster_of
+from zkdash.web.core.words import OPERATIONS
+from zkdash.znodes.reader import ClusterReader
+
+PAGE = 50
+
+
+async def index(request: web.Request) -> web.Response:
+    """GET /clusters/{name}/losses?before="""
+    cluster, before = whole_cluster_of(request), Query(request, ("before",)).integer("before")
+    losses = await read_losses(request, cluster, PAGE + 1, before=before)
+    more = losses[PAGE - 1].id if len(losses) > PAGE else None
+    return await _render(request, "sessions/index.html", cluster, losses=losses[:PAGE], before=before, more=more)
+
+
+async def client(request: web.Request) -> web.Response:
+    """GET /clusters/{name}/clients/{address}"""
+    Query(request, ())
+    cluster, address = whole_cluster_of(request), as_listed(request.match_info["address"])
+    found = await read_losses(request, cluster, PAGE, client=address)
+    own = [replace(loss, sessions=tuple(one for one in loss.sessions if one.client == address)) for loss in found]
+    census = await fetch_clients(request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=False)
+    connected = next((each for each in census.clients if each.address == address), None)
+    paths = [path for loss in own for session in loss.sessions for path in session.paths]
+    paths += census.paths_of(connected.sessions) if connected is not None else ()
+    return await _render(
+        request,
+        "sessions/client.html",
+        cluster,
+        address=address,
+        names=holders_in(request.app[ZKDASH].apps.latest(cluster.name), paths),
+        losses=own,
+        connected=connected,
+        census=census,
+        operations=OPERATIONS,
+    )
+
+
+async def _render(
+    request: web.Request, template: str, cluster: ClusterReader, losses: list[Loss], **content: Any
+) -> web.Response:
+    """Render a page with `losses`, the latest first. It also says when zkdash wasn't watching in the last day."""
+    content["losses"] = sorted(losses, key=lambda loss: loss.last, reverse=True)  # some were noticed late
+    now = now_ms()
+    lane = (await visible_to(request).events.lanes([cluster.name], now - DAY_MS, now))[cluster.name]
+    gaps = [period for period in reversed(lane[1:]) if period.state is None]  # before zkdash's first start, it's none
+    return render(request, template, cluster=cluster, what_to_check=what_to_check, unwatched=gaps, **content)

@@ -1,0 +1,123 @@
+"""Queries on lost sessions and their causes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from functools import partial
+
+import sqlalchemy as sa
+from sqlalchemy import delete, func, select
+
+from zkdash import store
+from zkdash.common.log import get_logger
+from zkdash.store.errors import StoreUnavailable
+from zkdash.store.queries import change, delete_first, fetch, insert_one
+from zkdash.store.rows import Row
+from zkdash.store.schema import Connection, losses
+
+L = get_logger("zkdash.store.losses")  # its name in released versions
+MAX_BYTES = 256 << 20
+"""The limit for the losses of all clusters together."""
+ROW_BYTES = 100
+"""About how much a row needs besides its texts: for numbers and indexes."""
+
+
+async def put(connection: Connection, loss_id: int, loss: Row) -> int:
+    """Insert a loss if its id is 0, or update columns of an earlier one. Returns its id."""
+    if not loss_id:
+        return await insert_one(connection, losses, loss)
+    await change(connection, losses, loss_id, **loss)
+    return loss_id
+
+
+async def forget(connection: Connection, loss_ids: Collection[int]) -> None:
+    """Delete losses."""
+    await connection.execute(delete(losses).where(losses.c.id.in_(loss_ids)))
+
+
+async def find(
+    connection: Connection,
+    clusters: Collection[str],
+    *,
+    client: str = "",
+    since: int = 0,
+    until: int | None = None,
+    before: int | None = None,
+    limit: int,
+) -> list[Row]:
+    """Return the losses in [since, until) (UTC ms), newest first, optionally only those of a client."""
+    conditions = [losses.c.cluster.in_(clusters), losses.c.last >= since]
+    conditions += [losses.c.sessions.contains(f'"client":"{client}"', autoescape=True)] if client else []
+    conditions += [losses.c.first < until] if until is not None else []
+    conditions += [losses.c.id < before] if before is not None else []
+    return await fetch(connection, select(losses).where(*conditions).order_by(losses.c.id.desc()).limit(limit))
+
+
+async def prune(connection: Connection, before: int, limit: int) -> int:
+    """Delete up to `limit` losses older than `before`. Returns the number deleted."""
+    return await delete_first(connection, losses.c.last, losses.c.last < before, limit=limit)
+
+
+async def prune_to_size(database: store.Store) -> None:
+    """Delete losses beyond MAX_BYTES, or log why that isn't possible now.
+
+    The clusters with the most data lose their oldest, so that a noisy one doesn't cost the others their history.
+    """
+    try:
+        first_ids = await database.read(_find_first_ids_to_keep, MAX_BYTES)
+    except StoreUnavailable as error:
+        L.warning("The size of lost sessions couldn't be measured.", struct_data={"why": str(error)})
+        return
+
+    for cluster, first_id in first_ids.items():
+        L.warning("Lost sessions need too much space, so the oldest are deleted.", struct_data={"cluster": cluster})
+        await store.prune(database, first_id, partial(_prune_cluster, cluster))
+
+
+async def _find_first_ids_to_keep(connection: Connection, max_bytes: int) -> dict[str, int]:
+    """Return the id of the oldest loss that fits, for each cluster that has more than its share."""
+    row_bytes = _measure_row(connection)
+    totals = await connection.execute(select(losses.c.cluster, func.sum(row_bytes)).group_by(losses.c.cluster))
+    bytes_by_cluster = {cluster: int(size) for cluster, size in totals}
+    share_bytes = _compute_share(bytes_by_cluster.values(), max_bytes)
+
+    first_ids = {}
+    for cluster, size in bytes_by_cluster.items():
+        if size <= share_bytes:
+            continue
+        with_newer = func.sum(row_bytes).over(order_by=losses.c.id.desc())
+        rows = select(losses.c.id, with_newer.label("bytes")).where(losses.c.cluster == cluster).subquery()
+        last_excess_id = await connection.scalar(select(func.max(rows.c.id)).where(rows.c.bytes > share_bytes))
+        first_ids[cluster] = (last_excess_id or 0) + 1
+    return first_ids
+
+
+def _measure_row(connection: Connection) -> sa.ColumnElement[int]:
+    """Return an expression for the bytes of a row."""
+    size: sa.ColumnElement[int] = sa.literal(ROW_BYTES)
+    for column in losses.columns:
+        if not isinstance(column.type, sa.Text):
+            continue
+        if connection.dialect.name == "postgresql":
+            length = func.octet_length(column)
+        else:
+            length = func.length(sa.cast(column, sa.LargeBinary))
+        size += func.coalesce(length, 0)
+    return size
+
+
+def _compute_share(sizes: Collection[int], max_bytes: int) -> int:
+    """Return how many bytes each cluster may keep, if those that need less leave the rest to the others."""
+    free_bytes = max_bytes
+    for index, size in enumerate(sorted(sizes)):
+        share_bytes = free_bytes // (len(sizes) - index)
+        if size > share_bytes:
+            return share_bytes
+        free_bytes -= size
+    return max_bytes
+
+
+async def _prune_cluster(cluster: str, connection: Connection, before_id: int, limit: int) -> int:
+    return await delete_first(
+        connection, losses.c.id, losses.c.cluster == cluster, losses.c.id < before_id, limit=limit
+    )

@@ -1,0 +1,70 @@
+"""The rules about clients that lose their sessions, or soon will."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from zkdash.common.sentences import Text
+from zkdash.config.rules import RuleConfig, Unit
+from zkdash.rules.rule import CauseGroup, Readings, Rule, RuleReading
+from zkdash.zookeeper.states import Severity
+
+
+@dataclass(frozen=True, slots=True)
+class ClientCount:
+    """A number of clients, also in words. Right after a start, it isn't `complete`: earlier ones aren't known."""
+
+    number: int
+    words: Text
+    complete: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ClientCounts:
+    """The clients of an ensemble that have lost their sessions lately, and those that are silent."""
+
+    lost: ClientCount
+    silent: ClientCount
+
+
+def _too_many_lost(counts: ClientCounts, settings: RuleConfig) -> Readings:
+    return {"": _judge(counts.lost, settings)}
+
+
+def _too_many_silent(counts: ClientCounts, settings: RuleConfig) -> Readings:
+    return {"": _judge(counts.silent, settings)}
+
+
+def _judge(clients: ClientCount, settings: RuleConfig) -> RuleReading:
+    for severity, limit in ((Severity.CRITICAL, settings.critical), (Severity.WARNING, settings.warning)):
+        if limit is not None and clients.number > limit:
+            return RuleReading(True, severity, clients.words, limit=f"{limit:,.0f}", next="its lost sessions")
+    return RuleReading(False if clients.complete else None, saw=clients.words)
+
+
+RULES = (
+    Rule(
+        name="sessions-lost",
+        description="So many clients have [lost their sessions](sessions.md) in the last 5 minutes.",
+        severity="warning or critical",
+        default="10 / 100",
+        unit=Unit.NUMBER,
+        condition=_too_many_lost,
+        firing="has clients that lost their sessions",
+        resolved="has had few lost sessions lately",
+        cause=CauseGroup.OUTAGE,
+        rank_in_cause=190,
+    ),
+    Rule(
+        name="sessions-silent",
+        description="So many clients have been silent for half of their session timeout.",
+        severity="warning or critical",
+        default="10 / 100",
+        unit=Unit.NUMBER,
+        condition=_too_many_silent,
+        firing="has clients that will soon lose their sessions",
+        resolved="has no such silent clients any more",
+        cause=CauseGroup.OUTAGE,
+        rank_in_cause=200,
+    ),
+)

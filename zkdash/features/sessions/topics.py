@@ -1,0 +1,10 @@
+"""The message about lost sessions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from zkdash.common.bus import Topic
+
+SESSIONS_LOST: Topic[[str, Mapping[str, int]]] = Topic("Sessions.lost!")
+"""Lost sessions have been committed: the cluster's name, and the number of new losses by kind."""

@@ -1,0 +1,26 @@
+"""Add the feature to zkdash."""
+
+from __future__ import annotations
+
+from zkdash.context import App
+from zkdash.features.sessions import api, pages, queries
+from zkdash.features.sessions.service import SessionService
+from zkdash.features.sessions.topics import SESSIONS_LOST
+from zkdash.web.core import Live, Shared, menus
+from zkdash.web.core.menus import Menu, MenuItem
+
+LOSSES_LIVE = Live((SESSIONS_LOST,))
+CLIENT_LIVE = Live((SESSIONS_LOST,), check_interval_s=60.0)
+
+
+def setup(app: App) -> None:
+    service = SessionService(app.bus, app.store, app.clusters, app.ensemble, app.server_states, app.rules)
+    app.services.add(service, only_in_active_replica=True)
+    app.retention.add(queries.prune, days=lambda config: config.store.keep_events_days)
+
+    site = app.site
+    site.page("/clusters/{name}/losses", pages.index, live=LOSSES_LIVE, shared=Shared.CLIENTS)
+    site.page("/clusters/{name}/clients/{address}", pages.client, live=CLIENT_LIVE, shared=Shared.CLIENTS)
+    site.api(api)
+    also = "expired sessions disconnected clients why"
+    menus.add(Menu.CLUSTER, MenuItem("losses", "Lost sessions", "/clusters/{name}/losses", "c l", also, order=6))

@@ -1,0 +1,1 @@
+"""Pages for people outside the team: share links and status pages. Also saved views."""

@@ -1,0 +1,31 @@
+"""The section of a cluster's page that says why it's slow."""
+
+from __future__ import annotations
+
+from aiohttp import web
+from markupsafe import Markup
+
+from zkdash.common.sentences import Sentence
+from zkdash.common.words import as_sentence
+from zkdash.features.slowness.causes import BY_CLIENTS, Slowness
+from zkdash.features.slowness.service import SlownessService
+from zkdash.web.core.reader import Reader
+from zkdash.web.core.rendering import fragment
+from zkdash.web.core.visibility import visible_to
+from zkdash.znodes.reader import ClusterReader
+
+SLOWNESS: web.AppKey[SlownessService] = web.AppKey("slowness")
+
+
+async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:
+    """Render why a cluster is slow; empty if it isn't, or if that isn't known."""
+    causes = request.app[SLOWNESS].causes(cluster.name)
+    reader = visible_to(request).reader
+    rows = [(in_words(cause, cluster, reader), cause.advice, cause.cause in BY_CLIENTS) for cause in causes]
+    return fragment("slowness/_section.html", cluster=cluster, causes=rows, felt=any(cause.felt for cause in causes))
+
+
+def in_words(cause: Slowness, cluster: ClusterReader, reader: Reader) -> str:
+    """Return a cause with the names that the reader may see."""
+    sentence = Sentence(cause.to_phrases(with_path=cluster.config.path == "/"), cluster.name)
+    return f"{as_sentence(reader.word_sentence(sentence))}."

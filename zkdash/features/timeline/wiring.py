@@ -1,0 +1,24 @@
+"""Add the feature to zkdash."""
+
+from __future__ import annotations
+
+from zkdash.context import App
+from zkdash.features.timeline import api, pages
+from zkdash.features.timeline.api import STREAMS, EventStreams
+from zkdash.features.timeline.views import RECORDS, TIMELINE, TimelineViews
+from zkdash.web.core import Live, Shared, menus
+from zkdash.web.core.menus import Menu, MenuItem
+from zkdash.zookeeper.topics import STATE_TOPICS
+
+
+def setup(app: App) -> None:
+    site = app.site
+    site.provide(STREAMS, app.services.add(EventStreams(site.dashboard)))
+    site.provide(TIMELINE, app.services.add(TimelineViews(site.dashboard)))
+    site.page("/timeline", pages.index, live=Live((*RECORDS, *STATE_TOPICS)), shared=Shared.LIVE)
+    site.page("/timeline/events/{id}", pages.event, shared=Shared.LIVE)
+    site.page("/timeline/events/{id}/story", pages.story, shared=Shared.LIVE)
+    site.resource("/timeline/events/{id}/story.md", pages.markdown)
+    site.api(api)
+    menus.add(Menu.MAIN, MenuItem("timeline", "Timeline", "/timeline", "g t", "events transitions"))
+    menus.add(Menu.CLUSTER, MenuItem("timeline", "Timeline", "/timeline?cluster={name}", "c t", "events", order=10))

@@ -1,0 +1,1 @@
+"""The versions of all servers, and what is known about them."""

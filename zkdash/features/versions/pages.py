@@ -1,0 +1,42 @@
+"""The versions of all servers, and what is known about them: GET /versions."""
+
+from __future__ import annotations
+
+from aiohttp import web
+
+from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.features.versions.releases import Releases, ReleaseStatus
+from zkdash.web.core import ZKDASH
+from zkdash.web.core.query import Query
+from zkdash.web.core.rendering import render
+from zkdash.web.core.visibility import visible_to
+
+RELEASES: web.AppKey[Releases] = web.AppKey("releases", Releases)
+
+
+def versions_of(status: EnsembleStatus, releases: Releases) -> tuple[list[tuple[ReleaseStatus, list[str]]], list[str]]:
+    """Return a cluster's versions, each with the servers that run it, and the servers that haven't reported theirs."""
+    by_version: dict[str, list[str]] = {}
+    for server in status.servers:
+        sample = status.samples.get(server.name)
+        by_version.setdefault(sample.version if sample is not None else "", []).append(server.name)
+    silent = by_version.pop("", [])
+    return [(releases.of(version), names) for version, names in sorted(by_version.items())], silent
+
+
+async def index(request: web.Request) -> web.Response:
+    """GET /versions"""
+    Query(request, ())
+    releases, ensemble = request.app[RELEASES], request.app[ZKDASH].ensemble
+    clusters = []
+    for cluster in visible_to(request).clusters:
+        status = ensemble.latest(cluster.name) or EnsembleStatus(cluster.name)
+        clusters.append((cluster, *versions_of(status, releases)))
+    running = {status.version: status for _, versions, _ in clusters for status, _ in versions}
+    return render(
+        request,
+        "versions/page.html",
+        clusters=clusters,
+        running=[running[version] for version in sorted(running)],
+        as_of=releases.as_of,
+    )

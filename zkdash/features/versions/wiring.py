@@ -1,0 +1,15 @@
+"""Add the feature to zkdash."""
+
+from __future__ import annotations
+
+from zkdash.context import App
+from zkdash.features.versions import pages
+from zkdash.features.versions.releases import load_releases
+from zkdash.web.core import menus
+from zkdash.web.core.menus import Menu, MenuItem
+
+
+def setup(app: App) -> None:
+    app.site.provide(pages.RELEASES, load_releases(app.config().web.releases))
+    app.site.page("/versions", pages.index)
+    menus.add(Menu.OTHERS, MenuItem("versions", "Versions", "/versions", "g r", "releases upgrade vulnerabilities cve"))

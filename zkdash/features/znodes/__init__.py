@@ -1,0 +1,1 @@
+"""Znodes: browsing, search, comparison and usage."""

@@ -1,0 +1,350 @@
+"""Znodes as JSON: /api/v1/clusters/{name}/znodes, count and export."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import Annotated, Any, Literal
+
+from aiohttp import web
+from kazoo.protocol.states import ZnodeStat
+
+from zkdash.common.clock import iso
+from zkdash.features.recorder.pages import RECORDER
+from zkdash.features.recorder.restore import only_counted, past_znodes
+from zkdash.features.recorder.restore_page import asked_time, read_counted
+from zkdash.features.recorder.restore_page import read as read_recorded
+from zkdash.features.znodes.pages import LISTER
+from zkdash.features.znodes.view import choice_of
+from zkdash.web.api import (
+    UNMASK,
+    Fields,
+    Flag,
+    Id,
+    Keywords,
+    Limit,
+    PathParameters,
+    SessionId,
+    Switch,
+    ZnodePath,
+    get,
+    read_limit,
+)
+from zkdash.web.api.streams import has_gone, stream
+from zkdash.web.core.audit import unmask, write_audit_entry
+from zkdash.web.core.query import Query
+from zkdash.web.core.visibility import cluster_of
+from zkdash.znodes.children import ChildrenPage
+from zkdash.znodes.data_view import for_json
+from zkdash.znodes.export import MAX_ZIPPED, TYPES, ExportFormat, ExportOptions, export, export_known
+from zkdash.znodes.masking import masked_by
+from zkdash.znodes.pages import ChildrenQuery, Match, Sort
+from zkdash.znodes.reader import UNSEEN, ClusterReader
+from zkdash.zookeeper import paths
+
+MAX_WAIT_S = 3600
+MAX_EXPORTS = 10
+"""How many exports may run at once. Each buffers some MiB for its client."""
+EXPORTS: web.AppKey[asyncio.Semaphore] = web.AppKey("exports")
+ZXID = "A signed 64-bit number: epoch << 32 | counter."
+
+
+class Stat(Fields):
+    """The stat of a znode, as ZooKeeper returns it.
+
+    ctime: When it was created, by a server's clock. ISO 8601, UTC.
+    mtime: When its data was last changed, by a server's clock. ISO 8601, UTC.
+    ctime_ms: `ctime` in milliseconds since 1970.
+    mtime_ms: `mtime` in milliseconds since 1970.
+    version: The version of its data: how often it was changed.
+    cversion: The version of its list of children: how often it was changed.
+    aversion: The version of its ACL: how often it was changed.
+    ephemeral_owner: The id of the session that owns it; null if it isn't ephemeral.
+    data_length: The size of its data in bytes.
+    num_children: The number of its children.
+    """
+
+    czxid: Annotated[int, f"The zxid of the transaction that created the znode. {ZXID}"]
+    mzxid: Annotated[int, f"The zxid of the last change of its data. {ZXID}"]
+    pzxid: Annotated[int, f"The zxid of the last change of its list of children. {ZXID}"]
+    ctime: Annotated[str, iso]
+    mtime: Annotated[str, iso]
+    ctime_ms: int
+    mtime_ms: int
+    version: int
+    cversion: int
+    aversion: int
+    ephemeral_owner: SessionId | None
+    data_length: int
+    num_children: int
+
+
+class Child(Fields):
+    """A child of a znode.
+
+    name: The child's name.
+    """
+
+
+class ZnodeJson(Fields):
+    """A znode with a page of its children.
+
+    path: The znode's path.
+    stat: Its stat; null if you may only see the znode's name and znodes below it.
+    data: Its data: as text if it's valid UTF-8, otherwise in base64; null if it has none.
+    encoding: The encoding of `data`; null without data.
+    masked: The number of secrets in `data` that are masked.
+    children: A page of its children, in the order of `sort`. Names are sorted by code point.
+    matching: The number of children that match `filter`, on all pages.
+    next: If sorted by name: the value of `after` for the next page; null on the last page.
+    next_skip: If sorted in any other way: the value of `skip` for the next page; null on the last page.
+    """
+
+    stat: Stat | None
+    data: str | None
+    encoding: Literal["utf-8", "base64"] | None
+    masked: int
+    children: list[Child]
+    matching: int
+    next: str | None
+    next_skip: int | None
+
+
+class Count(Fields):
+    """The number of znodes in a subtree.
+
+    path: The path of the subtree's root.
+    znodes: The number of znodes, including the root and those that zkdash may not read; null if unknown.
+    """
+
+    znodes: int | None
+
+
+class AclEntryJson(Fields):
+    """An entry of an ACL.
+
+    scheme: The authentication scheme, such as world, digest or sasl.
+    id: The id in that scheme. For digest, only the user's name, without the hash of the password.
+    may: The permissions in words.
+    """
+
+    may: list[str]
+
+
+class ExportedZnode(Fields, optional=("data", "encoding", "acl", "stat", "trouble", "masked")):
+    """A znode in an export.
+
+    path: The znode's path.
+    data: Its data as text; null if it has none.
+    encoding: Only if the data isn't valid UTF-8: `data` is in base64.
+    acl: Its ACL.
+    stat: Its stat, with the field names of ZooKeeper, such as ephemeralOwner.
+    trouble: Only if the znode couldn't be read: the reason.
+    masked: Only if secrets in `data` are masked: their number.
+    """
+
+    data: str | None
+    encoding: Annotated[str, Keywords(const="base64")]
+    acl: list[AclEntryJson]
+    stat: dict[str, Any]
+    masked: int
+
+
+class MissingZnodes(Fields, optional=("children_of",)):
+    """What an export doesn't contain.
+
+    denied: The number of znodes that zkdash may not read. They are listed, but the znodes below them are missing.
+    too_large: The number of znodes that are too large to read. They are listed without data.
+    gone: The number of znodes that were deleted during the export.
+    children_of: Only with `at` or `before`: the paths of znodes with missing children. So many were created at once
+        that zkdash only counted them.
+    """
+
+    denied: int
+    too_large: int
+    gone: int
+    children_of: list[str]
+
+
+class Export(Fields):
+    """An exported subtree.
+
+    cluster: The cluster's name.
+    path: The path of the subtree's root.
+    znodes: The znodes, parents before their children.
+    """
+
+    znodes: list[ExportedZnode]
+    missing: MissingZnodes
+
+
+class ZnodesParameters(Fields):
+    """The parameters of a znode's URL.
+
+    path: The znode's path, relative to the cluster's chroot path.
+    filter: Only children whose names match this text.
+    match: How `filter` is interpreted.
+    sort: The sort order of the children; a minus means descending. All except name and -name read the stat of every
+        child, and work for up to 1,000,000 children.
+    after: If sorted by name: start after this name.
+    skip: If sorted in any other way: skip this many children.
+    limit: The maximum number of children.
+    """
+
+    path: ZnodePath
+    match: Annotated[Match, Keywords(default=Match.TEXT)]
+    sort: Annotated[Sort, Keywords(default=Sort.NAME)]
+    skip: Id
+    limit: Limit
+    unmask: Annotated[Flag, UNMASK]
+
+
+@get("/api/v1/clusters/{name}/znodes", "clusters", 503, query=ZnodesParameters)
+async def get_znode(request: web.Request) -> ZnodeJson:
+    """Get a znode: its data, its stat and a page of its children."""
+    query = Query(request)
+    path, choice, limit = paths.from_text(query.text("path", "/")), choice_of(query), read_limit(query)
+    unmasked = query.flag("unmask") and await unmask(request, request.match_info["name"], path)
+    container = cluster_of(request, unmask=unmasked)
+    (value, stat), listed = await asyncio.gather(
+        container.data(path), _children(request, container, path, choice, limit)
+    )
+    page, by_name, (data, encoding) = listed.page, choice.sort is Sort.NAME, for_json(value)
+    return ZnodeJson(
+        path=path,
+        stat=None if stat is UNSEEN else stat_json(stat),
+        data=data,
+        encoding=encoding,
+        masked=len(masked_by(value)),
+        children=[{"name": name} for name in page.names],
+        matching=page.matching,
+        next=page.next if by_name else None,
+        next_skip=page.end if page.next is not None and not by_name else None,
+    )
+
+
+def stat_json(stat: ZnodeStat) -> Stat:
+    return Stat.of(
+        stat,
+        ctime_ms=stat.ctime,
+        mtime_ms=stat.mtime,
+        ephemeral_owner=stat.ephemeralOwner,
+        data_length=stat.dataLength,
+        num_children=stat.numChildren,
+    )
+
+
+async def _children(
+    request: web.Request, container: ClusterReader, path: str, choice: ChildrenQuery, limit: int
+) -> ChildrenPage:
+    """Return the requested page of children, fully sorted. Raises 400 for an impossible order or filter."""
+    listed = await request.app[LISTER].page(container, path, choice, limit)
+    while listed.progress is not None and not has_gone(request):
+        listed = await request.app[LISTER].page(container, path, choice, limit)
+    if listed.trouble:
+        await container.stat(path)  # raises an error that says why
+        raise web.HTTPBadRequest(text=listed.trouble)
+    return listed
+
+
+@get("/api/v1/clusters/{name}/count", "clusters", 503, query=PathParameters)
+async def count_znodes(request: web.Request) -> Count:
+    """Count the znodes in a subtree.
+
+    The server counts them, so this is quick. It needs ZooKeeper 3.6 or later, and access to the whole subtree.
+    """
+    container, path = cluster_of(request), paths.from_text(Query(request).text("path", "/"))
+    return Count(path=path, znodes=await container.count(path))
+
+
+class ExportQuery(PathParameters):
+    """The parameters of an export.
+
+    format: The format of the file.
+    stat: 0: leave out the stats.
+    acl: 0: leave out the ACLs.
+    wait: If the connection to the cluster is lost during the export: how many seconds to wait for it before giving up.
+    at: Export the subtree as it was at this time, from recorded changes. ISO 8601, UTC unless it has a time zone. Stats
+        and ACLs are left out, and secrets are always masked.
+    before: Like `at`, but for the time just before a recorded deletion. Set it to the time of the deletion. If the
+        znode was deleted together with its subtree, the export contains all of it.
+    """
+
+    format: Annotated[ExportFormat, Keywords(default=ExportFormat.JSON)]
+    stat: Switch
+    acl: Switch
+    wait: Annotated[int, Keywords(minimum=0, maximum=MAX_WAIT_S, default=0)]
+    unmask: Annotated[Switch, UNMASK]
+
+
+@get(
+    "/api/v1/clusters/{name}/export",
+    "crawls",
+    503,
+    query=ExportQuery,
+    answer=Export,
+    also={
+        "application/yaml": {"schema": {"type": "string"}},
+        "application/zip": {"schema": {"type": "string", "format": "binary"}},
+    },
+)
+async def export_subtree(request: web.Request) -> web.StreamResponse:
+    """Export a subtree as a file.
+
+    Identical subtrees result in identical files. YAML has the same structure as JSON. A zip contains a file for the
+    data of each znode, and `znodes.jsonl` with everything else. If the response is cut off, the connection to the
+    cluster was lost. At most 10 exports run at once; for more, the status is 503.
+    """
+    query = Query(request)
+    unmasked, path = query.flag("unmask"), paths.from_text(query.text("path", "/"))
+    if unmasked and (query.text("at") or query.text("before")):
+        raise web.HTTPBadRequest(
+            text="Secrets in recorded changes were masked before they were stored: leave out unmask."
+        )
+    if unmasked:
+        await unmask(request, request.match_info["name"], path, "unmask-export")
+    container = cluster_of(request, unmask=unmasked)
+    at = await asked_time(request.app[RECORDER], container, query, path)
+    wanted = ExportOptions(
+        cluster=container.name,
+        path=path,
+        format=query.choice("format", ExportFormat) or ExportFormat.JSON,
+        stat=query.flag("stat", "1"),
+        acl=query.flag("acl", "1"),
+    )
+    wait_s = query.integer("wait", 0, 0, MAX_WAIT_S) or 0
+    running = request.app[EXPORTS]
+    if running.locked():
+        raise web.HTTPServiceUnavailable(
+            text=f"{MAX_EXPORTS} exports are running already. Try again when one has ended."
+        )
+    async with running:
+        if at is not None:
+            return await _write_past(request, container, replace(wanted, stat=False, acl=False), at)
+        return await _write_export(request, container, wanted, wait_s)
+
+
+async def _write_past(
+    request: web.Request, container: ClusterReader, wanted: ExportOptions, at: int
+) -> web.StreamResponse:
+    """Export what was recorded."""
+    recorder = request.app[RECORDER]
+    if unknown := await recorder.unknown_at(container.name, wanted.path, at, container.may_list):
+        raise web.HTTPNotFound(text=unknown)
+    changes = await read_recorded(recorder, container, wanted.path, at)
+    counted = await read_counted(recorder, container, wanted.path, at, changes)
+    znodes = past_znodes(changes)
+    if not znodes:
+        raise web.HTTPNotFound(text=only_counted(counted) if counted else f"{wanted.path} didn't exist then.")
+    await write_audit_entry(request, "export", wanted.path, cluster=container.name, format=str(wanted.format))
+    return await stream(request, TYPES[wanted.format], export_known(znodes, wanted, counted), wanted.file_name)
+
+
+async def _write_export(
+    request: web.Request, container: ClusterReader, wanted: ExportOptions, wait_s: float
+) -> web.StreamResponse:
+    reads = container.bulk()
+    if wanted.format is ExportFormat.ZIP and (await reads.total(wanted.path) or 0) > MAX_ZIPPED:
+        raise web.HTTPBadRequest(text=f"A zip has at most {MAX_ZIPPED:,} znodes: take json or yaml, or a part of it.")
+    await write_audit_entry(request, "export", wanted.path, cluster=container.name, format=str(wanted.format))
+    return await stream(request, TYPES[wanted.format], export(reads, wanted, wait_s=wait_s), wanted.file_name)

@@ -1,0 +1,387 @@
+"""Searches through whole subtrees as JSON: /api/v1/search, /api/v1/compare and /api/v1/clusters/{name}/usage."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable
+from typing import Annotated, Literal
+
+import orjson
+from aiohttp import web
+
+from zkdash.features.znodes import compare as compare_page
+from zkdash.features.znodes import search as search_page
+from zkdash.features.znodes import usage as usage_page
+from zkdash.features.znodes.crawls import CRAWLS
+from zkdash.web.api import Fields, Flag, Keywords, PathParameters, Rounded, ZnodePath, get
+from zkdash.web.api.streams import has_gone, stream
+from zkdash.web.core.query import Query
+from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.znodes.compare import CompareJob, CompareSide, Counts, DifferenceKind
+from zkdash.znodes.jobs import Job, Part, ResultFile
+from zkdash.znodes.patterns import MatchMode
+from zkdash.znodes.search import Age, SearchJob
+from zkdash.znodes.usage import SubtreeTotals
+from zkdash.zookeeper import paths
+
+RECORDS_A_WRITE = 1000
+LOOK_S = 1.0
+"""How soon a disconnected client is noticed while there are no results."""
+LINES = "application/x-ndjson"
+Ended = Literal["done", "failed", "stopped"]
+
+
+class CrawlOfCluster(Fields, of=CompareSide):
+    """The progress of a crawl in one cluster.
+
+    cluster: The cluster's name.
+    phase: Whether the crawl is waiting, running or has ended. failed and stopped: it's incomplete.
+    trouble: Why it failed; empty if it didn't fail.
+    at: The path of the last znode that was read; null for none.
+    znodes: The number of znodes read.
+    total: The total number of znodes when the crawl started; null if the server can't count them.
+    denied: The number of znodes whose ACL doesn't allow zkdash to read them. What is below them is missing.
+    too_large: The number of znodes that were too large to read.
+    gone: The number of znodes that were deleted during the crawl.
+    elapsed: The duration so far in seconds.
+    """
+
+    cluster: str
+    at: str | None
+    znodes: int
+    elapsed: Rounded
+
+
+class Excerpt(Fields):
+    """A match in the data of a znode, with the text around it.
+
+    before: The text before the match.
+    match: The match; long ones are shortened.
+    behind: The text after the match.
+    """
+
+
+class SearchHit(Fields, optional=("size", "created", "modified", "owner", "excerpt", "packed")):
+    """A znode that matches a search.
+
+    If the search has no other criterion than `name`, only `cluster`, `path` and `children` are returned.
+
+    cluster: The cluster's name.
+    path: The znode's path.
+    children: The number of its children.
+    size: The size of its data in bytes.
+    created: When it was created (ctime), in milliseconds since 1970.
+    modified: When its data was last changed (mtime), in milliseconds since 1970.
+    owner: The id of the session that owns it, in hex; null if it isn't ephemeral.
+    excerpt: Only for searches in data: the first match.
+    packed: Only for matches in compressed data: the compression formats, the outermost first.
+    """
+
+    children: int
+    size: int
+    created: int
+    modified: int
+    owner: str | None
+    excerpt: Excerpt
+    packed: list[str]
+
+
+class SearchResult(Fields):
+    """How a search ended.
+
+    phase: done: everything was searched. failed and stopped: matches may be missing.
+    trouble: Why it failed; empty if it didn't fail.
+    results: The number of matches.
+    unopened: The number of compressed values that were skipped: decompressing failed, or the search had reached 2 GiB.
+    clusters: How the search ended in each cluster.
+    """
+
+    phase: Ended
+    results: int
+    unopened: int
+    clusters: list[CrawlOfCluster]
+
+
+class SearchEnd(Fields):
+    """The last line of a search. If it's missing, the response was cut off."""
+
+    end: SearchResult
+
+
+class DataDifference(Fields):
+    """The difference between the data of two znodes.
+
+    kind: The format of the data, such as JSON, text or binary.
+    lines: The lines of a unified diff.
+    note: What the diff doesn't show, in a sentence; may be empty.
+    """
+
+    lines: list[str]
+
+
+class AclDifference(Fields):
+    """The ACLs of two znodes, if they differ.
+
+    left: The entries of the left ACL in words.
+    right: The entries of the right ACL in words.
+    """
+
+    left: list[str]
+    right: list[str]
+
+
+class DifferenceJson(Fields, optional=("below", "data", "acl", "sides", "why")):
+    """A difference between the left and the right subtree.
+
+    path: The znode's path, relative to the roots of both subtrees.
+    what: added: only in the right subtree. removed: only in the left one. changed: different data or ACL. unreadable:
+        zkdash can't read it on at least one side.
+    below: For added and removed: the number of znodes below it, which aren't listed.
+    data: For changed: the difference of the data, if there is one.
+    acl: For changed: both ACLs, if they differ.
+    sides: For unreadable: the unreadable sides, left or right or both.
+    why: For unreadable: the reason.
+    """
+
+    what: DifferenceKind
+    below: int
+    data: DataDifference
+    acl: AclDifference
+    sides: list[str]
+
+
+class CompareResult(Fields, of=Counts):
+    """How a comparison ended, and the number of znodes with each result.
+
+    phase: done: everything was compared. failed and stopped: differences may be missing.
+    trouble: Why it failed; empty if it didn't fail.
+    added: The number of znodes that are only in the right subtree.
+    removed: The number of znodes that are only in the left subtree.
+    changed: The number of znodes with different data or ACLs.
+    same: The number of znodes without a difference.
+    ignored: The number of ignored znodes, without those below them.
+    unreadable: The number of unreadable znodes, without those below them.
+    left: How reading the left subtree ended.
+    right: How reading the right subtree ended.
+    """
+
+    phase: Ended
+    left: CrawlOfCluster
+    right: CrawlOfCluster
+
+
+class CompareEnd(Fields):
+    """The last line of a comparison. If it's missing, the response was cut off."""
+
+    end: CompareResult
+
+
+class TopZnode(Fields):
+    """A znode in a list of the largest ones.
+
+    path: The znode's path.
+    number: What the list is sorted by: bytes of data, or the number of children.
+    """
+
+    number: int
+
+
+class UsageOfSubtree(Fields, of=SubtreeTotals):
+    """The size of a subtree.
+
+    znodes: The number of znodes, including the root.
+    bytes: The total size of their data in bytes, without names and ACLs.
+    ephemerals: The number of ephemeral znodes.
+    """
+
+
+class UsageOfChild(UsageOfSubtree):
+    """The size of a child's subtree.
+
+    name: The child's name.
+    """
+
+
+class UsageJson(UsageOfSubtree):
+    """The size of a subtree, and what takes the most space. If `end.phase` isn't done, the numbers are too low.
+
+    path: The path of the subtree's root.
+    children: The children whose subtrees have the most data, largest first.
+    most_data: The znodes with the most data.
+    most_children: The znodes with the most children.
+    most_ephemerals: The znodes with the most ephemeral children.
+    end: How the crawl ended.
+    """
+
+    children: list[UsageOfChild]
+    most_data: list[TopZnode]
+    most_children: list[TopZnode]
+    most_ephemerals: list[TopZnode]
+    end: CrawlOfCluster
+
+
+class SearchParameters(Fields):
+    """The parameters of a search.
+
+    name: Text in the znode's name, or in its whole path if the text contains a slash.
+    name_as: How `name` is interpreted.
+    data: Text in the znode's data, also if that is compressed.
+    data_as: How `data` is interpreted.
+    case: 1: distinguish upper and lower case in `name` and `data`.
+    owner: Only ephemeral znodes of the session with this id, such as 0x300028ef9d20000.
+    newer: Only znodes changed within this time: 90s, 15min, 2h, 7d.
+    older: Only znodes last changed longer ago than this.
+    age: Whether `newer` and `older` refer to the last change of the data or to the creation.
+    larger: Only znodes with more bytes of data than this: 1000, 10k, 1M.
+    smaller: Only znodes with fewer bytes of data than this.
+    root: Only in the subtree with this root path.
+    cluster: Only in these clusters: repeated, or separated by commas.
+    """
+
+    name_as: Annotated[MatchMode, Keywords(default=MatchMode.TEXT)]
+    data_as: Annotated[Literal["text", "regex"], Keywords(default=MatchMode.TEXT)]
+    case: Literal["0", "1"]
+    age: Annotated[Age, Keywords(default=Age.MODIFIED)]
+    root: ZnodePath
+    cluster: list[str]
+
+
+class CompareParameters(Fields):
+    """The parameters of a comparison.
+
+    left: The left subtree, as CLUSTER:/path. Required.
+    right: The right subtree, as CLUSTER:/path. Required.
+    ignore: Patterns of paths to ignore, with everything below them. Paths are relative to the roots of both subtrees.
+    fields: Fields to ignore in JSON data: a name, or a path from the top such as a.b.
+    acl: 0: ignore ACLs.
+    ephemerals: 0: ignore ephemeral znodes.
+    """
+
+    ignore: list[str]
+    fields: list[str]
+    acl: Annotated[Flag, Keywords(default="1")]
+    ephemerals: Annotated[Flag, Keywords(default="1")]
+
+
+@get(
+    "/api/v1/search",
+    "crawls",
+    query=SearchParameters,
+    answer=Annotated[
+        SearchHit | SearchEnd,
+        "JSON lines: each match as soon as it's found, then a last line that says how the search ended.",
+    ],
+    of=LINES,
+)
+async def search(request: web.Request) -> web.StreamResponse:
+    """Search znodes by name, data, owner, age or size, in one or several clusters.
+
+    At least one of these criteria is required, and znodes must match all that are given. Regular expressions use the
+    syntax of RE2, without lookaround and backreferences. The search stops when you disconnect.
+    """
+    clusters = visible_to(request).clusters
+    fields = Query(request).fields()
+    query, _, problems = search_page.read(fields, clusters)
+    if problems:
+        raise web.HTTPBadRequest(text=" ".join(problems.values()))
+    if query is None:
+        raise web.HTTPBadRequest(
+            text="Give at least one criterion: name, data, owner, newer, older, larger or smaller."
+        )
+    with request.app[CRAWLS].jobs.viewing(query.key, query.make) as job:
+        return await stream(request, LINES, _lines(job, lambda: job.hits, lambda: end_of(job)))
+
+
+@get(
+    "/api/v1/compare",
+    "crawls",
+    query=CompareParameters,
+    answer=Annotated[
+        DifferenceJson | CompareEnd,
+        "JSON lines: each difference as soon as it's found, then a last line that says how the comparison ended.",
+    ],
+    of=LINES,
+)
+async def compare(request: web.Request) -> web.StreamResponse:
+    """Compare two subtrees, in the same cluster or in two clusters."""
+    fields = Query(request).fields()
+    query, problems = compare_page.read(fields, visible_to(request).clusters)
+    if query is None:
+        wanted = "Give the subtrees to compare: left=CLUSTER:/path and right=CLUSTER:/path."
+        raise web.HTTPBadRequest(text=" ".join(problems.values()) or wanted)
+    with request.app[CRAWLS].jobs.viewing(query.key, query.make) as job:
+        return await stream(request, LINES, _lines(job, lambda: job.records, lambda: _end_of_comparison(job)))
+
+
+def _end_of_comparison(job: CompareJob) -> CompareResult:
+    return CompareResult.of(
+        job.counts, phase=job.phase, trouble=job.trouble, left=part_json(job.left), right=part_json(job.right)
+    )
+
+
+def part_json(part: Part | CompareSide) -> CrawlOfCluster:
+    """Return the progress of a crawl in one cluster."""
+    progress = part.progress
+    return CrawlOfCluster.of(
+        part,
+        cluster=part.name,
+        znodes=progress.znodes,
+        total=progress.total,
+        gone=progress.gone,
+        elapsed=progress.elapsed_s,
+    )
+
+
+@get("/api/v1/clusters/{name}/usage", "crawls", 503, query=PathParameters)
+async def get_usage(request: web.Request) -> UsageJson:
+    """Count the znodes and bytes of a subtree, and list its largest znodes.
+
+    zkdash reads the whole subtree first, which takes a while if it's large.
+    """
+    asked = Query(request)
+    container = cluster_of(request)
+    query = usage_page.UsageQuery(container, paths.from_text(asked.text("path", "/")))
+    if not container.is_connected():
+        await container.stat(query.path)  # raises an error that says why
+    with request.app[CRAWLS].jobs.viewing(query.key, query.make) as job:
+        while not job.phase.ended and not has_gone(request):
+            await job.after(job.number, LOOK_S)
+    usage = job.usage
+    return UsageJson.of(
+        usage.total,
+        path=usage.root,
+        children=usage.largest(),
+        most_data=_top(usage.data.sorted()),
+        most_children=_top(usage.children.sorted()),
+        most_ephemerals=_top(usage.most_ephemerals()),
+        end=part_json(job.parts[0]),
+    )
+
+
+def _top(largest: list[tuple[int, str]]) -> list[TopZnode]:
+    return [TopZnode(path=path, number=number) for number, path in largest]
+
+
+async def _lines(
+    job: Job, spool: Callable[[], ResultFile], end: Callable[[], SearchResult | CompareResult]
+) -> AsyncGenerator[bytes, None]:
+    """Yield a job's results until it ends, and b"" every LOOK_S, so that a client's disconnection is noticed."""
+    sent, ended = 0, False
+    while not ended:
+        yield b""
+        number, ended = job.number, job.phase.ended
+        while sent < len(spool()):
+            yield spool().lines(sent, RECORDS_A_WRITE)
+            sent = min(len(spool()), sent + RECORDS_A_WRITE)
+        if not ended:
+            await job.after(number, LOOK_S)
+    yield orjson.dumps({"end": end()}, option=orjson.OPT_APPEND_NEWLINE)
+
+
+def end_of(job: SearchJob) -> SearchResult:
+    """Return how a search ended."""
+    return SearchResult.of(
+        job,
+        results=len(job.hits),
+        unopened=sum(part.unopened for part in job.parts),
+        clusters=[part_json(part) for part in job.parts],
+    )

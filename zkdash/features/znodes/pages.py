@@ -1,0 +1,285 @@
+"""The page of a znode: GET /clusters/{name}/znodes/..., /holder and /watchers."""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+import re
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from dataclasses import replace
+from typing import Any
+from urllib.parse import quote
+
+from aiohttp import web
+from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.protocol.states import ZnodeStat
+
+from zkdash.common.clock import now_ms
+from zkdash.common.invisible import visible
+from zkdash.features.znodes.view import MISSING, MISSING_NODE, Tab, ZnodeQuery, context_of, nothing, page_of
+from zkdash.features.znodes.watched import ZNODES, ZnodeNotice, ZnodeSnapshot, news_of
+from zkdash.web.components.applications import about_znode
+from zkdash.web.core import CHILDREN, HOLDERS, ZKDASH, urls
+from zkdash.web.core.audit import unmask
+from zkdash.web.core.elements import is_update, mark_outdated, render_again
+from zkdash.web.core.failures import Failure, failure_of
+from zkdash.web.core.query import Query
+from zkdash.web.core.rendering import is_partial, render
+from zkdash.web.core.visibility import asked_znode, cluster_of
+from zkdash.web.core.words import OPERATIONS
+from zkdash.znodes import data_view
+from zkdash.znodes.children import ChildrenLister, TreeLevel, with_looks
+from zkdash.znodes.commands import commands
+from zkdash.znodes.data_view import Charset
+from zkdash.znodes.reader import ClusterReader
+from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge, paths
+
+LISTER: web.AppKey[ChildrenLister] = web.AppKey("lister")
+SORTING_S = 0.3
+"""How often an open list of children is rendered again while it's being sorted."""
+COMPLETIONS = 20
+CHARSET_COOKIE = "zkdash-charset"
+CHARSET_LIVES_S = 400 * 86_400
+"""The lifetime of the charset cookie: the maximum that browsers allow."""
+COOKIE_PATH_MAX = 1024
+UNREADABLE = (NoNodeError, NoAuthError, ClusterUnavailable, InvalidPath, ReplyTooLarge)
+UNSAFE_IN_FILE_NAMES = re.compile(r"[^\w.-]+", re.ASCII)
+
+
+class TreeSide(enum.StrEnum):
+    """Where new rows are inserted into the tree."""
+
+    BEFORE = "before"
+    MORE = "more"
+
+
+async def show(request: web.Request) -> web.StreamResponse:
+    """GET /clusters/{name}/znodes/{path}: the page, only the znode for htmx, or one level of the tree.
+
+    `?path=/a/b` (sent by the path bar) redirects to that znode's page; with `complete=1` it returns completions.
+    `?raw=1` returns the data as a file (`opened=1`: decompressed), `?text=1` as plain text in one view.
+    """
+    query = Query(request)
+    cluster = cluster_of(request)
+    if "complete" in query:
+        return await completions(request, cluster, query.text("path").strip())
+    if "path" in query:
+        raise web.HTTPSeeOther(urls.url_for_znode(cluster.name, paths.from_text(query.text("path").strip())))
+    path = path_of(request)
+    if is_update():
+        return await update(request, cluster, path, ZnodeQuery.of(query))
+    if query.flag("unmask") and await unmask(request, cluster.name, path):
+        cluster = cluster_of(request, unmask=True)
+    try:
+        if query.flag("raw"):
+            return await download(cluster, path, opened=query.flag("opened"))
+        if query.flag("text"):
+            return await as_text(cluster, path, with_charset(request, ZnodeQuery.of(query)))
+        side = query.choice("tree", TreeSide)
+        if side is not None:
+            return await level(request, cluster, path, side)
+        response = await page(request, cluster, path, with_charset(request, ZnodeQuery.of(query)))
+    except NoNodeError:
+        return await missing(request, cluster, path)
+    if chosen := query.choice("charset", Charset):
+        remember_charset(response, cluster.name, path, chosen)
+    return response
+
+
+def with_charset(request: web.Request, query: ZnodeQuery) -> ZnodeQuery:
+    """Return the query with the charset last chosen for this part of the tree, unless the URL has one."""
+    # Browsers send the cookie of the longest path first, and aiohttp would keep the last one.
+    cookie = re.search(rf"(?:^|;) *{CHARSET_COOKIE}=([\w-]+)", request.headers.get("Cookie", ""))
+    if query.charset is not None or cookie is None or cookie[1] not in list(Charset):
+        return query
+    return replace(query, charset=Charset(cookie[1]))
+
+
+def remember_charset(response: web.Response, cluster: str, path: str, charset: Charset) -> None:
+    """Store the charset in a cookie for a znode, its siblings and everything below them."""
+    subtree = urls.url_for_znode(cluster, paths.parent(path) or "/").rstrip("/")
+    if len(subtree) <= COOKIE_PATH_MAX:
+        response.set_cookie(
+            CHARSET_COOKIE, charset, max_age=CHARSET_LIVES_S, path=subtree, httponly=True, samesite="Lax"
+        )
+
+
+async def page(request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery) -> web.Response:
+    """Return the whole page, or only the znode for htmx. Raises the same exceptions as reading the znode."""
+    target = request.headers.get("HX-Target", "") if is_partial(request) else ""
+    if target.endswith("#missing"):  # it has been created, and the page that said it was missing has no tree
+        return web.Response(headers={"HX-Refresh": "true"})
+    only_node = target.endswith("#node")
+    lister = request.app[LISTER]
+    (value, znode_stat), branches = await asyncio.gather(
+        cluster.data(path), nothing() if only_node else _tree(request, cluster, path, query)
+    )
+    if not value and znode_stat.numChildren and "tab" not in Query(request) and cluster.may_see(path):
+        query = replace(query, tab=Tab.CHILDREN)
+    context = await context_of(lister, cluster, path, query, value, znode_stat)
+    context |= head_context(request, cluster, path, znode_stat)
+    if Query(request).flag("unmask"):
+        context |= {"node_page": "", "unmasked": True}  # not live, because each unmasked view is audited
+    context["live_page"] = ""  # `node_page` is live instead: it changes with the tab and with the selected znode
+    template = "znodes/_node.html" if only_node else "znodes/page.html"
+    return render(request, template, **context, branches=branches)
+
+
+def head_context(request: web.Request, cluster: ClusterReader, path: str, znode_stat: ZnodeStat) -> dict[str, Any]:
+    """Return the context for the top of a znode's page: its purpose, and the ways to change it in other tools."""
+    dashboard = request.app[ZKDASH]
+    real_path = paths.server_path(cluster.config.path, path)
+    return {
+        "about": about_znode(dashboard.apps.latest(cluster.name), cluster, path),
+        "commands": commands(cluster.connection_string, real_path, znode_stat.version),
+        "version": znode_stat.version,
+        "editor": editor_link(dashboard.config.web.editor, cluster.name, real_path),
+    }
+
+
+def editor_link(template: str, cluster: str, path: str) -> str:
+    """Return the URL of a znode in the tool that [web] editor names; empty for none."""
+    return template.replace("{cluster}", quote(cluster, safe="")).replace("{path}", quote(path))
+
+
+async def update(request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery) -> web.Response:
+    """Return what changes on an open page. If the znode can't be read, that's only what has happened to it."""
+    if seen := Query(request).text("seen"):
+        there = await cluster.stat(path) is not None
+        url = urls.url_for_znode(cluster.name, path)
+        return render(request, "znodes/_update_missing.html", there=there, url=url, in_node=seen == MISSING_NODE)
+    znode = request.app[ZNODES].get(request, path)
+    now, news = (None, ZnodeNotice()) if znode is None else (znode.now, znode.news)
+    if now is None:
+        try:
+            now = ZnodeSnapshot(*await cluster.data(path))
+        except NoNodeError:
+            news = ZnodeNotice(now_ms(), deleted=True)
+    if news.trouble:
+        mark_outdated()
+    context: dict[str, Any] = {"stat": None}
+    if now is not None and now.stat is not None and not news.deleted and not news.trouble:
+        lister = request.app[LISTER]
+        context = await context_of(lister, cluster, path, query, now.value, now.stat)
+        context |= head_context(request, cluster, path, now.stat)
+        if context["listed"] is not None and context["listed"].progress:
+            render_again(SORTING_S)
+    return render(request, "znodes/_update.html", **context | await news_of(news, now, query))
+
+
+async def _tree(request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery) -> tuple[TreeLevel, ...]:
+    after = query.children.after if not query.children.filter else ""
+    return await with_looks(cluster, await request.app[CHILDREN].branches(cluster, path, after))
+
+
+async def level(request: web.Request, cluster: ClusterReader, path: str, side: TreeSide) -> web.Response:
+    """Return a page of a znode's children as rows of the tree. An error is shown as a row."""
+    after = Query(request).text("after")
+    context: dict[str, Any] = {"cluster": cluster, "path": path, "side": side}
+    try:
+        children, _ = await request.app[CHILDREN].page(cluster, path, after)
+    except UNREADABLE as error:
+        failure = failure_of(error, request)
+        return render(request, "znodes/_trouble.html", status=failure.status, failure=failure, after=after, **context)
+    (branch,) = await with_looks(cluster, (TreeLevel(path, children),))
+    return render(request, "znodes/_rows.html", branch=branch, ends=(side,), **context)
+
+
+async def completions(request: web.Request, cluster: ClusterReader, typed: str) -> web.Response:
+    """Return completions for a partly typed path, as HTML options."""
+    parent, _, begun = typed.rpartition("/")
+    try:
+        path = paths.from_text(parent)
+        page, _ = await request.app[CHILDREN].page(cluster, path, limit=COMPLETIONS, prefix=begun)
+        completed = [paths.join(path, name) for name in page.names]
+    except UNREADABLE:
+        completed = []
+    return render(request, "znodes/_completions.html", paths=completed)
+
+
+async def download(cluster: ClusterReader, path: str, *, opened: bool) -> web.Response:
+    """Return the data, decompressed if `opened`, as a file that browsers neither run nor display."""
+    value, _ = await cluster.data(path)
+    if value is None:
+        raise web.HTTPNotFound(text="This znode has no data to download.")
+    if opened:
+        value = await asyncio.to_thread(data_view.opened, value)
+    name = UNSAFE_IN_FILE_NAMES.sub("_", paths.last_name(path))[:100].strip(".") or "znode"
+    headers = {"Content-Disposition": f'attachment; filename="{name}"', "X-Content-Type-Options": "nosniff"}
+    return web.Response(body=value, content_type="application/octet-stream", headers=headers)
+
+
+async def as_text(cluster: ClusterReader, path: str, query: ZnodeQuery) -> web.Response:
+    """Return a znode's full data as plain text, in the selected view."""
+    value, _ = await cluster.data(path)
+    if value is None:
+        raise web.HTTPNotFound(text="This znode has no data.")
+    text = await asyncio.to_thread(data_view.as_text, value, query.view, query.codec)
+    body = text.encode(errors="replace")
+    return web.Response(
+        body=body, content_type="text/plain", charset="utf-8", headers={"X-Content-Type-Options": "nosniff"}
+    )
+
+
+async def missing(request: web.Request, cluster: ClusterReader, path: str) -> web.Response:
+    """Return a 404 with a link to the nearest existing parent. The page shows the znode as soon as it's created.
+
+    A znode that the user may not see gets the same response, but never appears.
+    """
+    nearest = await request.app[CHILDREN].nearest(cluster, path)
+    detail = f"{visible(path)} doesn't exist, or it has just been deleted."
+    if path == "/":
+        detail = f"The path that is configured for this cluster, {cluster.config.path}, doesn't exist."
+        ways = []
+    else:
+        ways = [(f"Up to {visible(nearest)}", urls.url_for_znode(cluster.name, nearest))]
+    if cluster.config.record:
+        history = urls.with_query(f"{urls.url_for_cluster(cluster.name)}/changes", {"path": path, "only": 1})
+        ways.insert(0, ("Its recorded changes", history))
+    ways += [(f"Cluster {cluster.label}", urls.url_for_cluster(cluster.name)), ("Overview", urls.at("/"))]
+    in_node = is_partial(request)
+    return render(
+        request,
+        "znodes/_missing.html" if in_node else "znodes/missing_page.html",
+        status=404,
+        cluster=cluster,
+        failure=Failure(404, "Znode not found", detail),
+        ways_back=ways,
+        node_page=page_of(cluster.name, path, {"seen": MISSING_NODE if in_node else MISSING}),
+        live_page="",
+    )
+
+
+async def follow(request: web.Request) -> AsyncGenerator[None, None]:
+    """Yield whenever the znode of an open page has changed."""
+    async with aclosing(request.app[ZNODES].follow(request, path_of(request))) as changes:
+        async for _ in changes:
+            yield
+
+
+def path_of(request: web.Request) -> str:
+    """Return the znode's path in the URL. Raises InvalidPath, or a redirect if the URL has extra slashes."""
+    raw = request.rel_url.raw_path
+    prefix, marker, rest = raw.partition("/znodes")
+    path = paths.from_url(rest)
+    if "//" in rest or (rest.endswith("/") and rest != "/"):
+        target = prefix + marker + paths.to_url(path)
+        raise web.HTTPPermanentRedirect(target + (f"?{request.rel_url.raw_query_string}" if request.query else ""))
+    return path
+
+
+async def holder(request: web.Request) -> web.Response:
+    """GET /clusters/{name}/holder?path=: the session that owns an ephemeral znode."""
+    cluster, path = asked_znode(request)
+    holding = await request.app[HOLDERS].holding(cluster, path)
+    template = "znodes/_holder.html" if is_partial(request) else "znodes/holder_page.html"
+    return render(request, template, cluster=cluster, path=path, holding=holding, operations=OPERATIONS)
+
+
+async def watchers(request: web.Request) -> web.Response:
+    """GET /clusters/{name}/watchers?path=: the sessions that watch a znode."""
+    cluster, path = asked_znode(request)
+    watching = await request.app[HOLDERS].watching(cluster, path)
+    template = "znodes/_watchers.html" if is_partial(request) else "znodes/watchers_page.html"
+    return render(request, template, cluster=cluster, path=path, watching=watching)

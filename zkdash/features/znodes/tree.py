@@ -1,0 +1,128 @@
+"""Live updates of the tree of znodes: GET /clusters/{name}/tree."""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_left
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass, replace
+from functools import partial
+
+from aiohttp import web
+from kazoo.exceptions import NoAuthError, NoNodeError
+from markupsafe import Markup
+
+from zkdash.common.tasks import Wakeup, later
+from zkdash.features.znodes.watched import keep_watching
+from zkdash.web.core import CHILDREN
+from zkdash.web.core.elements import mark_outdated
+from zkdash.web.core.query import Query
+from zkdash.web.core.rendering import fragment, render
+from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.znodes.children import ChildrenReader, TreeLevel, with_looks
+from zkdash.znodes.pages import page_of
+from zkdash.znodes.reader import ClusterReader
+from zkdash.zookeeper import ClusterUnavailable, ReplyTooLarge, paths
+
+MAX_BRANCHES = 50
+MAX_ROWS_PER_BRANCH = 1000
+"""static/js/znodes/tree-live.js keeps within both limits."""
+MAX_LIVE_CHILDREN = 10_000
+"""If a znode has more children, reading their names after each change would cost the cluster too much."""
+MIN_UPDATE_INTERVAL_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class OpenBranch:
+    """An expanded znode of an open tree. It shows up to `size` children, beginning with the name `first`.
+
+    `text` is how the browser wrote it: "SIZE,FIRST/PATH", with the names encoded as in the URLs of znodes.
+    """
+
+    text: str
+    path: str
+    first: str
+    size: int
+
+
+async def show(request: web.Request) -> web.Response:
+    """GET /clusters/{name}/tree?branch=&branch=: the present rows of these branches, for an open page of a znode."""
+    cluster = cluster_of(request)
+    rows_by_branch = {}
+    try:
+        for branch in parse_branches(request):
+            rows_by_branch[branch.text] = await render_rows(request.app[CHILDREN], cluster, branch)
+    except ClusterUnavailable:
+        mark_outdated()  # the selected znode says why
+    return render(request, "znodes/_update_tree.html", cluster=cluster, rows_by_branch=rows_by_branch)
+
+
+async def follow(request: web.Request) -> AsyncGenerator[None, None]:
+    """Watch the branches of an open tree, and yield after one of them has changed."""
+    changed = Wakeup(later)
+    find_cluster = partial(current_cluster, request)
+    watches = [
+        asyncio.create_task(keep_watching(find_cluster, branch.path, changed.wake))
+        for branch in parse_branches(request)
+    ]
+    try:
+        while True:
+            await changed.sleep()
+            yield
+            await asyncio.sleep(MIN_UPDATE_INTERVAL_S)
+    finally:
+        for watch in watches:
+            watch.cancel()
+
+
+def current_cluster(request: web.Request) -> ClusterReader | None:
+    """Return the cluster in the URL, which a reload may have replaced or removed."""
+    return visible_to(request).clusters.get(request.match_info["name"])
+
+
+def parse_branches(request: web.Request) -> list[OpenBranch]:
+    """Return the branches in the URL. Raises 400 and InvalidPath."""
+    texts = Query(request, ("branch",)).fields().get("branch", [])
+    if len(texts) > MAX_BRANCHES:
+        raise web.HTTPBadRequest(text=f"Name at most {MAX_BRANCHES} branches.")
+    return [parse_branch(text) for text in texts]
+
+
+def parse_branch(text: str) -> OpenBranch:
+    """Parse "SIZE,FIRST/PATH". Raises 400 and InvalidPath."""
+    size, _, names = text.partition(",")
+    first, slash, path = names.partition("/")
+    is_number = size.isascii() and size.isdigit() and len(size) < 10
+    if not slash or not is_number or not 0 < int(size) <= MAX_ROWS_PER_BRANCH:
+        raise web.HTTPBadRequest(text=f"Write a branch as SIZE,FIRST/PATH, with a size of up to {MAX_ROWS_PER_BRANCH}.")
+    return OpenBranch(text, path=paths.from_url(path), first=paths.from_url(first).removeprefix("/"), size=int(size))
+
+
+async def render_rows(children: ChildrenReader, cluster: ClusterReader, branch: OpenBranch) -> Markup | None:
+    """Return the rows of a branch; None if it can't be kept current. Raises ClusterUnavailable."""
+    try:
+        level = await read_branch(children, cluster, branch)
+    except NoNodeError:
+        return Markup()
+    except (NoAuthError, ReplyTooLarge):
+        return None
+    if level is None:
+        return None
+    return fragment("znodes/_rows.html", cluster=cluster, branch=level, ends=("before", "more"))
+
+
+async def read_branch(children: ChildrenReader, cluster: ClusterReader, branch: OpenBranch) -> TreeLevel | None:
+    """Return the children that a branch shows now; None if it has too many. Raises like `ChildrenReader.names`."""
+    stat = await cluster.stat(branch.path)
+    if stat is None:
+        raise NoNodeError
+    if stat.numChildren > MAX_LIVE_CHILDREN:
+        return None
+
+    names, _ = await children.names(cluster, branch.path)
+    start = bisect_left(names, branch.first)
+    after = names[start - 1] if start else ""
+    page = page_of(names, after, branch.size)
+    page = replace(page, previous=page_of(names, after).previous)  # earlier rows are loaded one usual page at a time
+    (level,) = await with_looks(cluster, (TreeLevel(branch.path, page),))
+    return level

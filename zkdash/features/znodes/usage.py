@@ -1,0 +1,135 @@
+"""Space used by the znodes in a subtree: GET /clusters/{name}/usage and /count."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Hashable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from aiohttp import web
+from markupsafe import Markup
+
+from zkdash.features.slowness.pages import SLOWNESS
+from zkdash.features.znodes.crawls import crawl_context
+from zkdash.web.core import urls
+from zkdash.web.core.query import Query
+from zkdash.web.core.rendering import fragment, is_partial, render
+from zkdash.web.core.visibility import cluster_of
+from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.treemap import squarify
+from zkdash.znodes.usage import SubtreeTotals, UsageJob
+from zkdash.zookeeper import paths
+from zkdash.zookeeper.admin import PathLoad
+
+DRAWN = 60
+"""The maximum number of children with their own box in the treemap."""
+WIDTH, HEIGHT = 100.0, 30.0
+
+
+class UsageUnit(enum.StrEnum):
+    """The unit in which usage is measured."""
+
+    BYTES = "bytes"
+    ZNODES = "znodes"
+    EPHEMERALS = "ephemerals"
+
+
+@dataclass(frozen=True, slots=True)
+class UsageQuery:
+    """The query parameters of the usage page."""
+
+    cluster: ClusterReader
+    path: str = "/"
+    by: UsageUnit = UsageUnit.BYTES
+    loads: Mapping[str, PathLoad] = field(default_factory=dict, compare=False)
+    """The requests per second below each child, which servers count only for children of the root."""
+
+    @property
+    def key(self) -> Hashable:
+        return ("usage", self.cluster.key, self.path)
+
+    def make(self) -> UsageJob:
+        return UsageJob(self.cluster, self.path)
+
+    def parameters(self, **changes: Any) -> dict[str, object]:
+        """Return the query parameters with `changes` applied."""
+        fields = {"path": self.path, "by": self.by} | changes
+        return {name: value for name, value in fields.items() if (name, value) not in DEFAULTS}
+
+    def url(self, **changes: Any) -> str:
+        """Return the URL of this page."""
+        return urls.with_query(f"{urls.url_for_cluster(self.cluster.name)}/usage", self.parameters(**changes))
+
+    def pieces(self, job: UsageJob) -> Mapping[str, Markup]:
+        usage = job.usage
+        shown = usage.largest(self.by)
+        boxed = shown[:DRAWN]
+        rest = usage.rest(boxed)
+        boxes = _boxes(boxed, rest, self.by)
+        results = fragment(
+            "znodes/_usage_results.html",
+            query=self,
+            job=job,
+            usage=usage,
+            shown=shown,
+            boxes=boxes,
+            rest=usage.rest(shown),
+        )
+        return {"run": fragment("znodes/_usage_run.html", query=self, job=job, usage=usage), "found": results}
+
+
+DEFAULTS = {("path", "/"), ("by", UsageUnit.BYTES)}
+
+
+@dataclass(frozen=True, slots=True)
+class TreemapBox:
+    """A box in the treemap, in percent of its width and height. Without a `child`, it stands for everything else."""
+
+    child: SubtreeTotals | None
+    number: int
+    x: float
+    y: float
+    width: float
+    height: float
+
+
+def _boxes(shown: list[SubtreeTotals], rest: SubtreeTotals, by: UsageUnit) -> list[TreemapBox]:
+    parts: list[tuple[SubtreeTotals | None, int]] = [(subtree, getattr(subtree, by)) for subtree in shown]
+    parts.append((None, getattr(rest, by)))
+    parts.sort(key=lambda part: -part[1])
+    return [
+        TreemapBox(*parts[box.index], box.x, box.y * 100 / HEIGHT, box.width, box.height * 100 / HEIGHT)
+        for box in squarify([number for _, number in parts], WIDTH, HEIGHT)
+    ]
+
+
+def query_of(request: web.Request) -> UsageQuery:
+    """Return the query in the URL of the page. Raises 400, 404 and InvalidPath."""
+    asked = Query(request, ("path", "by", "run"))
+    path, by = paths.from_text(asked.text("path", "/")), asked.choice("by", UsageUnit)
+    cluster = cluster_of(request)
+    loads = request.app[SLOWNESS].loads(cluster.name) if path == cluster.config.path == "/" else {}
+    return UsageQuery(cluster, path, by or UsageUnit.BYTES, loads)
+
+
+async def index(request: web.Request) -> web.StreamResponse:
+    """GET /clusters/{name}/usage?path=&by=&run= (`run`: see crawl_context)"""
+    query = query_of(request)
+    return render(
+        request,
+        "znodes/usage.html",
+        query=query,
+        cluster=query.cluster,
+        path=query.path,
+        ancestors=paths.ancestors(query.path),
+        **await crawl_context(request, query),
+    )
+
+
+async def count(request: web.Request) -> web.Response:
+    """GET /clusters/{name}/count?path=: the number of znodes, read with one request. htmx gets only the number."""
+    cluster, path = cluster_of(request), paths.from_text(Query(request, ("path",)).text("path", "/"))
+    number = await cluster.count(path)
+    template = "znodes/_count.html" if is_partial(request) else "znodes/count_page.html"
+    return render(request, template, cluster=cluster, path=path, number=number, whole=cluster.may_see_all(path))

@@ -1,0 +1,38 @@
+"""Add the feature to zkdash."""
+
+from __future__ import annotations
+
+import asyncio
+
+from zkdash.context import App
+from zkdash.features.znodes import api, compare, crawls_api, pages, search, tree, usage
+from zkdash.features.znodes.crawls import CRAWLS, Crawls, crawl_updates
+from zkdash.features.znodes.pages import LISTER
+from zkdash.features.znodes.watched import ZNODES, WatchedZnodes
+from zkdash.web.core import CHILDREN, Live, Shared, menus
+from zkdash.web.core.menus import Menu, MenuItem
+from zkdash.znodes.children import ChildrenLister
+from zkdash.zookeeper.topics import STATE_TOPICS
+
+
+def setup(app: App) -> None:
+    site = app.site
+    site.provide(CRAWLS, app.services.add(Crawls(site.dashboard)))
+    site.provide(ZNODES, app.services.add(WatchedZnodes(site.dashboard)))
+    site.provide(LISTER, app.services.add(ChildrenLister(site.app[CHILDREN])))
+    site.provide(api.EXPORTS, asyncio.Semaphore(api.MAX_EXPORTS))
+    for path in ("/clusters/{name}/znodes", "/clusters/{name}/znodes/{path:.*}"):
+        site.page(path, pages.show, live=Live(follow=pages.follow), shared=Shared.LIVE)
+    site.resource("/clusters/{name}/tree", tree.show, live=Live(STATE_TOPICS, follow=tree.follow))
+    site.page("/clusters/{name}/usage", usage.index, live=crawl_updates(usage.query_of), shared=Shared.SNAPSHOT)
+    site.page("/clusters/{name}/count", usage.count, shared=Shared.SNAPSHOT)
+    site.page("/clusters/{name}/holder", pages.holder, shared=Shared.CLIENTS)
+    site.page("/clusters/{name}/watchers", pages.watchers, shared=Shared.CLIENTS)
+    site.page("/search", search.index, live=crawl_updates(search.shown), shared=Shared.SNAPSHOT)
+    site.page("/compare", compare.index, live=crawl_updates(compare.shown), shared=Shared.SNAPSHOT)
+    site.api(api)
+    site.api(crawls_api)
+    menus.add(Menu.MAIN, MenuItem("search", "Search", "/search", "g s", "find in names and data of znodes"))
+    menus.add(Menu.MAIN, MenuItem("compare", "Compare", "/compare", "g c", "diff two clusters"))
+    menus.add(Menu.CLUSTER, MenuItem("znodes", "Znodes", "/clusters/{name}/znodes", "c z", "tree", order=2))
+    menus.add(Menu.CLUSTER, MenuItem("usage", "Usage", "/clusters/{name}/usage", "c u", "size count", order=5))

@@ -1,0 +1,185 @@
+"""Record when the states of servers change, and read that log."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
+from typing import Any
+
+from zkdash.common.bus import Bus
+from zkdash.common.clock import ClockWatch, now_ms
+from zkdash.common.services import Service
+from zkdash.common.spans import HOUR_MS
+from zkdash.ensemble.samples import Sample
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, ServerStatus, follow
+from zkdash.ensemble.service import EnsembleService
+from zkdash.ensemble.topics import SERVERS_SAMPLED
+from zkdash.ensemble.verdict import Health
+from zkdash.history.rows import name_of
+from zkdash.store import Store, events, server_history
+from zkdash.store.errors import StoreUnavailable
+from zkdash.store.rows import of_row, storable, words
+from zkdash.store.workers import BatchWriter
+from zkdash.zookeeper.addresses import server_name
+from zkdash.zookeeper.facts import ClusterFacts
+from zkdash.zookeeper.service import ClusterService
+from zkdash.zookeeper.states import Cause, State
+from zkdash.zookeeper.topics import CLUSTER_NOTICE, CLUSTERS_CHANGED, REASON_CHANGED
+
+MAX_WAITING_CHANGES = 10_000
+"""How many changes are queued if the store fails. Beyond that, the oldest are dropped."""
+MAX_READ = 2_000
+RECENT_RESTARTS_MS = 2 * HOUR_MS
+"""Restarts of servers are remembered for this long across a restart of zkdash."""
+_STOP_S = 1.0
+_LONGEST_WHY = 300
+
+
+@dataclass(frozen=True, slots=True)
+class ProbedServers:
+    """The names of all servers that zkdash probes in a cluster from `at` on (UTC ms)."""
+
+    cluster: str
+    at: int
+    names: frozenset[str]
+
+
+class ServerStateLog(Service):
+    """Records changes of server states from SERVERS_SAMPLED. All methods that read raise StoreUnavailable."""
+
+    def __init__(
+        self,
+        bus: Bus,
+        store: Store,
+        clusters: ClusterService,
+        ensemble: EnsembleService,
+        *,
+        now: Callable[[], int] = now_ms,
+    ) -> None:
+        self._bus = bus
+        self._clusters = clusters
+        self._ensemble = ensemble
+        self._store = store
+        self._now = now
+        self._statuses: dict[tuple[str, str], ServerStatus] = {}
+        """By server and the first cluster on its ensemble."""
+        self._probed: dict[str, frozenset[str]] = {}
+        self._containers: dict[str, object] = {}
+        self._watched_since: dict[str, int] = {}
+        """The time (UTC ms) when continuous monitoring of each cluster began. Earlier states are recorded again."""
+        self._recorded_at: dict[tuple[str, str], int] = {}
+        self._clock = ClockWatch(self._on_clock_set)
+        self._writer: BatchWriter[ServerStateChange | ProbedServers] = BatchWriter(
+            "The log of server states", self._write, max_waiting=MAX_WAITING_CHANGES
+        )
+        self._bus.subscribe(SERVERS_SAMPLED, self._on_sampled)
+        self._bus.subscribe(CLUSTERS_CHANGED, self._on_clusters)
+        self._bus.subscribe(CLUSTER_NOTICE, self._on_notice)
+
+    async def start(self) -> None:
+        self._probed = {}  # servers may have been removed while another replica or none was recording
+        self._watched_since = dict.fromkeys(self._containers, self._now())
+        self._writer.start()
+
+    async def stop(self) -> None:
+        """Write the queued changes, with a timeout of 1 s."""
+        await self._writer.stop(_STOP_S)
+
+    async def between(self, cluster: str, since: int, until: int) -> list[ServerStateChange]:
+        """Return the changes for since < time <= until (UTC ms), and each server's last one before, sorted by time."""
+        return [
+            of_row(ServerStateChange, row)
+            for row in await self._store.read(server_history.state_changes_between, cluster, since, until, MAX_READ)
+        ]
+
+    async def restarts_since(self, since: int) -> dict[str, dict[str, int]]:
+        """Return the last restart of each server after `since`: cluster -> server -> time (UTC ms)."""
+        restarts: dict[str, dict[str, int]] = {}
+        for row in await self._store.read(server_history.restarts_since, since):
+            restarts.setdefault(row["cluster"], {})[row["server"]] = row["at"]
+        return restarts
+
+    def _on_clock_set(self, by_ms: int) -> None:
+        """Forget all times, because later ones can't be compared with them: servers would seem to have restarted."""
+        self._watched_since, self._recorded_at = {}, {}
+        self._statuses = {key: replace(status, counted=None) for key, status in self._statuses.items()}
+
+    def _on_sampled(self, message: str, clusters: Sequence[str], samples: Collection[Sample]) -> None:
+        self._clock.look()
+        self._note_servers(clusters, min((sample.at for sample in samples), default=self._now()))
+        watched_since = max(self._watched_since.get(cluster, 0) for cluster in clusters)
+        for sample in samples:
+            key = (clusters[0], sample.server)
+            if sample.at < self._recorded_at.get(key, 0):
+                continue  # a full probe took so long that the server's state has changed since
+            self._statuses[key], change = follow(self._statuses.get(key), sample)
+            if change is None and self._recorded_at.get(key, 0) < watched_since:
+                _, change = follow(None, sample)
+            if change is not None and self._writer.running:  # else another replica records it
+                self._writer.add([replace(change, cluster=cluster) for cluster in clusters])
+                self._recorded_at[key] = change.at
+
+    def _note_servers(self, clusters: Sequence[str], at: int) -> None:
+        """Forget servers that are no longer probed, and record that in the log."""
+        first = clusters[0]
+        view = self._ensemble.latest(first)
+        if view is None or not (view.servers or view.verdict.health is Health.NOT_PROBED):
+            return  # they aren't known yet
+        names = frozenset(server.name for server in view.servers)
+        changed = [cluster for cluster in clusters if self._probed.get(cluster) != names]
+        if not changed:
+            return
+        self._probed |= dict.fromkeys(changed, names)
+        self._statuses = {key: known for key, known in self._statuses.items() if key[0] != first or key[1] in names}
+        self._recorded_at = {key: at for key, at in self._recorded_at.items() if key in self._statuses}
+        if self._writer.running:
+            self._writer.add([ProbedServers(cluster, at, names) for cluster in changed])
+
+    def _on_clusters(self, message: str) -> None:
+        names = set(self._clusters.names())
+        before, self._containers = self._containers, {name: self._clusters.get(name) for name in names}
+        self._watched_since = {
+            name: self._watched_since.get(name, 0) if before.get(name) is container else self._now()
+            for name, container in self._containers.items()
+        }
+        self._probed = {cluster: known for cluster, known in self._probed.items() if cluster in names}
+        self._statuses = {key: known for key, known in self._statuses.items() if key[0] in names}
+        self._recorded_at = {key: at for key, at in self._recorded_at.items() if key in self._statuses}
+
+    async def _on_notice(self, _message: str, cluster: ClusterFacts) -> None:
+        """Find out whether a cluster that hasn't answered since zkdash was started has ever worked at its addresses."""
+        container, observation = self._clusters.get(cluster.name), cluster.observation
+        if container is not None and observation is not None and observation.cause is Cause.NEVER_CONNECTED:
+            with contextlib.suppress(StoreUnavailable):
+                wanted: Any = {"clusters": [container.name], "states": [State.CONNECTED]}
+                connected = {row["server"] for row in await self._store.read(events.find, **wanted)}
+                container.has_worked = any(server_name(*server) in connected for server in container.config.servers)
+                self._bus.publish(REASON_CHANGED, container)
+
+    async def _write(self, entries: list[ServerStateChange | ProbedServers]) -> None:
+        async with self._store.begin() as connection:
+            for _, alike in groupby(entries, key=lambda entry: entry if isinstance(entry, ProbedServers) else None):
+                changes: list[ServerStateChange] = []
+                for entry in alike:
+                    if isinstance(entry, ProbedServers):
+                        last = await server_history.last_state_changes(connection, entry.cluster)
+                        changes += _removed(entry, [of_row(ServerStateChange, row) for row in last])
+                    else:
+                        changes.append(entry)
+                if changes:
+                    await server_history.add_state_changes(connection, [_row(change) for change in changes])
+
+
+def _removed(probed: ProbedServers, last: Iterable[ServerStateChange]) -> Iterator[ServerStateChange]:
+    """Yield a change to NOT_PROBED for each server that is no longer probed. `last` are the servers' last changes."""
+    names = set(map(name_of, probed.names))
+    for change in last:
+        if change.server not in names and change.now is not ServerState.NOT_PROBED:
+            yield ServerStateChange(probed.cluster, change.server, probed.at, change.now, ServerState.NOT_PROBED)
+
+
+def _row(change: ServerStateChange) -> dict[str, Any]:
+    why = storable(change.why[:_LONGEST_WHY])
+    return words(change) | {"server": name_of(change.server), "version": storable(change.version), "why": why}

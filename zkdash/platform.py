@@ -1,0 +1,280 @@
+"""All services of one zkdash. They are built, started, handed over and stopped here, in an order that matters."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import time
+from collections.abc import Callable, Iterable
+from importlib import import_module
+
+from aiohttp import web
+
+from zkdash.access.audit import AuditLog
+from zkdash.access.service import AccessService
+from zkdash.alerts.service import AlertService
+from zkdash.apps.rule_service import ApplicationRules
+from zkdash.apps.service import ApplicationService
+from zkdash.apps.znode_rules import ZnodeRules
+from zkdash.common import StartError
+from zkdash.common.bus import MINUTE, Bus
+from zkdash.common.clock import ClockWatch, now_ms
+from zkdash.common.log import NOTICE, get_logger
+from zkdash.common.services import Running, Services
+from zkdash.config import Config
+from zkdash.context import App
+from zkdash.ensemble.offline import OwnProblem
+from zkdash.ensemble.service import EnsembleService
+from zkdash.features import FEATURES
+from zkdash.history import HistoryService
+from zkdash.history.state_log import RECENT_RESTARTS_MS, ServerStateLog
+from zkdash.replicas.relay import Relay
+from zkdash.replicas.rule_service import ZoneRules
+from zkdash.replicas.service import ABSENT_S, ReplicaService
+from zkdash.replicas.topics import REPLICAS_CHANGED
+from zkdash.replicas.zones import state_of
+from zkdash.rules.engine import FiringRule, RuleEngine, RuleLog
+from zkdash.rules.service import ServerRules
+from zkdash.store import Store, access, events, incidents, server_history
+from zkdash.store.errors import StoreUnavailable
+from zkdash.store.retention import Retention
+from zkdash.store.rows import of_row
+from zkdash.timeline.service import EventService
+from zkdash.web.app import create_site
+from zkdash.zookeeper.service import ClusterService
+
+L = get_logger("zkdash.app")  # its name in released versions
+
+
+class Platform:
+    """The services that all features build on, with the features. It's the website's `Dashboard` and a `ReplicaHost`.
+
+    Nothing runs until `start()`. Tests pass their own `clusters` and `ensemble_type`, which need no network.
+    """
+
+    def __init__(
+        self,
+        bus: Bus,
+        config: Config,
+        clusters: ClusterService,
+        *,
+        ensemble_type: type[EnsembleService] = EnsembleService,
+        features: Iterable[str] = FEATURES,
+    ) -> None:
+        self.bus = bus
+        self.config = config
+        self.clusters = clusters
+        self.reload_trouble = ""
+        self._replicas_changed_at = 0.0
+        self._running = Running()
+        self._running_features = Running()
+        self._running_while_active = Running()
+
+        self.ensemble = ensemble_type(bus, self._current_config, clusters, self._hold_alerts)
+        self._build_records()
+        self._build_rules()
+        self._add_features(features)
+
+    def _current_config(self) -> Config:
+        return self.config
+
+    def _build_records(self) -> None:
+        """Build the store, and the services that write to it."""
+        self.store = Store(self.config.store.url)
+        self.audit = AuditLog(self.store)
+        self.access = AccessService(self.bus, self._current_config, self.store, self.audit)
+        self.replicas = ReplicaService(self.store, f"{socket.gethostname()}:{self.config.web.listen[0][1]}", host=self)
+        self.events = EventService(
+            self.bus,
+            self.store,
+            now=self.replicas.now,
+            ahead_ms=lambda: self.replicas.ahead_ms,
+            trouble_elsewhere=lambda: self.replicas.trouble,
+        )
+        self.alerts = AlertService(
+            self.bus,
+            self.store,
+            self.events,
+            self.config.alerts,
+            config=self._current_config,
+            clusters=self.clusters,
+            ensemble=self.ensemble,
+            replicas=self.replicas,
+            may_send=self.replicas.may_send,
+            now=self.replicas.now,
+        )
+        self.server_states = ServerStateLog(self.bus, self.store, self.clusters, self.ensemble)
+        self.history = HistoryService(self.bus, self.store, self.config.store.samples)
+
+        self.retention = Retention(self.bus, self.store, self._current_config, now=self.replicas.now)
+        self.retention.add(events.prune, events.prune_runs, days=lambda config: config.store.keep_events_days)
+        self.retention.add(server_history.prune_state_changes, days=lambda config: config.store.keep_events_days)
+        self.retention.add(
+            access.prune_audit_entries, access.prune_shares, days=lambda config: config.store.keep_audit_days
+        )
+
+    def _build_rules(self) -> None:
+        log = RuleLog(self.events.record, offline=lambda: self.ensemble.offline, expect=self.alerts.expect)
+        self.rules = RuleEngine(self.bus, self._current_config, self.clusters, log)
+        self.server_rules = ServerRules(self.bus, self.clusters, self.ensemble, self.rules)
+        self.apps = ApplicationService(self.bus, self._current_config, self.clusters)
+        self.app_rules = ApplicationRules(self.bus, self.clusters, self.apps, self.rules)
+        self.znode_rules = ZnodeRules(self.bus, self.clusters, self.apps, self.rules)
+        self.zone_rules = ZoneRules(self.bus, self._current_config, self.clusters, self.replicas, self.rules)
+
+    def _add_features(self, features: Iterable[str]) -> None:
+        self.services = Services()
+        self.site = create_site(self, self.services)
+        self.app = App(
+            config=self._current_config,
+            bus=self.bus,
+            store=self.store,
+            clusters=self.clusters,
+            ensemble=self.ensemble,
+            history=self.history,
+            server_states=self.server_states,
+            events=self.events,
+            alerts=self.alerts,
+            rules=self.rules,
+            server_rules=self.server_rules,
+            services=self.services,
+            retention=self.retention,
+            site=self.site,
+        )
+        for feature in features:
+            setup: Callable[[App], None] = import_module(f"zkdash.features.{feature}.wiring").setup
+            setup(self.app)
+        self.site.finish()
+        self.site.app.on_shutdown.append(self._on_site_shutdown)
+
+    # Start and stop
+
+    async def start(self) -> None:
+        """Start all services, but don't watch clusters yet. Raises StartError; call `stop` then, too."""
+        running = self._running
+        await self.store.open()
+        running.on_stop(self.store.close)
+        await running.start(self.access, self.retention)
+
+        # These begin to write in `lead`.
+        running.on_stop(self.replicas.stop)
+        running.on_stop(self.events.stop)
+        await self.alerts.start(sends=False)
+        running.on_stop(self.alerts.stop)
+        await running.start(ClockWatch(self._on_clock_set))
+
+        # Events and alerts stop after the clusters, so that the end of watching is recorded.
+        running.on_stop(self.clusters.stop)
+        running.on_stop(self._running_while_active.stop)
+        running.on_stop(self.history.stop)
+
+        self.ensemble.earlier_restarts = await self._read_restarts()
+        await running.start(self.rules, self.server_rules, self.ensemble)
+        await running.start(self.apps, self.app_rules, self.znode_rules, self.zone_rules)
+        await self._join_replicas()
+
+        running.on_stop(self._running_features.stop)
+        await self._running_features.start(*self.services.in_every_replica)
+
+    async def _read_restarts(self) -> dict[str, dict[str, int]]:
+        try:
+            return await self.server_states.restarts_since(now_ms() - RECENT_RESTARTS_MS)
+        except StoreUnavailable as error:
+            raise StartError(f"can't read which servers have restarted: {error}") from error
+
+    async def _join_replicas(self) -> None:
+        """Become the active replica, or follow the one that is."""
+        await self.replicas.start()
+        if not self.replicas.records:  # else `lead` has loaded them
+            await self._load_rules()
+        if not self.store.is_file:
+            relay = Relay(self.bus, self.config.store.url, self.replicas, self.events, self.alerts, self.access)
+            await self._running.start(relay)
+            self.bus.subscribe(MINUTE, self._on_minute)
+
+    async def stop(self) -> None:
+        await self._running.stop()
+
+    async def _on_site_shutdown(self, _app: web.Application) -> None:
+        """Stop the features as soon as the web server stops, because it waits for their websockets to close."""
+        await self._running_features.stop()
+
+    def apply(self, config: Config) -> None:
+        """Use a configuration that was loaded again."""
+        self.config = config
+        self.access.reload(config.access)
+        self.alerts.reload(config.alerts)
+        self.server_rules.judge_all_again()
+        self.clusters.apply(config.clusters)
+        self._replicas_changed_at = time.monotonic()
+        if self.replicas.records:
+            self._close_others()
+
+    def _hold_alerts(self, problem: OwnProblem | None) -> None:
+        self.alerts.hold(problem)
+
+    def _on_clock_set(self, by_ms: int) -> None:
+        L.log(NOTICE, "The clock was set.", struct_data={"seconds": round(by_ms / 1000)})
+        self.alerts.clock_was_set()
+
+    # As a ReplicaHost
+
+    async def lead(self, alongside: bool) -> None:
+        """Start recording events and sending alerts."""
+        self._replicas_changed_at = time.monotonic()
+        missing, _ = await asyncio.gather(self.events.start_recording(alongside=alongside), self._load_rules())
+        self.rules.forget_resolved(missing)
+        await self.alerts.start_sending(alongside=alongside)
+        await self.history.stop()
+        await self.history.start()
+        await self._running_while_active.start(self.server_states, *self.services.in_active_replica)
+        self._close_others()
+
+    async def follow(self, in_time: bool) -> None:
+        """Stop recording events and sending alerts. If `in_time`, also write the waiting events."""
+        await self._running_while_active.stop()
+        await self.history.stop()
+        await self.history.start(records=False)
+        if in_time:
+            await self.events.stop()
+        await self.events.follow()
+        await self.alerts.stop_sending()
+
+    async def _load_rules(self) -> None:
+        """Load the firing rules from the event log. Raises StartError."""
+        try:
+            rows = await self.store.read(incidents.firing_conditions)
+        except StoreUnavailable as error:
+            raise StartError(f"can't read which rules fire: {error}") from error
+        self.rules.load(of_row(FiringRule, row) for row in rows)
+        self.server_rules.judge_all_again()
+
+    def _close_others(self) -> None:
+        """Close the incidents of clusters that no replica watches any more."""
+        if self.replicas.difference or not self.config.kubernetes.is_known:
+            return
+        if self.store.is_file or time.monotonic() - self._replicas_changed_at > ABSENT_S:
+            self.alerts.watch_only(cluster.name for cluster in self.config.clusters)
+
+    def _on_minute(self, _message: str) -> None:
+        if self.replicas.records:
+            self._close_others()
+
+    @property
+    def offline(self) -> str:
+        return self.ensemble.offline
+
+    @property
+    def recording_trouble(self) -> str:
+        return self.events.trouble
+
+    def state_of(self, cluster: str) -> str:
+        return state_of(self.clusters.get(cluster))
+
+    async def tidy(self) -> None:
+        await self.events.forget_recorded()
+
+    async def replicas_changed(self) -> None:
+        self._replicas_changed_at = time.monotonic()
+        self.alerts.recheck()
+        self.bus.publish(REPLICAS_CHANGED)

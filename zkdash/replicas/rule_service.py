@@ -1,0 +1,44 @@
+"""Evaluate the rule about zones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from zkdash.common.bus import TICK, Bus, Subscriber
+from zkdash.common.services import Service
+from zkdash.config import Config
+from zkdash.replicas.rules import RULES, ZoneComparison
+from zkdash.replicas.service import ReplicaService
+from zkdash.rules.engine import RuleEngine
+from zkdash.zookeeper.facts import Clusters
+
+
+class ZoneRules(Service):
+    """Fires a rule while zones disagree about a cluster, once for all clusters on the same ensemble."""
+
+    def __init__(
+        self, bus: Bus, config: Callable[[], Config], clusters: Clusters, replicas: ReplicaService, engine: RuleEngine
+    ) -> None:
+        self._bus = bus
+        self._config = config
+        self._clusters = clusters
+        self._replicas = replicas
+        self._rules = engine.track(RULES)
+
+    def subscribers(self) -> Iterable[Subscriber]:
+        yield self._bus.on(TICK, self._on_tick)
+
+    def _on_tick(self, _message: str) -> None:
+        divided = {self._clusters.together(path)[0]: path for path in self._replicas.divided}
+        held = [cluster for cluster, states in self._rules.held.items() if states]
+        for cluster in {*held, *divided}:
+            if self._clusters.get(cluster) is not None:
+                self._rules.evaluate(cluster, self._compare(divided.get(cluster, cluster)))
+
+    def _compare(self, cluster: str) -> ZoneComparison:
+        zones = self._replicas.zones_of(cluster)
+        return ZoneComparison(
+            disagreement=self._replicas.divided.get(cluster),
+            in_doubt=zones.differ or bool(zones.unknown),
+            counts_as_lost=zones.count_as_lost(self._config().alerting.lost_from),
+        )

@@ -1,0 +1,48 @@
+"""The rule about zones that disagree on whether a cluster is connected."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from zkdash.config.rules import RuleConfig
+from zkdash.rules.rule import CauseGroup, Readings, Rule, RuleReading
+from zkdash.zookeeper.states import Severity
+
+
+@dataclass(frozen=True, slots=True)
+class ZoneComparison:
+    """How the zones see a cluster.
+
+    `disagreement` is in words, and None unless it has lasted. They are `in_doubt` if they differ for now, or if a zone
+    doesn't know yet.
+    """
+
+    disagreement: str | None
+    in_doubt: bool
+    counts_as_lost: bool
+
+
+def _zones_disagree(zones: ZoneComparison, _settings: RuleConfig) -> Readings:
+    if zones.disagreement is None:
+        return {"": RuleReading(None if zones.in_doubt else False, saw="The zones no longer disagree")}
+    severity = Severity.CRITICAL if zones.counts_as_lost else Severity.WARNING
+    saw = f"The cluster is {zones.disagreement}"
+    return {"": RuleReading(True, severity, saw, next="the network between the zones")}
+
+
+RULES = (
+    Rule(
+        name="zones-disagree",
+        description=(
+            "The cluster is lost from some [zones](scaling.md#zones) and connected from others. `[alerts] "
+            "lost_from` decides the severity."
+        ),
+        severity="warning or critical",
+        default="for 1m",
+        condition=_zones_disagree,
+        firing="is lost from some zones, and connected from others",
+        resolved="looks the same from all zones again",
+        cause=CauseGroup.OUTAGE,
+        rank_in_cause=100,
+    ),
+)

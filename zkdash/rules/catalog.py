@@ -1,0 +1,65 @@
+"""All rules: `RULES` of the modules that are listed here, and of each feature's `rules.py`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from functools import cache
+from importlib import import_module
+from pathlib import Path
+
+from zkdash.config.rules import RuleOption
+from zkdash.rules.rule import IncidentType, Rule
+
+MODULES = (
+    "zkdash.rules.states",
+    "zkdash.rules.ensemble",
+    "zkdash.rules.metrics",
+    "zkdash.replicas.rules",
+    "zkdash.apps.rules",
+)
+"""Every command imports these to read the configuration, so they must import nothing slow."""
+_FEATURES_FOLDER = Path(__file__).parent.parent / "features"
+_MARKDOWN_LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
+
+
+@cache
+def incident_types() -> Mapping[str, IncidentType]:
+    """Return all rules and the other types of incidents, by name. Raises ValueError if two have the same name."""
+    types: dict[str, IncidentType] = {}
+    for module in _module_names():
+        for declared in import_module(module).RULES:
+            if declared.name in types:
+                raise ValueError(f"{module} declares the rule {declared.name}, which already exists")
+            types[declared.name] = declared
+    return types
+
+
+def _module_names() -> Iterator[str]:
+    """Yield the modules with rules, also of features that aren't listed: their options and incidents remain."""
+    yield from MODULES
+    for file in sorted(_FEATURES_FOLDER.glob("*/rules.py")):
+        yield f"zkdash.features.{file.parent.name}.rules"
+
+
+def is_about_data(rule: str) -> bool:
+    """Return whether a rule is about a cluster's znodes, and not about its servers."""
+    declared = incident_types().get(rule)
+    return declared is not None and declared.is_about_data
+
+
+def rule_options() -> tuple[RuleOption, ...]:
+    """Return the options of `[rules]`."""
+    return tuple(_to_option(rule) for rule in incident_types().values() if isinstance(rule, Rule))
+
+
+def _to_option(rule: Rule[object]) -> RuleOption:
+    description = _MARKDOWN_LINK.sub(r"\1", rule.description).replace("`", "")
+    return RuleOption(
+        key=rule.name.replace("-", "_"),
+        default=rule.default,
+        words=f"{description} Severity: {rule.severity}.",
+        unit=rule.unit,
+        below=rule.is_lower_limit,
+        on=rule.on,
+    )

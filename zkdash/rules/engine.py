@@ -1,0 +1,167 @@
+"""Keep track of which rules fire, and record when they fire and resolve."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Generic, TypeVar
+
+from zkdash.common.bus import Bus, Subscriber
+from zkdash.common.clock import ClockWatch, now_ms
+from zkdash.common.sentences import Sentence, Text, to_phrases
+from zkdash.common.services import Service
+from zkdash.config import Config
+from zkdash.ensemble.notifications import may_send_names
+from zkdash.rules.firing import Key, PendingRule, RuleState, RuleTransition, Settings, pending, step
+from zkdash.rules.rule import Rule, RuleReading
+from zkdash.zookeeper.facts import Clusters
+from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
+
+E = TypeVar("E")
+
+
+@dataclass(frozen=True, slots=True)
+class FiringRule:
+    """A rule that is firing according to the log, `since` this time (UTC ms)."""
+
+    cluster: str
+    rule: str
+    subject: str
+    severity: Severity
+    since: int
+
+
+@dataclass(frozen=True, slots=True)
+class RuleLog:
+    """The log of events, as used by the rules.
+
+    `record` adds an observation to the log. `offline` returns why rules can't be evaluated now, "" if they can.
+    `expect` is called with a cluster, a tracker, and its rules that will fire if nothing changes, whenever
+    these change.
+    """
+
+    record: Callable[[Observation], None]
+    offline: Callable[[], str] = str
+    now: Callable[[], int] = now_ms
+    expect: Callable[[str, object, tuple[PendingRule, ...]], None] = lambda _cluster, _tracker, _pending: None
+
+
+class RuleEngine(Service):
+    """Records the events of all rules. Whoever has the evidence for some rules evaluates them with a tracker."""
+
+    def __init__(self, bus: Bus, config: Callable[[], Config], clusters: Clusters, log: RuleLog) -> None:
+        self._bus = bus
+        self._clusters = clusters
+        self._trackers: list[RuleTracker[Any]] = []
+        self.config = config
+        self.log = log
+
+    def subscribers(self) -> Iterable[Subscriber]:
+        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
+
+    def track(self, rules: Iterable[Rule[E]]) -> RuleTracker[E]:
+        """Return a tracker for rules that judge the same evidence. Call it before zkdash starts, as in `setup`."""
+        tracker = RuleTracker(self, rules)
+        self.add(tracker)
+        return tracker
+
+    def add(self, tracker: RuleTracker[Any]) -> None:
+        self._trackers.append(tracker)
+
+    def load(self, firing: Iterable[FiringRule]) -> None:
+        """Take over the rules that fire according to the log. They aren't recorded again, and may have to resolve."""
+        for entry in firing:
+            for tracker in self._trackers:
+                if tracker.tracks(entry.rule):
+                    state = RuleState(since=entry.since, seen=entry.since, firing=entry.severity)
+                    tracker.held.setdefault(entry.cluster, {}).setdefault((entry.rule, entry.subject), state)
+
+    def forget_resolved(self, written: Iterable[Observation]) -> None:
+        """Forget loaded rules that `written` observations have resolved, so that they aren't resolved twice."""
+        of_rules = (event for event in written if event.kind is EventKind.RULE)
+        last_causes = {(event.cluster, event.rule, event.subject): event.cause for event in of_rules}
+        for (cluster, rule, subject), cause in last_causes.items():
+            for tracker in self._trackers:
+                held = tracker.held.get(cluster, {})
+                if cause is Cause.RESOLVED and (rule, subject) in held and held[rule, subject].firing is not None:
+                    del held[rule, subject]
+
+    def record(self, observation: Observation, reason: Text, *, since: int | None = None, advice: str = "") -> None:
+        """Record an observation with its reason: worded for notifications, and as phrases for people who read it."""
+        sentence = Sentence(to_phrases(reason), observation.cluster, since=since, advice=advice)
+        if any(phrase.is_shared for phrase in sentence.phrases):
+            sentence = replace(sentence, together=tuple(self._clusters.together(observation.cluster)))
+        text = sentence.to_text(lambda clusters, _path: may_send_names(self.config().access, clusters))
+        self.log.record(replace(observation, reason=text, reason_phrases=sentence.to_json()))
+
+    def _on_clusters(self, _message: str) -> None:
+        """Forget removed clusters, whose incidents the alerts have closed."""
+        watched = set(self._clusters.names())
+        for tracker in self._trackers:
+            for cluster in tracker.held.keys() - watched:
+                del tracker.held[cluster]
+
+
+class RuleTracker(Generic[E]):
+    """Evaluates rules that judge the same evidence. `held` has those whose condition is true, by cluster."""
+
+    def __init__(self, engine: RuleEngine, rules: Iterable[Rule[E]]) -> None:
+        self._engine = engine
+        self._pending: dict[str, tuple[PendingRule, ...]] = {}
+        self._clock = ClockWatch(self.shift_times)
+        self.rules = list(rules)
+        self.held: dict[str, dict[Key, RuleState]] = {}
+
+    def tracks(self, name: str) -> bool:
+        return any(rule.name == name for rule in self.rules)
+
+    def evaluate(self, cluster: str, evidence: E) -> None:
+        """Record the rules that fire or resolve, unless zkdash itself has a problem that makes evidence doubtful."""
+        if not self._engine.log.offline():
+            self.report(cluster, self.read(cluster, evidence), self._engine.log.now())
+
+    def read(self, cluster: str, evidence: E) -> dict[Key, RuleReading]:
+        """Return the readings of the rules that are on."""
+        configured = self._engine.config().rules.of(cluster)
+        readings = {}
+        for rule in self.rules:
+            settings = configured.get(rule.name)
+            if settings is not None:
+                for subject, reading in rule.condition(evidence, settings).items():
+                    readings[rule.name, subject] = reading
+        return readings
+
+    def settings_in(self, cluster: str) -> Settings:
+        configured = self._engine.config().rules.of(cluster)
+        return lambda key: configured.get(key[0])
+
+    def report(
+        self, cluster: str, readings: Mapping[Key, RuleReading], now: int, servers: Collection[str] = ()
+    ) -> None:
+        """Record the rules that fire or resolve, and announce those that will fire. See `step` for the parameters."""
+        self._clock.look()
+        settings_of = self.settings_in(cluster)
+        self.held[cluster], changes = step(self.held.get(cluster, {}), readings, settings_of, servers, now)
+
+        soon = pending(self.held[cluster], changes, settings_of, now)
+        if soon != self._pending.get(cluster, ()):
+            self._pending[cluster] = soon
+            self._engine.log.expect(cluster, self, soon)
+
+        for change in changes:
+            self.record_change(cluster, change, now)
+
+    def record_change(self, cluster: str, change: RuleTransition, now: int) -> None:
+        """Record that a rule fires or resolves."""
+        cause = Cause.FIRING if change.firing else Cause.RESOLVED
+        observation = Observation(
+            cluster, now, EventKind.RULE, cause, rule=change.rule, subject=change.subject, severity=change.severity
+        )
+        self._engine.record(observation, change.reason, since=change.since, advice=change.advice)
+
+    def shift_times(self, by_ms: int) -> None:
+        """Shift all times after the wall clock was set, so that the rules' delays remain right."""
+        for held in self.held.values():
+            for key, state in held.items():
+                held[key] = replace(state, since=state.since + by_ms, seen=state.seen + by_ms)

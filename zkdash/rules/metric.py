@@ -1,0 +1,124 @@
+"""The condition of a rule that compares a metric of each server with a limit. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from zkdash.common.words import size_in_words
+from zkdash.config.rules import RuleConfig
+from zkdash.rules.probes import Probes
+from zkdash.rules.rule import UNKNOWN, Readings, RuleReading
+from zkdash.zookeeper.states import Severity
+
+_UNITS = ("ms", "%", "bytes", "day")
+
+
+@dataclass(frozen=True, slots=True)
+class _Value:
+    """A measured value. Only a `final` one can resolve a rule. `grown` are the counters that have increased."""
+
+    number: float
+    final: bool = True
+    grown: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True)
+class MetricAbove:
+    """True for each server whose value is above a limit."""
+
+    names: tuple[str, ...]
+    """The metric as `mntr` names it. With `window_ms`, several counters are added up."""
+    observed: str
+    """The text after the server's name, with {} for the value."""
+    counts: str
+    """The unit: "ms", "%", "bytes", "day", or the noun for what is counted, with an irregular plural after a slash."""
+    look_at: str
+    percent_of: str = ""
+    """The metric of which the value is a percentage."""
+    window_ms: int = 0
+    """If set, the value is the increase during this time."""
+    per_second: bool = False
+    scale: float = 1.0
+    severity: Severity = Severity.WARNING
+    """The severity above the first limit."""
+    observed_if_negative: str = ""
+
+    def __call__(self, probes: Probes, settings: RuleConfig) -> Readings:
+        return {server: self.read(probes, server, settings) for server in probes.servers}
+
+    def passes(self, value: float, limit: float) -> bool:
+        """Return whether a value is on the wrong side of a limit."""
+        return value > limit
+
+    def read(self, probes: Probes, server: str, settings: RuleConfig) -> RuleReading:
+        if server not in probes.fresh_samples:
+            return UNKNOWN
+        if self.window_ms:
+            value = self._measure_increase(probes, server)
+        else:
+            value = self._measure(probes.fresh_samples[server].metrics)
+        return UNKNOWN if value is None else self._judge(server, value, settings)
+
+    def _measure(self, metrics: Mapping[str, float]) -> _Value | None:
+        number = metrics.get(self.names[0])
+        if number is None:
+            return None
+        if not self.percent_of:
+            return _Value(number * self.scale)
+        whole = metrics.get(self.percent_of, 0)
+        return _Value(100 * number / whole) if whole > 0 and number >= 0 else None
+
+    def _measure_increase(self, probes: Probes, server: str) -> _Value | None:
+        """Return the increase. It can't resolve a rule until most of the window has been observed."""
+        growths: dict[str, float] = {}
+        spans_ms = []
+        for name in self.names:
+            growth, span_ms = probes.counters.growth(server, name, self.window_ms, probes.now)
+            if growth is not None:
+                growths[name] = growth
+                spans_ms.append(span_ms)
+        if not growths:
+            return None
+
+        total, observed_ms = sum(growths.values()), min(spans_ms)
+        is_whole = observed_ms >= self.window_ms * 4 // 5
+        if self.per_second:
+            return _Value(total * 1000 / observed_ms) if is_whole else None
+        return _Value(total, is_whole, tuple(name for name, growth in growths.items() if growth))
+
+    def _judge(self, server: str, value: _Value, settings: RuleConfig) -> RuleReading:
+        severity, limit = self.severity, settings.warning
+        if settings.critical is not None and (self.passes(value.number, settings.critical) or limit is None):
+            severity, limit = Severity.CRITICAL, settings.critical
+
+        true: bool | None = limit is not None and self.passes(value.number, limit)
+        if not true and not value.final:
+            true = None
+        limit_text = "" if limit is None else format_amount(limit, self.counts if self.counts in _UNITS else "")
+        return RuleReading(true, severity, self._describe(server, value), limit_text, self.look_at)
+
+    def _describe(self, server: str, value: _Value) -> str:
+        observed = self.observed_if_negative if value.number < 0 and self.observed_if_negative else self.observed
+        text = f"{server} {observed.format(format_amount(abs(value.number), self.counts))}"
+        if value.grown and self.counts not in _UNITS:
+            text += f", according to {' and '.join(value.grown)}"
+        return text
+
+
+class MetricBelow(MetricAbove):
+    """True for each server whose value is below a limit."""
+
+    def passes(self, value: float, limit: float) -> bool:
+        return value < limit
+
+
+def format_amount(value: float, unit: str) -> str:
+    """Format a value with its unit: "250 ms", "51 GiB", "2.5 days", "1 znode", "no znodes"; without one, "20"."""
+    if unit == "bytes":
+        return size_in_words(value)
+    number = f"{value:,.4g}" if abs(value) < 1e4 else f"{value:,.0f}"
+    if unit in ("", "ms", "%"):
+        return f"{number} {unit}".rstrip()
+    singular, _, plural = unit.partition("/")
+    return f"{number if value or unit in _UNITS else 'no'} {singular if value == 1 else plural or singular + 's'}"

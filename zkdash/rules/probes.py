@@ -1,0 +1,79 @@
+"""What rules know about an ensemble after a round of probes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+
+from zkdash.common.spans import MINUTE_MS
+from zkdash.config.rules import RuleConfig
+from zkdash.ensemble.samples import Counters, Sample
+from zkdash.ensemble.verdict import EnsembleStatus, Health
+from zkdash.rules.rule import Readings, RuleReading
+
+WINDOW_MS = 5 * MINUTE_MS
+FRESH_MS = 120_000
+"""Older values count as unknown."""
+ELECTION_COUNTERS = ("cnt_election_time", "election_time_count", "looking_count", "quit_leading_due_to_disloyal_voter")
+
+
+@dataclass(frozen=True, slots=True)
+class CounterGrowth:
+    """How much a counter of a server has grown, and for how long it was observed."""
+
+    server: str
+    growth: float
+    observed_ms: int
+
+
+@dataclass(frozen=True)
+class Probes:
+    """An ensemble at the time `now` (UTC ms), with the recent values of its servers' counters."""
+
+    status: EnsembleStatus
+    counters: Counters
+    now: int
+
+    @property
+    def has_verdict(self) -> bool:
+        return self.status.verdict.health not in (Health.UNKNOWN, Health.NOT_PROBED)
+
+    @cached_property
+    def servers(self) -> list[str]:
+        """The servers whose values can be judged. Behind a load balancer, each may come from another one."""
+        return [server.name for server in self.status.servers if not server.balanced]
+
+    @cached_property
+    def fresh_samples(self) -> Mapping[str, Sample]:
+        """The last full sample of each server that is still answering."""
+        samples = {}
+        for server, full in self.status.full.items():
+            latest = self.status.samples.get(server)
+            if latest is not None and latest.ok and full.ok and self.now - full.at <= FRESH_MS:
+                samples[server] = full
+        return samples
+
+    @cached_property
+    def elections(self) -> list[CounterGrowth]:
+        """The known growth of all counters of elections."""
+        elections = []
+        for server in self.status.servers:
+            for counter in ELECTION_COUNTERS:
+                growth, observed_ms = self.counters.growth(server.name, counter, WINDOW_MS, self.now)
+                if growth is not None:
+                    elections.append(CounterGrowth(server.name, growth, observed_ms))
+        return elections
+
+
+Condition = Callable[[Probes, RuleConfig], Readings]
+
+
+def of_cluster(read: Callable[[Probes], RuleReading]) -> Condition:
+    """Return the condition of a rule about the whole cluster."""
+    return lambda probes, _settings: {"": read(probes)}
+
+
+def of_each_server(read: Callable[[Probes, str, RuleConfig], RuleReading]) -> Condition:
+    """Return the condition of a rule about single servers."""
+    return lambda probes, settings: {server: read(probes, server, settings) for server in probes.servers}

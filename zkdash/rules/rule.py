@@ -1,0 +1,88 @@
+"""What a rule consists of. The option, the texts of notifications and the manual's table are made from this."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from zkdash.common.sentences import Text
+from zkdash.config.rules import RuleConfig, Unit
+from zkdash.zookeeper.states import Severity
+
+E = TypeVar("E")
+
+
+@dataclass(frozen=True, slots=True)
+class RuleReading:
+    """The current result of a rule's condition. `true` is None if unknown.
+
+    `saw` describes what was observed, or the normal state if the condition is false. `limit` is the limit, and `next`
+    says what to check next. A reading that isn't `sure` starts the rule's delay, but only a sure one makes it fire.
+    `cause` is why it's true, if that's known. In `saw` and `cause`, whatever names znodes or clients is a `Phrase`.
+    """
+
+    true: bool | None
+    severity: Severity = Severity.WARNING
+    saw: Text = ""
+    limit: str = ""
+    next: str = ""
+    sure: bool = True
+    cause: Text = ""
+
+
+UNKNOWN = RuleReading(None)
+Readings = Mapping[str, RuleReading]
+"""Readings by subject: a server, an application, or "" for the whole cluster."""
+Explanations = Mapping[str, tuple[Text, str]]
+"""Why something is wrong and what to check next, by subject."""
+
+
+class CauseGroup(enum.StrEnum):
+    """A cause that several rules share. People see, acknowledge and silence their incidents as one."""
+
+    OUTAGE = "outage"
+    SLOWNESS = "slowness"
+    DATA = "data"
+    APPLICATION = "application"
+
+
+@dataclass(frozen=True, kw_only=True)
+class IncidentType:
+    """What incidents of one type are called, and what is said about them."""
+
+    name: str
+    """Its name in events, with dashes. A rule's option has underscores instead."""
+    description: str
+    """When it fires, for the manual and the configuration file. It may contain Markdown."""
+    severity: str
+    """Which severities it can have, for the manual."""
+    firing: str
+    """What notifications say after the cluster's name. {subject} is the affected server or application."""
+    resolved: str
+    affected: str = ""
+    """What it means for clients; by default, that those of the subject are affected."""
+    advice: str = ""
+    """What to check first, unless its reading says so."""
+    cause: CauseGroup | None = None
+    """None if it's a cause of its own."""
+    rank_in_cause: int = 0
+    """The lower, the more significant it is among the incidents with the same cause."""
+    is_about_data: bool = False
+    """Whether it's about a cluster's znodes, which not everybody may see. Otherwise it's about its servers."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Rule(IncidentType, Generic[E]):
+    """A rule that `[rules]` configures. Its `condition` judges evidence of type E."""
+
+    default: str
+    """Its settings as people write them: "on", "off", "for 1m", or "WARNING / CRITICAL for 1m"."""
+    condition: Callable[[E, RuleConfig], Readings]
+    on: str = ""
+    """The settings that "on" stands for, if it's off by default."""
+    unit: Unit | None = None
+    """The unit of its limits; None if it has none."""
+    is_lower_limit: bool = False
+    """Whether it fires below its limits."""

@@ -1,0 +1,142 @@
+"""Evaluate the rules about servers after each round of probes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import replace
+from typing import TypeVar
+
+from zkdash.common.bus import Bus, Subscriber
+from zkdash.common.clock import ClockWatch
+from zkdash.common.services import Service
+from zkdash.config.rules import RuleConfig
+from zkdash.ensemble.samples import Counters, Sample
+from zkdash.ensemble.service import EnsembleService
+from zkdash.ensemble.topics import SERVERS_SAMPLED
+from zkdash.ensemble.verdict import EnsembleStatus, Verdict
+from zkdash.rules import ensemble as ensemble_rules
+from zkdash.rules import metrics as metric_rules
+from zkdash.rules.engine import RuleEngine
+from zkdash.rules.firing import Key, RuleTransition
+from zkdash.rules.metric import MetricAbove
+from zkdash.rules.probes import ELECTION_COUNTERS, Probes
+from zkdash.rules.rule import Explanations, Readings, Rule, RuleReading
+from zkdash.zookeeper.facts import Clusters
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
+
+E = TypeVar("E")
+
+
+class ServerRules(Service):
+    """Evaluates the rules about each cluster's servers after each round of probes.
+
+    If clusters are paths of the same ensemble and have the same rules, only the first one is evaluated.
+    """
+
+    def __init__(self, bus: Bus, clusters: Clusters, ensemble: EnsembleService, engine: RuleEngine) -> None:
+        self._bus = bus
+        self._clusters = clusters
+        self._ensemble = ensemble
+        self._engine = engine
+        self.tracker = engine.track([*ensemble_rules.RULES, *metric_rules.RULES])
+        self._explainers: dict[str, Callable[[str], Explanations | None]] = {}
+        self._counters: dict[str, Counters] = {}
+        self._clock = ClockWatch(self.shift_times)
+        self._calm: dict[str, tuple[Verdict, bool]] = {}
+        """The last verdict and whether writes were stuck, for clusters where no rule's condition is true. Only a change
+        of these, a failing server or a full round can make one true.
+        """
+
+    def subscribers(self) -> Iterable[Subscriber]:
+        yield self._bus.on(SERVERS_SAMPLED, self._on_sampled)
+        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
+
+    def add(self, rule: Rule[E], find_evidence: Callable[[Probes], E]) -> None:
+        """Evaluate a feature's rule with these. Its subjects are servers, or "" for the whole cluster."""
+
+        def condition(probes: Probes, settings: RuleConfig) -> Readings:
+            return rule.condition(find_evidence(probes), settings)
+
+        self.tracker.rules.append(Rule(**{**vars(rule), "condition": condition}))
+
+    def explain(self, rules: Iterable[str], find_causes: Callable[[str], Explanations | None]) -> None:
+        """Let these rules name the cause that `find_causes` returns for a cluster and their subject."""
+        self._explainers |= dict.fromkeys(rules, find_causes)
+
+    def shift_times(self, by_ms: int) -> None:
+        """Shift the times of counters after the wall clock was set."""
+        for counters in self._counters.values():
+            counters.shift_times(by_ms)
+
+    def judge_all_again(self) -> None:
+        """Evaluate even calm clusters after their next round, because the settings or the firing rules have changed."""
+        self._calm = {}
+
+    def judge(self, status: EnsembleStatus, samples: Collection[Sample], now: int) -> None:
+        """Evaluate the rules of a cluster after a round of probes. `samples` are the new samples."""
+        self._clock.look()
+        cluster = status.cluster
+        if cluster not in self._counters:
+            self._counters[cluster] = Counters(self._list_counted_metrics())
+        probes = Probes(status, self._counters[cluster], now)
+        probes.counters.keep_only(set(probes.servers))
+        for sample in samples:
+            if sample.full and sample.ok and sample.server in probes.servers:
+                probes.counters.add(sample)
+
+        readings = self.tracker.read(cluster, probes)
+        self._add_causes(cluster, readings)
+        self.tracker.report(cluster, readings, now, servers={server.name for server in status.servers})
+
+    def _list_counted_metrics(self) -> frozenset[str]:
+        names = set(ELECTION_COUNTERS)
+        for rule in self.tracker.rules:
+            if isinstance(rule.condition, MetricAbove) and rule.condition.window_ms:
+                names.update(rule.condition.names)
+        return frozenset(names)
+
+    def _add_causes(self, cluster: str, readings: dict[Key, RuleReading]) -> None:
+        for rule, find_causes in self._explainers.items():
+            for subject, (cause, advice) in (find_causes(cluster) or {}).items():
+                if (rule, subject) in readings:
+                    readings[rule, subject] = replace(readings[rule, subject], cause=cause, next=advice)
+
+    def _judged_as(self, cluster: str) -> str:
+        """Return the cluster under which this one's incidents are reported: itself, or one with the same ensemble."""
+        rules = self._engine.config().rules
+        alike = (name for name in self._clusters.together(cluster) if rules.of(name) == rules.of(cluster))
+        return next(alike, cluster)
+
+    def _on_sampled(self, _message: str, clusters: Collection[str], samples: Collection[Sample]) -> None:
+        for cluster in clusters:
+            if self._judged_as(cluster) == cluster:
+                self._judge_if_needed(cluster, samples)
+
+    def _judge_if_needed(self, cluster: str, samples: Collection[Sample]) -> None:
+        status = self._ensemble.latest(cluster)
+        if status is None or self._engine.log.offline():  # zkdash can't judge the servers now
+            return
+        essence = status.verdict, status.writes.stuck_since is not None
+        if self._calm.get(cluster) == essence and all(sample.ok and not sample.full for sample in samples):
+            return
+        self.judge(status, samples, self._engine.log.now())
+        if self.tracker.held[cluster]:
+            self._calm.pop(cluster, None)
+        else:
+            self._calm[cluster] = essence
+
+    def _on_clusters(self, _message: str) -> None:
+        """Forget removed clusters, and resolve rules that are now reported elsewhere."""
+        for cluster in self._counters.keys() - set(self._clusters.names()):
+            self._calm.pop(cluster, None)
+            del self._counters[cluster]
+        for cluster, held in self.tracker.held.items():
+            judged_as = self._judged_as(cluster)
+            if judged_as == cluster:
+                continue
+            for (rule, subject), state in held.items():
+                if state.firing is not None:
+                    reason = f"It is now reported for {judged_as}, which is the same ensemble."
+                    change = RuleTransition(rule, subject, False, state.firing, reason)
+                    self.tracker.record_change(cluster, change, self._engine.log.now())
+            held.clear()

@@ -1,0 +1,116 @@
+"""The website while it's put together: the `setup(app)` of each feature adds its pages, sections and API."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, replace
+from types import ModuleType
+from typing import TypeVar
+
+from aiohttp import web
+from aiohttp.typedefs import Handler
+
+from zkdash.access.permissions import RequiredRole
+from zkdash.web.api import Operation
+from zkdash.web.components.slots import SECTIONS, Section, Slot
+from zkdash.web.core import LIVE, REQUIRED_ROLES, SHARED, ZKDASH, Dashboard, Live, Shared
+from zkdash.web.core.urls import at
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """A URL with its handler and the role that it requires.
+
+    `path` has no base_path, and may have placeholders as in aiohttp. If `is_page`, people open it in a browser.
+    """
+
+    method: str
+    path: str
+    handler: Handler
+    role: RequiredRole
+    is_page: bool = False
+
+    @property
+    def name(self) -> str:
+        """The path without the patterns of its placeholders, as aiohttp names the resource."""
+        return re.sub(r":[^}]*", "", self.path)
+
+
+class Site:
+    """What features add themselves to. `app` is the aiohttp application, whose keys hold what handlers use."""
+
+    def __init__(self, dashboard: Dashboard, app: web.Application) -> None:
+        self.dashboard = dashboard
+        self.app = app
+        self.routes: list[Route] = []
+        self.operations: list[Operation] = []
+        self._sections: dict[Slot, list[Section]] = {}
+        self._roles: dict[tuple[str, str], RequiredRole] = {}
+        self._live: dict[str, Live] = {}
+        self._shared: dict[str, Shared] = {}
+        app[ZKDASH], app[REQUIRED_ROLES], app[LIVE], app[SHARED] = dashboard, self._roles, self._live, self._shared
+        app[SECTIONS] = self._sections
+
+    def page(
+        self,
+        path: str,
+        handler: Handler,
+        role: RequiredRole = RequiredRole.VIEWER,
+        live: Live | None = None,
+        shared: Shared | None = None,
+    ) -> None:
+        """Add a page. With `live`, its elements that are marked as live stay up to date while it's open.
+
+        With `shared`, links for people outside the team can show it.
+        """
+        route = Route("GET", path, handler, role, is_page=True)
+        self.add(route, live)
+        if shared is not None:
+            self._shared[route.name] = shared
+
+    def resource(
+        self, path: str, handler: Handler, role: RequiredRole = RequiredRole.VIEWER, live: Live | None = None
+    ) -> None:
+        """Add a URL that programs, scripts or other pages read."""
+        self.add(Route("GET", path, handler, role), live)
+
+    def action(self, path: str, handler: Handler, role: RequiredRole = RequiredRole.OPERATOR) -> None:
+        """Add an action. Pages of other origins can't call it (see middleware.py), and none writes to a cluster."""
+        self.add(Route("POST", path, handler, role))
+
+    def add(self, route: Route, live: Live | None = None) -> None:
+        """Add a URL."""
+        self.routes.append(route)
+        if live is not None:
+            self._live[route.name] = live
+        self._roles[route.method, route.name] = route.role
+        if route.method == "GET":
+            self.app.router.add_get(at(route.path), route.handler)
+        else:
+            self.app.router.add_route(route.method, at(route.path), route.handler)
+
+    def api(self, module: ModuleType) -> None:
+        """Add all operations in a module. Of two whose paths fit a request, the one that was added first serves it."""
+        for operation in vars(module).values():
+            if isinstance(operation, Operation):
+                self.operations.append(operation)
+                is_page = operation.of == "text/html"
+                self.add(Route(operation.method, operation.path, operation.respond, operation.role, is_page))
+
+    def section(self, slot: Slot, section: Section) -> None:
+        """Add a section to another feature's page."""
+        self._sections.setdefault(slot, []).append(section)
+
+    def provide(self, key: web.AppKey[T], value: T) -> None:
+        """Let handlers find a service or another object as `request.app[key]`."""
+        self.app[key] = value
+
+    def finish(self) -> None:
+        """Let pages follow the topics of their sections, once all features have added theirs."""
+        for slot, sections in self._sections.items():
+            live = self._live.get(slot.route)
+            if live is not None:
+                topics = [topic for section in sections for topic in section.updated_by]
+                self._live[slot.route] = replace(live, topics=(*live.topics, *topics))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
@@ -237,6 +238,10 @@ class Tracker:
         self.names = names or ClusterNames()
         self.conditions = {condition.key: condition for condition in conditions}
         self.open = {incident.key: incident for incident in incidents}
+        self._sharing: dict[tuple[str, str], set[str]] = defaultdict(set)
+        """The clusters that have had an incident for all paths of their ensemble, by its rule and subject."""
+        for incident in self.open.values():
+            self._note_if_shared(incident)
         self.touched: dict[int, Incident] = {}
         self.worse: set[int] = set()
         self.changed: set[Key] = set()
@@ -341,9 +346,16 @@ class Tracker:
         if key in self.open:
             return self.open[key]
         cluster, rule, subject = key
-        others = (path for path in self.names.together(cluster) if path != cluster)
-        candidates = (self.open.get((path, other, subject)) for path in others for other in _equivalent(rule))
-        return next((each for each in candidates if each is not None and cluster in self.names.of(each)), None)
+        for equivalent in _equivalent(rule):
+            for path in filter(self._sharing[equivalent, subject].__contains__, self.names.together(cluster)):
+                incident = self.open.get((path, equivalent, subject))
+                if incident is not None and path != cluster and cluster in self.names.of(incident):
+                    return incident
+        return None
+
+    def _note_if_shared(self, incident: Incident) -> None:
+        if incident.all_paths or not is_about_one_cluster(incident.rule):
+            self._sharing[incident.rule, incident.subject].add(incident.cluster)
 
     def _of_other_paths(self, condition: Condition, incident: Incident) -> list[Condition]:
         """Return the incident's other conditions, including those of other paths."""
@@ -471,6 +483,7 @@ class Tracker:
 
     def _touch(self, incident: Incident) -> None:
         self.open[incident.key] = self.touched[incident.id] = incident
+        self._note_if_shared(incident)
 
     def _keep(self, condition: Condition) -> None:
         self.conditions[condition.key] = condition

@@ -246,14 +246,14 @@ class ClusterContainer(ZooKeeperContainer):  # type: ignore[misc]  # asab has no
         return NOT_CHECKED if self._write_checks is None else self._write_checks.status
 
     def _checks_writes(self) -> bool:
-        return next((cluster for cluster in self.alike if cluster.is_connected()), self) is self
+        return self.is_connected() and next(filter(ClusterContainer.is_connected, self.alike)) is self
 
     def _on_writes(self, writes: WriteStatus) -> None:
         """Publish the new status, which is that of all connected clusters if this one checks writes for them."""
         if self._status is None or self._status.cause is Cause.STOPPED:
             return
         concerned: Sequence[ClusterContainer] = (self,)
-        if self.is_connected() and self._checks_writes():
+        if self._checks_writes():
             concerned = [cluster for cluster in self.alike if cluster.is_connected()]
         for checks in [cluster._write_checks for cluster in concerned]:
             if checks is not None:

@@ -10,6 +10,7 @@ import ssl
 import struct
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, cast
 
 from kazoo.exceptions import AuthFailedError, SessionExpiredError
@@ -187,6 +188,7 @@ async def answer_to(request: bytes, ip: str, port: int, wanted: Callable[[bytes]
         writer.transport.abort()
 
 
+@cache
 def client_hello(newest: ssl.TLSVersion = ssl.TLSVersion.MAXIMUM_SUPPORTED) -> bytes:
     """Return the first message of a TLS handshake, which offers no newer version than `newest`."""
     outgoing = ssl.MemoryBIO()

@@ -3,7 +3,7 @@
 One real server has a chroot for each cluster, which zkdash probes every 2 s. With 1,000 clusters, the server is then
 killed for 15 s, and the slowest answer to a health check until all clusters are back shows how long zkdash was busy.
 100 clusters have addresses of their own, so zkdash probes each as if it had a server to itself. Bare asyncio
-connections only hold the sessions.
+connections only hold the sessions. Version 1.1 is commit a28e63dd.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from pathlib import Path
 
 import psutil
 
-from bench.processes import Slowest, ZkDash, timed, wait_for, zkdash
-from bench.results import Figures, Measured, alternate
+from bench.processes import Slowest, ZkDash, source_of, timed, wait_for, zkdash
+from bench.results import ROOT, Figures, Measured, alternate
 from bench.trees import clusters_on, make_roots
 from tests.support.faults import Proxy
 from tests.support.zookeeper import ZooKeeperServer
@@ -39,8 +39,8 @@ def idle(process: psutil.Process) -> Figures:
     return {"memory": process.memory_info().rss / 2**20, "files": process.num_fds(), "CPU": share}
 
 
-def of_zkdash(server: ZooKeeperServer, count: int) -> Figures:
-    return of_clusters(server, count, clusters_on(server.address, count, "session_timeout = 10s\n"))
+def of_zkdash(server: ZooKeeperServer, count: int, source: Path = ROOT) -> Figures:
+    return of_clusters(server, count, clusters_on(server.address, count, "session_timeout = 10s\n"), source)
 
 
 def of_own_addresses() -> Figures:
@@ -52,8 +52,8 @@ def of_own_addresses() -> Figures:
         return of_clusters(server, OWN, config)
 
 
-def of_clusters(server: ZooKeeperServer, count: int, config: str) -> Figures:
-    with zkdash(config, free_port()) as dash:
+def of_clusters(server: ZooKeeperServer, count: int, config: str, source: Path = ROOT) -> Figures:
+    with zkdash(config, free_port(), source) as dash:
         wait_for(dash.answers, 120, "the first page")
         wait_for(lambda: dash.count("CONNECTED") == count, 120, "all connected", 0.5)
         time.sleep(SETTLE_S)
@@ -80,12 +80,13 @@ def of_connections(server: ZooKeeperServer) -> Figures:
 
 
 def measure(runs: int) -> Measured:
-    with ZooKeeperServer(config=MANY) as server:
+    with ZooKeeperServer(config=MANY) as server, source_of("a28e63dd") as released:
         make_roots(server.address, MOST)
         few = {f"zkdash, {count:,} cluster{'s' * (count > 1)}": partial(of_zkdash, server, count) for count in COUNTS}
         few[f"zkdash, {OWN} clusters with servers of their own"] = of_own_addresses
         many = {
             f"zkdash, {MOST:,} clusters": partial(of_zkdash, server, MOST),
+            f"version 1.1, {MOST:,} clusters": partial(of_zkdash, server, MOST, released),
             f"bare asyncio, {MOST:,} sessions": partial(of_connections, server),
         }
         return alternate(few, 1, warm_up=False) | alternate(many, min(runs, RUNS), warm_up=False)

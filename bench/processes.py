@@ -18,7 +18,7 @@ from pathlib import Path
 
 import psutil
 
-from bench.results import Figures
+from bench.results import ROOT, Figures
 
 SAMPLES = "ZKDASH_BENCH_SAMPLES"
 """The environment variable with the folder for py-spy's samples."""
@@ -116,14 +116,14 @@ class Slowest:
 
 
 @contextmanager
-def zkdash(config: str, port: int) -> Iterator[ZkDash]:
-    """Run zkdash with this configuration, and a store of its own."""
+def zkdash(config: str, port: int, source: Path = ROOT) -> Iterator[ZkDash]:
+    """Run the zkdash in `source` with this configuration, and a store of its own."""
     with tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder:
         file = Path(folder) / "zkdash.conf"
         file.write_text(f"[web]\nlisten = 127.0.0.1:{port}\n[store]\nurl = sqlite:///{folder}/zkdash.db\n{config}")
         with (Path(folder) / "log").open("wb") as log:
             command = [sys.executable, "-m", "zkdash", "-c", str(file)]
-            process = subprocess.Popen(command, stdout=log, stderr=log)
+            process = subprocess.Popen(command, stdout=log, stderr=log, cwd=source)
         try:
             yield ZkDash(process, port)
         except OSError:  # it doesn't answer, or not in time
@@ -132,3 +132,13 @@ def zkdash(config: str, port: int) -> Iterator[ZkDash]:
         finally:
             process.terminate()
             process.wait(60)  # a busy machine takes its time
+
+
+@contextmanager
+def source_of(commit: str) -> Iterator[Path]:
+    """Yield a folder with the files of an earlier commit. It shares today's libraries and browser assets."""
+    with tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder:
+        archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=True).stdout
+        subprocess.run(["tar", "--extract", "--directory", folder], input=archive, check=True)
+        Path(folder, "static/vendor").symlink_to(ROOT / "static/vendor")
+        yield Path(folder)

@@ -14,6 +14,8 @@ from types import ModuleType
 
 import psutil
 
+from zkdash.common.words import capitalised
+
 ROOT = Path(__file__).parent.parent
 PAGE = ROOT / "bench" / "results.md"
 TABLE = re.compile(r"(?:^\|.*\n)+", re.MULTILINE)
@@ -57,7 +59,7 @@ PROMISES = (
     Promise("a change of a cluster's state is on 99 % of 1,000 open overviews", "viewers", "p99", "ms", 50),
     Promise("… and of 1,000 open timelines", "viewers", "p99", "ms", 50, "zkdash, timeline"),
     Promise("… and of overviews among 200 different pages", "viewers", "p99", "ms", 250, "zkdash, 200 different pages"),
-    Promise("the CPU time for a change of a cluster's state, with an open overview", "transitions", "CPU", "ms", 3),
+    Promise("the CPU time for a change of a cluster's state, with an open overview", "transitions", "CPU", "ms"),
     Promise("the overview with 100 clusters, CPU time", "pages", "CPU", "ms"),
     Promise("the first page of a znode with 100,000 children", "first_page", "first page", "ms"),
     Promise("the next page of a znode with 100,000 children", "first_page", "next page", "ms", 8),
@@ -67,7 +69,7 @@ PROMISES = (
     Promise(
         "CPU time to follow 10,000 clients for a minute in which 1,000 lose their sessions", "lost_sessions", "CPU", "s"
     ),
-    Promise("start with 50 clusters, until the first page", "start", "first page", "s", 1),
+    Promise("start with 50 clusters, until the first page", "start", "first page", "s"),
     Promise("idle, with 1,000 clusters on one server", "clusters", "CPU", "% of a core", 10, "zkdash, 1,000 clusters"),
     Promise("… and their memory", "clusters", "memory", "MiB", None, "zkdash, 1,000 clusters"),
     Promise(
@@ -78,6 +80,30 @@ PROMISES = (
         None,
         "zkdash, 1,000 clusters",
     ),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Ratio:
+    """A goal: a figure of zkdash divided by that of another contender in the same run, whatever the machine."""
+
+    benchmark: str
+    figure: str
+    contender: str
+    other: str
+    goal: float
+
+    def measured(self, measured: Measured) -> str:
+        if not measured.get(self.contender) or not measured.get(self.other):
+            return "not measured"
+        pairs = zip(measured[self.contender], measured[self.other], strict=True)
+        return _cell([own[self.figure] / other[self.figure] for own, other in pairs])
+
+
+RATIOS = (
+    Ratio("start", "first page", "zkdash", "libraries and an empty page", goal=1.5),
+    Ratio("transitions", "CPU", "zkdash, no open page", "SQLite, a row each", goal=3),
+    Ratio("clusters", "slowest answer", "zkdash, 1,000 clusters", "version 1.1, 1,000 clusters", goal=1 / 8),
 )
 
 
@@ -107,9 +133,15 @@ def section(benchmark: ModuleType, measured: Measured) -> str:
     head = ["", *(f"{figure}, {unit}" for figure, unit in units.items())]
     name = benchmark.__name__.rpartition(".")[2]
     title, _, text = (benchmark.__doc__ or "").strip().partition("\n\n")
-    return (
-        f"## {title.rstrip('.')}\n\n`python -m bench {name}`\n\n{text + 2 * chr(10) if text else ''}{table(head, rows)}"
-    )
+    parts = [f"## {title.rstrip('.')}\n", f"`python -m bench {name}`\n"]
+    if text:
+        parts.append(f"{text}\n")
+    parts.append(table(head, rows))
+    for ratio in RATIOS:
+        if ratio.benchmark == name:
+            figure = f"{capitalised(ratio.figure)} of *{ratio.contender}*"
+            parts.append(f"{figure}: {ratio.measured(measured)} times *{ratio.other}*. The goal is {ratio.goal:g}.\n")
+    return "\n".join(parts)
 
 
 def _cell(values: Sequence[float]) -> str:

@@ -42,11 +42,20 @@ def test_warm_up_does_not_count() -> None:
 
 
 def test_section_has_medians_and_ranges() -> None:
-    benchmark = SimpleNamespace(__name__="bench.start", __doc__="Start.\n\nText.\n", UNITS={"wall": "s", "CPU": "s"})
+    benchmark = SimpleNamespace(__name__="bench.hook", __doc__="Start.\n\nText.\n", UNITS={"wall": "s", "CPU": "s"})
     measured = {"zkdash": [{"wall": 4.0}, {"wall": 2.0}, {"wall": 9.0}]}
     text = results.section(benchmark, measured)  # type: ignore[arg-type]  # as much of a module as it reads
-    assert text.startswith("## Start\n\n`python -m bench start`\n\nText.\n\n| | wall, s | CPU, s |\n")
+    assert text.startswith("## Start\n\n`python -m bench hook`\n\nText.\n\n| | wall, s | CPU, s |\n")
     assert text.endswith("| **zkdash** | 4 (2–9) | – |\n")
+
+
+def test_ratio_compares_figures_of_the_same_run() -> None:
+    measured = {
+        "zkdash": [{"first page": 2.0}, {"first page": 9.0}, {"first page": 4.0}],
+        "libraries and an empty page": [{"first page": 1.0}, {"first page": 6.0}, {"first page": 1.0}],
+    }
+    text = results.section(load("start"), measured)
+    assert text.endswith("*zkdash*: 2 (1.5–4) times *libraries and an empty page*. The goal is 1.5.\n")
 
 
 def test_failed_benchmark_leaves_the_other_figures() -> None:

@@ -264,7 +264,7 @@ async def test_an_http_server_that_waits_for_the_end_of_a_line_is_named(monkeypa
             async with watching(server.server_port, session_timeout_s=2.0) as (_, signals):
                 await until(seen(signals, Unreachable))
             said = f"127.0.0.1:{server.server_port}: an HTTP server answers on this port"
-            assert signals[0] == Unreachable(said)
+            assert signals[0] == Unreachable(said, Diagnosis.NOT_ZOOKEEPER)
         finally:
             server.shutdown()
             thread.join()

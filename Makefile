@@ -134,7 +134,7 @@ lint: setup ## ruff, and which package may import which
 fmt: setup ## put the code into its form, every option into etc/zkdash.conf, and every rule into docs/rules.md
 	@$(BIN)/python -m docs.manual.rules
 	@$(BIN)/python -m docs.manual.configuration > etc/zkdash.conf
-	@$(BIN)/ruff check --fix --exit-zero $(SOURCES) # what it can't fix must not keep the rest from being formatted
+	@$(BIN)/ruff check --fix --exit-zero --silent $(SOURCES) # what it can't fix must not keep the rest from being formatted
 	@$(BIN)/ruff format $(SOURCES)
 
 types: setup ## mypy --strict

@@ -80,7 +80,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         os._exit(5)
 
     async def initialize(self) -> None:
-        self._bus.subscribe(HUP, self._on_hup)
+        HUP.subscribe(self._bus, self._on_hup)
         try:
             await self._start()
         except BaseException:

@@ -190,7 +190,7 @@ class Platform:
         if not self.store.is_file:
             relay = Relay(self.bus, self.config.store.url, self.replicas, self.events, self.alerts, self.access)
             await self._running.start(relay)
-            self.bus.subscribe(MINUTE, self._on_minute)
+            MINUTE.subscribe(self.bus, self._on_minute)
 
     async def stop(self) -> None:
         await self._running.stop()

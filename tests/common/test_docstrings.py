@@ -9,8 +9,9 @@ import pytest
 
 HELP = "from zkdash.cli import run; run.parser().print_help()"
 FIELDS = """
-from zkdash.web.api import SCHEMAS, alerts
-print(SCHEMAS[alerts.NotificationJson.named_schema()])
+from zkdash.features.alerts import api
+from zkdash.web.api import SCHEMAS
+print(SCHEMAS[api.NotificationJson.named_schema()])
 """
 
 

@@ -14,6 +14,7 @@ from tests.support.ensembles import serving
 from tests.support.routes import ROUTES, feature_of
 from tests.support.site import running_site
 from zkdash import features
+from zkdash.common import StartError
 from zkdash.features import FEATURES
 
 FOLDER = Path(features.__file__).parent
@@ -76,6 +77,12 @@ async def test_zkdash_serves_everything_else_without_a_feature(
         for owner, page in PAGES.items():
             text = await site.text(page, 404 if owner in removed else 200)
             assert "internal error" not in text or owner == "api_docs"
+
+
+async def test_feature_that_needs_a_removed_one_names_it(tmp_path: Path) -> None:
+    with pytest.raises(StartError, match="needs the feature versions"):
+        async with running_site(tmp_path, features=("forecast",)):
+            pass
 
 
 @pytest.mark.slow

@@ -35,9 +35,7 @@ def refused(trouble: FailureReason, reason: str, at: int = T0) -> Sample:
         "zk1:2181",
         at,
         False,
-        refusal=CommandFailure(
-            "zk1:2181", Command.SRVR, trouble, reason, is_port_closed=reason == "connection refused"
-        ),
+        refusal=CommandFailure("zk1:2181", Command.SRVR, trouble, reason, is_port_closed="refused" in reason),
     )
 
 

@@ -19,15 +19,21 @@ from zkdash.web.core import Live
 def on_offline(_message: str, reason: str) -> None: ...
 
 
+def on_nothing(_message: str) -> None: ...
+
+
 def setup(app: App) -> None:
-    app.bus.subscribe(OFFLINE_CHANGED, on_offline)
+    OFFLINE_CHANGED.subscribe(app.bus, on_offline)
     app.bus.publish(OFFLINE_CHANGED, app.ensemble.offline)
     app.ensemble.lastest("prod")  # wrong
     app.alarms.hold(None)  # wrong
     app.bus.publish(VERDICT_CHANGED, "prod")  # wrong
     app.bus.publish(OFFLINE_CHANGED, 7)  # wrong
     app.bus.publish("Ensemble.ofline!", "")  # wrong
-    app.bus.subscribe(VERDICT_CHANGED, on_offline)  # wrong
+    VERDICT_CHANGED.subscribe(app.bus, on_offline)  # wrong
+    OFFLINE_CHANGED.subscribe(app.bus, on_nothing)  # wrong
+    app.clusters.gett("prod")  # wrong
+    [container.is_conected() for container in app.clusters]  # wrong
     Live(("Ensemble.ofline!",))  # wrong
 """
 

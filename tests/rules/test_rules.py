@@ -210,6 +210,15 @@ async def test_loaded_rule_is_not_resolved_twice() -> None:
     assert desk.said() == [(*other, Cause.RESOLVED)]
 
 
+@pytest.mark.parametrize("is_known", [True, False])
+async def test_firing_rule_is_kept_while_kubernetes_has_not_listed_its_cluster(is_known: bool) -> None:
+    desk = await Desk(None, ("prod", *KEY, Severity.WARNING, 1_000)).start()
+    desk.bus.config.kubernetes.is_known = is_known
+    desk.engine._on_clusters("")
+    desk.see(outstanding_requests=1)
+    assert desk.said() == ([] if is_known else [(*KEY, Cause.RESOLVED)])
+
+
 async def test_current_latency_fires_and_resolves() -> None:
     desk = await Desk().start()
     for _ in range(5):

@@ -127,9 +127,9 @@ class AlertService(AlertQueries, Service):
         self._reader = Worker("read the open incidents", self._read_current, later, _APART_S)
         self.reload(routes)
         events.consequences.append(self._consequence)
-        self._bus.subscribe(EVENT_RECORDED, self._on_recorded)
-        self._bus.subscribe(HOUSEKEEPING, self._on_housekeeping)
-        self._bus.subscribe(CLUSTERS_CHANGED, self.recheck)
+        EVENT_RECORDED.subscribe(self._bus, self._on_recorded)
+        HOUSEKEEPING.subscribe(self._bus, self._on_housekeeping)
+        CLUSTERS_CHANGED.subscribe(self._bus, self.recheck)
 
     async def start(self, *, sends: bool = True) -> None:
         """Start reading open incidents and, with `sends`, start sending. Raises StartError."""

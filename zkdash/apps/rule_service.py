@@ -165,7 +165,7 @@ class ApplicationRules(ContentRules):
         """The last status of each application, by cluster and application key."""
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(APPLICATIONS_CHANGED, self._on_changed)
+        yield APPLICATIONS_CHANGED.subscriber(self._bus, self._on_changed)
 
     def _look(self, container: ClusterContainer) -> None:
         if container.is_connected():

@@ -100,7 +100,7 @@ class ApplicationService(Service):
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in STATE_CHANGES:
-            yield self._bus.on(topic, self._on_state)
+            yield topic.subscriber(self._bus, self._on_state)
 
     def background(self) -> Iterable[Work]:
         return (self._work,)

@@ -150,7 +150,7 @@ class ZnodeRules(ContentRules):
         engine.add(self.tracker)
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
 
     async def stop(self) -> None:
         await super().stop()

@@ -18,6 +18,14 @@ class Topic(Generic[P]):
 
     name: str
 
+    def subscriber(self, bus: Bus, handler: Callable[Concatenate[str, P], object]) -> Subscriber:
+        """Return a subscriber for `Service.subscribers`. The handler gets the topic's name, and then its arguments."""
+        return Subscriber(bus.PubSub, self.name, handler)
+
+    def subscribe(self, bus: Bus, handler: Callable[Concatenate[str, P], object]) -> None:
+        """Call a handler for as long as its object exists."""
+        self.subscriber(bus, handler).subscribe()
+
 
 TICK: Topic[[]] = Topic("Application.tick!")
 """Every second."""
@@ -43,7 +51,7 @@ class Subscriber:
 
 
 class Bus:
-    """Delivers messages on the event loop. A handler gets the topic's name, and then the message's arguments.
+    """Delivers messages on the event loop.
 
     asab keeps only weak references, so a handler must be a method of an object that lives on.
     """
@@ -53,11 +61,3 @@ class Bus:
 
     def publish(self, topic: Topic[P], /, *arguments: P.args, **keywords: P.kwargs) -> None:
         self.PubSub.publish(topic.name, *arguments, **keywords)
-
-    def on(self, topic: Topic[P], handler: Callable[Concatenate[str, P], object]) -> Subscriber:
-        """Return a subscriber for `Service.subscribers`. It isn't subscribed yet."""
-        return Subscriber(self.PubSub, topic.name, handler)
-
-    def subscribe(self, topic: Topic[P], handler: Callable[Concatenate[str, P], object]) -> None:
-        """Call a handler for as long as its object exists."""
-        self.on(topic, handler).subscribe()

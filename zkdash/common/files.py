@@ -12,7 +12,7 @@ from typing import Any
 
 
 def read_table(module: str, name: str) -> Any:
-    """Return the content of a TOML file beside a module: `read_table(__file__, "rules.toml")`."""
+    """Return the content of a TOML file beside a module: `read_table(__file__, "texts.toml")`."""
     return tomllib.loads(Path(module).with_name(name).read_text(encoding="utf-8"))
 
 

@@ -22,7 +22,7 @@ class Service:
     _tasks: Sequence[asyncio.Task[None]] = ()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        """Return the handlers of messages, each made by `Bus.on`."""
+        """Return the handlers of messages, each made by `Topic.subscriber`."""
         return ()
 
     def background(self) -> Iterable[Work]:

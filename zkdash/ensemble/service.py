@@ -75,8 +75,8 @@ class EnsembleService(Service):
         self._receivers = TimedCache[bool]()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
-        yield self._bus.on(WRITES_CHECKED, self._on_writes)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield WRITES_CHECKED.subscriber(self._bus, self._on_writes)
 
     def background(self) -> Iterable[Work]:
         return (self._check_regularly,)

@@ -74,8 +74,8 @@ class HistoryService(Service):
         self._due = Wakeup(later)
         self._task: asyncio.Task[None] | None = None
         self._records = False
-        self._bus.subscribe(SERVERS_SAMPLED, self._on_sampled)
-        self._bus.subscribe(HOUSEKEEPING, self._on_housekeeping)
+        SERVERS_SAMPLED.subscribe(self._bus, self._on_sampled)
+        HOUSEKEEPING.subscribe(self._bus, self._on_housekeeping)
 
     @property
     def trouble(self) -> str:

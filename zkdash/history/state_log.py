@@ -74,9 +74,9 @@ class ServerStateLog(Service):
         self._writer: BatchWriter[ServerStateChange | ProbedServers] = BatchWriter(
             "The log of server states", self._write, max_waiting=MAX_WAITING_CHANGES
         )
-        self._bus.subscribe(SERVERS_SAMPLED, self._on_sampled)
-        self._bus.subscribe(CLUSTERS_CHANGED, self._on_clusters)
-        self._bus.subscribe(CLUSTER_NOTICE, self._on_notice)
+        SERVERS_SAMPLED.subscribe(self._bus, self._on_sampled)
+        CLUSTERS_CHANGED.subscribe(self._bus, self._on_clusters)
+        CLUSTER_NOTICE.subscribe(self._bus, self._on_notice)
 
     async def start(self) -> None:
         self._probed = {}  # servers may have been removed while another replica or none was recording

@@ -63,11 +63,11 @@ class Relay(Service):
         self._wake = Wakeup(later)
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(INCIDENT_CHANGED, self._on_incident)
-        yield self._bus.on(DELIVERY_CHANGED, self._on_own)
-        yield self._bus.on(SILENCE_CHANGED, self._on_own)
-        yield self._bus.on(EVENT_RECORDED, self._on_own)
-        yield self._bus.on(ACCESS_CHANGED, self._on_own)
+        yield INCIDENT_CHANGED.subscriber(self._bus, self._on_incident)
+        yield DELIVERY_CHANGED.subscriber(self._bus, self._on_own)
+        yield SILENCE_CHANGED.subscriber(self._bus, self._on_own)
+        yield EVENT_RECORDED.subscriber(self._bus, self._on_own)
+        yield ACCESS_CHANGED.subscriber(self._bus, self._on_own)
 
     def background(self) -> Iterable[Work]:
         return (self._work,)

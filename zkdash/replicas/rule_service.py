@@ -26,7 +26,7 @@ class ZoneRules(Service):
         self._rules = engine.track(RULES)
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(TICK, self._on_tick)
+        yield TICK.subscriber(self._bus, self._on_tick)
 
     def _on_tick(self, _message: str) -> None:
         divided = {self._clusters.together(path)[0]: path for path in self._replicas.divided}

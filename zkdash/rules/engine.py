@@ -58,7 +58,7 @@ class RuleEngine(Service):
         self.log = log
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
 
     def track(self, rules: Iterable[Rule[E]]) -> RuleTracker[E]:
         """Return a tracker for rules that judge the same evidence. Call it before zkdash starts, as in `setup`."""
@@ -97,6 +97,8 @@ class RuleEngine(Service):
 
     def _on_clusters(self, _message: str) -> None:
         """Forget removed clusters, whose incidents the alerts have closed."""
+        if not self.config().kubernetes.is_known:
+            return  # they may only be missing until Kubernetes answers
         watched = set(self._clusters.names())
         for tracker in self._trackers:
             for cluster in tracker.held.keys() - watched:

@@ -235,7 +235,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="sync-timeout",
-        description=("No server answers a `sync`: the leader [processes no requests](probes.md#whether-writes-work)."),
+        description="No server answers a `sync`: the leader [processes no requests](probes.md#whether-writes-work).",
         severity="critical",
         default="on",
         condition=of_cluster(_sync_timeout),

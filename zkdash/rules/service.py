@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
-from typing import TypeVar
+from typing import Any, TypeVar, cast
 
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import ClockWatch
@@ -48,8 +48,8 @@ class ServerRules(Service):
         """
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(SERVERS_SAMPLED, self._on_sampled)
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
+        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_sampled)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
 
     def add(self, rule: Rule[E], find_evidence: Callable[[Probes], E]) -> None:
         """Evaluate a feature's rule with these. Its subjects are servers, or "" for the whole cluster."""
@@ -57,7 +57,7 @@ class ServerRules(Service):
         def condition(probes: Probes, settings: RuleConfig) -> Readings:
             return rule.condition(find_evidence(probes), settings)
 
-        self.tracker.rules.append(Rule(**{**vars(rule), "condition": condition}))
+        self.tracker.rules.append(replace(cast("Rule[Any]", rule), condition=condition))
 
     def explain(self, rules: Iterable[str], find_causes: Callable[[str], Explanations | None]) -> None:
         """Let these rules name the cause that `find_causes` returns for a cluster and their subject."""

@@ -24,11 +24,11 @@ RULES = (
     ),
     IncidentType(
         name="no-answer",
-        description=("No server has accepted a connection for 60 s, though the session timeout has not passed yet."),
+        description="No server has accepted a connection for 60 s, though the session timeout has not passed yet.",
         severity="critical",
         firing="hasn't accepted a session for 60 s",
         resolved="is connected again",
-        affected=("If other clients can't connect either, their sessions end when their session timeouts have passed."),
+        affected="If other clients can't connect either, their sessions end when their session timeouts have passed.",
         advice=(
             "Whether the servers run, whether they have a quorum and free disk space, and whether the network "
             "reaches them from here."

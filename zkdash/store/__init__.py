@@ -1,6 +1,6 @@
-"""All SQL. `Store` manages connections to SQLite or PostgreSQL, and their transactions.
+"""The database. `Store` manages connections to SQLite or PostgreSQL, and their transactions.
 
-The queries are functions that take a connection, in one module for each subject.
+The queries are functions that take a connection, in one module for each subject. Features have their own.
 """
 
 from __future__ import annotations

@@ -38,7 +38,7 @@ class Retention(Service):
         self._kept.append(_Kept(deletions, days))
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(HOUSEKEEPING, self._on_housekeeping)
+        yield HOUSEKEEPING.subscriber(self._bus, self._on_housekeeping)
 
     async def _on_housekeeping(self, _message: str) -> None:
         for kept in self._kept:

@@ -111,7 +111,7 @@ class EventService(Service):
         self._late = 0
         """The number of observations from an outage of the store that are still to be saved, now that it works."""
         for topic in (*STATE_CHANGES, CLUSTER_NOTICE):
-            self._bus.subscribe(topic, self._on_observation)
+            topic.subscribe(self._bus, self._on_observation)
 
     @property
     def trouble(self) -> str:

@@ -11,6 +11,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from zkdash.access.permissions import RequiredRole
+from zkdash.common import StartError
 from zkdash.web.api import Operation
 from zkdash.web.components.slots import SECTIONS, Section, Slot
 from zkdash.web.core import LIVE, REQUIRED_ROLES, SHARED, ZKDASH, Dashboard, Live, Shared
@@ -106,6 +107,12 @@ class Site:
     def provide(self, key: web.AppKey[T], value: T) -> None:
         """Let handlers find a service or another object as `request.app[key]`."""
         self.app[key] = value
+
+    def find(self, key: web.AppKey[T], feature: str) -> T:
+        """Return what another `feature` has provided. Raises StartError if it hasn't been set up."""
+        if key not in self.app:
+            raise StartError(f"a feature needs the feature {feature}: list that before it in FEATURES, or remove both")
+        return self.app[key]
 
     def finish(self) -> None:
         """Let pages follow the topics of their sections, once all features have added theirs."""

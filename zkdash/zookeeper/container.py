@@ -13,9 +13,6 @@ from typing import Any, TypeVar
 
 import asab
 import kazoo.exceptions
-from asab.zookeeper import ZooKeeperContainer
-from asab.zookeeper.service import ZooKeeperService
-from asab.zookeeper.wrapper import KazooWrapper
 from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL
 
@@ -27,6 +24,7 @@ from zkdash.config.clusters import ClusterConfig, tls_context
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, InvalidReply, WriteRefused, paths, protocol
 from zkdash.zookeeper.addresses import Address, server_name
 from zkdash.zookeeper.admin import Members
+from zkdash.zookeeper.asab_types import KazooWrapper, ZooKeeperContainer, ZooKeeperService
 from zkdash.zookeeper.read_only_client import LoopResult, ReadOnlyClient
 from zkdash.zookeeper.states import (
     NOT_CHECKED,
@@ -67,7 +65,7 @@ again.
 """
 
 
-class ClusterContainer(ZooKeeperContainer):  # type: ignore[misc]  # asab has no types
+class ClusterContainer(ZooKeeperContainer):
     """asab's container, adapted to watch clusters that zkdash must not change.
 
     It supports these parts of asab's API: `Path`, the reads of `ZooKeeper` and its `Client`, `is_connected()` and the
@@ -393,7 +391,7 @@ def watch(
     return container.ZooKeeper.Client.watches.subscribe(real, recursive=recursive, base=base, most_waiting=most_waiting)
 
 
-class ReadOnlyWrapper(KazooWrapper):  # type: ignore[misc]  # asab has no types
+class ReadOnlyWrapper(KazooWrapper):
     """asab's `container.ZooKeeper`: its `Client` is read-only, and its writing methods raise an error."""
 
     def __init__(self, container: ClusterContainer) -> None:

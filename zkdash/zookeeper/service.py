@@ -9,17 +9,17 @@ from types import SimpleNamespace
 from typing import Any
 
 import asab
-from asab.zookeeper.service import ZooKeeperService
 
 from zkdash.common.bus import Bus
 from zkdash.common.tasks import TimeSlicedQueue, add_task
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper import ClusterUnavailable
+from zkdash.zookeeper.asab_types import ZooKeeperService
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 
-class ClusterService(ZooKeeperService):  # type: ignore[misc]  # asab has no types
+class ClusterService(ZooKeeperService):
     """One ClusterContainer for each configured cluster, in the order of the configuration.
 
     It's asab's ZooKeeperService, so `app.get_service("asab.ZooKeeperService").Containers` contains them as well.

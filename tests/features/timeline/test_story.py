@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.features.timeline.story import Evidence, FaultLocation, explain_outage
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import Cause, EventKind, State
+from zkdash.zookeeper.states import Cause, Diagnosis, EventKind, State
 
 T0 = 1_750_000_000_000
 LEADING = {"zk1": ServerState.FOLLOWER, "zk2": ServerState.LEADER, "zk3": ServerState.FOLLOWER}
@@ -246,8 +246,9 @@ def test_an_epoch_that_another_server_has_shown_before_is_no_new_election() -> N
         {"now": T0 + 21_000},
         {"probed_often": False},
         {"episode": (SUSPENDED, replace(LOST, reason="all 2 servers: closed the connection, not serving"), BACK)},
+        {"episode": (SUSPENDED, replace(LOST, reason="reworded", diagnosis=Diagnosis.NOT_SERVING), BACK)},
     ],
-    ids=["no full probe since", "probed rarely", "the session found servers that don't serve"],
+    ids=["no full probe since", "probed rarely", "version 1.1 found servers that don't serve", "found in other words"],
 )
 def test_the_connection_is_blamed_only_with_proof(given: dict[str, object]) -> None:
     story = explain_outage(evidence(**given))  # type: ignore[arg-type]  # a test's shorthand

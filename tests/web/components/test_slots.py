@@ -63,16 +63,16 @@ async def test_section_is_in_its_slot_and_follows_its_topics(tmp_path: Path, wea
     [
         (KeyError("hunter2"), "because of an internal error"),
         (StoreUnavailable("connection refused"), "while the database can"),
-        (None, "while the database can"),
+        (None, "took too long"),
     ],
-    ids=["fails", "database is away", "database hangs"],
+    ids=["fails", "database is away", "hangs"],
 )
 async def test_section_that_cannot_be_shown_costs_only_itself(
     tmp_path: Path, weather: Weather, now: Exception | None, shown: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     weather.now = now
     if now is None:
-        monkeypatch.setattr("zkdash.web.core.failures.PATIENCE_S", 0.5)
+        monkeypatch.setattr("zkdash.web.components.slots.PATIENCE_S", 0.5)
     async with running_site(tmp_path, "a") as site:
         text = await site.text("/clusters/a")
     assert shown in text.partition("The weather</h2>")[2].partition("</section>")[0]

@@ -18,7 +18,7 @@ from zkdash.common.clock import now_ms
 from zkdash.config import values
 from zkdash.config.grammar import write_item
 from zkdash.config.rules import ZnodeRuleConfig, condition_of
-from zkdash.rules.firing import RuleReading
+from zkdash.rules.rule import RuleReading
 from zkdash.web.components.applications import url_of, visible_applications, visible_status
 from zkdash.web.core import HOLDERS, ZKDASH
 from zkdash.web.core.elements import is_update

@@ -51,8 +51,8 @@ class ClusterViews(SitePart):
         """Each ensemble's health, and the time (UTC ms) when it last changed; None if zkdash hasn't seen a change."""
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(VERDICT_CHANGED, self._on_verdict)
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
+        yield VERDICT_CHANGED.subscriber(self._bus, self._on_verdict)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
 
     async def read_latencies(self, cluster: str) -> None:
         """Read the servers' latencies of the last hour for their sparklines. Raises StoreUnavailable."""

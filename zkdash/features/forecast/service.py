@@ -81,7 +81,7 @@ class ForecastService(Service):
         await self._kept.stop()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(SUBTREE_COUNTED, self._on_counted)
+        yield SUBTREE_COUNTED.subscriber(self._bus, self._on_counted)
 
     def _on_counted(self, _message: str, count: CountedSubtree) -> None:
         """Remember the largest parents of a subtree, as far as the count has seen all their children, and the rest."""
@@ -139,21 +139,35 @@ class ForecastService(Service):
         Each server logs that it's asked, so this is only for pages that somebody opens, and kept for half a day, unless
         the server restarts.
         """
-        view, container, now = self._ensemble.latest(name), self._clusters.get(name), now_ms()
-        known: dict[str, int] = {}
-        for target in container.members.targets if view and container and container.members else ():
-            port = view.facts[target.name].election_port if target.name in view.facts else None
-            if port is not None:
-                key = target.ip, port, view.restarts.get(target.name)
-                asked_at, at = self._asked.get(key, (0, None))
-                if now - asked_at > (KEEP_MS if at is None or at > now else RENEWED_MS):
-                    at = await certificate_expiry(target.ip, port)
-                    self._asked[key] = now, at
-                known |= {} if at is None else {target.name: at}
+        known = await self._read_expiries(name)
         if known != self._certificates.get(name, {}):
             self._certificates[name] = known
             self._made.pop(name, None)
         return known
+
+    async def _read_expiries(self, cluster: str) -> dict[str, int]:
+        status, container = self._ensemble.latest(cluster), self._clusters.get(cluster)
+        if status is None or container is None or container.members is None:
+            return {}
+
+        expiries = {}
+        for server in container.members.targets:
+            facts = status.facts.get(server.name)
+            if facts is None or facts.election_port is None:
+                continue
+            expires_at = await self._get_expiry(server.ip, facts.election_port, status.restarts.get(server.name))
+            if expires_at is not None:
+                expiries[server.name] = expires_at
+        return expiries
+
+    async def _get_expiry(self, ip: str, port: int, restarted_at: int | None) -> int | None:
+        key, now = (ip, port, restarted_at), now_ms()
+        asked_at, expires_at = self._asked.get(key, (0, None))
+        has_expired = expires_at is not None and expires_at <= now
+        if now - asked_at > (RENEWED_MS if has_expired else KEEP_MS):
+            expires_at = await certificate_expiry(ip, port)
+            self._asked[key] = now, expires_at
+        return expires_at
 
     async def _get_history(self, name: str) -> History:
         return await self._kept.get(name, partial(self._read, name), FRESH_MS / 1000)

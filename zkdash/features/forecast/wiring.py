@@ -15,7 +15,8 @@ from zkdash.web.core.menus import Menu, MenuItem
 
 def setup(app: App) -> None:
     site = app.site
-    service = ForecastService(app.bus, app.config, app.clusters, app.ensemble, app.history, site.app[RELEASES])
+    releases = site.find(RELEASES, "versions")
+    service = ForecastService(app.bus, app.config, app.clusters, app.ensemble, app.history, releases)
     app.services.add(service)
     app.services.add(WeeklyMessages(app.config, app.clusters, app.alerts, service), only_in_active_replica=True)
     app.server_rules.add(BREAKS_SOON, lambda probes: Outlook(service.sendable(probes.status.cluster), probes.now))

@@ -74,9 +74,9 @@ class Metrics(SitePart, Collector):
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in STATE_CHANGES:
-            yield self._bus.on(topic, self._on_state)
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
-        yield self._bus.on(SESSIONS_LOST, self._on_lost_sessions)
+            yield topic.subscriber(self._bus, self._on_state)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield SESSIONS_LOST.subscriber(self._bus, self._on_lost_sessions)
 
     def background(self) -> Iterable[Work]:
         return self._measure_lag, self._load_reached

@@ -11,6 +11,7 @@ from zkdash.web.live.service import LIVE_PAGES
 
 def setup(app: App) -> None:
     site = app.site
-    service = Metrics(site.dashboard, site.app[LIVE_PAGES], site.app[STREAMS], site.app[RECORDER])
+    streams, recorder = site.find(STREAMS, "timeline"), site.find(RECORDER, "recorder")
+    service = Metrics(site.dashboard, site.app[LIVE_PAGES], streams, recorder)
     site.provide(METRICS, app.services.add(service))
     site.resource("/metrics", metrics)

@@ -15,7 +15,7 @@ from zkdash.access.permissions import Permissions
 from zkdash.access.topics import USERS_TROUBLE
 from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HOLD_CHANGED
 from zkdash.apps.topics import APPLICATIONS_CHANGED
-from zkdash.common.bus import Subscriber
+from zkdash.common.bus import Subscriber, Topic
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import Version, Work, few_at_a_time
@@ -55,7 +55,7 @@ LANES_S = 1.0
 AGES_S = 60.0
 """How often all rows are rendered again. In the meantime, the browser moves their lanes."""
 RETRY_S = 5.0
-TROUBLES = HISTORY_TROUBLE, USERS_TROUBLE, HOLD_CHANGED, OFFLINE_CHANGED
+TROUBLES: tuple[Topic[...], ...] = HISTORY_TROUBLE, USERS_TROUBLE, HOLD_CHANGED, OFFLINE_CHANGED
 """The messages about zkdash's own problems."""
 L = get_logger("zkdash.web.overview.board")  # its name in released versions
 BOARD: web.AppKey[Board] = web.AppKey("board")
@@ -109,16 +109,16 @@ class Board(SitePart):
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in STATE_TOPICS:
-            yield self._bus.on(topic, self._on_state)
-        for topic in TROUBLES:
-            yield self._bus.on(topic, self._changed)
-        yield self._bus.on(EVENT_RECORDED, self._on_event)
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
-        yield self._bus.on(REPLICAS_CHANGED, self._on_replicas)
-        yield self._bus.on(ALERTS_CHANGED, self._on_alerts)
-        yield self._bus.on(DELIVERY_CHANGED, self._on_delivery)
-        yield self._bus.on(VERDICT_CHANGED, self._on_cluster)
-        yield self._bus.on(APPLICATIONS_CHANGED, self._on_cluster)
+            yield topic.subscriber(self._bus, self._on_state)
+        for trouble in TROUBLES:
+            yield trouble.subscriber(self._bus, self._changed)
+        yield EVENT_RECORDED.subscriber(self._bus, self._on_event)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield REPLICAS_CHANGED.subscriber(self._bus, self._on_replicas)
+        yield ALERTS_CHANGED.subscriber(self._bus, self._on_alerts)
+        yield DELIVERY_CHANGED.subscriber(self._bus, self._on_delivery)
+        yield VERDICT_CHANGED.subscriber(self._bus, self._on_cluster)
+        yield APPLICATIONS_CHANGED.subscriber(self._bus, self._on_cluster)
 
     # Content
 

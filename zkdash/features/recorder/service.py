@@ -182,10 +182,10 @@ class RecorderService(Service, RecordedChanges):
         """The last logged problem of each cluster; "" for none."""
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
-        yield self._bus.on(TICK, self._on_tick)
-        yield self._bus.on(CLUSTER_SUSPENDED, self._on_lost)
-        yield self._bus.on(CLUSTER_LOST, self._on_lost)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield TICK.subscriber(self._bus, self._on_tick)
+        yield CLUSTER_SUSPENDED.subscriber(self._bus, self._on_lost)
+        yield CLUSTER_LOST.subscriber(self._bus, self._on_lost)
 
     def background(self) -> Iterable[Work]:
         return (self._tidy,)

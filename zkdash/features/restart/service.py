@@ -32,7 +32,7 @@ class RestartSilences(Service):
         """The tasks that end silences, by the id of the silence."""
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(SERVERS_SAMPLED, self._on_samples)
+        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_samples)
 
     async def stop(self) -> None:
         await super().stop()

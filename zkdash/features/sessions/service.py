@@ -148,10 +148,10 @@ class SessionService(Service):
         self._turn = asyncio.Lock()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
-        yield self._bus.on(SESSIONS_HEARD, self._on_transactions)
-        yield self._bus.on(TICK, self._on_tick)
-        yield self._bus.on(HOUSEKEEPING, self._on_housekeeping)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield SESSIONS_HEARD.subscriber(self._bus, self._on_transactions)
+        yield TICK.subscriber(self._bus, self._on_tick)
+        yield HOUSEKEEPING.subscriber(self._bus, self._on_housekeeping)
 
     async def start(self) -> None:
         await super().start()

@@ -18,7 +18,7 @@ from zkdash.access.sharing import ShareLink, ShareLinks
 from zkdash.access.throttle import GuessThrottle, TooManyGuesses
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.alerts.topics import INCIDENT_CHANGED
-from zkdash.common.bus import Subscriber
+from zkdash.common.bus import Subscriber, Topic
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import TimedCache
 from zkdash.ensemble.topics import VERDICT_CHANGED
@@ -47,7 +47,7 @@ UNLOCKED_S = 12 * 3600
 KEEP_S = 1.0
 KEEP_TIMES = 4.0
 """A view is cached for this many times as long as rendering took, so that one link can't use a whole processor core."""
-WAKES = (
+WAKES: tuple[Topic[...], ...] = (
     ACCESS_CHANGED,
     EVENT_RECORDED,
     INCIDENT_CHANGED,
@@ -207,7 +207,7 @@ class Sharing(SitePart):
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in WAKES:
-            yield self._bus.on(topic, self._on_change)
+            yield topic.subscriber(self._bus, self._on_change)
 
     async def stop(self) -> None:
         await super().stop()

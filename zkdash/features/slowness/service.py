@@ -75,8 +75,8 @@ class SlownessService(Service):
         self._kept = TimedCache[dict[str, dict[str, float]]]()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(SERVERS_SAMPLED, self._on_sampled)
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_clusters)
+        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_sampled)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
 
     async def stop(self) -> None:
         self._tasks = [watched.task for watched in self._watched.values() if watched.task is not None]

@@ -65,7 +65,7 @@ class EventStreams(SitePart):
         self.dropped = 0
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(EVENT_RECORDED, self._on_event)
+        yield EVENT_RECORDED.subscriber(self._bus, self._on_event)
 
     async def stop(self) -> None:
         """Close every websocket (1001, "come back"), and wait until nothing reads the log any more."""

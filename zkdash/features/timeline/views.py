@@ -56,7 +56,7 @@ class TimelineViews(SitePart):
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in RECORDS:
-            yield self._bus.on(topic, self._forget)
+            yield topic.subscriber(self._bus, self._forget)
 
     def _forget(self, *_: object) -> None:
         self._views = {}  # a read that is in progress fills the old one

@@ -116,8 +116,8 @@ class Crawls(SitePart):
 
     def subscribers(self) -> Iterable[Subscriber]:
         """Wake open pages: crawls that failed in an outage continue after it, and a reload can replace clusters."""
-        yield self._bus.on(CLUSTER_CONNECTED, self._wake)
-        yield self._bus.on(CLUSTERS_CHANGED, self._wake)
+        yield CLUSTER_CONNECTED.subscriber(self._bus, self._wake)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._wake)
 
     async def stop(self) -> None:
         """End all crawls."""

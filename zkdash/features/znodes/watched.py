@@ -52,7 +52,7 @@ class WatchedZnodes(SitePart):
     def subscribers(self) -> Iterable[Subscriber]:
         """Subscribe to state changes of clusters, because pages of a lost cluster say that their data is outdated."""
         for topic in STATE_CHANGES:
-            yield self._bus.on(topic, self._on_state)
+            yield topic.subscriber(self._bus, self._on_state)
 
     def _on_state(self, _message: str, cluster: ClusterFacts) -> None:
         for (name, _, _), znode in self._znodes.items():

@@ -12,8 +12,9 @@ from markupsafe import Markup
 
 from zkdash.common.bus import Topic
 from zkdash.common.log import RepeatedWarning, get_logger
+from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.failures import if_readable
+from zkdash.web.core.failures import AWAY_S, PATIENCE_S
 from zkdash.web.core.rendering import fragment
 from zkdash.znodes.reader import ClusterReader
 
@@ -36,8 +37,8 @@ CLUSTER_PAGE = Slot("/clusters/{name}", "below its applications")
 class Section:
     """A part of a page about a cluster. `id` is that of its element, and `title` names it if it can't be shown.
 
-    `render` returns empty markup if there is nothing to show. It only reads memory and the database, and may raise
-    StoreUnavailable. An open page is rendered again after the topics in `updated_by`.
+    `render` returns the whole content with its heading, or empty markup if there is nothing to show. It may raise
+    StoreUnavailable, and is given up after PATIENCE_S. An open page is rendered again after the topics in `updated_by`.
     """
 
     id: str
@@ -60,14 +61,18 @@ async def render_slot(request: web.Request, slot: Slot, cluster: ClusterReader) 
 
 
 async def _render_section(request: web.Request, section: Section, cluster: ClusterReader) -> Markup:
+    store = request.app[ZKDASH].store
     try:
-        content = await if_readable(request.app[ZKDASH], section.render(request, cluster))
+        async with asyncio.timeout(AWAY_S if store.is_away else PATIENCE_S):
+            return await section.render(request, cluster)
+    except StoreUnavailable:
+        why = "database"
+    except TimeoutError:
+        why = "database" if store.is_away else "slow"
     except Exception:
         _warning_about(section.id)(section=section.id, cluster=cluster.name)
-        return fragment("components/_missing_section.html", title=section.title, has_failed=True)
-    if content is None:
-        return fragment("components/_missing_section.html", title=section.title, has_failed=False)
-    return content
+        why = "error"
+    return fragment("components/_missing_section.html", title=section.title, why=why)
 
 
 @cache

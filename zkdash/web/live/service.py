@@ -71,9 +71,9 @@ class LivePages(SitePart):
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in {topic for live in self._routes.values() for topic in live.topics}:
-            yield self._bus.on(topic, self._on_message)
-        yield self._bus.on(CLUSTERS_CHANGED, self._on_reload)
-        yield self._bus.on(ACCESS_CHANGED, self._on_access)
+            yield topic.subscriber(self._bus, self._on_message)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_reload)
+        yield ACCESS_CHANGED.subscriber(self._bus, self._on_access)
 
     def background(self) -> Iterable[Work]:
         yield self._urgent_queue.run

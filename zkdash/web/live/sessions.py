@@ -36,7 +36,7 @@ class WebsocketSessions(SitePart):
         self._wake = Wakeup(later)
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield self._bus.on(ACCESS_CHANGED, self._on_change)
+        yield ACCESS_CHANGED.subscriber(self._bus, self._on_change)
 
     def background(self) -> Iterable[Work]:
         return (self._check_regularly,)

@@ -244,7 +244,7 @@ class ClusterContainer(ZooKeeperContainer):
         return NOT_CHECKED if self._write_checks is None else self._write_checks.status
 
     def _checks_writes(self) -> bool:
-        return self.is_connected() and next(filter(ClusterContainer.is_connected, self.alike)) is self
+        return self.is_connected() and next((cluster for cluster in self.alike if cluster.is_connected()), self) is self
 
     def _on_writes(self, writes: WriteStatus) -> None:
         """Publish the new status, which is that of all connected clusters if this one checks writes for them."""

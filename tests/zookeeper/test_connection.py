@@ -190,24 +190,23 @@ async def test_server_with_another_protocol_is_unreachable(nonsense: bytes) -> N
 
 
 @pytest.mark.parametrize(
-    ("first", "protocol_name"),
+    ("first", "protocol_name", "diagnosis"),
     [
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "an HTTP server answers on this port"),
-        (b"SSH-2.0-OpenSSH_9.2\r\n", "an SSH server answers on this port"),
-        (b"\x15\x03\x03\x00\x02\x02\x32", "this port expects TLS: set tls = yes"),
-        (b"-ERR unknown command\r\n", "a Redis server answers on this port"),
-        (b"220 mail.example ESMTP\r\n", "a mail or FTP server answers on this port"),
-        (b"\x7fELF", "answered something that is not ZooKeeper's protocol (a frame of 2135247942 bytes)"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "an HTTP server answers on this port", Diagnosis.NOT_ZOOKEEPER),
+        (b"SSH-2.0-OpenSSH_9.2\r\n", "an SSH server answers on this port", Diagnosis.NOT_ZOOKEEPER),
+        (b"\x15\x03\x03\x00\x02\x02\x32", "this port expects TLS: set tls = yes", Diagnosis.TLS_MISMATCH),
+        (b"-ERR unknown command\r\n", "a Redis server answers on this port", Diagnosis.NOT_ZOOKEEPER),
+        (b"220 mail.example ESMTP\r\n", "a mail or FTP server answers on this port", Diagnosis.NOT_ZOOKEEPER),
+        (b"\x7fELF", "answered something that is not ZooKeeper's protocol (a frame of 2135247942 bytes)", None),
     ],
 )
-async def test_another_protocol_is_named(first: bytes, protocol_name: str) -> None:
+async def test_another_protocol_is_named(first: bytes, protocol_name: str, diagnosis: Diagnosis | None) -> None:
     async def talk(wire: Wire) -> None:
         wire.writer.write(first)
         await asyncio.Event().wait()
 
     async with scripted_server(talk) as server, watching(server.port) as (_, signals):
         await until(seen(signals, Unreachable))
-        diagnosis = Diagnosis.TLS_MISMATCH if "TLS" in protocol_name else Diagnosis.NOT_ZOOKEEPER
         assert signals[0] == Unreachable(f"127.0.0.1:{server.port}: {protocol_name}", diagnosis)
 
 

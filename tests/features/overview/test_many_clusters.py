@@ -155,10 +155,14 @@ async def test_applications_are_found_and_their_problems_shown(site: Site) -> No
     statuses = await statuses_of(tree("kafka-broker-down"), "kafka")
     site.platform.apps._of(site["maps-qa"]).known = ClusterApplications(tuple(statuses), at=1)
     site.bus.PubSub.publish("Applications.changed!", "maps-qa")
+    board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
+    at = site["maps-qa"].status.since + 1
+    slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
+    site.platform.events.record(Observation("maps-qa", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
+    await until(lambda: board.alerts.of("maps-qa").waits)  # which gives the cluster a row
     page = await site.text("/?q=Kafka")
     assert (rows(page), cells(page)) == (["maps-qa"], ["maps-qa"])
     assert trouble_of(statuses[0])[:20] in page
-    board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
     part = Permissions(frozenset({Grant("part", Role.VIEWER, paths=("/other",))}))
     assert "maps-qa" in board.content(part)
     assert "kafka" not in board.content(part).lower()

@@ -556,9 +556,10 @@ async def test_sight_of_some_paths_in_every_cluster_is_not_sight_of_everything(o
 
 
 def test_pages_query_only_through_the_visibility_filter() -> None:
-    folder = Path(zkdash.__file__).parent / "web"
+    package = Path(zkdash.__file__).parent
+    files = [*package.glob("web/**/*.py"), *package.glob("features/**/*.py")]
     past = re.compile(r"app\[ZKDASH\]\.(clusters|events|alerts\.(attempts|deliver|incident|notifications|silences))\b")
-    lines = {line.strip() for file in folder.rglob("*.py") for line in file.read_text().splitlines()}
+    lines = {line.strip() for file in files for line in file.read_text().splitlines()}
     # sharing/pages.py shows a page's clusters to the creator of a link, with the creator's own permissions
     shared = "return Scope(tuple(request.app[ZKDASH].clusters.together(name)))"
     assert {line for line in lines if past.search(line)} == {shared}

@@ -129,7 +129,9 @@ def test_labels_with_zookeepers_terms_link_to_the_glossary() -> None:
     assert plain == []
 
 
-@pytest.mark.parametrize("folder", ["templates", "docs", "README.md", "SECURITY.md", "etc/zkdash.conf", "zkdash/web"])
+@pytest.mark.parametrize(
+    "folder", ["templates", "docs", "README.md", "SECURITY.md", "etc/zkdash.conf", "zkdash/web", "zkdash/features"]
+)
 def test_texts_use_the_terms_of_the_field(folder: str) -> None:
     """Texts say "notified", "severity" and "recreated". The pattern matches the phrases that these terms replaced."""
     top = assets_root() / folder

@@ -33,8 +33,11 @@ from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port, sample_data
 
-ARGUMENTS = ["--no-sandbox", "--js-flags=--no-opt --no-maglev"]
-"""Scripts aren't optimized, because that takes longer than running them in a test."""
+ARGUMENTS = ["--no-sandbox", "--js-flags=--no-opt --no-maglev", "--process-per-site"]
+"""Scripts aren't optimized, because that takes longer than running them in a test.
+
+The tabs of a context share one process. With a process each, many tabs would leave the servers no time to answer them.
+"""
 USUAL: ViewportSize = {"width": 1280, "height": 720}
 MEDIA = {
     "color_scheme": "light",

@@ -20,6 +20,7 @@ from tests.support.faults import Proxy
 from tests.support.hook_sink import HookSink
 from tests.support.http import OUR_FORM, request
 from tests.support.outline import difference_from
+from tests.support.page_clocks import STOP_CLOCKS
 from tests.support.routes import LIVE_PAGES
 from tests.support.shared import share
 from tests.support.zkdash_process import ZkDashProcess
@@ -187,6 +188,7 @@ def assert_equals_reload(page: Page, dash: ZkDashProcess, history: list[str]) ->
 @pytest.mark.timeout(40 * patience_s())
 def test_every_open_page_equals_a_reload_after_random_changes(world: World, open_page: OpenPage) -> None:
     context = open_page(own=True, reduced_motion="reduce").context
+    context.add_init_script(STOP_CLOCKS)  # a new websocket would bring all content, and so hide a wrong update
     pages, errors = [], []
     context.on("weberror", lambda error: errors.append(error.error))
     for route in LIVE_PAGES:

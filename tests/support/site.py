@@ -251,6 +251,11 @@ def config_of(name: str, **options: Any) -> ClusterConfig:
 
 def stop_polling(platform: Platform) -> None:
     """Let no service ask clusters by itself, so that a site only changes when its test wants that."""
+
+    async def latest_applications(cluster, _max_age_s):
+        return platform.apps.latest(cluster)
+
+    platform.apps.look = latest_applications
     for service in (platform.apps, platform.app_rules, platform.znode_rules):
         service.background = tuple
     active = platform.services.in_active_replica

@@ -48,7 +48,7 @@ from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 SEEN, HIDDEN = "shop", "zqhidden"
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}
 READS_ZNODES = (
-    "/clients", "/usage", "/znodes", "/znodes/{path}", "/count", "/holder", "/watchers", "/export", "/apps",
+    "/clients", "/usage", "/znodes", "/znodes/{path}", "/count", "/holder", "/watchers", "/export",
     "}/next", "/losses", "/clients/{address}",
 )  # fmt: skip
 OF_CLUSTERS = ("/events/", "/incidents/", "/deliveries/", "/silences/", "routes/{route}")

@@ -11,6 +11,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 from aiohttp import WSMsgType
+from aiohttp.test_utils import make_mocked_request
 
 from tests.support.deadlines import patience_s
 from tests.support.signed import OURS, PASSWORD, actions, by_password, sign_in, user
@@ -283,21 +284,12 @@ async def test_flood_of_sign_ins_does_not_block_known_addresses(site: Site) -> N
     assert (await sign_in(site, "ada")).status == 303
 
 
-async def test_identifying_a_user_is_fast(site: Site) -> None:
+async def test_identifying_a_user_waits_for_no_database_or_thread(site: Site) -> None:
     await sign_in(site, "ada")
-    asked: list[float] = []
-    identify = site.platform.access.identify
-
-    async def timed(request: aiohttp.web.Request) -> object:
-        for _ in range(300):
-            begun = time.perf_counter()
-            found = await identify(request)
-            asked.append(time.perf_counter() - begun)
-        return found
-
-    site.platform.access.identify = timed
-    await site.text("/")
-    assert sorted(asked)[len(asked) // 2] < 50e-6
+    request = make_mocked_request("GET", "/", headers={"Cookie": f"{COOKIE}={cookie_of(site)}"})
+    with pytest.raises(StopIteration) as finished:
+        site.platform.access.identify(request).send(None)  # runs up to the first wait
+    assert finished.value.value.name == "ada"
 
 
 async def test_users_can_list_and_end_their_sessions(site: Site) -> None:

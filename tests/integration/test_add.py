@@ -19,6 +19,7 @@ from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.web import WebConfig
+from zkdash.demo import free_port
 
 
 @pytest.mark.main_way
@@ -42,12 +43,13 @@ def test_cluster_is_tested_and_added_to_the_file(tree: Tree, tmp_path: Path) -> 
     assert "a cluster with this name already exists" in again.stderr
 
 
-def test_failed_connection_says_what_to_check(tmp_path: Path) -> None:
-    done = run_zkdash("add", "prod=127.0.0.1:1")
+def test_failed_connection_says_what_to_check() -> None:
+    port = free_port()
+    done = run_zkdash("add", f"prod=127.0.0.1:{port}")
     assert done.returncode == 1
     assert "No connection: " in done.stdout
-    assert "nc -vz 127.0.0.1 1" in done.stdout
-    assert "[zookeeper:prod]\nservers = 127.0.0.1:1\n" in done.stdout
+    assert f"nc -vz 127.0.0.1 {port}" in done.stdout
+    assert f"[zookeeper:prod]\nservers = 127.0.0.1:{port}\n" in done.stdout
 
 
 def test_port_of_an_http_server_is_answered_with_the_usual_port() -> None:
@@ -103,9 +105,10 @@ async def test_strangers_on_the_network_cannot_make_zkdash_connect_to_addresses(
     assert link.accepted == 0
 
 
-async def test_name_that_is_taken_is_reported_before_connecting(tmp_path: Path) -> None:
+async def test_name_that_is_taken_is_reported_before_connecting(tmp_path: Path, link: Proxy) -> None:
     async with running_site(tmp_path, "prod") as site:
         site.platform.config = replace(site.platform.config, clusters=(ClusterConfig("prod", (("zk1", 2181),)),))
-        form = {"name": "prod", "servers": "127.0.0.1:1", "path": "", "label": ""}
+        form = {"name": "prod", "servers": link.address, "path": "", "label": ""}
         async with site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
             assert (answer.status, "A cluster with this name already exists." in await answer.text()) == (400, True)
+    assert link.accepted == 0

@@ -25,10 +25,10 @@ BARS = """() => [...document.querySelectorAll('body *')].filter(one => ['sticky'
 
 @pytest.fixture(scope="module")
 def many(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZkDashProcess]:
-    """A zkdash that watches 16 clusters, one of which doesn't exist."""
+    """A zkdash that watches 16 clusters, one of which doesn't exist. No slow probe gives the others a row above it."""
     sections = [f"[zookeeper:{team}-{stage}]\nservers = {zookeeper.address}\n" for team in TEAMS for stage in STAGES]
     sections[0] = f"[zookeeper:ads-prod]\nservers = 127.0.0.1:{free_port()}\nsession_timeout = 1s\n"
-    config = f"[zookeeper]\nsession_timeout = {LONG_SESSION_S}s\n" + "".join(sections)
+    config = f"[zookeeper]\nsession_timeout = {LONG_SESSION_S}s\nprobe = no\napp = off\n" + "".join(sections)
     process = ZkDashProcess(tmp_path_factory.mktemp("many"), config).start()
     try:
         process.wait_cause("ads-prod", "never-connected", 10)

@@ -69,8 +69,8 @@ test: lint ## lint, types, the tests of pure code, and the main way through ever
 	@$(MAKE) --silent --jobs=2 types $(WARM)
 	@$(PYTEST) -m 'not long' $(ARGS) $(OR_SAY_WHY)
 
-# Most of these tests wait for servers, so more of them fit on a processor.
-test-long: WORKERS = 6
+# Most of these tests wait for servers, so more of them fit on a processor. With even more, servers answer too late.
+test-long: WORKERS = 4
 test-long: setup ## all other tests that CI runs: PostgreSQL, proxies, Kerberos, Helm, long outages, every page at every width
 	@.ci/ensure zookeeper chromium postgresql pgbouncer alertmanager prometheus nginx kerberos faketime
 	@$(PIP_INSTALL) kerberos || echo "zkdash: its test is skipped, because kerberos can't be built here" >&2

@@ -12,6 +12,9 @@ from tests.support.firefox import running_firefox
 from tests.support.zkdash_process import ZkDashProcess
 
 IS_LIVE = "document.getElementById('live').textContent === 'live'"
+IS_CONNECTED = """[...document.querySelectorAll("[hx-ws\\\\:connect]")].every(
+    one => one._htmx?.ws?.connection?.socket?.readyState === WebSocket.OPEN)"""
+"""Firefox logs an error if a page closes a websocket that is still connecting."""
 
 
 def has_link(name: str) -> str:
@@ -27,12 +30,14 @@ async def test_pages_are_live_in_firefox_even_in_a_hidden_tab(
         await firefox.wait_for(overview, IS_LIVE)
 
         znodes = await firefox.open(unprobed_site.url("/clusters/prod/znodes"))
+        await firefox.wait_for(znodes, IS_CONNECTED)
         await firefox.evaluate(znodes, f"{has_link('app')}.click()")
         await firefox.wait_for(znodes, "document.title.startsWith('/app ·')")
         tree.make("/sibling")
         await firefox.wait_for(znodes, has_link("sibling"))
+        await firefox.wait_for(znodes, IS_CONNECTED)
         await firefox.evaluate(znodes, "history.back()")
-        await firefox.wait_for(znodes, f"document.title.startsWith('/ ·') && {IS_LIVE}")
+        await firefox.wait_for(znodes, f"document.title.startsWith('/ ·') && {IS_LIVE} && {IS_CONNECTED}")
 
         assert await firefox.evaluate(overview, "document.hidden")
         await asyncio.to_thread(link.refuse)

@@ -58,8 +58,9 @@ def test_the_axis_of_a_shared_view_is_in_the_zone_of_its_times(site: ZkDashProce
     for path in ("/timeline?range=6h", share(site, "/timeline?range=6h")):
         page.goto(site.url(path))
         mark = page.locator("text[data-at][data-form=clock]:not(.axis__later)").first
-        at = datetime.fromtimestamp(int(str(mark.get_attribute("data-at"))) / 1000, timezone(timedelta(hours=9)))
-        expect(mark).to_have_text(re.compile(rf"^0?{at.hour}:{at:%M}$"))  # some browsers write 9:00, some 09:00
+        at_ms, text = mark.evaluate("one => [one.dataset.at, one.textContent]")  # an update may move the axis on
+        at = datetime.fromtimestamp(int(at_ms) / 1000, timezone(timedelta(hours=9)))
+        assert re.fullmatch(rf"0?{at.hour}:{at:%M}", text)  # some browsers write 9:00, some 09:00
 
 
 def test_fixed_view_works_without_javascript(site: ZkDashProcess, open_page: OpenPage) -> None:

@@ -21,6 +21,7 @@ def test_url_contains_what_is_selected_in_the_data(site: ZkDashProcess, page: Pa
     page.get_by_role("link", name="Don't wrap lines").click()
     expect(page.get_by_role("link", name="Wrap lines", exact=True)).to_be_visible()
     expect(page).to_have_url(re.compile("wrap=no$"))
+    expect(page.locator("form[data-htmx-powered] #find")).to_be_visible()  # until then, the form loads a new page
     page.evaluate("window.neverReloaded = true")
     page.get_by_role("searchbox", name="Find in the data").fill("URLscheme")
     page.keyboard.press("Enter")

@@ -144,7 +144,8 @@ async def test_slow_relay_hides_no_server(zookeeper: ZooKeeperServer, proxy: Cal
 async def test_server_with_too_many_connections_can_be_in_the_quorum(
     tmp_path: Path, connections: contextlib.ExitStack
 ) -> None:
-    with Ensemble(3, tmp_path, config=SETTINGS) as servers:
+    # zkdash trusts the leader's count only after syncLimit, which is 10 s here.
+    with Ensemble(3, tmp_path, config=SETTINGS | {"syncLimit": "20"}) as servers:
         full = servers.followers()[0]
         async with watched(seen_at(*(server.client_port for server in servers.servers))) as probing:
             await probing.verdict(lambda verdict: verdict.health is Health.HEALTHY and verdict.synced == 3)

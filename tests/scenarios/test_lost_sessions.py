@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from tests.support.certificates import secure_port
-from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
+from tests.support.deadlines import IMPATIENT, SESSION_TIMEOUT_S, patience_s
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.demo import free_port, wait_until
@@ -99,9 +99,9 @@ Causes = Callable[[], dict[str, tuple[str, str]]]
 """Returns the cause of each lost session: its kind and subject."""
 
 
-def watch(zkdash: Callable[..., ZkDashProcess], hosts: str, settings: str = "") -> Causes:
+def watch(zkdash: Callable[..., ZkDashProcess], hosts: str, settings: str = "", **options: Any) -> Causes:
     """Start zkdash, and wait until it knows the servers."""
-    dash = zkdash(config=f"[zookeeper:prod]\nservers = {hosts}\n{settings}\n").start()
+    dash = zkdash(config=f"[zookeeper:prod]\nservers = {hosts}\n{settings}\n", **options).start()
     serving = f'zkdash_cluster_servers_serving{{cluster="prod"}} {hosts.count(",") + 1}.0'
     dash.wait_for(lambda: serving in dash.get("/metrics").text or None, 0, "zkdash to know all servers")
 
@@ -112,9 +112,7 @@ def watch(zkdash: Callable[..., ZkDashProcess], hosts: str, settings: str = "") 
     return causes
 
 
-@pytest.fixture(params=["observer = yes", ""], ids=["observer", "asking"])
-def causes(request: pytest.FixtureRequest, own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess]) -> Causes:
-    return watch(zkdash, own_ensemble.hosts, request.param)
+BOTH_WAYS = pytest.mark.parametrize("settings", ["observer = yes", ""], ids=["observer", "asking"])
 
 
 def known(*clients: Client) -> None:
@@ -132,10 +130,12 @@ def expect(causes: Causes, expected: dict[str, tuple[str, str]]) -> None:
         assert causes() == expected
 
 
+@BOTH_WAYS
 def test_clients_that_fail_are_told_from_those_that_recover(
-    own_ensemble: Ensemble, causes: Causes, client: Callable[..., Client]
+    own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess], client: Callable[..., Client], settings: str
 ) -> None:
     hosts = own_ensemble.hosts
+    causes = watch(zkdash, hosts, settings)
     frozen, killed, paused, closed, neighbour = (
         client(hosts, address) for address in ("127.1.1.1", "127.1.2.1", "127.1.3.1", "127.1.4.1", "127.1.1.1")
     )
@@ -149,9 +149,11 @@ def test_clients_that_fail_are_told_from_those_that_recover(
     expect(causes, {frozen.sessions[0]: ("client", "127.1.1.1"), killed.sessions[0]: ("client", "127.1.2.1")})
 
 
+@BOTH_WAYS
 def test_server_that_freezes_is_to_blame_for_clients_that_know_no_other(
-    own_ensemble: Ensemble, causes: Causes, client: Callable[..., Client]
+    own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess], client: Callable[..., Client], settings: str
 ) -> None:
+    causes = watch(zkdash, own_ensemble.hosts, settings, environment=IMPATIENT)  # else it waits for the frozen server
     server, leader = own_ensemble.followers()[0], own_ensemble.leader()
     tied, free = client(server.address, "127.1.1.1"), client(f"{server.address},{leader.address}", "127.1.2.1")
     known(tied, free)

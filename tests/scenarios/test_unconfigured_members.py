@@ -42,6 +42,12 @@ def members(ensemble_with_ports: Ensemble) -> Ensemble:
     return ensemble_with_ports
 
 
+@pytest.fixture(autouse=True)
+def moves_are_tried_again_soon(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a busy machine, the first attempt may time out."""
+    monkeypatch.setattr("zkdash.ensemble.prober.MOVE_AGAIN_S", 2.0)
+
+
 def only(server: ZooKeeperServer, **options: Any) -> ClusterConfig:
     servers = (("127.0.0.1", server.client_port),)
     return ClusterConfig("c", servers, **{"session_timeout_s": SESSION_TIMEOUT_S, "admin": ()} | QUICK | options)

@@ -115,7 +115,7 @@ async def test_single_write_that_took_long_is_no_slow_disk(tmp_path: Path) -> No
         assert not any(heard.causes)
 
 
-async def test_client_behind_a_load_is_named(tmp_path: Path) -> None:
+async def test_client_behind_a_load_is_named(tmp_path: Path, monkeypatch) -> None:
     answers = 0
 
     async def talk(wire: Wire) -> None:
@@ -131,8 +131,7 @@ async def test_client_behind_a_load_is_named(tmp_path: Path) -> None:
         await write_history(site)
         target = CommandTarget(SERVERS[0], "127.0.0.1", server.port, "127.0.0.1")
         site["a"].members = Members((target,))
-        assert site.client.server is not None
-        site.client.server.app[SLOWNESS]._clients_s = 0.05  # type: ignore[attr-defined]  # aiohttp's TestServer has it
+        monkeypatch.setattr("zkdash.features.slowness.service.CLIENTS_S", 0.05)
         load = {"packets_received": 2081.0, "cnt_readlatency": 2080.0, "cnt_updatelatency": 1.0}
         text = await page_after(site, "10.0.0.7 sends", *rounds(4, now_ms() - 60_000, **load))
         assert "reads per second to zk1:2181, which usually gets 33 requests per second" in text

@@ -121,6 +121,9 @@ def test_page_of_a_znode_says_what_it_means_to_its_application(site: ZkDashProce
 
 @pytest.mark.main_way
 def test_lock_shows_its_holder_and_waiting_clients_with_addresses(site: ZkDashProcess) -> None:
+    # A server that has missed its first probe isn't asked for its clients before the next full one.
+    site.wait_for(lambda: site.api("/clusters/curator/ensemble")["health"] == "healthy", 0, "an answer to a probe")
+    site.wait_for(lambda: site.api("/clusters/curator/clients")["servers"], 0, "the server to list its clients")
     text = page(site, "/clusters/curator/apps/locks?path=/curator/locks/nightly-export")
     assert "worker-1@10.0.0.1 has held this lock for" in text
     assert "; 3 waiting." in text

@@ -130,7 +130,8 @@ def scene(
             yield Scene(servers, process, first, last)
         finally:
             process.close()
-            delete_tree(first, ROOT)
+            with kazoo_client(servers.hosts) as client:  # a test may have frozen the server of the others
+                client.retry(delete_tree, client, ROOT)
 
 
 @pytest.mark.main_way
@@ -270,7 +271,8 @@ def test_silent_server_delays_the_answer_until_its_deadline_and_is_named(own_ens
                 return None  # its own server is slow, too
             assert answer.status == 200, answer.text
             found: dict[str, Any] = answer.json()
-            return found if {one["server"] for one in found["not_told"]} == {frozen.address} else None
+            asked = all(one["command"] for one in found["not_told"])  # not yet, if it has missed its first probe
+            return found if asked and {one["server"] for one in found["not_told"]} == {frozen.address} else None
 
         frozen.freeze()
         try:

@@ -56,7 +56,8 @@ def lost_sessions(dash: ZkDashProcess, number: int) -> list[dict[str, Any]]:
 def test_lost_clients_are_listed_with_their_znodes_even_after_a_restart(
     own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess]
 ) -> None:
-    dash = zkdash(config=f"[zookeeper:prod]\nservers = {own_ensemble.hosts}\nobserver = yes\n").start()
+    config = f"[zookeeper:prod]\nservers = {own_ensemble.hosts}\nobserver = yes\nprobe_full_every = 2s\n"
+    dash = zkdash(config=config).start()
     serving = f'zkdash_cluster_servers_serving{{cluster="prod"}} {len(own_ensemble.servers)}.0'
     dash.wait_for(lambda: serving in dash.get("/metrics").text or None, 0, "zkdash to know all servers")
     # Even on an idle machine, zkdash may need 5 s to ask for the address of a new client.

@@ -16,7 +16,8 @@ pytestmark = pytest.mark.zookeeper
 def test_lost_quorum_is_a_critical_incident(own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess]) -> None:
     dash = zkdash(f"c={own_ensemble.hosts}", config="[zookeeper]\nadmin = off\n").start()
     dash.wait_for(lambda: dash.cluster("c")["health"] == "healthy", 60, "a healthy cluster")
-    leader = dash.api("/clusters/c/ensemble")["leader"]
+    dash.wait_for(lambda: dash.api("/clusters/c/ensemble")["serving"] == 3, 60, "all servers to be known")
+    leader = own_ensemble.leader().address
     for server in own_ensemble.servers:
         if server.address != leader:
             server.kill()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+import pytest
 from kazoo.security import make_digest_acl
 
 from tests.conftest import Tree
@@ -79,6 +80,7 @@ def test_missing_configured_path_is_reported_and_not_created(tree: Tree, zkdash:
     assert tree.client.get_children(tree.root) == []
 
 
+@pytest.mark.realtime
 def test_lost_or_silent_cluster_returns_503_within_two_seconds(link: Proxy, zkdash: MakeProcess) -> None:
     config = f"[zookeeper]\nsession_timeout = {2 * SESSION_TIMEOUT_S}s\n"  # enough time for a request in each state
     process = zkdash(f"prod={link.address}", config=config, environment=IMPATIENT).start()

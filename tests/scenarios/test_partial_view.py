@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.answers import LONG_SESSION_S
 from tests.support.config import scaled_delays
 from tests.support.deadlines import patience_s
 from tests.support.networks import Host, Network, NetworkedServer, NetworkedZkDash, ensemble_on
@@ -68,8 +69,8 @@ def servers(hosts: list[Host]) -> Iterator[list[NetworkedServer]]:
 
 
 @contextmanager
-def zkdash_on(monitor: Host, folder: Path, servers: str) -> Iterator[NetworkedZkDash]:
-    zkdash = NetworkedZkDash(monitor, folder, CONFIG.format(servers))
+def zkdash_on(monitor: Host, folder: Path, servers: str, options: str = "") -> Iterator[NetworkedZkDash]:
+    zkdash = NetworkedZkDash(monitor, folder, CONFIG.format(f"{servers}\n{options}"))
     try:
         yield zkdash.start()
     finally:
@@ -181,7 +182,9 @@ def test_two_reachable_servers_of_five_suffice_for_a_verdict(
     monitor.resolve({host.name: host.addresses for host in members})
     for host in members[2:]:
         host.block(monitor)
-    with zkdash_on(monitor, tmp_path, ",".join(f"{host.name}:2181" for host in members)) as zkdash:
+    addresses = ",".join(f"{host.name}:2181" for host in members)
+    # The blocked servers may be tried first, which takes most of a short session.
+    with zkdash_on(monitor, tmp_path, addresses, f"session_timeout = {LONG_SESSION_S}s") as zkdash:
         found = wait_for(zkdash, lambda said: said["health"] == "healthy" and said["serving"] == 2, "a verdict")
         assert found["quorum"] is True
         assert [one["state"] for one in found["servers"]] == ["serving"] * 2 + ["not reachable from zkdash"] * 3

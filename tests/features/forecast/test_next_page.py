@@ -190,7 +190,9 @@ async def test_nothing_is_foretold_without_data(tmp_path: Path) -> None:
         assert "can’t say what breaks next" in await site.text("/clusters/a/next")
 
 
-async def test_one_message_a_week_lists_what_breaks_in_all_clusters(tmp_path: Path) -> None:
+async def test_one_message_a_week_lists_what_breaks_in_all_clusters(tmp_path: Path, monkeypatch) -> None:
+    now = now_ms()
+    monkeypatch.setattr("zkdash.features.forecast.weekly.now_ms", lambda: now)  # so that no new week begins
     async with receiver() as there:
         routes = (
             route(there, "ops", weekly=True),

@@ -14,6 +14,7 @@ import pytest
 from aiohttp import WSServerHandshakeError
 from kazoo.exceptions import NoAuthError, NoNodeError
 
+from tests.support.answers import extend_timeouts
 from tests.support.broken_store import away
 from tests.support.site import READS, Site, config_of, running_site
 from zkdash.config.access import AccessConfig
@@ -255,8 +256,9 @@ TLS_PROXY = {"X-Forwarded-Proto": "https", "X-Forwarded-Host": "zk.example"}
     ids=["without public_url", "with public_url"],
 )
 async def test_forms_and_websockets_are_for_pages_of_the_same_origin(
-    tmp_path: Path, public_url: str, sent: list[tuple[dict[str, str], bool]]
+    tmp_path: Path, public_url: str, sent: list[tuple[dict[str, str], bool]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    extend_timeouts(monkeypatch)
     config = WebConfig(hosts=("zk.example",), public_url=public_url)
     access = AccessConfig(proxies=(ipaddress.ip_network("127.0.0.1"),))
     async with running_site(tmp_path, web=config, access=access) as site:

@@ -103,7 +103,8 @@ async def test_polls_get_a_page_that_takes_longer_than_one_of_them(site: Site, t
     assert 'id="events"' not in await site.text("/live?page=/timeline")
     assert timeline.waiting == 1
     timeline.proceeds.set()
-    await until(lambda: not timeline.waiting, what="the rendering to go on")
+    (page,) = site.client.app[service.LIVE_PAGES].pages
+    await until(lambda: page.renderings.number, what="the rendering to end")
     timeline.proceeds.clear()
     assert 'id="events"' in await site.text("/live?page=/timeline")
 

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from aiohttp import WSMsgType, WSServerHandshakeError
 
+from tests.support.answers import extend_timeouts
 from tests.support.deadlines import patience_s
 from tests.support.html import Page as Markup
 from tests.support.site import Site, config_of, message, message_with, running_site
@@ -160,7 +161,8 @@ async def test_zkdashs_own_pages_and_scripts_can_listen(site: Site) -> None:
             assert await message(viewer)
 
 
-async def test_a_page_without_a_websocket_polls_the_same_state(site: Site) -> None:
+async def test_a_page_without_a_websocket_polls_the_same_state(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    extend_timeouts(monkeypatch)
     async with await site.listen("/frame", "/") as viewer:
         pushed = await message(viewer) + await message(viewer)
     async with site.client.get("/live?page=/frame&page=/") as answer:

@@ -32,6 +32,7 @@ from tests.support.in_zkdash.schedstat import Account, SlowCallbacks
 from tests.support.networks import Network, skip_without_namespaces
 from tests.support.stores import compile_statements_once, postgresql, store, store_url  # noqa: F401  # fixtures
 from tests.support.suites import pytest_collection_modifyitems, pytest_ignore_collect  # noqa: F401  # hooks
+from tests.support.tls_goodbyes import skip_goodbyes_when_loops_end
 from tests.support.trees import delete_tree
 from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
@@ -45,6 +46,7 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
 class_archive.use()
 compile_statements_once()
+skip_goodbyes_when_loops_end()
 
 # No deadline, because an example can be slow while it waits for a CPU. Only `make test-all` tries new examples in each
 # run: otherwise a change would fail for a rare fault that it has nothing to do with.

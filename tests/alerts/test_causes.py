@@ -131,9 +131,9 @@ def test_a_message_describes_a_cause_once() -> None:
         incident(3, "znodes", Severity.WARNING, cluster="other"),
     ]
     message = json.loads(build_message(DeliveryKind.FIRING, texts, "ops", T0, Context()))["data"]
-    assert message["title"] == "Critical: 2 incidents of 2 clusters (other, prod)"
-    assert message["text"].startswith("prod has no leader (critical)\n")
-    assert "With it: has a server down: zk1:2181." in message["text"]
+    assert message["title"] == "Critical: prod has no leader, and 1 more problem in other"
+    assert message["text"].startswith("Critical: prod has no leader\n")
+    assert "Also, zk1:2181 is down." in message["text"]
     assert [one["group"] for one in message["incidents"]] == ["prod/outage", "prod/outage", "other/znodes"]
     message = json.loads(build_message(DeliveryKind.FIRING, texts[:2], "ops", T0, Context()))["data"]
     assert message["title"] == "Critical: prod has no leader"
@@ -142,10 +142,10 @@ def test_a_message_describes_a_cause_once() -> None:
 def test_advice_for_a_single_server_does_not_mention_a_quorum() -> None:
     serves_not = incident(9, "no-leader")
     assert headline(serves_not, ClusterNames(alone=lambda _: True)) == "prod isn't serving"
-    for alone, words in ((True, "Whether the server runs"), (False, "Whether the servers run, whether")):
+    for alone, words in ((True, "whether the server runs"), (False, "whether the servers run, whether")):
         context = Context(names=ClusterNames(alone=lambda _, alone=alone: alone))
         text = json.loads(build_message(DeliveryKind.FIRING, [incident(1, "lost")], "ops", T0, context))["data"]["text"]
-        assert f"Look first at: {words}" in text
+        assert f"Check {words}" in text
 
 
 def test_what_follows_from_a_dead_broker_is_not_sent_again_unless_it_remains() -> None:

@@ -233,8 +233,8 @@ async def test_loss_that_was_over_before_the_store_came_back_is_sent_once_as_ove
         assert not here.events.catches_up
         (incident,) = await here.alerts.incidents(IncidentFilter(clusters=("b",)))
         began, over = (iso(at)[11:19] for at in (incident.opened_at, incident.resolved_at or 0))
-        when = f"From {began} UTC to {over} UTC: it is connected."
-        assert f"{when} zkdash couldn't notify you earlier." in messages["b"]["data"]["text"]
+        when = f"from {began} to {over} UTC."
+        assert f"{when}\nzkdash couldn't notify you earlier." in messages["b"]["data"]["text"]
 
 
 @ONE_ENGINE
@@ -270,7 +270,7 @@ async def test_all_clear_that_comes_after_the_next_loss_says_so(store: Store, cl
         await here.record(lost("b", clock.at))
         await until(lambda: len(there.hits) == 3 or clock.advance(1))
         titles = [hit.json()["data"]["title"] for hit in there.hits[1:]]
-        assert titles == ["Back: b is lost again, after a recovery", "Critical: b is lost"]
+        assert titles == ["Problem is back: b is lost again, after a recovery", "Critical: b is lost"]
 
 
 async def test_failed_transaction_creates_no_notification(

@@ -218,7 +218,7 @@ async def test_late_message_says_that_its_incident_is_over(store: Store, clock: 
         clock.advance(20)
         await here.tried(3)
     titles = [hit.json()["title"] for hit in there.hits]
-    assert titles == ["Critical: a is lost", "Already over: a is lost", "Over: a is connected again"]
+    assert titles == ["Critical: a is lost", "Already resolved: a is lost", "Resolved: a is connected again"]
 
 
 @pytest.mark.slow

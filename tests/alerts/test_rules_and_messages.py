@@ -14,7 +14,7 @@ from tests.support.past import Story, event, rule, to
 from tests.support.verdicts import view_of
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterNames, Incident, evaluate_event
-from zkdash.alerts.message import MOST_TEXTS, Context, build_message, payload_of_test
+from zkdash.alerts.message import Context, build_message, payload_of_test
 from zkdash.alerts.planner import wants
 from zkdash.alerts.sender import retry_s
 from zkdash.alerts.silences import Matchers
@@ -116,7 +116,7 @@ def incident(number: int = 3, resolved_at: int | None = None, **more: object) ->
         firing=resolved_at is None,
         resolved_at=resolved_at,
         resolved_event_id=None if resolved_at is None else 8,
-        resolved_why="" if resolved_at is None else "it is connected again",
+        resolved_why="" if resolved_at is None else "it is connected",
         **fields,  # type: ignore[arg-type]  # fields of its own
     )
 
@@ -149,7 +149,7 @@ def test_loss_message_has_all_details() -> None:
     }
     assert data["title"] == "Critical: Label of orders (orders) is lost"
     assert "zkdash couldn't reconnect within the session timeout: refused." in data["text"]
-    assert "Look first at: Whether the servers run" in data["text"]
+    assert "Check whether the servers run" in data["text"]
     (one,) = data["incidents"]
     assert (one["severity"], one["status"], one["rule"]) == ("critical", "firing", "lost")
     assert one["url"] == "https://z.example/alerts/incidents/3"
@@ -170,7 +170,7 @@ def test_end_of_an_outage_that_began_as_a_suspension_is_a_recovery() -> None:
     suspension = incident(2, T0 + 42_000, rule="suspended")
     told = said(DeliveryKind.RESOLVED, suspension, incident(resolved_at=T0 + 42_000), events=(seen,))
     assert (told["type"], told["data"]["incident_id"], len(told["data"]["incidents"])) == ("cluster.recovered", 3, 2)
-    assert told["data"]["title"] == "Over: Label of orders (orders) is connected again"
+    assert told["data"]["title"] == "Resolved: Label of orders (orders) is connected again"
     assert said(DeliveryKind.RESOLVED, suspension, events=(seen,))["type"] == "incidents.resolved"
 
 
@@ -181,28 +181,32 @@ def test_clock_set_back_causes_no_negative_duration() -> None:
     assert told["data"]["incidents"][0]["lasted_ms"] == 0
 
 
-@pytest.mark.parametrize(("subject", "where"), [("config /config/a", " for /config/a"), ("config", "")])
+@pytest.mark.parametrize(("subject", "where"), [("config /config/a", "/config/a"), ("config", "a znode")])
 def test_incident_of_a_znode_rule_names_the_rule_that_fires(subject: str, where: str) -> None:
     firing = incident(cluster="orders", rule="znode", subject=subject)
-    assert headline(firing, ClusterNames()) == f"orders has the rule config firing{where}"
+    assert headline(firing, ClusterNames()) == f"{where} in orders triggers the rule config"
     over = incident(cluster="orders", rule="znode", subject=subject, resolved_at=T0)
-    assert headline(over, ClusterNames()) == f"orders no longer has the rule config firing{where}"
+    assert headline(over, ClusterNames()) == f"{where} in orders no longer triggers the rule config"
 
 
 def test_late_resolved_notice_says_that_the_problem_is_back() -> None:
     over = incident(resolved_at=T0 + 19_000)
     data = json.loads(build_message(DeliveryKind.RESOLVED, [over], "ops", T0, Context(back={over.id})))["data"]
-    assert data["title"] == "Back: orders is lost again, after a recovery"
+    assert data["title"] == "Problem is back: orders is lost again, after a recovery"
     assert data["incidents"][0]["headline"] == "orders is lost again, after a recovery"
-    assert data["text"].startswith("orders is lost again, after a recovery (critical)\nFrom ")
+    assert data["text"].splitlines() == [
+        "The outage of orders lasted 19 s, from 15:06:40 to 15:06:59 UTC.",
+        "The problem has come back since.",
+    ]
 
 
-def test_grouped_message_lists_all_incidents_and_describes_the_first() -> None:
+def test_grouped_message_lists_all_incidents_and_says_once_what_they_share() -> None:
     message = said(DeliveryKind.FIRING, *(incident(number, cluster=f"c{number:03}") for number in range(200)))
     assert message["type"] == "incidents.firing"
     assert len(message["data"]["incidents"]) == 200
     assert message["data"]["title"] == "Critical: 200 clusters are lost (c000, c001, c002 and 197 more)"
-    assert message["data"]["text"].endswith(f"… and {200 - MOST_TEXTS} more.")
+    assert all(f"(c{number:03})" in message["data"]["text"] for number in range(200))
+    assert len(message["data"]["text"].splitlines()) == 4
     assert "cluster" not in message["data"]
 
 
@@ -216,7 +220,7 @@ def test_incident_resolved_before_sending_is_sent_as_firing_first() -> None:
 def test_server_rule_is_sent_as_an_incident() -> None:
     told = said(DeliveryKind.FIRING, incident(rule="server-down", subject="zk1:2181"))
     assert told["type"] == "incidents.firing"
-    assert told["data"]["title"] == "Critical: Label of orders (orders) has a server down: zk1:2181"
+    assert told["data"]["title"] == "Critical: zk1:2181 in Label of orders (orders) is down"
 
 
 def test_server_rule_message_has_value_and_advice_once() -> None:
@@ -225,10 +229,9 @@ def test_server_rule_message_has_value_and_advice_once() -> None:
         DeliveryKind.FIRING, replace(incident(rule="fsync", subject="zk1:2181"), cause=Cause.FIRING, reason=reason)
     )
     assert message["data"]["incidents"][0]["look_at"] == "The disk of dataLogDir."
-    assert message["data"]["text"].splitlines()[2:] == [
-        "zk1:2181: fsync takes 300 ms (limit 100), since 2026-11-26 02:00:00 UTC.",
-        "Affected: Clients of zk1:2181.",
-        "Look first at: The disk of dataLogDir.",
+    assert message["data"]["text"].splitlines()[1:] == [
+        "zk1:2181: fsync takes 300 ms (limit 100).",
+        "Check the disk of dataLogDir.",
     ]
 
 
@@ -237,12 +240,11 @@ def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
     names = ClusterNames(quorum_loss=lambda _: quorum_loss(view))
     message = build_message(DeliveryKind.FIRING, [incident()], "ops", T0, Context(names=names))
     data = json.loads(message)["data"]
-    assert data["text"].splitlines()[1:] == [
-        "Since 15:06:40 UTC.",
-        "zkdash couldn't reconnect within the session timeout: refused.",
+    assert data["text"].splitlines() == [
+        "zkdash has had no connection to orders since 15:06:40 UTC.",
         "1 of 3 servers answers, 2 are needed: zk1 and zk2 refuse connections; zk3 has no leader.",
-        "Affected: Clients can't read or write.",
-        "Look first at: Whether the server runs on zk1 or zk2. One of them is enough for a quorum.",
+        "Clients can't read or write.",
+        "Check whether the server runs on zk1 or zk2. One of them is enough for a quorum.",
     ]
     assert data["incidents"][0]["look_at"].startswith("Whether the server runs on zk1 or zk2.")
     over = json.loads(build_message(DeliveryKind.RESOLVED, [incident(resolved_at=T0)], "ops", T0, Context(names=names)))
@@ -252,10 +254,10 @@ def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
 
 def test_times_are_short_only_in_the_text() -> None:
     data = said(DeliveryKind.FIRING, incident())["data"]
-    assert "Since 15:06:40 UTC." in data["text"]
+    assert "since 15:06:40 UTC." in data["text"]
     assert data["incidents"][0]["opened_at"] == "2025-06-15T15:06:40.000Z"
     tomorrow = build_message(DeliveryKind.FIRING, [incident()], "ops", T0 + 86_400_000, Context())
-    assert "Since 2025-06-15 15:06:40 UTC." in json.loads(tomorrow)["data"]["text"]
+    assert "since 2025-06-15 15:06:40 UTC." in json.loads(tomorrow)["data"]["text"]
 
 
 def test_rule_message_contains_its_start_only_once() -> None:
@@ -265,10 +267,16 @@ def test_rule_message_contains_its_start_only_once() -> None:
         cause=Cause.FIRING,
         reason=f"zk1:2181 doesn't answer, since {began}. Look at its log.",
     )
-    assert said(DeliveryKind.FIRING, down)["data"]["text"].splitlines()[1] == "Since 15:05:40 UTC."
+    assert said(DeliveryKind.FIRING, down)["data"]["text"].splitlines()[:2] == [
+        "Label of orders (orders) has had a problem since 15:05:40 UTC.",
+        "zk1:2181 doesn't answer.",
+    ]
     over = replace(down, resolved_at=T0 + 15_000, resolved_why=after)
     text = said(DeliveryKind.RESOLVED, over)["data"]["text"]
-    assert text.splitlines()[1] == f"From 15:05:40 UTC to 15:06:55 UTC: {after}"
+    assert text.splitlines() == [
+        "The problem in Label of orders (orders) lasted 1 min 15 s, from 15:05:40 to 15:06:55 UTC.",
+        after,
+    ]
 
 
 def test_headline_of_every_rule_is_filled_in() -> None:
@@ -298,7 +306,7 @@ PATHS = ClusterNames(lambda name: name.title(), lambda name: ("kafka", "solr"))
 
 def test_server_incident_names_all_paths_of_the_ensemble() -> None:
     lost = incident(cluster="kafka", rule="no-leader")
-    assert headline(lost, PATHS) == "Kafka (kafka) with Solr (solr) has no leader"
+    assert headline(lost, PATHS) == "the ensemble of Kafka (kafka) and Solr (solr) has no leader"
     for clusters in (("kafka",), ("solr",)):
         assert wants(to(on=frozenset({"*"}), clusters=clusters), lost, PATHS)
         assert not Matchers(clusters=clusters).match(lost, PATHS)  # the other one isn't silenced
@@ -332,4 +340,6 @@ def test_most_severe_incidents_are_first_in_the_message() -> None:
     told = [replace(incident(1, rule="znodes"), severity=Severity.WARNING), incident(2, cluster="search")]
     data = said(DeliveryKind.FIRING, *told)["data"]
     assert [one["id"] for one in data["incidents"]] == [2, 1]
-    assert data["text"] == "\n\n".join(one["text"] for one in data["incidents"])
+    paragraphs = [paragraph.partition("\n") for paragraph in data["text"].split("\n\n")]
+    assert [heading.partition(":")[0] for heading, _, _ in paragraphs] == ["Critical", "Warning"]
+    assert [text for _, _, text in paragraphs] == [one["text"] for one in data["incidents"]]

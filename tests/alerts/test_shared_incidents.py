@@ -36,7 +36,7 @@ def test_lost_ensemble_is_one_incident_until_all_its_paths_are_connected() -> No
         ("firing", ["other lost"]),
     ]
     lost_ones = [one for one in past.past.incidents.values() if one.rule == "lost"]
-    assert [TOGETHER.where(one) for one in lost_ones] == ["kafka with solr", "other"]
+    assert [TOGETHER.where(one) for one in lost_ones] == ["the ensemble of kafka and solr", "other"]
     past.at(60).regain("kafka").at(70)
     assert len(past.told) == 2
     past.regain("solr").at(80)
@@ -48,8 +48,8 @@ def test_title_names_a_few_of_many_paths_and_the_text_names_all() -> None:
     context = Context(names=ClusterNames(together=lambda _: paths))
     message = build_message(DeliveryKind.FIRING, outage(paths[0], all_paths=True), "ops", LOST_AT, context)
     data = json.loads(message)["data"]
-    assert data["title"] == "Critical: team-01 with team-02, team-03 and 9 more is lost"
-    assert f"All 12 clusters: {', '.join(paths)}." in data["text"]
+    assert data["title"] == "Critical: the ensemble of team-01, team-02, team-03 and 9 more is lost"
+    assert f"{', '.join(paths[:-1])} and {paths[-1]}" in data["text"]
 
 
 def test_ensemble_flaps_whichever_path_is_lost_first() -> None:
@@ -141,9 +141,9 @@ async def test_each_route_hears_of_the_clusters_that_it_selects(store: Store) ->
         sent = [hit.json()["data"] for hit in there.hits]
     selected = {data["route"]: ({data["cluster"], *data["clusters"]}, data["title"]) for data in sent}
     assert selected == {
-        "kafka": ({"kafka"}, "Over: kafka is connected again"),
-        "solr": ({"solr"}, "Over: solr is connected again"),
-        "all": ({"kafka", "solr"}, "Over: kafka with solr is connected again"),
+        "kafka": ({"kafka"}, "Resolved: kafka is connected again"),
+        "solr": ({"solr"}, "Resolved: solr is connected again"),
+        "all": ({"kafka", "solr"}, "Resolved: the ensemble of kafka and solr is connected again"),
     }
     threads = {(data["route"], incident["thread"]) for data in sent for incident in data["incidents"]}
     assert len(threads) == 3  # the same when firing and when resolved

@@ -81,7 +81,9 @@ def test_zkdash_and_kafka_agree_on_what_a_dead_broker_breaks(
 
     dash.wait_for(lambda: is_one_message(dash, sink), 30, "three incidents in one message")
     (message,) = sink.hits
-    assert message.json()["data"]["title"].startswith("Critical: prod has an application that doesn't fully serve")
+    title = message.json()["data"]["title"]
+    assert title.startswith("Critical: kafka")
+    assert " in prod doesn't fully serve" in title
 
     run("TopicCommand", "--delete", "--topic", "second")
     waits = "1 topic can't be deleted until broker 2 returns."

@@ -29,5 +29,7 @@ def test_dead_broker_is_one_message(zookeeper: ZooKeeperServer, zkdash: Callable
 
         block_until(lambda: is_one_message(dash, sink), what="three incidents in one message")
         (hit,) = sink.hits
-        assert hit.json()["data"]["title"].startswith("Critical: prod has an application that doesn't fully serve")
+        title = hit.json()["data"]["title"]
+        assert title.startswith("Critical: kafka")
+        assert " in prod doesn't fully serve" in title
         delete_tree(clients.clients[0], ROOT)

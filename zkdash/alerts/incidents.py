@@ -25,6 +25,8 @@ SESSION_REPLACED = "session-replaced"
 CLUSTER_IS_GONE = (LOST, NO_ANSWER, NEVER_CONNECTED)
 """Only one of these rules can be open for a cluster at a time, and it inhibits all others of the cluster."""
 STATE_RULES = (LOST, NO_ANSWER, NEVER_CONNECTED, SUSPENDED, SESSION_REPLACED)
+IS_CONNECTED = "it is connected"
+"""Why the incidents of STATE_RULES resolve."""
 # When zkdash starts or stops watching a cluster, the cluster isn't lost.
 _OWN_DOING = (Cause.STARTING, Cause.STOPPED)
 _OF_NOTICES = {Cause.NEVER_CONNECTED: NEVER_CONNECTED, Cause.NO_ANSWER: NO_ANSWER, Cause.AUTH_FAILED: LOST}
@@ -126,8 +128,8 @@ def is_about_one_cluster(rule: str) -> bool:
     return rule in STATE_RULES or is_about_data(rule)
 
 
-MOST_NAMED = 3
-"""How many clusters a headline names besides the first one."""
+MOST_NAMED = 4
+"""How many clusters a headline names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,9 +158,18 @@ class ClusterNames:
         return (incident.cluster,) if own else self.together(incident.cluster)
 
     def where(self, incident: Incident) -> str:
-        """Return the affected clusters as the subject of a sentence: "Orders (orders) with billing and search"."""
-        first, *others = map(self._in_words, self.of(incident))
-        return f"{first} with {listed(others, MOST_NAMED)}" if others else first
+        """Return what is affected, as a singular noun: "Orders (orders)", "the ensemble of billing and search"."""
+        clusters = self.of(incident)
+        return f"{'the ensemble of ' if len(clusters) > 1 else ''}{self.listed(clusters, MOST_NAMED)}"
+
+    def listed(self, clusters: Sequence[str], most: int) -> str:
+        """Join clusters with their labels, and count those beyond `most`. Labels with commas get semicolons."""
+        texts = [self._in_words(cluster) for cluster in clusters]
+        if len(texts) > most:
+            texts[most - 1 :] = [f"{len(texts) - most + 1:,} more"]
+        if len(texts) > 2 and any("," in label for label in map(self.label, clusters[: len(texts)])):
+            return f"{'; '.join(texts[:-1])}; and {texts[-1]}"
+        return listed(texts)
 
     def _in_words(self, cluster: str) -> str:
         label = self.label(cluster)
@@ -198,7 +209,7 @@ def evaluate_event(event: Event) -> list[RuleResult]:
 
 def _of_transition(event: Event) -> list[RuleResult]:
     if event.to_state is State.CONNECTED:
-        return [RuleResult(rule, False, why="it is connected") for rule in STATE_RULES]
+        return [RuleResult(rule, False, why=IS_CONNECTED) for rule in STATE_RULES]
     if event.to_state is State.SUSPENDED:
         return [RuleResult(SUSPENDED, True, Severity.WARNING, waits=True)]
     if event.cause in _OWN_DOING:

@@ -6,7 +6,6 @@ The envelope (type, timestamp, data) follows Standard Webhooks, https://www.stan
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -14,14 +13,12 @@ from typing import Any
 from zkdash.alerts.causes import IncidentGroup, by_cause, group_of
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, SESSION_REPLACED, SUSPENDED, ClusterNames, Incident
-from zkdash.alerts.wording import advice, affected, before, headline, lines
+from zkdash.alerts.paragraphs import Problem, Writer
+from zkdash.alerts.wording import advice, affected, before, headline
 from zkdash.common.clock import iso
-from zkdash.common.words import count
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import State
 
-MOST_TEXTS = 20
-"""How many groups of incidents are described with all details; `incidents` contains all of them."""
 _TYPES = {
     DeliveryKind.FIRING: "incidents.firing",
     DeliveryKind.ESCALATION: "incidents.firing",
@@ -30,7 +27,6 @@ _TYPES = {
     DeliveryKind.FLAPPING: "incidents.flapping",
     DeliveryKind.RESOLVED: "incidents.resolved",
 }
-_TIME = re.compile(r"(?<!\S)(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)\.\d{3}Z\b")
 _OF_CLUSTER = (*CLUSTER_IS_GONE, SESSION_REPLACED)
 
 
@@ -75,21 +71,19 @@ def build_message(kind: DeliveryKind, incidents: Sequence[Incident], route: str,
     shown = [replace(_as_sent(kind, incident), cluster=names.of(incident)[0]) for incident in incidents]
     groups = sorted(by_cause(shown, whole), key=lambda group: group.rank[:2])
     context = replace(context, names=names)
-    data: dict[str, Any] = {"kind": kind.value, "route": route, "title": _title(kind, groups, context)}
-    texts = [
-        _with_short_times(_text(group, context, whole=number < MOST_TEXTS), now) for number, group in enumerate(groups)
-    ]
-    doubt = [f"zkdash itself may have a problem: {context.doubt}"] if context.doubt else []
-    more = [f"… and {len(texts) - MOST_TEXTS} more."] if len(texts) > MOST_TEXTS else []
-    data["text"] = "\n\n".join([*doubt, *texts[:MOST_TEXTS], *more])
+    writer = Writer(kind, names, now, _url(context, "/alerts/history" if kind is DeliveryKind.RESOLVED else "/alerts"))
+    problems = [_problem(group, context) for group in groups]
+    data: dict[str, Any] = {"kind": kind.value, "route": route, "title": writer.title(problems)}
+    doubt = f"zkdash itself may have a problem: {context.doubt}\n\n" if context.doubt else ""
+    data["text"] = doubt + writer.text(problems)
     data["doubt"] = context.doubt or None
     data["clusters"] = sorted({cluster for incident in shown for cluster in names.of(incident)})
     data["incidents"] = [
         _incident(kind, incident, context)
         | {"group": (key := group_of(incident, whole)), "thread": context.threads.get(incident.id, key)}
-        | {"text": text if incident is group.first else ""}
-        for group, text in zip(groups, texts, strict=True)
-        for incident in group.incidents
+        | {"text": writer.text_of(problem) if incident is problem.incident else ""}
+        for problem in problems
+        for incident in problem.group.incidents
     ]
     type_, timestamp = _TYPES[kind], now
     outage = outage_of(shown)
@@ -115,7 +109,7 @@ def _selected(context: Context) -> ClusterNames:
 
 def payload_of_test(route: str, by: str, now: int, public_url: str) -> str:
     """Return a test message."""
-    text = f"{by} sent this test from zkdash to check that messages of the route {route} arrive. Nothing is wrong."
+    text = f"Nothing is wrong. {by} sent this from zkdash to check that alerts arrive here."
     data: dict[str, Any] = {
         "kind": DeliveryKind.TEST.value,
         "route": route,
@@ -193,42 +187,10 @@ def _status(incident: Incident) -> str:
     return "firing" if incident.is_open else "resolved"
 
 
-def _title(kind: DeliveryKind, groups: Sequence[IncidentGroup], context: Context) -> str:
-    shown = [incident for group in groups for incident in group.incidents]
-    worst = min((incident.severity for incident in shown), key=lambda severity: severity.rank)
-    mark = {
-        DeliveryKind.ACKNOWLEDGED: f"Acknowledged by {shown[0].acknowledged_by}",
-        DeliveryKind.RESOLVED: "Over",
-        DeliveryKind.REPEAT: "Still",
-        DeliveryKind.ESCALATION: "Nobody has acknowledged",
-        DeliveryKind.FLAPPING: "Flapping",
-    }.get(kind, worst.capitalize())
-    gone = {incident.cluster for incident in shown if incident.rule in CLUSTER_IS_GONE}
-    if len(groups) == 1 and len(gone) <= 1:
-        is_back = kind is DeliveryKind.RESOLVED and groups[0].first.id in context.back
-        return f"{'Back' if is_back else mark}: {headline(groups[0].first, context.names, back=is_back)}"
-    clusters = sorted({cluster for incident in shown for cluster in context.names.of(incident)})
-    if all(group.first.rule in CLUSTER_IS_GONE for group in groups):
-        lost = {cluster for group in groups for cluster in context.names.of(group.first)} | gone
-        what = f"{len(lost)} clusters are {'connected again' if kind is DeliveryKind.RESOLVED else 'lost'}"
-    else:
-        what = f"{count(len(groups), 'incident')} of {count(len(clusters), 'cluster')}"
-    named = ", ".join(clusters[:3]) + (f" and {len(clusters) - 3} more" if len(clusters) > 3 else "")
-    return f"{mark}: {what} ({named})"
-
-
-def _text(group: IncidentGroup, context: Context, *, whole: bool) -> str:
-    """Describe incidents with the same cause, in one line unless `whole`."""
-    url = _url(context, f"/alerts/incidents/{group.first.id}")
-    changed, back = before(context.before.get(group.first.id, [])), group.first.id in context.back
-    described = lines(group, context.names, changed, url, back=back)
-    return "\n".join(described if whole else described[:1])
-
-
-def _with_short_times(text: str, now: int) -> str:
-    """Shorten times for people, and leave out the date if it's today's: "01:23:17 UTC"."""
-    today = iso(now).partition("T")[0]
-    return _TIME.sub(lambda time: f"{'' if time[1] == today else f'{time[1]} '}{time[2]} UTC", text)
+def _problem(group: IncidentGroup, context: Context) -> Problem:
+    first = group.first.id
+    url = _url(context, f"/alerts/incidents/{first}")
+    return Problem(group, context.before.get(first, []), first in context.back, url)
 
 
 def _url(context: Context, path: str) -> str | None:

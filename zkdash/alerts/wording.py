@@ -2,33 +2,36 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
 
 from zkdash.alerts import incidents
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterNames, Incident
 from zkdash.common.clock import iso
-from zkdash.common.words import capitalised
+from zkdash.common.words import as_sentence, capitalised
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.ensemble.failures import QuorumLoss
-from zkdash.rules.catalog import incident_types
+from zkdash.rules.catalog import incident_types, is_about_data
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, explain
 
 
 @dataclass(frozen=True, slots=True)
 class Wording:
-    """Phrases about a rule. `wrong` and `over` follow the cluster's name."""
+    """What an incident means for clients, and what to check first. Neither is ever empty."""
 
-    wrong: str
-    over: str
     affected: str
     look_at: str
 
 
 COMES_AND_GOES = "It comes and goes, and isn't there at the moment. Last time: "
 """Precedes the reason of a flapping incident while its condition isn't true."""
+SHORTLY_BEFORE_MS = 600_000
+"""How long before a problem a change may have happened to be worth mentioning."""
 _ITS_PAGE = "The cluster's page, with its servers and their metrics."
+_SUBJECT = "{subject} "
 
 
 def wording(incident: Incident) -> Wording:
@@ -36,19 +39,8 @@ def wording(incident: Incident) -> Wording:
     affected = f"Clients of {incident.subject}." if incident.subject else "Clients of the cluster."
     look_at = capitalised(incident.split_reason()[1]) or _ITS_PAGE
     if declared is None:
-        where = f" of {incident.subject}" if incident.subject else ""
-        return Wording(f"has {incident.rule}{where}", f"has no {incident.rule}{where} any more", affected, look_at)
-
-    subject, place = incident.subject or "a server", ""
-    if incident.rule == ZNODE_RULE:
-        subject, _, path = incident.subject.partition(" ")
-        place = f" for {path}" if path else ""
-    return Wording(
-        wrong=declared.firing.format(subject=subject) + place,
-        over=declared.resolved.format(subject=subject) + place,
-        affected=declared.affected or affected,
-        look_at=declared.advice or look_at,
-    )
+        return Wording(affected, look_at)
+    return Wording(declared.affected or affected, declared.advice or look_at)
 
 
 def known_loss(incident: Incident, names: ClusterNames) -> QuorumLoss | None:
@@ -72,75 +64,90 @@ def advice(incident: Incident, names: ClusterNames) -> str:
     return wording(incident).look_at
 
 
+def harm(incident: Incident, names: ClusterNames) -> str:
+    """Return what an incident means for clients as a sentence; empty if nothing specific is known."""
+    declared = incident_types().get(incident.rule)
+    return affected(incident, names) if declared is not None and declared.affected else ""
+
+
+def instruction(incident: Incident, names: ClusterNames) -> str:
+    """Return the advice as a sentence: "Check the server's log."; empty if there is none."""
+    what, of_reading = advice(incident, names), incident.split_reason()[1]
+    if what == _ITS_PAGE:
+        return ""
+    if what == capitalised(of_reading):
+        return f"Check {of_reading}"
+    return f"Check {what[0].lower() + what[1:] if what.partition(' ')[0].istitle() else what}"
+
+
 def headline(incident: Incident, names: ClusterNames, *, back: bool = False) -> str:
     """Describe an incident in one line. `back`: it has resolved, but the problem has already come back."""
-    colon = "" if incident.flapping_since is None else ":"
-    return f"{names.where(incident)}{colon} {_describe(incident, names, back=back)}"
-
-
-def _describe(incident: Incident, names: ClusterNames, *, back: bool = False) -> str:
-    """Return the part of a headline that follows the cluster's name."""
-    phrases = wording(incident)
+    where, is_flapping = names.where(incident), incident.flapping_since is not None
+    is_wrong = incident.is_open or is_flapping or back
     if incident.rule == "no-leader" and names.alone(incident.cluster):
-        phrases = replace(phrases, wrong="isn't serving", over="is serving again")
-    if incident.flapping_since is not None:
-        return f"{incident.rule} is flapping"
-    if back and not incident.is_open:
-        return f"{phrases.wrong} again, after a recovery"
-    return phrases.wrong if incident.is_open else phrases.over
+        text = f"{where} isn't serving" if is_wrong else f"{where} is serving again"
+    else:
+        text = statement(incident.rule, incident.subject, is_open=is_wrong, where=where)
+    if is_flapping:
+        return f"{text}, on and off"
+    return f"{text} again, after a recovery" if back and not incident.is_open else text
+
+
+def statement(rule: str, subject: str, *, is_open: bool, where: str = "") -> str:
+    """Say that a rule fires or has resolved: "zk1:2181 in orders is down", or without `where`, "zk1:2181 is down"."""
+    declared = incident_types().get(rule)
+    if declared is None:
+        of = f" for {subject}" if subject else ""
+        return f"{where or 'the cluster'} {'triggers' if is_open else 'no longer triggers'} the rule {rule}{of}"
+
+    phrase, ending = declared.firing if is_open else declared.resolved, ""
+    if rule == ZNODE_RULE:
+        name, _, path = subject.partition(" ")
+        subject, ending = path or "a znode", f" {name}"
+    elif is_about_data(rule):
+        application, _, root = subject.partition(" ")
+        subject = application if root in ("", "/") else f"{application} at {root}"
+    subject = subject or "a server"
+
+    if phrase.startswith(_SUBJECT):
+        return phrase.format(subject=f"{subject} in {where}" if where else subject) + ending
+    return f"{where or 'the cluster'} {phrase.format(subject=subject)}"
 
 
 def seen(incident: Incident) -> str:
-    """Describe the observation behind an incident."""
+    """Describe the observation behind an incident, without its start."""
     past = COMES_AND_GOES if incident.is_open and not incident.firing else ""
-    if incident.cause is Cause.FIRING:
-        return past + incident.split_reason()[0]
-    return past + explain(incident.cause, incident.reason)
+    if incident.cause is not Cause.FIRING:
+        return past + explain(incident.cause, incident.reason)
+    observation = re.sub(r", since \d{4}-[\d-]+T[\d:.]+Z", "", incident.split_reason()[0])
+    return past + (observation if past else as_sentence(observation))
 
 
-def before(events: list[Event]) -> str:
+def before(events: Sequence[Event]) -> str:
     """List the changes before an incident, newest first; empty without events."""
-    return "; ".join(f"{_changed(event)} at {iso(event.at)}" for event in events)
+    return "; ".join(f"{_changed(event)} ({iso(event.at)})" for event in events)
+
+
+def shortly_before(group: IncidentGroup, events: Sequence[Event]) -> str:
+    """Name the changes that may explain a problem; empty if there are none. `events` are newest first.
+
+    Those are changes of applications, and other rules that had begun to fire and were still firing.
+    """
+    known = {(incident.rule, incident.subject) for incident in group.incidents}
+    telling = []
+    for event in events:
+        is_news = event.cause is Cause.FIRING and (event.rule, event.subject) not in known
+        known.add((event.rule, event.subject))
+        if (is_news or event.kind is EventKind.APPLICATION) and group.first.began_at - event.at <= SHORTLY_BEFORE_MS:
+            telling.append(event)
+    return f"Shortly before: {before(telling[::-1])}." if telling else ""
 
 
 def _changed(event: Event) -> str:
     match event.kind:
-        case EventKind.STATE:
+        case EventKind.STATE | EventKind.NOTICE:
             return CAUSE_WORDS[event.cause]
         case EventKind.RULE:
-            return f"{event.rule}{' of ' + event.subject if event.subject else ''} {event.cause}"
-        case EventKind.NOTICE:
-            return event.cause.value
+            return statement(event.rule, event.subject, is_open=event.cause is Cause.FIRING)
         case EventKind.APPLICATION:
             return event.reason.rstrip(".")
-
-
-def lines(
-    group: IncidentGroup, names: ClusterNames, changed_before: str, url: str | None, *, back: bool = False
-) -> list[str]:
-    """Return the lines that describe incidents with the same cause, most important first."""
-    incident, *others = group.incidents
-    began = iso(incident.began_at)
-    described = [f"{headline(incident, names, back=back)} ({incident.severity})", f"Since {began}."]
-    if incident.resolved_at is not None:
-        described[1] = f"From {began} to {iso(incident.resolved_at)}: {incident.resolved_why.rstrip('.')}."
-    if len(clusters := names.of(incident)) > 1 + incidents.MOST_NAMED:
-        described.append(f"All {len(clusters)} clusters: {', '.join(clusters)}.")
-    if incident.is_open:
-        described.append(seen(incident))
-        if loss := known_loss(incident, names):
-            described.append(loss.why)
-        if incident.rule in CLUSTER_IS_GONE and (zones := names.divided(incident.cluster)):
-            described.append(f"The cluster is {zones}.")
-        described += [f"With it: {'; '.join(_shortly(other, incident, names) for other in others)}."] if others else []
-        described += [f"Before: {changed_before}."] if changed_before else []
-        described += [f"Affected: {affected(incident, names)}", f"Look first at: {advice(incident, names)}"]
-        described += names.help_for(incident.cluster)
-    return [*(line for line in described if line), *([url] if url else [])]
-
-
-def _shortly(incident: Incident, first: Incident, names: ClusterNames) -> str:
-    """Describe a further incident of a group, without repeating the cluster's name."""
-    if incident.cluster != first.cluster:
-        return headline(incident, names)
-    return _describe(incident, names)

@@ -59,10 +59,13 @@ class IncidentType:
     severity: str
     """Which severities it can have, for the manual."""
     firing: str
-    """What notifications say after the cluster's name. {subject} is the affected server or application."""
+    """What notifications say after the cluster's name. {subject} is the affected server or application.
+
+    If it begins with {subject}, that is the subject of the sentence: "zk1:2181 in orders is down".
+    """
     resolved: str
     affected: str = ""
-    """What it means for clients; by default, that those of the subject are affected."""
+    """What it means for clients, as a sentence. Without it, notifications say nothing about that."""
     advice: str = ""
     """What to check first, unless its reading says so."""
     cause: CauseGroup | None = None

@@ -12,8 +12,7 @@ RULES = (
         firing="is lost",
         resolved="is connected again",
         affected=(
-            "If other clients can't connect either, their sessions end, and ephemeral znodes, locks and "
-            "elections with them."
+            "Clients that can't connect either lose their sessions, and with them their ephemeral znodes and locks."
         ),
         advice=(
             "Whether the servers run, whether they have a quorum and free disk space, and whether the network "
@@ -42,9 +41,7 @@ RULES = (
         severity="critical",
         firing="can't be reached",
         resolved="is connected",
-        affected=(
-            "Not known: zkdash hasn't reached this cluster since it was started, and other clients may well use it."
-        ),
+        affected=("Other clients may be fine: zkdash hasn't had a connection since it was started, so it can't tell."),
         advice="Whether the servers run, and whether their addresses and zkdash's access to them are right.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=30,
@@ -55,8 +52,8 @@ RULES = (
         severity="warning",
         firing="is suspended",
         resolved="is no longer suspended",
-        affected="Clients that were connected to the same server; they lose their sessions if this lasts.",
-        advice="The server that the connection was to, and the way to it.",
+        affected="Clients of the same server may lose their sessions if this lasts.",
+        advice="The server that zkdash was connected to, and the network to it.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=90,
     ),

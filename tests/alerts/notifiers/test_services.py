@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -75,7 +76,7 @@ async def test_message_is_readable_with_a_link(services: Services, name: str, se
     (seen,) = await shown(services, name)
     lines = seen["text"].strip().splitlines()
     assert len(lines) >= 5
-    assert any("Look first at: Whether the servers run" in line for line in lines)
+    assert any("Check whether the servers run" in line for line in lines)
     assert f"{PUBLIC_URL}/alerts/incidents/1" in seen["links"]
     assert services[name].refused == []
 
@@ -84,7 +85,7 @@ async def test_names_are_shown_as_they_are_and_notify_nobody(services: Services,
     await sending(DeliveryKind.FIRING, outage("my_cluster_one", reason=f"{STRANGE} is held"))
     (seen,) = await shown(services, name)
     assert f"{STRANGE} is held" in seen["text"].replace("\N{WORD JOINER}", "")
-    assert "my_cluster_one is lost" in seen["text"]
+    assert "no connection to my_cluster_one since" in seen["text"]
     assert not seen.get("mentions")
 
 
@@ -98,9 +99,10 @@ async def test_large_outage_arrives_as_one_readable_message(
     assert answer.error == ""
     (seen,) = await shown(services, name)
     assert services[name].refused == []
-    missing = [cluster for cluster in clusters if f"{cluster} is lost" not in f"{seen.get('title')}\n{seen['text']}"]
+    missing = [cluster for cluster in clusters if cluster not in seen["text"]]
+    assert seen["text"].count("Check whether the servers run") == 1
     assert missing == clusters[number - len(missing) :]
-    assert not missing or (number == 200 and f"… and {len(missing)} more." in seen["text"])
+    assert not missing or (number == 200 and "…" in seen["text"] and "200 clusters" in str(seen))
 
 
 @pytest.mark.long
@@ -112,8 +114,8 @@ async def test_large_outage_arrives_as_one_readable_message(
 async def test_any_reason_arrives_in_one_message(services: Services, name: str, sending: Sending, reason: str) -> None:
     assert (await sending(DeliveryKind.FIRING, outage("orders", reason=reason))).error == ""
     (seen,) = await shown(services, name)
-    assert "orders is lost" in seen["text"]
-    assert "Look first at: Whether the servers run" in seen["text"]
+    assert "no connection to orders since" in seen["text"]
+    assert "Check whether the servers run" in seen["text"]
     assert f"{PUBLIC_URL}/alerts/incidents/1" in seen["links"]
     assert services[name].refused == []
 
@@ -130,11 +132,12 @@ async def test_long_name_in_the_title_arrives_in_one_message(
 
 
 async def test_first_of_several_long_incidents_keeps_its_link(services: Services, name: str, sending: Sending) -> None:
-    incidents = outage("orders", "search", reason="x" * 20_000)
+    orders, search = outage("orders", "search", reason="x" * 20_000)
+    incidents = [orders, replace(search, rule="never-connected")]
     assert (await sending(DeliveryKind.FIRING, incidents, {1: "msg_1", 2: "msg_1"})).error == ""
     (seen,) = await shown(services, name)
     assert f"{PUBLIC_URL}/alerts/incidents/1" in seen["links"]
-    assert "search is lost" in seen["text"]
+    assert "search can't be reached" in seen["text"]
 
 
 async def test_test_message_is_shown(services: Services, name: str, sending: Sending) -> None:
@@ -147,6 +150,7 @@ async def test_wrong_key_is_an_error_with_the_reason(services: Services, name: s
     answer = await sending(DeliveryKind.TEST, [], key="wrong".ljust(24, "a"))
     words = ("401", "403", "authenti", "Authenti", "credentials", "routing key", "integration key", "token")
     assert any(word in answer.error for word in words), answer.error
+    assert not any(sign in answer.error for sign in ("b'", "{", "error=")), answer.error
     assert "wronga" not in repr(answer)
 
 

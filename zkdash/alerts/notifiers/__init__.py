@@ -88,7 +88,7 @@ async def send(
         return SendResult(error=f"there is no notifier of type {route.type}", permanent=True)
     message = json.loads(delivery.payload)
     if is_over:
-        message["data"]["title"] = f"Already over: {message['data']['title'].partition(': ')[2]}"
+        message["data"]["title"] = f"Already resolved: {message['data']['title'].partition(': ')[2]}"
     if special and message["data"]["kind"] == "firing":
         message["reopened"] = special
     elif special:

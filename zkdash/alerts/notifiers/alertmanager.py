@@ -163,9 +163,10 @@ def alert_of(incident: Mapping[str, Any], now_ms: int, settings: AlertmanagerSet
     if subject:
         labels["server"] = subject
     head, *details = lines(incident)
+    description = incident.get("text") or "\n".join(details) or head
     alert = {
         "labels": labels,
-        "annotations": {"summary": headline(incident), "description": "\n".join(details) or head},
+        "annotations": {"summary": headline(incident), "description": description},
         "startsAt": incident["opened_at"],
         "endsAt": incident.get("resolved_at") or iso(now_ms + round(settings.hold_s * 1000)),
     }

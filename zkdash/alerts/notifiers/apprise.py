@@ -22,6 +22,7 @@ from urllib.parse import unquote
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.notifiers import Message, Secrets, SendResult, bounded, secrets_of_url, shown_url
 from zkdash.alerts.notifiers.http import HttpOptions
+from zkdash.alerts.notifiers.refusals import explain_log, reason_in
 from zkdash.alerts.notifiers.text import Page, cut, fitted, markdown, pages, texts
 from zkdash.config import values
 from zkdash.config.alerts import DEFAULT_TYPE, SEVERITIES, NotifierType, notifier_type
@@ -102,7 +103,7 @@ class AppriseSettings:
         return Secrets([self.url, self.url.partition("://")[2], *secrets_of_url(_safe(self.url)), *parts])
 
     async def send(self, delivery: Delivery, message: Message, now: int) -> SendResult:
-        """Make one attempt. If it fails, the library's log messages become the error."""
+        """Make one attempt. If it fails, the library's log messages become the response."""
         head, body, kind = message["data"]["title"], message["data"]["text"], _type(delivery, message)
         secrets = self.secrets()
         request = bounded(secrets.hide(f"{self.shown()}: {head}\n\n{body}"))
@@ -112,7 +113,7 @@ class AppriseSettings:
         except TimeoutError:
             return SendResult(error=f"no answer within {self.timeout_s:g} s", request=request)
         response = bounded(secrets.hide("\n".join(logged)))
-        error = "" if is_accepted else " ".join(response.split())[:300] or "Apprise could not send it"
+        error = "" if is_accepted else explain_log(logged, secrets.hide)
         return SendResult(error=error, request=request, response=response)
 
     async def post(self, url: str, content: Mapping[str, Any], now: int, **headers: str) -> SendResult:
@@ -121,7 +122,7 @@ class AppriseSettings:
         http, body = HttpOptions(timeout_s=self.timeout_s, tls=tls), json.dumps(content).encode()
         headers = {"Content-Type": "application/json", **headers}
         answer = await http.send("POST", url, headers, body, self.secrets(), now)
-        reason = " ".join(answer.response.partition("\n\n")[2].split())
+        reason = reason_in(answer.response.partition("\n\n")[2], self.secrets().hide)
         return replace(answer, error=f"{answer.error}: {reason}"[:300]) if answer.error and reason else answer
 
     async def each(self, delivery: Delivery, incidents: Iterable[Page], send: _Send) -> SendResult:

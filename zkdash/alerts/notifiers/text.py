@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,6 +14,10 @@ from zkdash.alerts.notifiers import Message, thread_of
 
 _MOST_WHOLE = 20
 _SHORTEST_LINE = 200
+_FIRST_LINES = 3
+_LAST_LINES = 3
+_MAY_BE_FILTERED = (DeliveryKind.RESOLVED.value, DeliveryKind.ACKNOWLEDGED.value)
+"""Pagers get these messages without some of the incidents that their text describes."""
 _MARKDOWN = re.compile(r"https?://\S+|[\\`*~|<\[]|(?<!\w)_|_(?!\w)|^[-+#>]", re.M)
 
 
@@ -53,12 +57,14 @@ def _page(data: Mapping[str, Any], incidents: Sequence[Mapping[str, Any]], text:
     return Page(thread_of(first), title, text, first["severity"], place, first.get("url") or "", reopened)
 
 
-def texts(data: Mapping[str, Any], incidents: Iterable[Mapping[str, Any]] | None = None) -> list[str]:
-    """Return a text for each cause, the most important one first."""
-    given = data["incidents"] if incidents is None else incidents
-    described = [incident["text"] for incident in given if incident.get("text")]
-    doubt = f"zkdash itself may have a problem: {data['doubt']}\n\n" if described and data.get("doubt") else ""
-    return [doubt + described[0], *described[1:]] if described else [data["text"]]
+def texts(data: Mapping[str, Any], incidents: Sequence[Mapping[str, Any]] | None = None) -> list[str]:
+    """Return the paragraphs of a message, or those about some of its incidents, the most important one first."""
+    doubt = f"zkdash itself may have a problem: {data['doubt']}\n\n" if data.get("doubt") else ""
+    described = []
+    if incidents is not None and (data.get("kind") in _MAY_BE_FILTERED or len(incidents) < len(data["incidents"])):
+        described = [incident["text"] for incident in incidents if incident.get("text")]
+    first, *rest = described or data["text"].removeprefix(doubt).split("\n\n")
+    return [doubt + first, *rest]
 
 
 def fitted(parts: Sequence[str], longest: int, size: Callable[[str], int] = len) -> str:
@@ -75,6 +81,8 @@ def fitted(parts: Sequence[str], longest: int, size: Callable[[str], int] = len)
         widths = range(_SHORTEST_LINE, len(whole))
         fitting = bisect_right(widths, longest, key=lambda width: size(narrowed(whole, width)))
         return narrowed(whole, widths[fitting - 1])
+    if len(parts) == 1 and len(lines := whole.split("\n")) > _FIRST_LINES + _LAST_LINES:
+        return fitted([_without_a_line(lines)], longest, size)
     if size(parts[0]) > longest:
         parts = [narrowed(parts[0], _SHORTEST_LINE), *parts[1:]]
 
@@ -90,6 +98,11 @@ def fitted(parts: Sequence[str], longest: int, size: Callable[[str], int] = len)
     if with_details and (with_details == len(parts) or without < len(parts)):
         return shortened(with_details, parts[0])
     return shortened(without, "") if without else cut(parts[0], longest, size)
+
+
+def _without_a_line(lines: Sequence[str]) -> str:
+    """Shorten a paragraph in its middle, where the details of single clusters are, and mark the gap."""
+    return "\n".join([*lines[: -_LAST_LINES - 2], "…", *lines[-_LAST_LINES:]])
 
 
 def narrowed(text: str, width: int) -> str:

@@ -18,7 +18,7 @@ from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.elements import is_update
 from zkdash.web.core.forms import submit_action
-from zkdash.web.core.permissions import require_operator_somewhere, require_person
+from zkdash.web.core.permissions import permissions_of, require_operator_somewhere, require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_route
@@ -68,6 +68,7 @@ async def page(request: web.Request, route: AlertConfig, form: RouteTrial) -> we
         seen=None if form.problems or is_update() else await look(visible, form, request.app[PREVIEWING]),
         spans=span_words(SPANS_MS),
         name=forms.remembered_name(request),
+        may_test=permissions_of(request).operates_some,
     )
 
 

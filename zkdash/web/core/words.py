@@ -17,7 +17,9 @@ from zkdash.alerts.silences import Matchers, Silence
 from zkdash.alerts.wording import COMES_AND_GOES
 from zkdash.common.files import read_table
 from zkdash.common.words import count, listed
+from zkdash.config.rules import ZNODE_RULE
 from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import Event
 from zkdash.web.core.urls import at
 from zkdash.zookeeper.states import Cause, EventKind, State, explain
@@ -132,7 +134,18 @@ def rule_words(rule: str) -> str:
 def matchers_in_words(matchers: Matchers) -> list[tuple[str, tuple[str, ...]]]:
     """Describe the filters of a silence: [("clusters", ("prod-*",))]; empty if it matches everything."""
     lists = ((each.name, getattr(matchers, each.name)) for each in fields(matchers))
-    return [("servers" if name == "subjects" else name, patterns) for name, patterns in lists if patterns]
+    return [
+        (_subjects_word(matchers) if name == "subjects" else name, patterns) for name, patterns in lists if patterns
+    ]
+
+
+def _subjects_word(matchers: Matchers) -> str:
+    """Return what the subjects of a silence are: servers, unless its rules or their form say otherwise."""
+    if matchers.rules == (ZNODE_RULE,):
+        return "rule and znode"
+    if any(map(is_about_data, matchers.rules)) or any("/" in subject for subject in matchers.subjects):
+        return "applications or znodes"
+    return "servers"
 
 
 def silence_state(silence: Silence, now: int) -> str:

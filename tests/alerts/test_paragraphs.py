@@ -1,0 +1,86 @@
+"""The whole text of each kind of message, and of a receiver's refusal."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from tests.support.outages import LOST_AT, outage
+from zkdash.alerts.deliveries import DeliveryKind
+from zkdash.alerts.incidents import ClusterNames, Incident
+from zkdash.alerts.message import Context, build_message
+from zkdash.alerts.notifiers.refusals import explain_log
+from zkdash.alerts.silences import Matchers
+from zkdash.timeline.events import Event
+from zkdash.web.core.words import matchers_in_words
+from zkdash.zookeeper.states import Cause, EventKind
+
+
+def lines(kind: DeliveryKind, incidents: list[Incident], context: Context | None = None) -> list[str]:
+    data = json.loads(build_message(kind, incidents, "ops", LOST_AT + 900_000, context or Context()))["data"]
+    return [data["title"], *data["text"].splitlines()]
+
+
+def test_clusters_that_are_lost_together_share_all_but_their_reasons() -> None:
+    lost = [replace(one, reason=f"refused by {one.cluster}1") for one in outage("a", "b", "c")]
+    title, opening, cause, *own, harm, advice = lines(DeliveryKind.FIRING, lost)
+    assert title == "Critical: 3 clusters are lost (a, b and c)"
+    assert opening == "zkdash has had no connection to a, b and c since 14:13:20 UTC."
+    assert cause == "zkdash couldn't reconnect within the session timeout."
+    assert own == ["a: Refused by a1.", "b: Refused by b1.", "c: Refused by c1."]
+    assert (harm.split()[0], advice.split()[0]) == ("Clients", "Check")
+
+
+def test_clusters_that_were_lost_at_different_times_each_have_their_time() -> None:
+    early, late = outage("a", "b")
+    text = lines(DeliveryKind.FIRING, [early, replace(late, opened_at=LOST_AT + 600_000)])
+    assert text[1] == "zkdash has had no connection to a and b."
+    assert text[4:6] == ["a: It began at 14:13:20 UTC.", "b: It began at 14:23:20 UTC."]
+
+
+def test_labels_with_commas_are_joined_by_semicolons() -> None:
+    context = Context(names=ClusterNames(label=lambda name: f"Kafka, {name}"))
+    opening = lines(DeliveryKind.FIRING, outage("a", "b", "c"), context)[1]
+    assert "Kafka, a (a); Kafka, b (b); and Kafka, c (c) since" in opening
+
+
+def test_resolved_notice_says_only_how_long_it_lasted() -> None:
+    over = outage("orders", resolved_at=LOST_AT + 60_000, resolved_why="it is connected")
+    assert lines(DeliveryKind.RESOLVED, over) == [
+        "Resolved: orders is connected again",
+        "The outage of orders lasted 1 min, from 14:13:20 to 14:14:20 UTC.",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("kind", "mark", "ending"),
+    [(DeliveryKind.REPEAT, "Reminder", "."), (DeliveryKind.ESCALATION, "Escalated", ", so it's escalated to you.")],
+)
+def test_reminder_and_escalation_say_why_they_are_sent(kind: DeliveryKind, mark: str, ending: str) -> None:
+    title, _, remark, *_ = lines(kind, outage("orders"))
+    assert (title, remark) == (f"{mark}: orders is lost", f"It's still unacknowledged after 15 min{ending}")
+
+
+def test_only_recent_changes_that_may_explain_a_problem_are_mentioned() -> None:
+    restart = Event("orders", LOST_AT - 30_000, EventKind.RULE, Cause.FIRING, id=2, rule="restarted", subject="zk1")
+    broke = Event("orders", LOST_AT, EventKind.STATE, Cause.CONNECTION_LOST, id=3)
+    context = Context(before={1: [broke, restart, replace(restart, at=0, subject="zk2")]})
+    assert "Shortly before: zk1 restarted (14:12:50 UTC)." in lines(DeliveryKind.FIRING, outage("orders"), context)
+
+
+def test_refusal_is_a_sentence_without_secrets() -> None:
+    logged = [
+        "Failed to send Mattermost notification: Unauthorized., error=401.",
+        """Response Details:\r\nb'{"id": "web.incoming", "message": "No webhook sesame."}'""",
+    ]
+    assert explain_log(logged, lambda text: text.replace("sesame", "(hidden)")) == (
+        "the service answered 401 Unauthorized: No webhook (hidden). Check the key or token in its URL"
+    )
+
+
+def test_silence_calls_only_servers_servers() -> None:
+    assert matchers_in_words(Matchers(rules=("znode",), subjects=("jobs /jobs/x",)))[1][0] == "rule and znode"
+    assert matchers_in_words(Matchers(subjects=("kafka /kafka",)))[0][0] == "applications or znodes"
+    assert matchers_in_words(Matchers(subjects=("zk1:2181",)))[0][0] == "servers"

@@ -26,6 +26,8 @@ MOST_LISTED = 200
 _MOST_IN_TITLE = 4
 _SAME_TIME_MS = 60_000
 _TIME = re.compile(r"(?<![^\s(])(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)\.\d{3}Z\b")
+_SINCE = re.compile(r", since \d{4}-[\d-]+T[\d:.]+Z")
+"""The start of a problem in a rule's reason. The first line of a paragraph has it."""
 _MARKS = {
     DeliveryKind.RESOLVED: "Resolved",
     DeliveryKind.REPEAT: "Reminder",
@@ -256,12 +258,12 @@ def _is_simultaneous(alike: Sequence[Problem]) -> bool:
 
 def _observations(incident: Incident, *, apart: bool) -> list[str]:
     """Return what was seen. With `apart`, the cause of a loss has its own sentence, so that clusters can share it."""
+    seen = _SINCE.sub("", wording.seen(incident).removeprefix(wording.COMES_AND_GOES))
     if not incident.firing:
-        last_time = wording.seen(incident).removeprefix(wording.COMES_AND_GOES)
-        return [f"It isn't there at the moment. Last time: {last_time}"]
+        return [f"It isn't there at the moment. Last time: {seen}"]
     if apart and incident.cause is not Cause.FIRING and incident.reason:
         return [explain(incident.cause, ""), f"{as_sentence(incident.reason).rstrip('.')}."]
-    return [wording.seen(incident)]
+    return [as_sentence(seen)]
 
 
 def _why_resolved(incident: Incident) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -10,7 +9,7 @@ from zkdash.alerts import incidents
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterNames, Incident
 from zkdash.common.clock import iso
-from zkdash.common.words import as_sentence, capitalised
+from zkdash.common.words import capitalised
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.ensemble.failures import QuorumLoss
 from zkdash.rules.catalog import incident_types, is_about_data
@@ -115,12 +114,11 @@ def statement(rule: str, subject: str, *, is_open: bool, where: str = "") -> str
 
 
 def seen(incident: Incident) -> str:
-    """Describe the observation behind an incident, without its start."""
+    """Describe the observation behind an incident."""
     past = COMES_AND_GOES if incident.is_open and not incident.firing else ""
     if incident.cause is not Cause.FIRING:
         return past + explain(incident.cause, incident.reason)
-    observation = re.sub(r", since \d{4}-[\d-]+T[\d:.]+Z", "", incident.split_reason()[0])
-    return past + (observation if past else as_sentence(observation))
+    return past + incident.split_reason()[0]
 
 
 def before(events: Sequence[Event]) -> str:

@@ -14,6 +14,7 @@ import pytest
 from tests.support.alerting import route
 from tests.support.ensembles import dead
 from tests.support.models import statuses_of
+from tests.support.people import Door, grant, may
 from tests.support.receiver import Receiver, receiver, status
 from tests.support.replay import tree
 from tests.support.site import Site, message, message_with, running_site
@@ -600,3 +601,10 @@ async def test_accepted_message_with_a_note_is_not_marked_as_failed(tmp_path: Pa
         assert "The template wasn't used".lower() in page.replace("&#39;", "'").lower()
         assert "tag--failed" not in page
         assert "<dd>Mon-Sun 00:00-24:00 UTC</dd>" in await site.text("/alerts/routes/ops")
+
+
+async def test_only_operators_are_offered_a_test_message(site: Site) -> None:
+    assert "Send a test" in await site.text("/alerts/routes/ops")
+    site.platform.access = door = Door(site.platform.access)
+    door.person = may(grant())
+    assert "Send a test" not in await site.text("/alerts/routes/ops")

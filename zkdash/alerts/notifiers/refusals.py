@@ -31,7 +31,7 @@ def explain_log(logged: Sequence[str], hide: Callable[[str], str]) -> str:
     reason = reason_in(_answer_in(log), hide)
     because = f": {reason}" if reason else ""
 
-    if found := re.search(r"error=(\d{3})\b", log):
+    if found := re.search(r"error=(\d{3})", log):  # ntfy adds two digits of its own
         status = int(found[1])
         answer = f"{status} {http.client.responses.get(status, '')}".rstrip()
         advice = f". {_ADVICE[status]}" if status in _ADVICE else ""

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import random
 import subprocess
 import sys
 import tempfile
@@ -17,7 +16,6 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
@@ -25,9 +23,7 @@ from kazoo.security import make_digest_acl
 from tests.support.hook_sink import HookSink
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.demo import end, free_port, sample_data
-from zkdash.store import Store, events, server_history
-from zkdash.store.queries import change, insert_one
-from zkdash.store.schema import runs
+from zkdash.store.sample_history import record_history
 
 LABELS = {
     "orders-kafka": "Kafka, orders",
@@ -36,14 +32,14 @@ LABELS = {
     "clicks": "ClickHouse, clicks",
     "solr": "Solr, product search",
     "flink": "Flink, production",
-    "staging": "Staging, all of it",
-    "lab": "The lab's own",
+    "staging": "Checkout, staging",
+    "analytics": "Analytics, dev",
 }
-SAMPLED, LOST, SUSPENDED = "orders-kafka", "hbase", "lab"
-RESTLESS = {"staging": 7, "hbase": 2, "clicks": 1, "lab": 4}
+SAMPLED, LOST, SUSPENDED = "orders-kafka", "hbase", "analytics"
+RESTLESS = {"staging": 7, "hbase": 2, "clicks": 1, "analytics": 4}
 """How many outages each had in the last hours."""
 HISTORY_S = 4 * 3600
-LARGE = b"".join(b"%07d one line of many in a znode that is near to what a server takes\n" % n for n in range(12_000))
+LARGE = b"".join(b"%07d,warehouse-prague,aisle-12,shelf-04,in-stock,reorder-below-250\n" % n for n in range(12_000))
 PASSWORD = "a sea of green"  # noqa: S105 - of made-up people, in a zkdash that is gone with the pictures
 GUARD = f"""\
 [access]
@@ -101,6 +97,12 @@ def scene() -> Iterator[Scene]:
             client = sample_data.connect(ensemble.hosts)
             stack.callback(client.stop)
             sample_data.keep_registered(client, tree)
+        solr = sample_data.connect(f"{ensemble.hosts}/others/solr")
+        stack.callback(solr.stop)
+        sample_data.plant(solr, {**sample_data.search(), **sample_data.solr_collections()})
+        for tree in sample_data.registrations("search"):
+            sample_data.keep_registered(solr, tree)
+        sample_data.start_traffic(ensemble.hosts, list(sample_data.orders()), "/apps/shop/last-order")
         receiver = stack.enter_context(HookSink().serving())
         url, empty_url, guarded_url = (f"http://127.0.0.1:{free_port()}" for _ in range(3))
         config, empty, guarded = folder / "zkdash.conf", folder / "empty.conf", folder / "guarded.conf"
@@ -154,43 +156,9 @@ def plant(ensemble: Ensemble) -> None:
 
 async def make_history(url: str, lost: Ensemble) -> None:
     """Record the history of a process that watched for hours and has just ended, while the servers of `lost` served."""
-    now = int(time.time() * 1000)
-    store = Store(url)
-    await store.open()
-    async with store.begin() as connection:
-        state = {"started_at": now - HISTORY_S * 1000, "alive_at": now}
-        run = await insert_one(connection, runs, state)
-        rows = sorted((row for name in LABELS for row in history(name, now)), key=lambda row: int(row["at"]))
-        added = [row | {"run_id": run, "seq": seq} for seq, row in enumerate(rows, 1)]
-        await events.add(connection, added, state | {"id": run})
-        await change(connection, runs, run, stopped_at=now)
-        leader, since = lost.leader(), now - HISTORY_S * 1000
-        same = {"cluster": LOST, "at": since, "was": None, "restarted": False, "epoch": None, "version": "", "why": ""}
-        states = {server.address: "leader" if server is leader else "follower" for server in lost.servers}
-        await server_history.add_state_changes(
-            connection, [same | {"server": address, "now": state} for address, state in states.items()]
-        )
-    await store.close()
-
-
-def history(cluster: str, now: int) -> Iterator[dict[str, Any]]:
-    """Return the transitions of one cluster until now, with the outages in RESTLESS."""
-    chance = random.Random(cluster)
-    begin, was = now - HISTORY_S * 1000, None
-    steps = [(begin, "LOST", "starting"), (begin + 300, "CONNECTED", "connected")]
-    for at in sorted(chance.uniform(0.1, 0.95) for _ in range(RESTLESS.get(cluster, 0))):
-        start = begin + int(at * HISTORY_S * 1000)
-        steps.append((start, "SUSPENDED", "connection-lost"))
-        back = start + chance.randrange(60_000, 240_000)
-        if chance.random() < 0.6:
-            steps.append((start + 6_000, "LOST", "session-timeout"))
-            back += 240_000
-        steps.append((back, "CONNECTED", "reconnected"))
-    for at, state, cause in sorted(steps):
-        same = {"kind": "state", "session_id": None, "server": None, "lasted_ms": None, "reason": "", "about": None}
-        same |= {"rule": "", "subject": ""}
-        yield same | {"cluster": cluster, "at": at, "cause": cause, "from_state": was, "to_state": state}
-        was = state
+    leader = lost.leader()
+    roles = {server.address: "leader" if server is leader else "follower" for server in lost.servers}
+    await record_history(url, dict.fromkeys(LABELS, 0) | RESTLESS, {LOST: roles}, HISTORY_S * 1000)
 
 
 if __name__ == "__main__":

@@ -29,6 +29,7 @@ from tests.support.chromium import HEADLESS_CHROMIUM
 from tests.support.config import QUIET
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
 from tests.support.faults import Proxy
+from tests.support.hostile_names import HOSTILE_ZNODES
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port, sample_data
@@ -202,7 +203,7 @@ def site(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -
     """A zkdash for tests that only read: prod has a sample tree, gone has no server, and alerts can't be delivered."""
     with kazoo_client(zookeeper.address) as client:
         wide = {f"/wide/child-{number:03}": b"" for number in range(WIDE)}
-        planted = {**sample_data.orders(), **sample_data.search(), **wide, DEEP: b"deepest"}
+        planted = {**sample_data.orders(), **HOSTILE_ZNODES, **sample_data.search(), **wide, DEEP: b"deepest"}
         sample_data.plant(client, {f"/browser{path}": value for path, value in planted.items()})
         client.create("/browser/secret", b"1", acl=[make_digest_acl("ada", "right", all=True)])
         client.add_auth("digest", "ada:right")

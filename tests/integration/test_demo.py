@@ -21,11 +21,12 @@ from tests.support.http import request
 from tests.support.until import block_until
 from tests.support.zkdash_process import REPO, SITE
 from zkdash.demo import python_environment, spawn, wait_until
+from zkdash.demo.run import SERVICES
 
 pytestmark = [pytest.mark.zookeeper, pytest.mark.slow]
 
 
-STATES = dict.fromkeys(("orders", "search", "catalogue", "reports"), "CONNECTED") | {"archive": "LOST"}
+STATES = dict.fromkeys(("orders", "search", "catalogue", "reports", *SERVICES), "CONNECTED")
 
 
 @pytest.fixture
@@ -82,10 +83,12 @@ def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes
 
     block_until(services, "the microservice to need attention")
 
+    block_until(lambda: summary(port, "search", "solr") == "3 nodes, 3 collections", "Solr to have its replicas")
+
     (output.parent / "outages").touch()
     block_until(lambda: "there is no quorum" in output.read_text(), "the first trouble")
     block_until(lambda: states(port)["orders"] != "CONNECTED", "it to be seen")  # SUSPENDED, or LOST if this is slow
-    block_until(lambda: "hook received: cluster.lost: archive" in output.read_text(), "the hook of archive")
+    block_until(lambda: "hook received: cluster.lost: orders" in output.read_text(), "the hook of orders")
     assert_ends_without_a_trace(demo, signal.SIGINT)
 
 
@@ -106,6 +109,7 @@ def test_small_demo_has_all_clusters_on_one_server(demo: tuple[subprocess.Popen[
         block_until(lambda: "CONNECTED" not in states(port).values(), "all clusters to be lost")
         (output.parent / "outages").unlink()
         block_until(lambda: states(port) == STATES, "the recovery")
+        block_until(lambda: znode(port, "orders", "/brokers/ids")["stat"]["num_children"] == 3, "Kafka's brokers")
     assert_ends_without_a_trace(demo, signal.SIGINT)
 
 
@@ -137,6 +141,10 @@ def znode(port: int, cluster: str, path: str) -> dict[str, Any]:
         return dict(answer.json()) if answer.status == 200 else None
 
     return block_until(found, path)
+
+
+def summary(port: int, cluster: str, application: str) -> str:
+    return str(request(port, "GET", f"/api/v1/clusters/{cluster}/apps/{application}").json().get("summary"))
 
 
 def states(port: int) -> dict[str, str]:

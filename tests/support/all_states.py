@@ -19,6 +19,7 @@ from kazoo.security import make_digest_acl
 from tests.conftest import kazoo_client
 from tests.support.config import QUIET
 from tests.support.faults import Proxy
+from tests.support.hostile_names import HOSTILE_ZNODES
 from tests.support.http import OUR_FORM, request
 from tests.support.shared import share
 from tests.support.signed import PASSWORD, user
@@ -71,7 +72,11 @@ def all_states(zookeeper: ZooKeeperServer, folder: Path) -> Iterator[World]:
     with ExitStack() as stack:
         client = stack.enter_context(kazoo_client(zookeeper.address))
         sample_data.plant(
-            client, {f"/states{path}": value for path, value in {**sample_data.orders(), **WIDE, **BIG}.items()}
+            client,
+            {
+                f"/states{path}": value
+                for path, value in {**sample_data.orders(), **HOSTILE_ZNODES, **WIDE, **BIG}.items()
+            },
         )
         stack.callback(client.delete, "/states", recursive=True)
         client.add_auth("digest", "ada:right")

@@ -20,5 +20,6 @@ def parser() -> Parser:
 
 def run(options: argparse.Namespace) -> int:
     from zkdash.demo import run as script
+    from zkdash.store.sample_history import record_history
 
-    return script.main(port=options.port, small=options.small)
+    return script.main(record_history, port=options.port, small=options.small)

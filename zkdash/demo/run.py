@@ -2,26 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import logging
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import threading
 import time
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine, Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from types import FrameType
 from typing import Any, NoReturn
-
-from kazoo.client import KazooClient
 
 from zkdash.common import StartError
 from zkdash.demo import LOOPBACK, end, free_port, is_free, python_environment, sample_data, spawn, wait_until
@@ -29,14 +27,27 @@ from zkdash.demo.servers import SERVES_WITHIN_S, Ensemble, ZooKeeperServer
 
 DEFAULT_PORT = 2180
 SESSION_TIMEOUT_S = 6.0
-FIRST_S = 5.0
+FIRST_S = 8.0
 """The time before the first outage."""
 CALM_S = 20.0
 """The time between outages."""
-LOST_QUORUM_S = 60.0
-"""The duration of the first outage, long enough to look at it."""
+QUIET_S = 120.0
+"""The additional time after the first outage, for looking around."""
+SPREADS_S = 6.0
+"""The time between the failures of an outage's servers."""
+LOST_QUORUM_S = 22.0
+"""The duration of the first outage: long enough to look at it, and over within the demo's first minute."""
 OUTAGE_S = SESSION_TIMEOUT_S + 10.0
 """Long enough for a cluster with a frozen server to become SUSPENDED (after two thirds of the timeout), then LOST."""
+SERVICES = ("payments", "inventory", "shipping", "checkout-staging")
+"""Clusters with only a few settings. They are paths of the server of "search"."""
+PAST_OUTAGES = dict.fromkeys(("search", "catalogue", "reports", *SERVICES), 0) | {"orders": 3, "checkout-staging": 8}
+"""How many outages each cluster had in the made-up history."""
+HISTORY_MS = 3 * 24 * 3_600_000
+PATIENT_SESSION_S = 40.0
+"""The session timeout for planting the sample data, which a slow machine takes long for."""
+RecordHistory = Callable[[str, Mapping[str, int], Mapping[str, Mapping[str, str]], int], Coroutine[None, None, None]]
+"""`zkdash.store.sample_history.record_history`, which is passed in because the store is a layer above the demo."""
 
 
 class HookReceiver(BaseHTTPRequestHandler):
@@ -54,7 +65,7 @@ class HookReceiver(BaseHTTPRequestHandler):
         """Suppress the request log, because the webhook itself is printed."""
 
 
-def main(port: int | None = None, *, small: bool = False) -> int:
+def main(record_history: RecordHistory, port: int | None = None, *, small: bool = False) -> int:
     """Run the demo on `port` (0: any free one) until it's stopped, and return the exit code.
 
     With `small`, all clusters are paths of a single server.
@@ -67,7 +78,7 @@ def main(port: int | None = None, *, small: bool = False) -> int:
     with contextlib.ExitStack() as stack:
         try:
             demo = Demo(stack, small=small)
-            demo.start(DEFAULT_PORT if port is None else port)
+            demo.start(DEFAULT_PORT if port is None else port, record_history)
             while True:
                 demo.outages()
         except KeyboardInterrupt:
@@ -90,22 +101,20 @@ class Demo:
         self.search = ZooKeeperServer(self.folder / "search")
         self.orders: ZooKeeperServer | Ensemble = self.search if small else Ensemble(3, self.folder / "orders")
         self.orders_path, self.search_path = ("/orders", "/search") if small else ("", "")
-        self.sessions: list[tuple[KazooClient, sample_data.Tree]] = []
         self.process: subprocess.Popen[bytes] | None = None
         self.url = ""
 
-    def start(self, port: int) -> None:
+    def start(self, port: int, record_history: RecordHistory) -> None:
         """Start servers, sample data, the webhook receiver and zkdash, and print the URL."""
         _say(f"starting {'one ZooKeeper server' if self.small else 'four ZooKeeper servers'}")
         for servers in dict.fromkeys((self.orders, self.search)):
             self.stack.callback(servers.kill)
             servers.start()
-        _say("filling them: a Kafka's tree, services, a lock that clients wait for, 20,000 documents")
+        _say("filling them: Kafka, Solr, services, a lock that clients wait for, 20,000 documents, a made-up history")
         self._plant()
+        asyncio.run(record_history(f"sqlite:///{self.folder}/zkdash.sqlite", PAST_OUTAGES, self._roles(), HISTORY_MS))
         receiver = self.stack.enter_context(ThreadingHTTPServer((LOOPBACK, 0), HookReceiver))
         threading.Thread(target=receiver.serve_forever, name="hooks", daemon=True).start()
-        nobody = self.stack.enter_context(socket.socket())
-        nobody.bind((LOOPBACK, free_port()))  # bound but not listening, so it refuses connections
         if port and not is_free(port):
             _say(f"port {port} is taken, so zkdash gets another one")
             port = 0
@@ -124,7 +133,6 @@ class Demo:
                 search_path=self.search_path or "/",
                 below_search=self.search_path,
                 search_admin=self.search.admin_url,
-                archive=f"{LOOPBACK}:{nobody.getsockname()[1]}",
                 hook=f"http://{LOOPBACK}:{receiver.server_port}/hook",
             )
         )
@@ -138,16 +146,34 @@ class Demo:
             server = sample_data.connect(self.search.hosts)
             for path in (self.orders_path, self.search_path):
                 server.ensure_path(path)
-        orders, search = map(sample_data.connect, hosts.values())
+        orders, search = (sample_data.connect(address, PATIENT_SESSION_S) for address in hosts.values())
         sample_data.plant(orders, sample_data.orders())
         sample_data.plant_special(orders)
-        sample_data.plant(search, sample_data.search())
+        sample_data.plant(search, {**sample_data.search(), **sample_data.solr_collections()})
+        for name in SERVICES:
+            sample_data.plant(search, sample_data.service(name))
         sample_data.plant_documents(search)
-        for name, address in hosts.items():
-            self.sessions += [(sample_data.connect(address), tree) for tree in sample_data.registrations(name)]
-        for client, tree in self.sessions:
+
+        sessions = [
+            (sample_data.connect(address), tree)
+            for name, address in hosts.items()
+            for tree in sample_data.registrations(name)
+        ]
+        for client, tree in sessions:
             sample_data.keep_registered(client, tree)
+        sample_data.stay_registered(sessions)
         sample_data.queue_for_lock(hosts["orders"])
+        sample_data.start_traffic(hosts["orders"], list(sample_data.orders()), "/apps/shop/last-order")
+        sample_data.start_traffic(hosts["search"], list(sample_data.solr_collections()), "/index/generation")
+
+    def _roles(self) -> dict[str, dict[str, str]]:
+        """Return the present role of each server, by cluster."""
+
+        def roles(servers: list[ZooKeeperServer]) -> dict[str, str]:
+            modes = {server.address: re.search(r"Mode: (\w+)", server.four_letter("srvr")) for server in servers}
+            return {address: mode[1] for address, mode in modes.items() if mode}
+
+        return dict.fromkeys(PAST_OUTAGES, roles(self.search.servers)) | {"orders": roles(self.orders.servers)}
 
     def _start_zkdash(self, config: Path) -> None:
         log_file = self.folder / "zkdash.log"
@@ -189,6 +215,7 @@ class Demo:
         self._outage(
             two, ZooKeeperServer.kill, LOST_QUORUM_S, "orders: two of three servers are killed, there is no quorum"
         )
+        self._wait(QUIET_S)
         server = self._server_of_orders()
         what = f"orders: {server.address} is frozen; zkdash was connected to it"
         self._outage([server], ZooKeeperServer.freeze, SESSION_TIMEOUT_S + 4.0, what)
@@ -201,9 +228,12 @@ class Demo:
     def _outage(
         self, servers: list[ZooKeeperServer], harm: Callable[[ZooKeeperServer], None], seconds: float, what: str
     ) -> None:
-        """Call `harm` on some servers to cause an outage, and restore them after `seconds`."""
+        """Call `harm` on one server after another to cause an outage, and restore them after `seconds`."""
         for server in servers:
             harm(server)
+            if server is not servers[-1]:
+                _tell(f"{what.partition(':')[0]}: a first server fails")
+                self._wait(SPREADS_S)
         _tell(what)
         self._wait(seconds)
         for server in servers:
@@ -215,8 +245,6 @@ class Demo:
             server.wait_ready()
         _tell(f"{what.partition(':')[0]}: all servers are back")
         self._wait(CALM_S)
-        for client, tree in self.sessions:
-            sample_data.keep_registered(client, tree)
 
     def _wait(self, seconds: float) -> None:
         ends = time.monotonic() + seconds
@@ -232,9 +260,9 @@ class Demo:
         return {}
 
     def _is_connected(self) -> bool:
-        """Return whether zkdash is connected to every cluster that has servers."""
+        """Return whether zkdash is connected to every cluster."""
         states = {one["name"]: one["state"] for one in self._ask("clusters").get("clusters", [])}
-        return bool(states) and all(state == "CONNECTED" for name, state in states.items() if name != "archive")
+        return bool(states) and all(state == "CONNECTED" for state in states.values())
 
     def _server_of_orders(self) -> ZooKeeperServer:
         """Return the server of "orders" to which zkdash is connected, or the first one if that's unknown."""

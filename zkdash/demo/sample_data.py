@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import math
+import random
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NoReturn
 
@@ -14,7 +16,10 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, NodeExistsError
 from kazoo.protocol.states import KazooState
 from kazoo.recipe.lock import Lock
+from kazoo.retry import KazooRetry
 from kazoo.security import make_digest_acl
+
+from zkdash.demo.servers import SERVES_WITHIN_S
 
 DOCUMENTS = 20_000
 LOCK = "/locks/checkout"
@@ -22,6 +27,10 @@ LOCK_CLIENTS = 5
 LOCK_HELD_S = 15.0
 CREATES_A_REQUEST = 1_000
 TOPICS = {"orders": 6, "payments": 3, "shipments": 3, "returns": 1, "__consumer_offsets": 12}
+COLLECTIONS = {"products": 2, "suggestions": 1, "reviews": 3}
+"""The number of shards of each of Solr's collections."""
+SOLR_NODES = ("10.1.0.20:8983", "10.1.0.21:8983", "10.1.0.22:8983")
+REQUESTS_A_SECOND = 20
 Tree = Mapping[str, bytes]
 _ZNODES = yaml.safe_load(Path(__file__).with_name("sample_data.yaml").read_text(encoding="utf-8"))
 
@@ -45,6 +54,41 @@ def search() -> Tree:
     return _encoded(_ZNODES["search"])
 
 
+def solr_collections() -> Tree:
+    """Return the states of Solr's collections, with two replicas of each shard on the nodes that are registered."""
+    tree = {}
+    for name, shards in COLLECTIONS.items():
+        by_name = {f"shard{number + 1}": _shard(name, number, shards) for number in range(shards)}
+        state = {"configName": "products", "replicationFactor": "2", "shards": by_name}
+        tree[f"/collections/{name}/state.json"] = json.dumps({name: state}, indent=2).encode()
+    return tree
+
+
+def _shard(collection: str, number: int, shards: int) -> dict[str, object]:
+    replicas = {}
+    for copy in range(2):
+        node, core = SOLR_NODES[(number + copy) % len(SOLR_NODES)], 2 * number + copy + 1
+        replicas[f"core_node{core}"] = {
+            "core": f"{collection}_shard{number + 1}_replica_n{core}",
+            "node_name": f"{node}_solr",
+            "base_url": f"http://{node}/solr",
+            "state": "active",
+            "type": "NRT",
+            **({"leader": "true"} if copy == 0 else {}),
+        }
+    first, after = (2**31 + 2**32 * edge // shards for edge in (number, number + 1))
+    return {"state": "active", "range": f"{first % 2**32:x}-{(after - 1) % 2**32:x}", "replicas": replicas}
+
+
+def service(name: str) -> Tree:
+    """Return the settings of a small service, below its own path."""
+    settings = {"database": f"{name}-db.example.com", "pool": 20, "timeout_ms": 800}
+    return {
+        f"/{name}/config/settings.json": json.dumps(settings, indent=2).encode(),
+        f"/{name}/config/features.yaml": b"batching: true\nrollout_percent: 25\n",
+    }
+
+
 def registrations(cluster: str) -> list[Tree]:
     """Return the ephemeral znodes of live sessions, one tree (path -> value) for each session."""
     return list(map(_encoded, _ZNODES["sessions"][cluster]))
@@ -58,10 +102,10 @@ def _json(value: object) -> bytes:
     return json.dumps(value, separators=(",", ":")).encode()
 
 
-def connect(hosts: str) -> KazooClient:
-    """Return a connected client."""
-    client = KazooClient(hosts, timeout=10)
-    client.start(timeout=30)
+def connect(hosts: str, session_timeout_s: float = 10.0) -> KazooClient:
+    """Return a connected client, which is back within seconds after an outage of any length."""
+    client = KazooClient(hosts, timeout=session_timeout_s, connection_retry=KazooRetry(max_tries=-1, max_delay=1.0))
+    client.start(timeout=SERVES_WITHIN_S)
     return client
 
 
@@ -80,14 +124,11 @@ def plant_special(client: KazooClient) -> None:
 
 def plant_documents(client: KazooClient, number: int = DOCUMENTS) -> None:
     """Create `number` children of /index/documents with few requests."""
-    requests = []
     for start in range(0, number, CREATES_A_REQUEST):
         request = client.transaction()
         for document in range(start, min(start + CREATES_A_REQUEST, number)):
             request.create(f"/index/documents/doc-{document:06}", b'{"boost": 1}')
-        requests.append(request.commit_async())
-    for answer in requests:
-        answer.get(timeout=60)
+        request.commit()  # one at a time, or a slow server's answers to pings would wait behind them
 
 
 def keep_registered(client: KazooClient, tree: Tree) -> None:
@@ -101,6 +142,41 @@ def keep_registered(client: KazooClient, tree: Tree) -> None:
             continue
         except (KazooException, client.handler.timeout_exception):
             return
+
+
+def stay_registered(sessions: Sequence[tuple[KazooClient, Tree]]) -> None:
+    """Register sessions again whenever their znodes are gone, as real brokers do, until the process ends.
+
+    Once after an outage isn't enough: the znodes of an old session remain until the servers expire it.
+    """
+
+    def register() -> NoReturn:
+        while True:
+            for client, tree in sessions:
+                keep_registered(client, tree)
+            time.sleep(2.0)
+
+    threading.Thread(target=register, name="registrations", daemon=True).start()
+
+
+def start_traffic(hosts: str, paths: Sequence[str], counter: str) -> None:
+    """Start a client that reads `paths` and writes to `counter` at a changing rate, until the process ends."""
+    client = connect(hosts)
+    client.ensure_path(counter)
+    threading.Thread(target=_traffic, args=(client, paths, counter), name="traffic", daemon=True).start()
+
+
+def _traffic(client: KazooClient, paths: Sequence[str], counter: str) -> NoReturn:
+    phase, written = random.uniform(0, math.tau), 0
+    while True:
+        try:
+            for path in random.choices(paths, k=9):
+                client.get(path)
+            written += 1
+            client.set(counter, str(written).encode())
+        except (KazooException, client.handler.timeout_exception):
+            time.sleep(1.0)  # the demo has caused an outage
+        time.sleep(10 / (REQUESTS_A_SECOND * (1 + 0.5 * math.sin(phase + time.monotonic() / 12))))
 
 
 def queue_for_lock(hosts: str) -> None:

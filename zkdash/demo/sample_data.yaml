@@ -50,11 +50,10 @@ orders:
   /apps/shop/motd: |
     Grüße! Today’s special: ☕ + 🥐
   /apps/shop/maintenance: ''
-  /apps/shop/prices (draft 2%).csv: |
+  /apps/shop/prices.csv: |
     sku,price
     A-1,9.90
     A-2,19.90
-  /apps/shop/<script>alert(1)</script>: <img src=x onerror=alert(1)>
   /locks/checkout: ''
   /services: ''
 # A SolrCloud cluster
@@ -113,5 +112,6 @@ sessions:
   - /asab/run/ParserApp.0000000000: '{"host":"node-1","appclass":"ParserApp","launch_time":"2026-01-01T00:00:00Z","process_id":4711,"instance_id":"parser-1","node_id":"node-1","service_id":"parser","attention_required":{"99fbb8a9":{"message":"No input for 10 minutes","_c":"2026-01-01T00:10:00Z"}},"web":[["0.0.0.0",8080]]}'
   search:
   - /live_nodes/10.1.0.20:8983_solr: ''
+    /overseer_elect/leader: '{"id":"72057594037927940-10.1.0.20:8983_solr-n_0000000000"}'
   - /live_nodes/10.1.0.21:8983_solr: ''
   - /live_nodes/10.1.0.22:8983_solr: ''

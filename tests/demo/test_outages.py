@@ -1,0 +1,60 @@
+"""The demo's outages and sample data, without servers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import Any, cast
+
+import pytest
+
+from zkdash.demo import run, sample_data
+
+
+class Server:
+    """Stands in for a ZooKeeper server. Like a real one, it's only ready if it runs and isn't frozen."""
+
+    running, is_frozen = True, False
+
+    def kill(self) -> None:
+        self.running = False
+
+    def launch(self) -> None:
+        assert not self.running
+        self.running = True
+
+    def freeze(self) -> None:
+        self.is_frozen = True
+
+    def thaw(self) -> None:
+        self.is_frozen = False
+
+    @property
+    def serves(self) -> bool:
+        return self.running and not self.is_frozen
+
+    def wait_ready(self) -> None:
+        assert self.serves, "the demo would wait for this server in vain"
+
+
+@pytest.mark.parametrize("harm", [Server.freeze, Server.kill])
+def test_outage_takes_one_server_after_another_and_brings_all_back(
+    harm: Callable[[Any], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    servers, serving = [Server(), Server()], []
+    monkeypatch.setattr(run.Demo, "_wait", lambda *_: serving.append(sum(server.serves for server in servers)))
+    run.Demo.__new__(run.Demo)._outage(cast(Any, servers), harm, 1.0, "orders: an outage")
+    assert serving == [1, 0, 2]
+
+
+def test_every_shard_of_solr_has_a_leader_and_replicas_on_live_nodes() -> None:
+    live = {path.rpartition("/")[2] for tree in sample_data.registrations("search") for path in tree}
+    for path, state in sample_data.solr_collections().items():
+        for shard in json.loads(state)[path.split("/")[2]]["shards"].values():
+            replicas = shard["replicas"].values()
+            assert len({replica["node_name"] for replica in replicas} & live) == 2
+            assert sum("leader" in replica for replica in replicas) == 1
+
+
+def test_sample_data_has_no_hostile_names() -> None:
+    assert [path for path in sample_data.orders() if "script" in path or "%" in path] == []

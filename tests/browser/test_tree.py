@@ -128,3 +128,29 @@ def test_url_of_a_deep_znode_expands_the_tree_to_it(site: ZkDashProcess, page: P
     expect(name).to_have_text("level-24")
     expect(name).to_be_in_viewport(ratio=1)
     expect(page.locator("#value")).to_contain_text("deepest")
+
+
+def test_slash_filters_the_tree_and_arrow_keys_show_each_znode(site: ZkDashProcess, page: Page) -> None:
+    page.goto(site.url("/clusters/prod/znodes/apps/shop"))
+    tree, shown = page.get_by_role("tree"), page.locator("#node-shown")
+    tree.locator('[tabindex="0"]').focus()
+    page.keyboard.type("/CONFIG")
+    expect(page.locator("#tree-found")).to_contain_text("in the open branches")
+    expect(page.get_by_role("link", name="Search all znodes")).to_have_attribute("href", re.compile("name=CONFIG"))
+    expect(tree.get_by_role("treeitem", name="motd")).to_be_hidden()
+    page.keyboard.press("Enter")
+    expect(shown).to_have_attribute("data-path", "/apps/shop/config")
+    expect(focused(tree)).not_to_have_attribute("aria-expanded", re.compile(""))  # a leaf has no arrow
+    expect(page.locator("#value .syntax-key").first).to_have_text('"currency"')
+
+    page.keyboard.press("/")
+    page.keyboard.press("Escape")
+    expect(tree.get_by_role("treeitem", name="motd")).to_be_visible()
+    page.keyboard.press("ArrowDown")
+    following = focused(tree).get_by_role("link").inner_text()
+    expect(shown).to_have_attribute("data-path", f"/apps/shop/{following}")
+    expect(page).to_have_url(re.compile(f"/{following}$"))
+    page.go_back()  # to where the steps began
+    expect(shown).to_have_attribute("data-path", "/apps/shop")
+    page.get_by_role("link", name="Sizes").click()
+    expect(page).to_have_url(re.compile("/usage"))

@@ -12,6 +12,7 @@ from playwright.sync_api import Page, expect
 from tests.conftest import Tree, kazoo_client
 from tests.support.page_clocks import STOP_CLOCKS
 from tests.support.zkdash_process import ZkDashProcess
+from zkdash.features.znodes.tree import MAX_BRANCHES
 
 NAMES = ("one", "two", "inner", "late")
 RECORD_UPDATES = """window.updated = []; addEventListener("htmx:ws:after:message:incoming", ({ target }) => {
@@ -65,7 +66,10 @@ def test_live_updates_follow_the_selected_znode(
     page.get_by_role("tree").get_by_role("link", name="two").click()
     expect(page.locator("#node-shown")).to_have_attribute("data-path", f"{app}/two")
     page.wait_for_function("() => window.updated.some(url => url.includes('two'))", polling=100)
+    place = page.locator("#L2").bounding_box()
     client.set("/app/two", b'{"size": 2}')
+    expect(page.locator("#L2.line--changed .line__note")).to_have_attribute("data-note", "was 1")
+    assert page.locator("#L2").bounding_box() == place
     expect(page.locator("#node-news del")).to_contain_text('"size": 1')
     expect(page.locator("#node-news ins")).to_contain_text('"size": 2')
     expect(page.locator("#value")).to_contain_text('"size": 2')
@@ -154,3 +158,21 @@ def test_a_path_is_completed_while_it_is_typed(
     bar.press_sequentially("wo")
     bar.press("Enter")
     expect(page.locator("#node-shown")).to_have_attribute("data-path", f"{app}/two")
+
+
+def test_tree_says_when_more_branches_are_open_than_are_watched(
+    shared_dash: ZkDashProcess, client: KazooClient, page: Page, app: str
+) -> None:
+    transaction = client.transaction()
+    for number in range(MAX_BRANCHES):
+        transaction.create(f"/app/one/{number}")
+        transaction.create(f"/app/one/{number}/leaf")
+    transaction.commit()
+    page.goto(shared_dash.url(f"/clusters/prod/znodes{app}/one"))
+    limit = page.locator("#tree-limit")
+    expect(limit).to_be_hidden()
+    page.locator('[aria-selected="true"] + ul .tree__toggle').evaluate_all("all => all.forEach(one => one.click())")
+    expect(page.get_by_role("treeitem", name="leaf")).to_have_count(MAX_BRANCHES)
+    expect(limit).to_contain_text(f"aren't live. zkdash watches up to {MAX_BRANCHES} branches")
+    page.locator('[aria-selected="true"] > .tree__toggle').click()
+    expect(limit).to_be_hidden()

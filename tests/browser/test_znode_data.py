@@ -18,7 +18,11 @@ def test_url_contains_what_is_selected_in_the_data(site: ZkDashProcess, page: Pa
     page.locator("#L2 .line__no").click()
     expect(page.locator(".line:target")).to_have_id("L2")
     expect(page).to_have_url(re.compile(f"{JSON}#L2$"))
+    menu = page.get_by_role("button", name="More about this znode")
+    menu.click()
     page.get_by_role("link", name="Don't wrap lines").click()
+    expect(page.locator("#value")).not_to_have_class(re.compile("lines--wrap"))
+    menu.click()
     expect(page.get_by_role("link", name="Wrap lines", exact=True)).to_be_visible()
     expect(page).to_have_url(re.compile("wrap=no$"))
     expect(page.locator("form[data-htmx-powered] #find")).to_be_visible()  # until then, the form loads a new page

@@ -61,7 +61,7 @@ def for_json(data: bytes | None) -> tuple[str | None, Literal["utf-8", "base64"]
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A part of a line and its style, one of the four constants above."""
+    """A part of a line and its style, one of the four constants above or a colour of `syntax.py`."""
 
     text: str
     look: str = UNMARKED

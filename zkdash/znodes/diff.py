@@ -5,11 +5,13 @@ from __future__ import annotations
 import difflib
 import itertools
 import json
+import re
 from bisect import bisect_left
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
+from zkdash.common.words import count
 from zkdash.znodes.formats import Lines
 from zkdash.znodes.formats.json import is_json, pretty
 from zkdash.znodes.formats.registry import body, detect
@@ -24,6 +26,8 @@ MAX_CHANGED_LINES = 300
 """How many lines of each side are compared, starting with the first different one."""
 LINE_CHARS = 500
 AROUND = 2
+NOTE_CHARS = 60
+WORD = re.compile(r"[\w.-]+|.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,3 +171,53 @@ def difference(before: str, after: str) -> Difference:
 def _same(left: list[str], right: list[str]) -> int:
     """Return the number of equal lines at the beginning."""
     return next((at for at, (a, b) in enumerate(zip(left, right, strict=False)) if a != b), min(len(left), len(right)))
+
+
+def line_notes(before: str, after: str) -> dict[int, str]:
+    """Return what has happened to each changed line of `after`, such as "was 30", by its number from 1.
+
+    Like `difference`, it compares at most MAX_CHANGED_LINES lines.
+    """
+    old, new = _numbered_lines(before), _numbered_lines(after)
+    head = _same(old, new)
+    tail = _same(old[head:][::-1], new[head:][::-1])
+    left, right = old[head : len(old) - tail], new[head : len(new) - tail]
+    matcher = difflib.SequenceMatcher(None, left[:MAX_CHANGED_LINES], right[:MAX_CHANGED_LINES], autojunk=False)
+    steps = matcher.get_opcodes()
+    if max(len(left), len(right)) > MAX_CHANGED_LINES:
+        steps.pop()  # it may only come from where the lines were cut off
+
+    notes: dict[int, str] = {}
+    for tag, old_start, old_end, new_start, new_end in steps:
+        removed, added = left[old_start:old_end], right[new_start:new_end]
+        first = head + new_start + 1
+        if tag == "delete" and first > 1:
+            notes[first - 1] = f"{count(len(removed), 'line')} removed below"
+        elif tag == "delete":
+            notes[first] = f"{count(len(removed), 'line')} removed above"
+        elif tag != "equal":
+            notes.update(enumerate(_notes_of_block(removed, added), first))
+    return notes
+
+
+def _numbered_lines(text: str) -> list[str]:
+    """Split a text as its page does, which begins a line only after a line feed."""
+    return text.removesuffix("\n").split("\n") if text else []
+
+
+def _notes_of_block(removed: list[str], added: list[str]) -> list[str]:
+    """Return a note for each of the lines that have replaced others."""
+    notes = [f"was {_replaced_part(old, new)}" for old, new in zip(removed, added, strict=False)]
+    notes += ["new"] * (len(added) - len(removed))
+    if len(removed) > len(added):
+        notes[-1] += f"; {count(len(removed) - len(added), 'line')} removed below"
+    return notes
+
+
+def _replaced_part(old: str, new: str) -> str:
+    """Return the words of a line that its new version doesn't have, or all of it if something was only added."""
+    old_words, new_words = WORD.findall(old[:LINE_CHARS]), WORD.findall(new[:LINE_CHARS])
+    head = _same(old_words, new_words)
+    tail = _same(old_words[head:][::-1], new_words[head:][::-1])
+    part = "".join(old_words[head : len(old_words) - tail]).strip() or old.strip() or "empty"
+    return part if len(part) <= NOTE_CHARS else f"{part[:NOTE_CHARS]}…"

@@ -5,6 +5,7 @@ const MAX_BRANCHES = 50;
 const MAX_ROWS_PER_BRANCH = 1000;
 const MAX_URL_LENGTH = 7000;
 const DEBOUNCE_MS = 200;
+const MARK_MS = 4000; // how long new and deleted znodes are marked
 
 const tree = document.getElementById("tree");
 const socket = document.getElementById("tree-socket");
@@ -13,21 +14,22 @@ let timer = 0;
 
 const rowOf = (entry) => entry.querySelector(":scope > .tree__row") ?? entry;
 const groupOf = (entry) => entry.querySelector(":scope > [role=group]");
+const childrenOf = (entry) => [...groupOf(entry)?.children ?? []].filter((child) => !child.matches(".tree__gone"));
 /** Return the path of an entry's znode, encoded as in URLs; undefined for entries such as "Show more". */
 const pathOf = (entry) => entry.querySelector(":scope > .tree__row > .tree__link")?.getAttribute("href").slice(tree.dataset.root.length);
 
-/** Return the entries whose children are shown. The selected one comes first: it opens when it gets a child. */
+/** Return the entries whose children are shown. The selected one comes first. If it's a leaf, it opens when it gets a child. */
 function openEntries() {
   const rows = tree.querySelectorAll('[aria-expanded="true"]');
   const entries = [...rows].filter((row) => !row.closest("[hidden]")).map((row) => row.parentElement);
   const selected = tree.querySelector('[aria-selected="true"]')?.parentElement;
-  if (!selected || (groupOf(selected) && !entries.includes(selected))) return entries;
+  if (!selected || (rowOf(selected).hasAttribute("aria-expanded") && !entries.includes(selected))) return entries;
   return [selected, ...entries.filter((entry) => entry !== selected)];
 }
 
 /** Return which children of an entry are shown, as "SIZE,FIRST/PATH". */
 function branchOf(entry) {
-  const children = [...groupOf(entry)?.children ?? []];
+  const children = childrenOf(entry);
   const paths = children.map(pathOf).filter(Boolean);
   const size = Math.max(1, Math.ceil(paths.length / PAGE_SIZE)) * PAGE_SIZE;
   const hasEarlier = paths.length > 0 && !pathOf(children[0]);
@@ -39,6 +41,16 @@ function urlOf(branches) {
   return `${socket.dataset.url}?${new URLSearchParams({ page: `${socket.dataset.page}?${query}` })}`;
 }
 
+/** Say below the tree if open branches aren't live, and why. */
+function reportLimit() {
+  const count = openEntries().filter((entry) => rowOf(entry).matches('[data-not-live][aria-expanded="true"]')).length;
+  const words = `${count} open ${count === 1 ? "branch isn't" : "branches aren't"} live. zkdash watches up to ${MAX_BRANCHES} branches (fewer with long paths), `
+    + "each with up to 10,000 children, of which 1,000 are shown.";
+  const note = document.getElementById("tree-limit");
+  note.hidden = count === 0;
+  if (count > 0 && note.textContent !== words) note.textContent = words;
+}
+
 /** Ask for the updates of as many open branches as possible, and mark the others. */
 function subscribe() {
   const branches = [];
@@ -48,6 +60,7 @@ function subscribe() {
     if (fits) branches.push(branch);
     else rowOf(entry).dataset.notLive = "";
   }
+  reportLimit();
   const url = urlOf(branches);
   if (url === subscribedUrl) return;
   subscribedUrl = url;
@@ -81,6 +94,19 @@ function renew(entry, news) {
   row.append(...newRow.querySelectorAll(":scope > :is(.tree__marks, .tree__count)"));
 }
 
+function markAsNew(entry) {
+  entry.classList.add("tree__new");
+  setTimeout(() => entry.classList.remove("tree__new"), MARK_MS);
+}
+
+/** Keep the place of a deleted znode for a moment, with its name struck through. */
+function markAsDeleted(entry) {
+  const gone = Object.assign(document.createElement("li"), { className: "tree__gone", role: "none", ariaHidden: "true" });
+  gone.dataset.name = entry.querySelector(".tree__link").textContent;
+  entry.before(gone);
+  setTimeout(() => gone.remove(), MARK_MS);
+}
+
 /** Give an entry these children. Those that it already has stay, with their focus and their own children. */
 function merge(entry, newChildren) {
   if (!newChildren.length) return removeChildren(entry);
@@ -90,7 +116,7 @@ function merge(entry, newChildren) {
   }
   const group = groupOf(entry);
   const keyOf = (child) => pathOf(child) ?? child.querySelector("a")?.getAttribute("hx-get") + child.textContent;
-  const oldChildren = new Map([...group.children].map((child) => [keyOf(child), child]));
+  const oldChildren = new Map(childrenOf(entry).map((child) => [keyOf(child), child]));
   const children = newChildren.map((news) => {
     const old = oldChildren.get(keyOf(news));
     if (old && pathOf(old)) renew(old, news);
@@ -98,11 +124,17 @@ function merge(entry, newChildren) {
   });
 
   const wanted = new Set(children);
-  for (const child of [...group.children]) if (!wanted.has(child)) remove(child, rowOf(entry));
-  let next = group.firstElementChild;
+  const isWhole = [...oldChildren.values(), ...children].every(pathOf); // otherwise, rows may have moved from or to another page
+  for (const child of childrenOf(entry).filter((old) => !wanted.has(old))) {
+    if (isWhole) markAsDeleted(child);
+    remove(child, rowOf(entry));
+  }
+  const kept = childrenOf(entry);
   for (const child of children) {
-    if (child === next) next = next.nextElementSibling;
-    else group.insertBefore(child, next);
+    if (isWhole && !child.isConnected) markAsNew(child);
+    if (kept.includes(child) && child !== kept[0]) kept.splice(kept.indexOf(child), 1);
+    if (child === kept[0]) kept.shift();
+    else group.insertBefore(child, kept[0] ?? null);
   }
 }
 
@@ -122,6 +154,7 @@ function takeNews() {
     rowOf(entry).toggleAttribute("data-not-live", "notLive" in list.dataset);
     if (!("notLive" in list.dataset)) merge(entry, children);
   }
+  reportLimit();
   tree.dispatchEvent(new CustomEvent("zkdash:rows"));
 }
 

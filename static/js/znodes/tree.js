@@ -1,8 +1,9 @@
-// Keyboard navigation in the tree of znodes, as defined by WAI-ARIA.
+// Keyboard navigation in the tree of znodes, as defined by WAI-ARIA. The selection follows the focus.
 const TYPED_MS = 600;
 const MAX_ROWS = 5000;
 let typed = "";
 let typedAt = 0;
+let isWalking = false; // whether the last entry of the history was made by moving the focus
 
 const tree = () => document.getElementById("tree");
 const itemOf = (element) => element.closest('[role="treeitem"]');
@@ -15,7 +16,7 @@ const parentOf = (item) => rowIn(item.closest("[role=group]")?.parentElement);
 
 /** Return the visible rows in order. */
 function visible() {
-  return [...tree().querySelectorAll('[role="treeitem"]')].filter((item) => !item.closest("[role=group][hidden]"));
+  return [...tree().querySelectorAll('[role="treeitem"]')].filter((item) => !item.closest("[role=group][hidden], [data-filtered], .tree__gone"));
 }
 
 /** Make one row the only tab stop. The links in rows are none. */
@@ -87,9 +88,23 @@ function select(item) {
   linkOf(item).setAttribute("aria-current", "page");
 }
 
+/** Select a row and load its znode. Steps in a row share an entry of the history, so that Back returns to where they began. */
+function show(item, { isStep }) {
+  const history = isWalking && (isStep || item.ariaSelected === "true") ? { push: "false", replace: "true" } : { push: "true" };
+  isWalking = isStep;
+  select(item);
+  htmx.ajax("GET", linkOf(item).getAttribute("href"), { source: "#node", target: "#node", swap: "innerHTML show:none", ...history });
+}
+
+/** Focus a row, and show its znode if it has one. */
+export function moveTo(item) {
+  focus(item);
+  if (item?.matches('.tree__row[aria-selected="false"]')) show(item, { isStep: true });
+}
+
 function step(item, by) {
   const rows = visible();
-  focus(rows[rows.indexOf(item) + by]);
+  moveTo(rows[rows.indexOf(item) + by]);
 }
 
 /** Return the next row whose name starts with the typed text, starting after `item` and wrapping around. */
@@ -100,21 +115,21 @@ function find(item, letter) {
   const rows = visible();
   const from = rows.indexOf(item) + (typed.length === 1 ? 1 : 0);
   const around = [...rows.slice(from), ...rows.slice(0, from)];
-  focus(around.find((row) => (linkOf(row) ?? row).textContent.toLowerCase().startsWith(typed.toLowerCase())));
+  moveTo(around.find((row) => (linkOf(row) ?? row).textContent.toLowerCase().startsWith(typed.toLowerCase())));
 }
 
 const KEYS = {
   ArrowDown: (item) => step(item, 1),
   ArrowUp: (item) => step(item, -1),
-  ArrowRight: (item) => (isOpen(item) ? focus(rowIn(groupOf(item).firstElementChild)) : open(item)),
-  ArrowLeft: (item) => (isOpen(item) ? close(item) : focus(parentOf(item))),
-  Home: () => focus(visible()[0]),
-  End: () => focus(visible().at(-1)),
+  ArrowRight: (item) => (isOpen(item) ? moveTo(visible().find((row) => groupOf(item).contains(row))) : open(item)),
+  ArrowLeft: (item) => (isOpen(item) ? close(item) : moveTo(parentOf(item))),
+  Home: () => moveTo(visible()[0]),
+  End: () => moveTo(visible().at(-1)),
   Enter: (item) => linkOf(item)?.click(),
   " ": (item) => linkOf(item)?.click(),
   "*": (item) => {
     const room = MAX_ROWS - tree().querySelectorAll('[role="treeitem"]').length;
-    [...item.closest("li").parentElement.children].slice(0, Math.max(0, Math.floor(room / 200))).map(rowIn).forEach(open);
+    [...item.closest("li").parentElement.children].slice(0, Math.max(0, Math.floor(room / 200))).map(rowIn).filter(Boolean).forEach(open);
   },
 };
 
@@ -123,7 +138,7 @@ document.addEventListener("keydown", (event) => {
   const item = itemOf(event.target);
   if (!item) return;
   if (KEYS[event.key]) KEYS[event.key](item);
-  else if (event.key.length === 1) find(item, event.key);
+  else if (event.key.length === 1 && event.key !== "/") find(item, event.key);
   else return;
   event.preventDefault();
 });
@@ -132,10 +147,15 @@ document.addEventListener("click", (event) => {
   const item = event.target.closest?.("#tree") && itemOf(event.target);
   if (!item) return;
   if (event.target.closest(".tree__toggle")) return toggle(item);
-  if (!event.target.closest(".tree__row > .tree__link") || event.ctrlKey || event.metaKey || event.shiftKey) return;
-  select(item);
+  if (!item.matches(".tree__row") || event.ctrlKey || event.metaKey || event.shiftKey) return;
+  event.preventDefault();
+  show(item, { isStep: false });
   focus(item);
   open(item);
+});
+
+document.addEventListener("htmx:before:request", ({ target }) => {
+  if (target.closest?.("#node-shown")) isWalking = false; // such as another view of the data, which has its own entry
 });
 
 document.addEventListener("htmx:error", (event) => {
@@ -168,6 +188,7 @@ function rowOfUrl() {
 
 // Back and Forward load only the znode, so that the tree stays as it is.
 document.addEventListener("htmx:before:history:restore", ({ detail }) => {
+  isWalking = false;
   const row = rowOfUrl();
   if (!row) return location.reload();
   select(row);

@@ -84,8 +84,8 @@ def test_stat_is_shown_in_words(zkdash: ZkDashProcess) -> None:
     for words in ("persistent", "53 bytes, never changed", "no children", ">epoch</a>", '<time datetime="20'):
         assert words in text
     assert "not since it was created" in text
-    assert "<span>modified" not in text
-    assert "<span>created" in text
+    assert "<dt>Modified" not in text
+    assert "<dt>Created" in text
 
 
 def test_the_session_of_an_ephemeral_znode_is_named(zkdash: ZkDashProcess, client: KazooClient) -> None:

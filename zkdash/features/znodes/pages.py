@@ -127,7 +127,7 @@ async def page(request: web.Request, cluster: ClusterReader, path: str, query: Z
 
 
 def head_context(request: web.Request, cluster: ClusterReader, path: str, znode_stat: ZnodeStat) -> dict[str, Any]:
-    """Return the context for the top of a znode's page: its purpose, and the ways to change it in other tools."""
+    """Return the context for a znode's facts and menu: its purpose, and the ways to change it in other tools."""
     dashboard = request.app[ZKDASH]
     real_path = paths.server_path(cluster.config.path, path)
     return {
@@ -158,14 +158,15 @@ async def update(request: web.Request, cluster: ClusterReader, path: str, query:
             news = ZnodeNotice(now_ms(), deleted=True)
     if news.trouble:
         mark_outdated()
+    changes = await news_of(news, now, query)
     context: dict[str, Any] = {"stat": None}
     if now is not None and now.stat is not None and not news.deleted and not news.trouble:
         lister = request.app[LISTER]
-        context = await context_of(lister, cluster, path, query, now.value, now.stat)
+        context = await context_of(lister, cluster, path, query, now.value, now.stat, changes["line_notes"])
         context |= head_context(request, cluster, path, now.stat)
         if context["listed"] is not None and context["listed"].progress:
             render_again(SORTING_S)
-    return render(request, "znodes/_update.html", **context | await news_of(news, now, query))
+    return render(request, "znodes/_update.html", **context | changes)
 
 
 async def _tree(request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery) -> tuple[TreeLevel, ...]:

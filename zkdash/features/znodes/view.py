@@ -26,9 +26,10 @@ from zkdash.znodes.pages import ChildrenQuery, Match, Sort
 from zkdash.znodes.quotas import read_quotas
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import ZnodeSummary
+from zkdash.znodes.syntax import with_colours
 from zkdash.zookeeper import paths
 
-MANY_LINES = 100
+MANY_SPANS = 300
 MISSING, MISSING_NODE = "missing", "missing-node"
 """Values of the parameter `seen` for the pages of missing znodes."""
 LIVE_PATH_BYTES = 4000
@@ -48,8 +49,9 @@ async def context_of(
     query: ZnodeQuery,
     value: bytes | None,
     znode_stat: ZnodeStat,
+    line_notes: Mapping[int, str] | None = None,
 ) -> dict[str, Any]:
-    """Return the template context of a znode's page for the requested tab.
+    """Return the template context of a znode's page for the requested tab. `line_notes` mark changed lines by number.
 
     Raises ClusterUnavailable and kazoo's errors.
     """
@@ -67,12 +69,13 @@ async def context_of(
         "node_page": page_of(cluster.name, path, query.parameters()),
         "ancestors": paths.ancestors(path),
         "query": query,
+        "data_parameters": query.data_parameters(),
         "shown": data,
         "masks": masked_by(value),
         "can_unmask": cluster.may_unmask(path),
         "unmasked": False,
         "unseen": not cluster.may_see(path),
-        "lines": await _lines(data) if query.tab is Tab.DATA and data.sheet else "",
+        "lines": await _lines(data, line_notes or {}) if query.tab is Tab.DATA and data.sheet else "",
         "stat": znode_stat,
         "kind": stat.kind_of(znode_stat),
         "zxid": stat.zxid,
@@ -85,11 +88,13 @@ async def context_of(
     }
 
 
-async def _lines(data: data_view.DataView) -> Markup:
-    """Render the lines of the data, in a thread if there are many."""
-    if data.sheet is None or len(data.sheet.lines) < MANY_LINES:
-        return fragment("znodes/_lines.html", sheet=data.sheet)
-    return await asyncio.to_thread(fragment, "znodes/_lines.html", sheet=data.sheet)
+async def _lines(data: data_view.DataView, line_notes: Mapping[int, str]) -> Markup:
+    """Render the lines of the data with their colours and notes, in a thread if there are many."""
+    sheet = (await with_colours(data)).sheet
+    notes = {f"L{line_number}": note for line_number, note in line_notes.items()}
+    if sheet is None or sum(len(line.spans) for line in sheet.lines) < MANY_SPANS:
+        return fragment("znodes/_lines.html", sheet=sheet, notes=notes)
+    return await asyncio.to_thread(fragment, "znodes/_lines.html", sheet=sheet, notes=notes)
 
 
 def page_of(cluster: str, path: str, parameters: Mapping[str, object]) -> str:
@@ -184,6 +189,15 @@ class ZnodeQuery:
             "hit": self.place.hit or "" if data else "",
             "wrap": "" if self.wrap or not data else "no",
             "charset": self.charset if data else "",
+        }
+
+    def data_parameters(self) -> dict[str, object]:
+        """Return the query parameters that links to another view or part of the data keep."""
+        return {
+            "view": self.view or "",
+            "wrap": "" if self.wrap else "no",
+            "find": self.place.find,
+            "charset": self.charset or "",
         }
 
     def children_query(self, **changes: object) -> dict[str, object]:

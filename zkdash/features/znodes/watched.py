@@ -22,7 +22,7 @@ from zkdash.features.znodes.view import ZnodeQuery
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.visibility import Visible, level_of
 from zkdash.znodes import data_view
-from zkdash.znodes.diff import Difference, difference
+from zkdash.znodes.diff import Difference, difference, line_notes
 from zkdash.znodes.masking import masked_by
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
@@ -90,18 +90,18 @@ class WatchedZnodes(SitePart):
 
 
 async def news_of(news: ZnodeNotice, now: ZnodeSnapshot | None, query: ZnodeQuery) -> dict[str, Any]:
-    """Return the context of `_news.html`: the news, and the difference between the displayed and the current data."""
-    differs = None
+    """Return the context of `_news.html`: the news, and how the data has changed, as a whole and in each line."""
+    differs: Difference | None = None
+    notes: dict[int, str] = {}
     if news.before is not None and now is not None and not news.deleted:
-        differs = await asyncio.to_thread(_difference, news.before.value or b"", now.value or b"", query)
+        differs, notes = await asyncio.to_thread(_compare, news.before.value or b"", now.value or b"", query)
     masked = any(znode is not None and masked_by(znode.value) for znode in (news.before, now))
-    return {"news": news, "now": now, "difference": differs, "masked": masked}
+    return {"news": news, "now": now, "difference": differs, "line_notes": notes, "masked": masked}
 
 
-def _difference(before: bytes, after: bytes, query: ZnodeQuery) -> Difference:
-    return difference(
-        *(data_view.as_text(value, query.view, query.codec) if value else "" for value in (before, after))
-    )
+def _compare(before: bytes, after: bytes, query: ZnodeQuery) -> tuple[Difference, dict[int, str]]:
+    old, new = (data_view.as_text(value, query.view, query.codec) if value else "" for value in (before, after))
+    return difference(old, new), line_notes(old, new)
 
 
 async def keep_watching(find: Callable[[], ClusterReader | None], path: str, on_change: Callable[[], None]) -> None:

@@ -21,6 +21,7 @@ NAMES = (
     "viewers",
     "pages",
     "first_page",
+    "arrow_keys",
     "search",
     "applications",
     "lost_sessions",

@@ -154,3 +154,6 @@ def test_slash_filters_the_tree_and_arrow_keys_show_each_znode(site: ZkDashProce
     expect(shown).to_have_attribute("data-path", "/apps/shop")
     page.get_by_role("link", name="Sizes").click()
     expect(page).to_have_url(re.compile("/usage"))
+    expect(page.get_by_role("link", name="Znodes", exact=True).and_(page.locator("[data-keys]"))).to_have_attribute(
+        "aria-current", "page"
+    )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -117,6 +118,10 @@ def test_page_of_a_znode_says_what_it_means_to_its_application(site: ZkDashProce
     site.api("/clusters/kafka/apps")
     assert "Kafka: broker 2, as long as it runs" in page(site, "/clusters/kafka/znodes/kafka/brokers/ids/2")
     assert "Kafka" not in page(site, "/clusters/kafka/znodes/")
+    topics = site.get("/clusters/kafka/apps/kafka").text
+    settings = re.search(r'href="([^"]*)"\s+title="Settings of ([^"]*)"', topics)
+    assert settings
+    assert f"Kafka: settings of topic {settings[2]}" in page(site, settings[1])
 
 
 @pytest.mark.main_way

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import gzip
+import html
 import json
 import re
 from collections.abc import AsyncIterator, Iterable
@@ -134,7 +135,7 @@ async def test_no_response_contains_a_secret_of_a_real_system(tmp_path: Path, tr
 async def test_masked_values_are_marked_without_their_length(site: Site) -> None:
     page = await site.text("/clusters/prod/znodes/apps/shop")
     assert "1 value masked by" in page
-    assert "&#34;n&#34;: 1" in page or '"n": 1' in page
+    assert '"n": 1' in html.unescape(re.sub("</?span[^>]*>", "", page))
     answer = await (await site.client.get("/api/v1/clusters/prod/znodes?path=/apps/shop")).json()
     assert (json.loads(answer["data"])["password"], answer["masked"]) == ("••••••", 1)
     assert answer["stat"]["data_length"] == len(answer["data"].encode())

@@ -1,14 +1,22 @@
 // The box "Go to" and the list of keyboard shortcuts.
 const dialog = document.getElementById("go");
 const input = document.getElementById("go-q");
+const switchField = document.getElementById("go-switch");
 const hits = document.getElementById("go-hits");
 const said = document.getElementById("go-said");
 const keys = document.getElementById("keys");
 const list = document.getElementById("keys-list");
 let goes = false; // open the first result as soon as the results arrive
-const KEYS = '.foot__links [href$="/keys"]';
+const KEYS = "[data-shortcuts]";
 
-export function openGo() {
+/** Open the box. With the URL of a cluster's page, it lists the same page of every cluster. */
+export function openGo(switchFrom = "") {
+  if (switchFrom !== switchField.value) {
+    input.value = "";
+    hits.replaceChildren();
+  }
+  switchField.value = switchFrom;
+  input.placeholder = switchFrom ? "Switch to a cluster" : input.labels[0].textContent;
   if (!dialog.open) dialog.showModal();
   input.select();
   htmx.process(dialog); // somebody may open it before the page has loaded
@@ -32,10 +40,11 @@ function follow() {
 }
 
 document.addEventListener("click", (event) => {
-  const opener = event.target.closest?.(`[data-go], ${KEYS}`);
+  const opener = event.target.closest?.(`[data-go], [data-switch], ${KEYS}`);
   if (opener && !event.ctrlKey && !event.metaKey && !event.shiftKey) {
     event.preventDefault();
     if (opener.matches("[data-go]")) openGo();
+    else if (opener.matches("[data-switch]")) openGo(location.pathname.slice(opener.dataset.switch.length) + location.search);
     else openKeys();
     return;
   }

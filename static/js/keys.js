@@ -24,10 +24,17 @@ function step(by) {
 function turn(to) { document.querySelector(`main [rel="${to}"]`)?.click(); }
 
 function neighbour(by) {
-  const links = [...document.querySelectorAll(".side a")];
+  const links = [...document.querySelectorAll(".side__link")];
   const at = links.findIndex((link) => link.ariaCurrent);
   const to = at < 0 ? (by > 0 ? 0 : links.length - 1) : (at + by + links.length) % links.length;
   links[to]?.click();
+}
+
+/** Open the page above this one: its list, the first page of its tab, its cluster, or all clusters. */
+function up() {
+  const above = ["[data-up]", ".bar .tabs [aria-current]", ".bar--cluster .tabs a", ".rail__brand"];
+  const isThisPage = (link) => link.pathname.replace(/\/$/, "") === location.pathname.replace(/\/$/, "");
+  above.map((selector) => document.querySelector(selector)).find((link) => link && !isThisPage(link))?.click();
 }
 
 function find() {
@@ -55,7 +62,7 @@ const KEYS = {
   y: copyLink,
   j: () => step(1),
   k: () => step(-1),
-  u: () => [...document.querySelectorAll(".crumbs a")].at(-1)?.click(),
+  u: up,
   n: () => turn("next"),
   p: () => turn("prev"),
   "]": () => neighbour(1),

@@ -1,5 +1,5 @@
-// The list of clusters at the side, with pinned and recently visited ones.
-const ALIVE = `path=${document.querySelector(".top__brand").pathname}; max-age=31536000; samesite=strict`;
+// The list of clusters in the rail, with pinned and recently visited ones.
+const ALIVE = `path=${document.querySelector(".rail__brand").pathname}; max-age=31536000; samesite=strict`;
 const MOST_RECENT = 6; // one more than the server shows, because the current cluster may be pinned
 const side = document.querySelector(".side");
 

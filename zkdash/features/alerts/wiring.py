@@ -39,7 +39,7 @@ def setup(app: App) -> None:
     site.page("/alerts/routes/{route}", routes.show, live=LIVE)
     site.action("/alerts/routes/{route}/test", routes.test)
     site.api(api)
-    menus.add(Menu.MAIN, MenuItem("alerts", "Alerts", "/alerts", "g a", "incidents now"))
+    menus.add(Menu.MAIN, MenuItem("alerts", "Alerts", "/alerts", "g a", "incidents now", order=2, icon="bell"))
     menus.add(Menu.OTHERS, MenuItem("history", "History of alerts", "/alerts/history", "g h", "resolved incidents"))
     menus.add(Menu.OTHERS, MenuItem("silences", "Silences", "/alerts/silences", "g i", "maintenance"))
     menus.add(Menu.OTHERS, MenuItem("silence-new", "New silence", "/alerts/silences/new", "g n", "maintenance mute"))

@@ -33,9 +33,19 @@ def setup(app: App) -> None:
     site.api(clients_api)
     menus.add(
         Menu.CLUSTER,
-        MenuItem("state", "State", "/clusters/{name}", "c s", "servers ensemble", order=1),
-        MenuItem("charts", "Charts", "/clusters/{name}/charts", "c c", "metrics latency", order=4),
-        MenuItem("clients", "Clients", "/clusters/{name}/clients", "c k", "connections sessions", order=6),
-        MenuItem("availability", "Availability", "/clusters/{name}/availability", "c a", "outages", order=8),
+        MenuItem("state", "Summary", "/clusters/{name}", "c s", "state servers ensemble", order=1),
+        MenuItem("charts", "Charts", "/clusters/{name}/charts", "c c", "metrics latency", order=5),
+        MenuItem(
+            "clients",
+            "Clients",
+            "/clusters/{name}/clients",
+            "c k",
+            "connections sessions",
+            order=4,
+            first_part="Connections",
+        ),
+        MenuItem(
+            "availability", "Availability", "/clusters/{name}/availability", "c a", "outages", order=8, under="timeline"
+        ),
     )
     menus.add(Menu.OTHERS, MenuItem("add", "Add a cluster", "/add-cluster", "", "new configuration test connection"))

@@ -26,6 +26,10 @@ def setup(app: App) -> None:
     site.page("/clusters/{name}/next", pages.of_cluster)
     site.section(CLUSTER_PAGE, Section(id="next", title="What breaks next", render=pages.render_section))
     site.api(api)
-    also = "forecast prediction what if capacity failure"
-    menus.add(Menu.OTHERS, MenuItem("next", "What breaks next", "/next", "g x", also))
-    menus.add(Menu.CLUSTER, MenuItem("next", "What breaks next", "/clusters/{name}/next", "c x", also, order=10))
+    also = "what breaks next forecast prediction what if capacity failure"
+    menus.add(
+        Menu.MAIN, MenuItem("next", "Risks", "/next", "g x", also, order=4, icon="chart-line", first_part="Forecasts")
+    )
+    menus.add(
+        Menu.CLUSTER, MenuItem("next", "What breaks next", "/clusters/{name}/next", "c x", also, order=7, under="state")
+    )

@@ -15,6 +15,7 @@ from zkdash.access.permissions import Role
 from zkdash.common.invisible import visible
 from zkdash.features.help.manual import ManualPage, manual
 from zkdash.features.help.pages import WORDS, GlossaryEntry
+from zkdash.features.help.switching import same_page_of
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.core import CHILDREN, SHARED, Dashboard, menus, urls
@@ -31,6 +32,8 @@ from zkdash.zookeeper.states import Severity, State
 
 SHOWN = 8
 """The maximum number of results of each kind."""
+SWITCHED = 100
+"""The maximum number of clusters that the switcher lists."""
 ASKED = 5
 """The maximum number of clusters that are searched for a path or listed for a client's address."""
 ZNODES_S = 1.0
@@ -44,14 +47,38 @@ SEVERITY_DISPLAY_STATES = {Severity.CRITICAL: "lost", Severity.WARNING: "suspend
 
 
 async def index(request: web.Request) -> web.Response:
-    """GET /go?q=&at=: search results; `at` is the cluster of the current page."""
-    query = Query(request, ("q", "at"))
-    typed, at = query.text("q").strip()[:TYPED_CHARS], query.text("at")
-    viewer = visible_to(request)
-    seen = list(viewer.clusters)
-    here = next((each for each in seen if each.name == at), None)
-    of = _opened_on(request)
-    groups = {
+    """GET /go?q=&at=&switch=: search results; `at` is the cluster of the current page.
+
+    With `switch`, the URL of a page of that cluster, the results are the same page of each cluster.
+    """
+    query = Query(request, ("q", "at", "switch"))
+    typed, switch_from = query.text("q").strip()[:TYPED_CHARS], query.text("switch")
+    seen = list(visible_to(request).clusters)
+    here = next((each for each in seen if each.name == query.text("at")), None)
+    if switch_from:
+        same_pages = (replace(_cluster(each), href=same_page_of(each.name, switch_from)) for each in seen)
+        groups = {"Clusters": fitting(typed, same_pages, SWITCHED)}
+    else:
+        groups = await _everything(request, seen, here, typed)
+    groups = {title: hits for title, hits in groups.items() if hits}
+    only_hits = is_partial(request) and request.headers.get("HX-Target", "").endswith("#go-hits")
+    return render(
+        request,
+        "help/_go_hits.html" if only_hits else "help/go.html",
+        q=typed,
+        came_from=here.name if here else "",
+        switch_from=switch_from,
+        groups=groups,
+        found=sum(map(len, groups.values())),
+    )
+
+
+async def _everything(
+    request: web.Request, seen: list[ClusterReader], here: ClusterReader | None, typed: str
+) -> dict[str, tuple[Hit, ...]]:
+    """Return the results of every kind, by the title of their group."""
+    viewer, of = visible_to(request), _opened_on(request)
+    return {
         "Clusters": fitting(typed, map(_cluster, seen), SHOWN),
         "Incidents": await _incidents(viewer, typed, is_open=True),
         "Znodes": await _znodes(request, seen, here, typed),
@@ -64,16 +91,6 @@ async def index(request: web.Request) -> web.Response:
         "Documentation": fitting(typed, _manual(await asyncio.to_thread(manual)), SHOWN) if typed else (),
         "Search": _search(typed, here),
     }
-    groups = {title: hits for title, hits in groups.items() if hits}
-    only_hits = is_partial(request) and request.headers.get("HX-Target", "").endswith("#go-hits")
-    return render(
-        request,
-        "help/_go_hits.html" if only_hits else "help/go.html",
-        q=typed,
-        came_from=here.name if here else "",
-        groups=groups,
-        found=sum(map(len, groups.values())),
-    )
 
 
 def _cluster(container: ClusterReader) -> Hit:

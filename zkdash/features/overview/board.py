@@ -43,6 +43,8 @@ MOST_ROWS = 12
 """Up to this number of clusters, each has a row. With more, only those that need attention have one."""
 MOST_NAMED = 100
 """Up to this number of clusters, those without a row are shown by name. With more, each is a mark."""
+MOST_IN_RAIL = 8
+"""How many of the clusters that need attention the rail lists."""
 RECENT = 8
 NEW_MS = 86_400_000
 """How long after the installation the overview shows the getting-started section."""
@@ -211,18 +213,23 @@ class Board(SitePart):
         return fragment("overview/_found.html", clusters=clusters)
 
     def side(self, level: Permissions, current: str = "") -> Markup:
-        """Return the list of clusters in the sidebar, in which the cluster of the current page is marked.
+        """Return the list of clusters in the rail, in which the cluster of the current page is marked.
 
         If there are many clusters, it has only those that need attention.
         """
-        names: Iterable[str] = self.names(level)
-        if self.is_large(level):
-            bad = [card for card in self._cards.seen(level) if card.shown.needs_attention]
-            names = [card.container.name for card in sorted(bad, key=lambda card: card.sort)[:MOST_ROWS]]
+        names = self._needing_attention(level)[:MOST_IN_RAIL] if self.is_large(level) else self.names(level)
         return self._entries("side", names, current)
 
+    def more_needing_attention(self, level: Permissions) -> int:
+        """Count the clusters that need attention, but don't fit into the rail."""
+        return len(self._needing_attention(level)[MOST_IN_RAIL:])
+
+    def _needing_attention(self, level: Permissions) -> list[str]:
+        cards = [card for card in self._cards.seen(level) if card.shown.needs_attention]
+        return [card.container.name for card in sorted(cards, key=lambda card: card.sort)]
+
     def own(self, level: Permissions, names: Iterable[str], current: str = "") -> Markup:
-        """Return the sidebar's entries for clusters that the user has pinned or visited."""
+        """Return the rail's entries for clusters that the user has pinned or visited."""
         return self._entries("own", filter(self.names(level).__contains__, names), current)
 
     def _entries(self, kind: str, names: Iterable[str], current: str = "") -> Markup:

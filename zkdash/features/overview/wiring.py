@@ -23,5 +23,7 @@ def setup(app: App) -> None:
     site.resource("/favicon.svg", pages.favicon, RequiredRole.NOTHING)
     site.resource("/favicon.ico", pages.favicon, RequiredRole.NOTHING)
     site.action("/acknowledge", pages.acknowledge)
-    menus.add(Menu.MAIN, MenuItem("overview", "Overview", "/", "g o", "home clusters"))
+    menus.add(
+        Menu.MAIN, MenuItem("overview", "Clusters", "/", "g o", "home overview", order=1, icon="layout-dashboard")
+    )
     menus.add(Menu.OTHERS, MenuItem("wall", "Wall screen", "/?view=wall", "g b", "big board kiosk tv"))

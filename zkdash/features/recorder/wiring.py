@@ -26,4 +26,6 @@ def setup(app: App) -> None:
     site.page("/clusters/{name}/restore", restore_page.show, shared=Shared.SNAPSHOT)
     site.api(api)
     also = "history recorder who changed deleted"
-    menus.add(Menu.CLUSTER, MenuItem("changes", "Changes", "/clusters/{name}/changes", "c h", also, order=7))
+    menus.add(
+        Menu.CLUSTER, MenuItem("changes", "Changes", "/clusters/{name}/changes", "c h", also, order=7, under="timeline")
+    )

@@ -16,4 +16,9 @@ def setup(app: App) -> None:
     app.site.page("/clusters/{name}/restart", pages.show, live=LIVE)
     app.site.action("/clusters/{name}/restart", pages.begin)
     also = "maintenance upgrade reboot"
-    menus.add(Menu.CLUSTER, MenuItem("restart", "Rolling restart", "/clusters/{name}/restart", "c r", also, order=9))
+    menus.add(
+        Menu.CLUSTER,
+        MenuItem(
+            "restart", "Rolling restart", "/clusters/{name}/restart", "c r", also, order=9, under=menus.MAINTENANCE
+        ),
+    )

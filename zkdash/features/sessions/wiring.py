@@ -23,4 +23,7 @@ def setup(app: App) -> None:
     site.page("/clusters/{name}/clients/{address}", pages.client, live=CLIENT_LIVE, shared=Shared.CLIENTS)
     site.api(api)
     also = "expired sessions disconnected clients why"
-    menus.add(Menu.CLUSTER, MenuItem("losses", "Lost sessions", "/clusters/{name}/losses", "c l", also, order=6))
+    menus.add(
+        Menu.CLUSTER,
+        MenuItem("losses", "Lost sessions", "/clusters/{name}/losses", "c l", also, order=7, under="clients"),
+    )

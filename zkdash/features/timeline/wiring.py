@@ -20,5 +20,11 @@ def setup(app: App) -> None:
     site.page("/timeline/events/{id}/story", pages.story, shared=Shared.LIVE)
     site.resource("/timeline/events/{id}/story.md", pages.markdown)
     site.api(api)
-    menus.add(Menu.MAIN, MenuItem("timeline", "Timeline", "/timeline", "g t", "events transitions"))
-    menus.add(Menu.CLUSTER, MenuItem("timeline", "Timeline", "/timeline?cluster={name}", "c t", "events", order=10))
+    menus.add(
+        Menu.MAIN,
+        MenuItem("timeline", "Timeline", "/timeline", "g t", "events transitions outages", order=3, icon="clock"),
+    )
+    menus.add(
+        Menu.CLUSTER,
+        MenuItem("timeline", "Timeline", "/timeline?cluster={name}", "c t", "events", order=6, first_part="Events"),
+    )

@@ -12,4 +12,5 @@ from zkdash.web.core.menus import Menu, MenuItem
 def setup(app: App) -> None:
     app.site.provide(pages.RELEASES, load_releases(app.config().web.releases))
     app.site.page("/versions", pages.index)
-    menus.add(Menu.OTHERS, MenuItem("versions", "Versions", "/versions", "g r", "releases upgrade vulnerabilities cve"))
+    also = "releases upgrade vulnerabilities cve"
+    menus.add(Menu.OTHERS, MenuItem("versions", "Versions", "/versions", "g r", also, under="next"))

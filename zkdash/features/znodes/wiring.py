@@ -32,7 +32,16 @@ def setup(app: App) -> None:
     site.page("/compare", compare.index, live=crawl_updates(compare.shown), shared=Shared.SNAPSHOT)
     site.api(api)
     site.api(crawls_api)
-    menus.add(Menu.MAIN, MenuItem("search", "Search", "/search", "g s", "find in names and data of znodes"))
-    menus.add(Menu.MAIN, MenuItem("compare", "Compare", "/compare", "g c", "diff two clusters"))
+    also = "find in names and data of znodes"
+    menus.add(
+        Menu.MAIN,
+        MenuItem(
+            "search", "Search and compare", "/search", "g s", also, order=5, icon="list-tree", first_part="Search"
+        ),
+    )
+    menus.add(Menu.OTHERS, MenuItem("compare", "Compare", "/compare", "g c", "diff two clusters", under="search"))
     menus.add(Menu.CLUSTER, MenuItem("znodes", "Znodes", "/clusters/{name}/znodes", "c z", "tree", order=2))
-    menus.add(Menu.CLUSTER, MenuItem("usage", "Usage", "/clusters/{name}/usage", "c u", "size count", order=5))
+    menus.add(
+        Menu.CLUSTER,
+        MenuItem("usage", "Sizes", "/clusters/{name}/usage", "c u", "usage count", order=7, under="znodes"),
+    )

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from urllib.parse import quote
 
 from zkdash.access.permissions import Person
 from zkdash.web.core.urls import at
 
+MAINTENANCE = "maintenance"
+"""The `under` of pages in a cluster's menu "Maintenance"."""
+
 
 class Menu(enum.Enum):
-    """Where a page is listed: in the menu at the top, on each cluster's pages, or only in "Go to" and in the footer."""
+    """Where a page is listed: in the rail, on each cluster's pages, or only in "Go to"."""
 
     MAIN = "main"
     CLUSTER = "cluster"
@@ -34,6 +38,25 @@ class MenuItem:
     shortcut: str = ""
     also: str = ""
     order: int = 0
+    icon: str = "file"
+    """Its icon in the rail."""
+    under: str = ""
+    """The key of the tab or the entry of the rail that it belongs to, if it isn't one itself."""
+    first_part: str = ""
+    """If the pages under it are shown as a row of tabs, what it's called as the first of them."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterMenu:
+    """What the bar of a cluster's page links to."""
+
+    tabs: Sequence[MenuItem]
+    current_tab: str
+    parts: Sequence[MenuItem]
+    """The pages of the current tab, if it shows them in a row."""
+    maintenance: Sequence[MenuItem]
+    others: Sequence[MenuItem]
+    """All pages that aren't tabs, for their shortcuts."""
 
 
 _items: dict[Menu, dict[str, MenuItem]] = {menu: {} for menu in Menu}
@@ -54,23 +77,55 @@ def items(*menus: Menu) -> tuple[MenuItem, ...]:
 
 
 def main() -> tuple[MenuItem, ...]:
-    """Return the pages in the menu at the top."""
+    """Return the entries of the rail."""
     return items(Menu.MAIN)
 
 
 def others(person: Person | None) -> tuple[MenuItem, ...]:
-    """Return the pages outside the main menu that this user may open."""
+    """Return the pages outside the rail that this user may open."""
     if person is None or person.via in ("none", "token", "share"):
         return items(Menu.OTHERS)
     return items(Menu.OTHERS, Menu.SIGNED_IN, *([Menu.ADMINS] if person.is_admin else []))
 
 
-def of_cluster(name: str) -> tuple[MenuItem, ...]:
-    """Return the pages of a cluster, most used first, because phones show four and put the others in a menu.
+def rail_entry(page: str) -> str:
+    """Return the key of the rail's entry that a page belongs to."""
+    return _parent_of(page, items(Menu.OTHERS))
 
-    Their URLs include base_path.
-    """
-    return tuple(
-        MenuItem(item.key, item.text, at(item.href.replace("{name}", quote(name, safe=""))), item.shortcut, item.also)
-        for item in items(Menu.CLUSTER)
+
+def rail_parts(page: str) -> list[MenuItem]:
+    """Return the pages that share an entry of the rail with this one. Their URLs include base_path."""
+    parts = _parts_of(rail_entry(page), items(Menu.MAIN, Menu.OTHERS))
+    return [replace(part, href=at(part.href)) for part in parts]
+
+
+def of_cluster(name: str) -> tuple[MenuItem, ...]:
+    """Return the pages of a cluster. Their URLs include base_path."""
+    in_url = quote(name, safe="")
+    return tuple(replace(item, href=at(item.href.replace("{name}", in_url))) for item in items(Menu.CLUSTER))
+
+
+def cluster_menu(name: str, page: str) -> ClusterMenu:
+    """Return the menu of a cluster on the page with this key."""
+    pages = of_cluster(name)
+    current_tab = _parent_of(page, pages)
+    return ClusterMenu(
+        tabs=[item for item in pages if not item.under],
+        current_tab=current_tab,
+        parts=_parts_of(current_tab, pages),
+        maintenance=[item for item in pages if item.under == MAINTENANCE],
+        others=[item for item in pages if item.under],
     )
+
+
+def _parent_of(key: str, pages: Sequence[MenuItem]) -> str:
+    return next((item.under for item in pages if item.key == key and item.under), key)
+
+
+def _parts_of(key: str, pages: Sequence[MenuItem]) -> list[MenuItem]:
+    """Return a page and those under it, without shortcuts; none if it doesn't show them in a row."""
+    parent = next((item for item in pages if item.key == key), None)
+    if parent is None or not parent.first_part:
+        return []
+    first = replace(parent, text=parent.first_part)
+    return [replace(item, shortcut="") for item in (first, *(item for item in pages if item.under == key))]

@@ -1,0 +1,30 @@
+"""Switching from a cluster's page to the same page of another cluster."""
+
+from __future__ import annotations
+
+from urllib.parse import parse_qsl, urlencode
+
+from zkdash.web.core import menus, urls
+
+KEPT_PARAMETERS = frozenset({"path", "range", "from", "to", "tab", "show", "state", "metric"})
+"""Those that mean the same in every cluster. Others name its servers, clients or events."""
+
+
+def same_page_of(cluster: str, url: str) -> str:
+    """Return the URL of the same tab in another cluster, with the same znode and time range.
+
+    `url` has no base_path. The page of one server, client or application leads to the tab that lists them.
+    """
+    path, _, query = url.partition("?")
+    kept = [(name, value) for name, value in parse_qsl(query) if name in KEPT_PARAMETERS]
+    if path == "/timeline":
+        return f"{urls.at(path)}?{urlencode([('cluster', cluster), *kept])}"
+
+    page, _, below = "/".join(path.split("/")[3:]).partition("/")
+    summary = urls.url_for_cluster(cluster)
+    target = f"{summary}/{page}"
+    if not any(item.href == target for item in menus.of_cluster(cluster)):
+        return summary
+    if page == "znodes" and below:
+        target += f"/{below}"
+    return f"{target}?{urlencode(kept)}" if kept else target

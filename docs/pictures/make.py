@@ -50,7 +50,6 @@ def take_tour(browser: Browser, url: str) -> None:
     station(page, "cluster", f"{url}/clusters/{LOST}")
     page.goto(f"{url}/timeline?range=1h&cluster={LOST}&state=LOST")
     page.locator(".event__when").first.click()
-    page.get_by_role("link", name="What happened").click()
     expect(page.locator("#story")).to_be_visible()
     page.screenshot(path=FOLDER / "tour-story.png")
     station(page, "alerts", f"{url}/alerts")

@@ -61,6 +61,7 @@ function text(at, style, until = style === "ago" ? running() : now()) { // an ag
   const seconds = (until - at) / 1000;
   switch (style) {
     case "clock": return clock(at);
+    case "short": return form.short.format(at);
     case "date": return date(at);
     case "evening": return evening(at);
     case "ago": return seconds < 5 ? "just now" : `${span(seconds)} ago`;

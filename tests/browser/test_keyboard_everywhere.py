@@ -150,7 +150,7 @@ def test_two_subtrees_are_compared_and_znodes_are_searched(site: ZkDashProcess, 
 
 
 def test_the_timeline_is_filtered_and_times_are_shown_in_utc(site: ZkDashProcess, same_page: Page) -> None:
-    same_page.goto(site.url("/timeline"))
+    same_page.goto(site.url("/timeline?view=events"))
     tab_to(same_page, "lost")
     same_page.keyboard.press("Space")
     expect(same_page).to_have_url(re.compile("state=LOST"))

@@ -86,7 +86,7 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     dash = zkdash(f"prod={link.address}{tree.root}", config=config).start()
     page, timeline, cluster = (open_page() for _ in range(3))
     dash.wait_state("prod", "CONNECTED")
-    for one, path in ((page, "/"), (timeline, "/timeline"), (cluster, "/clusters/prod")):
+    for one, path in ((page, "/"), (timeline, "/timeline?view=events"), (cluster, "/clusters/prod")):
         open_live(one, dash, path)
     card, favicon, first = (
         page.locator("#cluster-prod"),
@@ -149,7 +149,7 @@ def test_without_a_websocket_it_says_so_and_polls_even_in_a_hidden_tab(
 def test_pages_miss_nothing_while_zkdash_is_frozen_or_restarted(
     unprobed_site: ZkDashProcess, link: Proxy, page: Page
 ) -> None:
-    open_live(page, unprobed_site, "/timeline")
+    open_live(page, unprobed_site, "/timeline?view=events")
     overview = page.context.new_page()
     open_live(overview, unprobed_site, "/")
 
@@ -307,7 +307,7 @@ def test_late_poll_response_does_not_remove_newer_events(
     page.add_init_script(COUNT_POLLS)
     page.add_init_script(STOP_CLOCKS)
     wire = Wire(page)
-    open_live(page, unprobed_site, "/timeline")
+    open_live(page, unprobed_site, "/timeline?view=events")
     answers: list[tuple[Route, APIResponse]] = []
     page.route(re.compile("/live"), lambda route: answers.append((route, route.fetch())))
     wire.sockets[-1].close(code=1001)

@@ -107,14 +107,17 @@ def test_go_box_is_a_page_without_javascript(site: ZkDashProcess, open_page: Ope
 def test_time_fields_are_in_the_readers_zone_and_urls_in_utc(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(timezone_id="Asia/Tokyo", viewport={"width": 1280, "height": 900})
     page.goto(site.url("/timeline?range=own&from=2026-11-03T12:00&to=2026-11-03T23:30:10"))
+    custom = page.get_by_text("Custom", exact=True)
+    custom.click()
     start, end = page.get_by_label("From"), page.get_by_label("to", exact=True)
     expect(start).to_have_value("2026-11-03T21:00")
     expect(end).to_have_value("2026-11-04T08:30:10")
     start.fill("2026-11-03T22:00")
-    page.get_by_role("button", name="Show").click()
+    start.press("Enter")
     expect(page).to_have_url(re.compile("from=2026-11-03T13%3A00&to=2026-11-03T23%3A30%3A10"))
     expect(start).to_have_value("2026-11-03T22:00")
     page.wait_for_load_state()  # the switch needs the last script
+    custom.click()
     page.locator("#zone").get_by_text("UTC", exact=True).click()
     expect(start).to_have_value("2026-11-03T13:00")
     expect(page.locator("#own")).to_contain_text("UTC")

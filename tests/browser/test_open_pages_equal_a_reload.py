@@ -84,6 +84,7 @@ class World:
         """Return the URLs with which to open a live page. Fails for a new parameter, which needs a value here."""
         examples = {
             "/": ["/", "/?view=wall", "/?state=lost"],
+            "/timeline": ["/timeline", "/timeline?view=events", "/timeline?view=changes"],
             "/search": ["/search?cluster=prod&name=selected"],
             "/compare": ["/compare?left=prod:/app&right=prod:/locks"],
             "/clusters/{name}": ["/clusters/prod", "/clusters/c01"],

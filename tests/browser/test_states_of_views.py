@@ -303,10 +303,10 @@ VIEWS = {
     "/timeline": View(
         "/timeline",
         first=("/timeline", "No cluster is configured."),
-        connecting=("/timeline?cluster=away", "zkdash started watching it"),
+        connecting=("/timeline?cluster=away&view=events", "zkdash started watching it"),
         empty=("/timeline?cluster=away&state=CONNECTED", "No events in this period."),
-        partly=("/timeline", "A server opened a new session."),
-        lost=("/timeline?cluster=gone", "zkdash couldn't connect"),
+        partly=("/timeline?view=events", "A server opened a new session."),
+        lost=("/timeline?cluster=gone&view=events", "zkdash couldn't connect"),
         large=PAGED,
         error=("/timeline?range=zzz", "Unknown range 'zzz'"),
     ),

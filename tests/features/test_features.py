@@ -58,7 +58,7 @@ def test_every_feature_is_listed_once() -> None:
     ("feature", "importers"),
     [
         ("sessions", {"timeline", "sharing", "metrics"}),
-        ("recorder", {"znodes", "metrics"}),
+        ("recorder", {"znodes", "timeline", "sharing", "metrics"}),
         ("forecast", {"restart"}),
         ("slowness", {"znodes"}),
         ("restart", set()),

@@ -70,12 +70,13 @@ async def about(connection: Connection, event_id: int) -> list[Row]:
 class EventFilter(TypedDict, total=False):
     """Which events to return: newest first, or with `after`, oldest first. The default `limit` is 200.
 
-    For `clusters` and `states` (the new state of a transition), None matches all and an empty collection nothing.
+    For `clusters`, `subjects` and `states` (those after transitions), None matches all and an empty collection nothing.
     `since` <= time < `until`, UTC ms. `before` and `after` are ids, exclusive.
     """
 
     clusters: Collection[str] | None
     states: Collection[str] | None
+    subjects: Collection[str] | None
     since: int | None
     until: int | None
     before: int | None
@@ -89,6 +90,7 @@ async def find(connection: Connection, **wanted: Unpack[EventFilter]) -> list[Ro
     conditions = given(
         (wanted.get("clusters"), events.c.cluster.in_),
         (wanted.get("states"), events.c.to_state.in_),
+        (wanted.get("subjects"), events.c.subject.in_),
         (wanted.get("since"), lambda since: events.c.at >= since),
         (wanted.get("until"), lambda until: events.c.at < until),
         (wanted.get("before"), lambda before: events.c.id < before),

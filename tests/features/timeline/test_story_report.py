@@ -40,12 +40,12 @@ def test_story_lists_session_and_servers_in_order_of_time() -> None:
 
 def test_events_are_described_in_words() -> None:
     rule = replace(SUSPENDED, kind=EventKind.RULE, rule="no-leader", cause=Cause.FIRING, reason="2 of 3 are down.")
-    resolved = replace(rule, cause=Cause.RESOLVED)
+    resolved = replace(rule, cause=Cause.RESOLVED, reason="zk1 leads again.")
     described = [line.what for line in lines(replace(evidence(), rules=(rule, resolved)))]
     assert described == [
         "zkdash's session is suspended: the connection broke",
-        "no leader: 2 of 3 are down",
-        "no leader: resolved",
+        "2 of 3 are down",
+        "zk1 leads again",
         "zkdash's session is lost: zkdash couldn't reconnect within the session timeout",
         "zkdash is connected to zk1: a server opened a new session",
     ]

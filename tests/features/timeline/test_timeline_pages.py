@@ -21,6 +21,7 @@ from zkdash.features.timeline.pages import was
 from zkdash.web.core.time_range import TimelineQuery, parse_timeline_query
 from zkdash.zookeeper.states import Cause, EventKind, Expired, Observation, State
 
+EVENTS = "/timeline?view=events&range=1h"
 NOON = 1_750_000_000_000
 ROW = re.compile(r'<li class="event [^"]*" id="event-(\d+)"')
 
@@ -42,7 +43,7 @@ async def outage(site: Site, name: str, after: int) -> None:
 
 async def test_events_are_listed_newest_first(site: Site) -> None:
     await outage(site, "a", 8)
-    ids = [int(found) for found in ROW.findall(await site.text("/timeline"))]
+    ids = [int(found) for found in ROW.findall(await site.text(EVENTS))]
     assert ids == sorted((event.id for event in site.bus.heard["Event.recorded!"]), reverse=True)
 
 
@@ -53,7 +54,7 @@ async def test_event_that_is_recorded_late_stands_at_its_time(site: Site) -> Non
         late = Observation("a", now_ms() - 60_000 * minutes, *what, subject="sessions", reason=f"{minutes} min ago")
         site.platform.events.record(late)
     await site.recorded(7)
-    assert re.findall(r"(\d) min ago", await site.text("/timeline")) == ["1", "3", "5"]
+    assert re.findall(r"(\d) min ago", await site.text(EVENTS)) == ["1", "3", "5"]
 
 
 async def test_clusters_and_states_are_selected_by_the_url(site: Site) -> None:
@@ -62,8 +63,8 @@ async def test_clusters_and_states_are_selected_by_the_url(site: Site) -> None:
     assert re.findall(r'class="event event--(\w+)"', page) == ["lost", "suspended", "connecting"]
     assert 'id="lane-a"' in page
     assert 'id="lane-b"' not in page
-    assert 'name="cluster" value="a" checked' in page
-    assert "No events in this period" in await site.text("/timeline?cluster=gone")
+    assert 'name="cluster" value="a">' in page
+    assert "No events in this period" in await site.text("/timeline?cluster=gone&view=events")
 
 
 async def test_next_page_continues_after_the_last_event(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -91,7 +92,7 @@ async def test_invalid_filters_are_named_and_valid_ones_kept(site: Site) -> None
     ):
         assert text in page
     assert 'name="from" type="text" value="yesterday" aria-invalid="true"' in page
-    assert 'name="cluster" value="a" checked' in page
+    assert 'name="cluster" value="a">' in page
     assert "topic=timeline" not in page
 
 
@@ -117,7 +118,7 @@ async def test_first_connection_is_a_loss_only_if_it_took_too_long(site: Site) -
     page = await site.text(f"/timeline/events/{connected.id}")
     assert re.search(r"<dt>Before</dt><dd>connecting for ", page)
     assert "lost" not in re.sub(r"<[^>]*>", " ", page.partition('id="event"')[2].partition("</section>")[0])
-    assert re.search(rf'id="event-{connected.id}".*?no session for</span>', await site.text("/timeline"), re.DOTALL)
+    assert re.search(rf'id="event-{connected.id}".*?no session for</span>', await site.text(EVENTS), re.DOTALL)
     never = replace(started, id=started.id + 1, kind=EventKind.NOTICE, cause=Cause.NEVER_CONNECTED)
     assert was(connected, [started]) == "connecting"
     assert was(connected, [never, started]) == was(connected, []) == "lost"
@@ -204,7 +205,7 @@ async def test_new_state_does_not_wait_for_the_database(site: Site, monkeypatch:
         await may_read.wait()
         return await find(**filters)
 
-    async with await site.listen("/timeline") as viewer:
+    async with await site.listen(EVENTS) as viewer:
         await message(viewer)
         monkeypatch.setattr(site.platform.events, "find", slow_find)
         async with site.platform.store.begin():  # so that the event is only recorded afterwards
@@ -218,7 +219,7 @@ async def test_new_state_does_not_wait_for_the_database(site: Site, monkeypatch:
 async def test_open_page_is_read_again_when_its_events_may_have_left_the_range(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with await site.listen("/timeline") as viewer:
+    async with await site.listen(EVENTS) as viewer:
         assert 'id="event-1"' in await message(viewer)
         monkeypatch.setattr(views, "now_ms", lambda: now_ms() + 2 * 3_600_000)
         site.bus.PubSub.publish("Cluster.reason!", site["a"])
@@ -227,7 +228,7 @@ async def test_open_page_is_read_again_when_its_events_may_have_left_the_range(
 
 async def test_open_page_links_to_the_events_that_have_left_it(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(views, "PAGE", 4)
-    async with await site.listen("/timeline") as viewer:
+    async with await site.listen(EVENTS) as viewer:
         assert "Older" not in await message(viewer)
         site["a"].drop()
-        await message_with(viewer, 'href="/timeline?before=2">Older')
+        await message_with(viewer, 'href="/timeline?view=events&amp;range=1h&amp;before=2">Older')

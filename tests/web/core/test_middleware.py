@@ -125,7 +125,7 @@ FAILURES: list[tuple[Exception, int, list[str]]] = [
 async def test_each_error_page_explains_the_problem(own_site: Site) -> None:
     for error, status, message in FAILURES:
         failing(own_site, error)
-        text = await own_site.text("/timeline", status)
+        text = await own_site.text("/timeline?view=events", status)
         for part in message:
             assert part in text
 
@@ -133,7 +133,7 @@ async def test_each_error_page_explains_the_problem(own_site: Site) -> None:
 async def test_an_error_page_calls_a_cluster_by_its_label_and_the_api_by_its_name(own_site: Site) -> None:
     own_site.add(config_of("orders", label="Orders of Europe"))
     failing(own_site, ClusterUnavailable("orders", State.LOST, SINCE, "connection refused"))
-    assert "Orders of Europe is lost" in await own_site.text("/timeline", 503)
+    assert "Orders of Europe is lost" in await own_site.text("/timeline?view=events", 503)
     assert '"title":"orders is lost"' in await own_site.text("/api/v1/events", 503)
     assert "Orders of Europe has no server zk9:2181." in await own_site.text("/clusters/orders/servers/zk9:2181", 404)
 
@@ -147,7 +147,7 @@ async def test_a_page_that_needs_the_database_says_why_it_cannot_be_read(own_sit
 
 async def test_a_lost_cluster_is_named_with_its_state_and_since_when(own_site: Site) -> None:
     failing(own_site, ClusterUnavailable("prod", State.LOST, SINCE, "connection refused by zk1:2181"))
-    text = await own_site.text("/timeline", 503)
+    text = await own_site.text("/timeline?view=events", 503)
     assert 'class="state state--lost"' in text
     assert '<time datetime="2025-06-15T15:06:40.000Z">' in text
     async with own_site.client.get("/api/v1/events") as answer:

@@ -32,7 +32,7 @@ async def test_pages_show_the_present_state_and_say_what_is_missing(site: Site) 
 
 
 async def test_open_pages_are_complete_again_once_the_database_is_back(site: Site) -> None:
-    pages = "/timeline?range=1h", "/clusters/prod"
+    pages = "/timeline?range=1h&view=events", "/clusters/prod"
     with away(site.platform.store):
         site["prod"].drop()
         await until(lambda: site.platform.events.trouble)

@@ -348,7 +348,7 @@ async def test_paths_in_old_events_are_hidden_from_people_who_may_see_only_other
 
 @pytest.mark.slow
 async def test_paths_are_pushed_only_to_people_who_may_see_them(limited: Site) -> None:
-    shown = "/", "/timeline?range=1h", "/alerts", f"/clusters/{SEEN}", f"/clusters/{SEEN}/charts?range=1h"
+    shown = "/", "/timeline?range=1h&view=events", "/alerts", f"/clusters/{SEEN}", f"/clusters/{SEEN}/charts?range=1h"
     for who, paths in (("all", ("/",)), ("some", ("/apps",))):
         limited.platform.access.person = person(Role.ADMIN, paths=paths)
         pages, stream = await limited.listen(*shown), await limited.client.ws_connect("/api/v1/events/stream")

@@ -95,18 +95,18 @@ async def test_frame_does_not_wait_for_the_first_rendering_of_its_page(site: Sit
         await message_with(viewer, 'data-summary="2 fine"')
         assert (await heartbeat_where(viewer, bool))["age_ms"] is None
         timeline.proceeds.set()
-        await message_with(viewer, 'id="events"')
+        await message_with(viewer, 'id="outages"')
 
 
 async def test_polls_get_a_page_that_takes_longer_than_one_of_them(site: Site, timeline: Timeline) -> None:
     timeline.proceeds.clear()
-    assert 'id="events"' not in await site.text("/live?page=/timeline")
+    assert 'id="outages"' not in await site.text("/live?page=/timeline")
     assert timeline.waiting == 1
     timeline.proceeds.set()
     (page,) = site.client.app[service.LIVE_PAGES].pages
     await until(lambda: page.renderings.number, what="the rendering to end")
     timeline.proceeds.clear()
-    assert 'id="events"' in await site.text("/live?page=/timeline")
+    assert 'id="outages"' in await site.text("/live?page=/timeline")
 
 
 async def test_overview_does_not_wait_for_other_pages(

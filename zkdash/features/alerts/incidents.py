@@ -28,6 +28,7 @@ from zkdash.web.components.labels import in_common
 from zkdash.web.components.lost_at_once import FEWEST, lost_at_once
 from zkdash.web.components.notified import NotificationLine, delivery_line, lines_of_group
 from zkdash.web.components.outage import STAYS_MS
+from zkdash.web.components.outage_page import OUTAGE_PARTS
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.failures import if_readable
@@ -209,8 +210,18 @@ async def show(request: web.Request) -> web.Response:
     return await page(request, await find(request))
 
 
+async def page_around_outage(request: web.Request, incident: Incident, heading: str, parts: Markup) -> web.Response:
+    """Return the page for the URL of an event, with the parts that the timeline has rendered."""
+    return await page(request, incident, heading=heading, outage_parts=parts)
+
+
 async def page(
-    request: web.Request, incident: Incident, problems: dict[str, str] | None = None, status: int = 400
+    request: web.Request,
+    incident: Incident,
+    problems: dict[str, str] | None = None,
+    status: int = 400,
+    heading: str = "",
+    outage_parts: Markup | None = None,
 ) -> web.Response:
     """Return the page, with errors and this status if a form was rejected."""
     visible = visible_to(request)
@@ -225,6 +236,8 @@ async def page(
         verdict = await draw_verdict(request, container, filter(None, lost_with_it))
     elif container and is_about_data(incident.rule):
         application = application_of(request.app[ZKDASH].apps.latest(container.name), container, incident.subject)
+    if outage_parts is None and OUTAGE_PARTS in request.app:
+        outage_parts = await request.app[OUTAGE_PARTS](request, incident)
     group = await group_with(alerts, incident)
     since = incident.opened_at - BEFORE_MS
     earlier = IncidentFilter((incident.cluster,), rules=(incident.rule,), since=since, before=incident.id)
@@ -232,6 +245,8 @@ async def page(
     return render(
         request,
         "alerts/incident.html",
+        outage_parts=outage_parts,
+        heading=heading,
         verdict=verdict,
         application=application,
         outages=await alerts.page(gone, 1) if application else (),

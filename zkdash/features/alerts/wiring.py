@@ -10,6 +10,7 @@ from zkdash.ensemble.topics import VERDICT_CHANGED
 from zkdash.features.alerts import api, deliveries, incidents, routes, silences
 from zkdash.features.alerts.routes import PREVIEWING
 from zkdash.timeline.topics import EVENT_RECORDED
+from zkdash.web.components.outage_page import INCIDENT_PAGE
 from zkdash.web.core import Live, Shared, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.zookeeper.topics import STATE_TOPICS
@@ -21,6 +22,7 @@ LIVE = Live((*CHANGES, VERDICT_CHANGED, *STATE_TOPICS))
 def setup(app: App) -> None:
     site = app.site
     site.provide(PREVIEWING, asyncio.Lock())
+    site.provide(INCIDENT_PAGE, incidents.page_around_outage)
     site.page("/alerts", incidents.index, live=LIVE, shared=Shared.LIVE)
     site.page("/alerts/history", incidents.history, shared=Shared.LIVE)
     site.page("/alerts/incidents/{id}", incidents.show, live=LIVE, shared=Shared.LIVE)

@@ -5,61 +5,133 @@ from __future__ import annotations
 import re
 
 from aiohttp import web
+from markupsafe import Markup
 
+from zkdash.alerts.incidents import STATE_RULES, Incident
 from zkdash.common.clock import duration
 from zkdash.features.sessions.views import what_to_check
 from zkdash.features.timeline import story_report
+from zkdash.features.timeline.address import RANGE_WORDS, VIEW_WORDS, TimelineAddress, parse_address
+from zkdash.features.timeline.outage_list import find_incident
 from zkdash.features.timeline.story import Story
 from zkdash.features.timeline.story_report import StoryReport
-from zkdash.features.timeline.story_view import find_event, lost_together, story_of
+from zkdash.features.timeline.story_view import find_event, is_shared, lost_together, read_story, story_of
 from zkdash.features.timeline.views import TIMELINE, TimelineView
 from zkdash.store.deliveries import DeliveryFilter
-from zkdash.timeline.events import Event
+from zkdash.timeline.events import SESSIONS_SUBJECT, Event
+from zkdash.timeline.wording import HAPPENINGS, what_happened
 from zkdash.web.components.outage import read_impact
+from zkdash.web.components.outage_page import INCIDENT_PAGE
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.time_range import RANGE_WORDS, parse_timeline_query
+from zkdash.web.core.time_range import TimelineQuery
 from zkdash.web.core.urls import absolute_url, url_for_event
-from zkdash.web.core.visibility import Visible, level_of, visible_to
-from zkdash.web.core.words import STATE_WORDS, of_event
-from zkdash.zookeeper.states import Cause, EventKind, State
+from zkdash.web.core.visibility import Visible, visible_to
+from zkdash.web.core.words import STATE_WORDS, of_event, rule_words
+from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, State
 
+MOST_STEPS, MOST_OUTAGES = 10, 100
+"""How many events, and how many outages of a row, are listed beside the list of outages."""
 DELIVERIES = 200
 """The maximum number of deliveries on an event's page, newest first."""
 
 
 async def index(request: web.Request) -> web.Response:
-    """GET /timeline?range=&from=&to=&cluster=&state=&before="""
-    view, problems = parse_timeline_query(request.query)
-    feed = request.app[TIMELINE]
-    level, names = level_of(request), visible_to(request).clusters.names()
-    shown = TimelineView(view, level) if problems else await feed.show(view, level)
+    """GET /timeline?view=&q=&range=&from=&to=&cluster=&state=&before=&outage="""
+    address, problems = parse_address(request.query, is_shared=is_shared(request))
+    views, visible = request.app[TIMELINE], visible_to(request)
+    shown = TimelineView(address, visible.level) if problems else await views.show(address, visible.level)
+    names, chosen = visible.clusters.names(), address.time.clusters
     return render(
         request,
         "timeline/page.html",
         status=400 if problems else 200,
-        view=view,
+        address=address,
         problems=problems,
         asked={key: request.query.get(key, "") for key in ("from", "to")},
         ranges=RANGE_WORDS,
-        names=[*names, *(name for name in view.clusters if name not in names)],
+        view_words=VIEW_WORDS,
+        names=[*names, *(name for name in chosen if name not in names)],
+        cluster=visible.clusters.get(chosen[0]) if len(chosen) == 1 else None,
         states=list(State),
         shown=shown,
-        lanes=feed.lanes(shown) if not problems else "",
+        lanes=views.lanes(shown),
+        is_shared=is_shared(request),
+        watched=set(names),
+        reasons=reasons,
+        most_steps=MOST_STEPS,
+        most_outages=MOST_OUTAGES,
     )
 
 
 async def event(request: web.Request) -> web.Response:
     """GET /timeline/events/{id}"""
+    event, visible = await find_event(request), visible_to(request)
+    details = await draw_event(visible, event)
+    report = None if is_shared(request) else await read_story(request, event)
+    link = url_for_event(event.id)
+    if report is not None:
+        return await outage_page(request, report, link, details)
+    title = f"{visible.clusters.label(event.cluster)}: {event_title(event)}"
+    return page_of_parts(request, event, title, link, details)
+
+
+async def story(request: web.Request) -> web.Response:
+    """GET /timeline/events/{id}/story"""
+    Query(request, ("ask",))  # links of earlier versions have it
+    report = await story_of(request)
+    details = Markup() if is_shared(request) else await draw_event(visible_to(request), report.event)
+    return await outage_page(request, report, f"{url_for_event(report.event.id)}/story", details)
+
+
+async def outage_page(request: web.Request, report: StoryReport, link: str, details: Markup) -> web.Response:
+    """Return the page of an outage: what happened, its incident, and the `details` of an event.
+
+    A share link shows only the part that its URL names.
+    """
     visible = visible_to(request)
-    event = await find_event(request)
+    title = f"{await lost_together(visible, report)}: what happened"
+    parts = await draw_story(request, report) + details
+    incident = None if is_shared(request) else await find_incident(visible, report.evidence)
+    if incident is not None and INCIDENT_PAGE in request.app:
+        return await request.app[INCIDENT_PAGE](request, incident, title, parts)
+    return page_of_parts(request, report.event, title, link, parts)
+
+
+async def draw_outage_of(request: web.Request, incident: Incident) -> Markup:
+    """Render the other parts of an incident's outage; empty if it isn't one, and for a share link."""
+    if is_shared(request) or incident.rule not in STATE_RULES:
+        return Markup()
+    visible = visible_to(request)
+    event = await visible.events.get(incident.opened_event_id)
+    report = None if event is None else await read_story(request, event)
+    if report is None:
+        return Markup()
+    return await draw_story(request, report) + await draw_event(visible, report.event)
+
+
+def page_of_parts(request: web.Request, event: Event, title: str, link: str, parts: Markup) -> web.Response:
+    known = visible_to(request).clusters.get(event.cluster) is not None
+    return render(request, "timeline/outage.html", event=event, known=known, title=title, link=link, parts=parts)
+
+
+def event_title(event: Event) -> str:
+    if event.cause is Cause.FIRING and event.rule in HAPPENINGS:
+        return what_happened(event).rstrip(".")
+    if event.kind is EventKind.RULE:
+        return rule_words(event.rule) + (" resolved" if event.cause is Cause.RESOLVED else "")
+    return "clients lost their sessions" if event.subject == SESSIONS_SUBJECT else CAUSE_WORDS[event.cause]
+
+
+async def draw_event(visible: Visible, event: Event) -> Markup:
+    """Render the facts of an event. Raises StoreUnavailable."""
     before = await visible.events.find(clusters=[event.cluster], before=event.id, limit=50)
     later = await visible.events.find(clusters=[event.cluster], after=event.id, limit=50)
-    return render(
-        request,
-        "timeline/event.html",
+    return fragment(
+        "timeline/_event_details.html",
+        label=visible.clusters.label,
         event=event,
         known=visible.clusters.get(event.cluster) is not None,
         about=await visible.events.get(event.about) if event.about is not None else None,
@@ -99,17 +171,17 @@ def goes_on(dashboard: Visible, event: Event) -> bool:
     return container is not None and container.status.since == event.at and container.status.state is event.to_state
 
 
-async def story(request: web.Request) -> web.Response:
-    """GET /timeline/events/{id}/story"""
-    Query(request, ("ask",))  # links of earlier versions have it
-    report = await story_of(request)
+async def draw_story(request: web.Request, report: StoryReport) -> Markup:
+    """Render what happened in an outage. Raises StoreUnavailable."""
     visible = visible_to(request)
     incidents = await visible.alerts.of_event(report.evidence.episode[0].id)
     name = report.event.cluster
     applications = request.app[ZKDASH].apps.latest(name).statuses if visible.level.sees_whole(name) else ()
-    return render(
-        request,
-        "timeline/story.html",
+    evidence, timeline = report.evidence, TimelineAddress(TimelineQuery())
+    return fragment(
+        "timeline/_story.html",
+        label=visible.clusters.label,
+        on_timeline=timeline.url_around(evidence.start, evidence.until, evidence.now, evidence.episode[0].id),
         impact=await read_impact(request.app[ZKDASH].history, name, report.evidence.start),
         acknowledged=next((incident for incident in incidents if incident.acknowledged_at), None),
         event=report.event,
@@ -119,7 +191,6 @@ async def story(request: web.Request) -> web.Response:
         applications=dict.fromkeys(each.application.type.title for each in applications if each.model),
         lines=story_report.lines(report.evidence),
         cluster=visible.clusters.get(report.event.cluster),
-        clusters=await lost_together(visible, report),
         losses=report.losses,
         what_to_check=what_to_check,
     )

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Protocol
 
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, resumed_leaders
 from zkdash.features.timeline.story import AROUND_MS, BEFORE_MS, NOTICED_MS, Evidence, Story, explain_outage
 from zkdash.timeline.events import Event
+from zkdash.timeline.wording import what_happened
 from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, State
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ def _of_event(event: Event) -> StoryLine:
     reason = f": {event.reason.rstrip('.')}" if event.reason else ""
     if event.kind is EventKind.RULE:
         fires = event.cause is Cause.FIRING
-        what = f"{event.rule.replace('-', ' ')}{reason if fires else ': resolved'}"
+        what = what_happened(event).rstrip(".")
         return StoryLine(event.at, event.subject or event.cluster, what, fires, event.id)
     what, is_connected = f"{CAUSE_WORDS[event.cause]}{reason}", event.to_state is State.CONNECTED
     if event.to_state is not None and event.cause not in (Cause.STARTING, Cause.STOPPED):
@@ -112,32 +113,42 @@ async def explain(sources: Sources, event: Event, clusters: Collection[str], now
 
     `clusters` are all watched clusters. Those of other ensembles are checked for an outage at the same time.
     """
-    episode = await _episode(sources.events, event)
-    if not episode:
+    evidence = await read_own_evidence(sources, event, now)
+    if evidence is None:
         return None
-    cluster, start = event.cluster, episode[0].at
-    end = episode[-1].at if episode[-1].to_state is State.CONNECTED else now
-    since, until = start - AROUND_MS, end + AROUND_MS
-    around = await sources.events.find(clusters=[cluster], since=since, until=until, limit=MANY)
+    cluster, start = event.cluster, evidence.start
     together = sources.clusters.together
     ensembles = {name: together(name)[0] for name in clusters if cluster not in together(name)}
     lanes = await sources.events.lanes(list(ensembles), start - HIT_MS, start)
     connected = [name for name in ensembles if any(part.state is State.CONNECTED for part in lanes[name])]
     lost = (name for name in ensembles if name not in connected and lanes[name] and lanes[name][-1].state is not None)
     hit = await sources.events.find(clusters=connected, since=start - HIT_MS, until=start + HIT_MS, limit=MANY)
-    evidence = Evidence(
-        episode=tuple(episode),
-        changes=tuple(await sources.server_states.between(cluster, since, until)),
-        rules=tuple(reversed([event for event in around if event.kind is EventKind.RULE])),
-        notices=tuple(reversed([notice for notice in around if notice.kind is EventKind.NOTICE])),
+    evidence = replace(
+        evidence,
         others={name: ensembles[name] for name in connected},
         hit=tuple(sorted({transition.cluster for transition in hit if transition.from_state is State.CONNECTED})),
         lost_before=tuple(sorted(lost)),
-        ephemerals=await _ephemerals(sources.history, cluster, start, end),
-        probed_often=_is_probed_often(sources.clusters.get(cluster)),
-        now=now,
+        ephemerals=await _ephemerals(sources.history, cluster, start, evidence.until),
     )
     return StoryReport(event, evidence, explain_outage(evidence))
+
+
+async def read_own_evidence(sources: Sources, event: Event, now: int) -> Evidence | None:
+    """Return what the cluster's own session and servers show about the outage of an event; None if it's in none."""
+    episode = await _episode(sources.events, event)
+    if not episode:
+        return None
+    end = episode[-1].at if episode[-1].to_state is State.CONNECTED else now
+    since, until = episode[0].at - AROUND_MS, end + AROUND_MS
+    around = await sources.events.find(clusters=[event.cluster], since=since, until=until, limit=MANY)
+    return Evidence(
+        episode=tuple(episode),
+        changes=tuple(await sources.server_states.between(event.cluster, since, until)),
+        rules=tuple(reversed([rule for rule in around if rule.kind is EventKind.RULE])),
+        notices=tuple(reversed([notice for notice in around if notice.kind is EventKind.NOTICE])),
+        probed_often=_is_probed_often(sources.clusters.get(event.cluster)),
+        now=now,
+    )
 
 
 async def _episode(events: EventService, event: Event) -> list[Event]:

@@ -14,6 +14,7 @@ from zkdash.features.timeline import story_report
 from zkdash.features.timeline.story_report import HIT_MS, StoryReport
 from zkdash.timeline.events import Event
 from zkdash.web.core import ZKDASH
+from zkdash.web.core.permissions import current_person
 from zkdash.web.core.query import find_by_id
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.zookeeper.states import State
@@ -21,6 +22,12 @@ from zkdash.zookeeper.states import State
 AFTER_MS = 30_000
 """How long after an outage sessions still count as lost in it. An election starts the time of each session again."""
 MOST_LOSSES = 50
+
+
+def is_shared(request: web.Request) -> bool:
+    """Return whether a page is rendered for a share link."""
+    person = current_person(request)
+    return person is not None and person.via == "share"
 
 
 async def find_event(request: web.Request) -> Event:
@@ -31,11 +38,18 @@ async def find_event(request: web.Request) -> Event:
 
 async def story_of(request: web.Request) -> StoryReport:
     """Return the outage report for the event in the URL. Raises 404."""
-    visible = visible_to(request)
-    event = await find_event(request)
-    report = await story_report.explain(request.app[ZKDASH], event, visible.clusters.names(), now_ms())
+    report = await read_story(request, await find_event(request))
     if report is None:
         raise web.HTTPNotFound(text="This event isn't part of an outage.")
+    return report
+
+
+async def read_story(request: web.Request, event: Event) -> StoryReport | None:
+    """Return the report on an event's outage as the visitor may see it; None if it belongs to none."""
+    visible = visible_to(request)
+    report = await story_report.explain(request.app[ZKDASH], event, visible.clusters.names(), now_ms())
+    if report is None:
+        return None
     rules = tuple(map(visible.reader.word_event, report.evidence.rules))
     report = replace(report, evidence=replace(report.evidence, rules=rules))
     cluster = visible.clusters.get(event.cluster)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from zkdash.context import App
+from zkdash.features.recorder.pages import RECORDER
 from zkdash.features.timeline import api, pages
 from zkdash.features.timeline.api import STREAMS, EventStreams
 from zkdash.features.timeline.views import RECORDS, TIMELINE, TimelineViews
+from zkdash.web.components.outage_page import OUTAGE_PARTS
 from zkdash.web.core import Live, Shared, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.zookeeper.topics import STATE_TOPICS
@@ -14,7 +16,8 @@ from zkdash.zookeeper.topics import STATE_TOPICS
 def setup(app: App) -> None:
     site = app.site
     site.provide(STREAMS, app.services.add(EventStreams(site.dashboard)))
-    site.provide(TIMELINE, app.services.add(TimelineViews(site.dashboard)))
+    site.provide(TIMELINE, app.services.add(TimelineViews(site.dashboard, site.app.get(RECORDER))))
+    site.provide(OUTAGE_PARTS, pages.draw_outage_of)
     site.page("/timeline", pages.index, live=Live((*RECORDS, *STATE_TOPICS)), shared=Shared.LIVE)
     site.page("/timeline/events/{id}", pages.event, shared=Shared.LIVE)
     site.page("/timeline/events/{id}/story", pages.story, shared=Shared.LIVE)

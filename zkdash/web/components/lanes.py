@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from itertools import pairwise
 
 from markupsafe import Markup
 
-from zkdash.alerts.incidents import Incident
+from zkdash.alerts.incidents import STATE_RULES, Incident
 from zkdash.common.clock import duration
 from zkdash.common.spans import HOUR_MS
 from zkdash.common.words import count
@@ -28,6 +30,7 @@ NOW_PERCENT = 0.8
 DRAWN = ("connected", "unknown", "connecting", "suspended", "lost")
 """The states in drawing order. Later ones are drawn on top."""
 TROUBLE = ("suspended", "lost")
+WORST_FIRST = ("lost", "suspended", "connected", "connecting")
 SHORTEST_MS = 60_000
 """The shortest time span of a lane."""
 STEPS_MS = tuple(
@@ -153,6 +156,26 @@ def worst_in_slots(lane: Sequence[LaneSpan], since: int, until: int, drawn: Sequ
     return [*merged, lane[-1]]
 
 
+def folded(lanes: Iterable[Sequence[LaneSpan]]) -> tuple[LaneSpan, ...]:
+    """Combine lanes into one with the worst state at each time. It's unknown only while all of them are."""
+    changes: dict[int, Counter[str]] = {}
+    for lane in lanes:
+        for span in lane:
+            changes.setdefault(span.start, Counter())[span.word] += 1
+            changes.setdefault(span.end, Counter())[span.word] -= 1
+
+    spans: list[LaneSpan] = []
+    present = Counter[str]()
+    for start, end in pairwise(sorted(changes)):
+        present.update(changes[start])
+        word = next((word for word in WORST_FIRST if present[word] > 0), "unknown")
+        if spans and spans[-1].word == word:
+            spans[-1] = replace(spans[-1], end=end)
+        else:
+            spans.append(LaneSpan(word, start, end))
+    return tuple(spans)
+
+
 def in_words(lane: Sequence[LaneSpan], since: int, until: int) -> str:
     """Describe a lane for screen readers: "lost 2 min, connected 2 h 58 min"."""
     spans: dict[str, list[int]] = {}
@@ -199,18 +222,26 @@ def lane_of(
 
 
 def swimlane(
-    name: str, lane: Sequence[LaneSpan], since: int, until: int, *, live: int, incidents: Sequence[Incident] = ()
+    name: str,
+    lane: Sequence[LaneSpan],
+    since: int,
+    until: int,
+    *,
+    live: int,
+    incidents: Sequence[Incident] = (),
+    title: str = "",
 ) -> Markup:
     """Render a swimlane with marks for incidents.
 
     `live` is the full length (ms) of a live lane, 0 for a fixed one. The browser extends a live lane to this length and
-    then moves it to the left.
+    then moves it to the left. Screen readers say `title` instead of the name.
     """
     marks = on_lane(incidents, since, until)
     marked = sum(mark.incidents for mark in marks)
     return fragment(
         "components/_lane.html",
         name=name,
+        title=title or name,
         bars=bars(lane, since, until, runs_on=bool(live)),
         marks=marks,
         words=in_words(lane, since, until) + (f"; {count(marked, 'incident')}" if marks else ""),
@@ -233,6 +264,8 @@ class LaneMark:
     severity: str
     words: str
     href: str
+    is_outage: bool = False
+    """Whether the lane itself shows it, so that the mark is only a link."""
 
 
 def by_cluster(incidents: Iterable[Incident]) -> dict[str, list[Incident]]:
@@ -266,6 +299,7 @@ def _mark(group: list[Incident], since: int, span: int) -> LaneMark:
         severity=str(worst.severity),
         words=incident_words(worst) + (f"; and {len(group) - 1} more" if len(group) > 1 else ""),
         href=url_for_incident(worst.id),
+        is_outage=any(incident.rule in STATE_RULES for incident in group),
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -17,6 +17,8 @@ from zkdash.zookeeper.states import State
 RANGES_MS = spans_ms("5m", "15m", "1h", "6h", "24h", "7d")
 RANGE_WORDS = span_words(list(RANGES_MS)[1:])
 """The ranges to choose from. The shortest is only used for a cluster that has just failed."""
+TIMELINE_RANGES_MS = RANGES_MS | spans_ms("30d")
+"""States are cheap to read, so the timeline reaches further back than charts."""
 DEFAULT_RANGE = "1h"
 NAME = re.compile(r"[A-Za-z0-9._-]+")
 
@@ -34,7 +36,9 @@ class TimelineQuery:
 
     def since(self, now: int) -> int:
         """Return the start of the range (UTC ms)."""
-        return self.start if self.start is not None else now - RANGES_MS.get(self.range, RANGES_MS[DEFAULT_RANGE])
+        if self.start is not None:
+            return self.start
+        return now - TIMELINE_RANGES_MS.get(self.range, RANGES_MS[DEFAULT_RANGE])
 
     def until(self, now: int) -> int:
         """Return the end of the range (UTC ms)."""
@@ -62,19 +66,21 @@ class TimelineQuery:
         return with_query(at("/timeline"), self.parameters(**changes))
 
 
-def parse_timeline_query(query: MultiMapping[str]) -> tuple[TimelineQuery, dict[str, str]]:
+def parse_timeline_query(
+    query: MultiMapping[str], ranges: Collection[str] = RANGES_MS, default: str = DEFAULT_RANGE
+) -> tuple[TimelineQuery, dict[str, str]]:
     """Parse a query string. Invalid fields are left out and described in the second result."""
     problems: dict[str, str] = {}
     start, end = (moment(query.get(key, ""), key, problems) for key in ("from", "to"))
-    chosen = query.get("range", "own" if start is not None or end is not None else DEFAULT_RANGE)
-    if chosen not in RANGES_MS and chosen != "own":
-        problems["range"] = f"Unknown range {chosen!r}. Allowed: {', '.join(RANGES_MS)}, own."
-        chosen = DEFAULT_RANGE
+    chosen = query.get("range", "own" if start is not None or end is not None else default)
+    if chosen not in ranges and chosen != "own":
+        problems["range"] = f"Unknown range {chosen!r}. Allowed: {', '.join(ranges)}, own."
+        chosen = default
     if chosen != "own":
         start = end = None
     elif start is None:
         problems.setdefault("from", "A custom range needs a start.")
-        end, chosen = None, DEFAULT_RANGE
+        end, chosen = None, default
     elif end is not None and end <= start:
         problems["to"] = "The end must be after the beginning."
     clusters = tuple(dict.fromkeys(name for name in query.getall("cluster", []) if name))

@@ -1,0 +1,150 @@
+"""The timeline's outages, folded lanes and other lists, and the one page of an outage."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from html import unescape
+from pathlib import Path
+
+import pytest
+from yarl import URL
+
+from tests.support.http import OUR_FORM
+from tests.support.site import Site, message, message_with, running_site
+from tests.support.until import until
+from zkdash.common.clock import now_ms
+from zkdash.common.spans import HOUR_MS, MINUTE_MS
+from zkdash.ensemble.server_states import ServerState, ServerStateChange
+from zkdash.features.timeline.address import parse_address, with_defaults
+from zkdash.features.timeline.outages import ClusterOutage, rows_of
+from zkdash.store import server_history
+from zkdash.store.rows import words
+from zkdash.web.components.lanes import LaneSpan, folded
+from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
+
+NAMES = ("a-us", "b-us", "c-us", "d-eu", "e-eu", "f-eu")
+STARTED = 2 * len(NAMES)
+NOON = 1_750_000_020_000
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, *NAMES) as running:
+        yield running
+
+
+async def lose(site: Site, *names: str) -> None:
+    for name in names:
+        site[name].drop("the cable")
+        site[name].time_out()
+    await site.recorded(STARTED + 2 * len(names))
+    await until(lambda: all(site.platform.alerts.current(name).groups for name in names))
+
+
+async def shared(site: Site, address: str) -> str:
+    form = {"of": address, "title": "", "lasts": "1h", "kind": "live", "password": ""}
+    async with site.client.post("/shares", data=form, headers=OUR_FORM) as answer:
+        return await site.text(re.findall(r"/s/[\w-]{20,}", await answer.text())[0])
+
+
+def outage(cluster: str, minute: int, minutes: int = 1) -> ClusterOutage:
+    start = minute * MINUTE_MS
+    return ClusterOutage(cluster, cluster, minute + 1, start, start + minutes * MINUTE_MS, True, True, False)
+
+
+def test_outages_at_once_and_repeated_ones_are_one_row_each() -> None:
+    at_once = [outage(name, 0, 3) for name in NAMES[:3]]
+    repeated = [outage("d-eu", minute) for minute in (100, 110, 120, 130)]
+    rows = rows_of([*at_once, *repeated, outage("d-eu", 500, 17)], len(NAMES), HOUR_MS)
+    assert [(row.headline, row.lasted) for row in rows] == [
+        ("d-eu was lost for 17 min", "17 min"),
+        ("d-eu was disconnected 4 times", "4 min in all"),
+        ("3 clusters in us were lost for 3 min", "3 min"),
+    ]
+
+
+def test_folded_lane_has_the_worst_state_and_is_unknown_only_where_all_are() -> None:
+    one = [LaneSpan("unknown", 0, 2), LaneSpan("connected", 2, 9)]
+    other = [LaneSpan("unknown", 0, 4), LaneSpan("lost", 4, 5), LaneSpan("connected", 5, 9)]
+    spans = [(span.word, span.start) for span in folded([one, other])]
+    assert spans == [("unknown", 0), ("connected", 2), ("lost", 4), ("connected", 5)]
+
+
+def test_moving_later_ends_in_the_live_range() -> None:
+    address, _ = parse_address(URL("?range=1h").query)
+    earlier, _ = parse_address(URL(address.moves(NOON - HOUR_MS, NOON, NOON)["earlier"]).query)
+    assert (earlier.time.start, earlier.time.end) == (NOON - 90 * MINUTE_MS, NOON - 30 * MINUTE_MS)
+    assert earlier.moves(earlier.time.start, earlier.time.end, NOON)["later"] == "/timeline?view=outages&range=1h"
+
+
+async def test_outage_arrives_with_its_explanation_and_calm_clusters_are_folded(site: Site) -> None:
+    async with await site.listen("/timeline") as viewer:
+        assert "6 clusters without an outage" in await message(viewer)
+        await lose(site, *NAMES[:3])
+        await message_with(viewer, "3 clusters in us are lost")
+    page = await site.text("/timeline?range=30d")
+    assert re.findall(r'<summary class="lanes__row"><span class="lanes__name">([^<]+)', page) == [
+        "3 clusters in us",
+        "3 clusters without an outage",
+    ]
+    assert page.count('class="episode__link"') == 1
+    assert "The connection broke: the cable." in page
+    assert page.index('id="axis"') < page.index('id="lane-a-us"')
+    assert "No outages in this period" in await site.text("/timeline?q=EU")
+
+
+async def test_released_url_with_a_state_lists_those_events(site: Site) -> None:
+    await lose(site, "a-us")
+    assert 'class="event event--lost"' in await site.text("/timeline?state=LOST")
+
+
+async def test_elections_and_lost_sessions_have_lists_of_their_own(site: Site) -> None:
+    leader, follower, now = ServerState.LEADER, ServerState.FOLLOWER, now_ms()
+    changes = [
+        ServerStateChange("a-us", "zk1", now - 50 * HOUR_MS, None, leader, epoch=1),
+        ServerStateChange("a-us", "zk1", now - 9000, ServerState.SILENT, leader, epoch=1),
+        ServerStateChange("a-us", "zk2", now - 5000, follower, leader, epoch=2),
+    ]
+    await site.platform.store.write(server_history.add_state_changes, [words(change) for change in changes])
+    what = EventKind.APPLICATION, Cause.APPLICATION
+    site.platform.events.record(Observation("a-us", now, *what, subject="sessions", reason="A client froze"))
+    await site.recorded(STARTED + 1)
+
+    elections = re.sub("<[^>]*>", "", await site.text("/timeline?view=elections"))
+    assert re.findall(r"zk\d was elected.*", elections) == ["zk2 was elected (epoch 2). zk1 led before."]
+    sessions = await site.text("/timeline?view=sessions")
+    assert (sessions.count('<li class="event '), "A client froze" in sessions) == (1, True)
+    assert "No changes are recorded here" in await site.text("/timeline?view=changes")
+
+
+async def test_event_says_what_happened_and_not_which_rule_is_true(site: Site) -> None:
+    rule = {"rule": "restarted", "subject": "zk2", "severity": Severity.INFO}
+    reason = "zk2 has restarted in the last 5 minutes"
+    site.platform.events.record(Observation("a-us", now_ms(), EventKind.RULE, Cause.FIRING, reason=reason, **rule))
+    await site.recorded(STARTED + 1)
+    page = await site.text("/timeline?view=events")
+    assert "zk2 restarted." in page
+    assert "in the last" not in page
+
+
+async def test_outage_has_one_page_of_which_a_share_link_shows_only_its_part(site: Site) -> None:
+    await lose(site, "a-us")
+    event = f"/timeline/events/{site.bus.heard['Event.recorded!'][-1].id}"
+    incident = f"/alerts/incidents/{site.platform.alerts.current('a-us').groups[0].first.id}"
+    parts = {event: 'id="event"', f"{event}/story": 'class="story__sentence"', incident: 'id="incident"'}
+    for address, own in parts.items():
+        page, link = await site.text(address), await shared(site, address)
+        assert [part for part in parts.values() if part in page] == list(parts.values())
+        assert [part for part in parts.values() if part in link] == [own]
+
+
+async def test_earlier_share_link_still_lists_events_and_a_new_one_shows_the_outages(site: Site) -> None:
+    await lose(site, "a-us")
+    earlier = await shared(site, "/timeline")
+    assert ('id="events"' in earlier, 'id="explanation"' in earlier) == (True, False)
+    assert parse_address(URL("").query, is_shared=True)[0].time.range == "1h"
+    address = "/timeline?view=outages&range=24h"
+    assert f'value="{address}"' in unescape(await site.text("/shares/new?of=/timeline"))
+    assert 'id="explanation"' in await shared(site, address)
+    assert with_defaults("/alerts") == "/alerts"

@@ -67,6 +67,7 @@ CROWDED = 3
 """A znode with so many children gets a forecast."""
 STREAM = "/api/v1/events/stream?after=0"
 MUST_SHOW_MARKERS = {
+    "/timeline?view=events", "/timeline?view=changes", "/timeline?view=sessions",
     "/", "/timeline", "/timeline/events/{id}", "/timeline/events/{id}/story", "/timeline/events/{id}/story.md",
     "/alerts", "/alerts/history", "/alerts/incidents/{id}", "/alerts/deliveries/{id}",
     "/alerts/silences/{id}", "/audit", "/account/everybody", "/shares", "/views", "/next", "/search", "/compare",

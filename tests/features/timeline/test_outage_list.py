@@ -10,12 +10,16 @@ from pathlib import Path
 import pytest
 from yarl import URL
 
+from tests.features.recorder.test_changes_pages import change, record
 from tests.support.http import OUR_FORM
-from tests.support.site import Site, message, message_with, running_site
+from tests.support.people import grant, may
+from tests.support.site import Site, config_of, message, message_with, running_site
 from tests.support.until import until
+from tests.web.core.test_permissions import Door
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
+from zkdash.features.recorder.changes import Operation
 from zkdash.features.timeline.address import parse_address, with_defaults
 from zkdash.features.timeline.outages import ClusterOutage, rows_of
 from zkdash.store import server_history
@@ -116,6 +120,18 @@ async def test_elections_and_lost_sessions_have_lists_of_their_own(site: Site) -
     sessions = await site.text("/timeline?view=sessions")
     assert (sessions.count('<li class="event '), "A client froze" in sessions) == (1, True)
     assert "No changes are recorded here" in await site.text("/timeline?view=changes")
+
+
+async def test_changes_arrive_live_without_what_the_visitor_may_not_see(site: Site) -> None:
+    site.add(config_of("prod", record=("/",)))
+    async with await site.listen("/timeline?view=changes") as viewer:
+        assert "Changes are recorded in 1 of 7 clusters." in await message(viewer)
+        await record(site, change("/open", Operation.SET, b"1"), change("/hidden", Operation.CREATE, b"2"))
+        await message_with(viewer, "/open", "/hidden", "10.0.0.7")
+    site.platform.access = door = Door()
+    door.person = may(grant(), grant(None, "/hidden"))
+    page = await site.text("/timeline?view=changes")
+    assert [text in page for text in ("/open", "/hidden", "10.0.0.7")] == [True, False, False]
 
 
 async def test_event_says_what_happened_and_not_which_rule_is_true(site: Site) -> None:

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote, unquote
 
 import pytest
 
@@ -104,6 +105,21 @@ def test_a_dead_broker_and_what_it_took_offline_are_on_the_page(site: ZkDashProc
     assert "Topic single: partition 1 can't be used, because none of the replicas leads." in text
     assert "Broker 2 is missing" in text
     assert "Not understood" not in text
+
+
+@pytest.mark.parametrize(
+    ("cluster", "kind", "parts", "key"),
+    [("kafka", "kafka", "topics", "name"), ("solr", "solr", "collections", "name"),
+     ("clickhouse", "clickhouse", "tables", "path"), ("curator", "locks", "queues", "path")],
+)  # fmt: skip
+def test_go_to_finds_topics_collections_tables_and_locks(
+    site: ZkDashProcess, cluster: str, kind: str, parts: str, key: str
+) -> None:
+    name = app(site, cluster, kind)["details"][parts][0][key].rpartition("/")[2]
+    links = Page(site.get(f"/go?q={quote(name)}+{cluster}").text).links
+    found = [link for link in links if link.startswith(f"/clusters/{cluster}/") and unquote(link).endswith(name)]
+    assert found
+    assert [site.get(link).status for link in found] == [200] * len(found)
 
 
 def test_passwords_in_statements_are_masked(site: ZkDashProcess) -> None:

@@ -84,6 +84,15 @@ class Membership:
     roles: Mapping[str, str] = field(default_factory=dict)
 
 
+@dataclass(frozen=True, slots=True)
+class NamedPart:
+    """Something in an application that people look up by its name, such as a topic. `path` is its znode."""
+
+    kind: str
+    name: str
+    path: str
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Model:
     """The state of an application. Each type adds its own fields.
@@ -108,6 +117,10 @@ class Model:
     def membership(self) -> Membership | None:
         """Return the members and roles, whose changes appear in the timeline; None if they are unknown."""
         return None
+
+    def named_parts(self, root: str) -> Iterable[NamedPart]:
+        """Return what "Go to" finds by name. `root` is the application's path, "" for the root of the tree."""
+        return ()
 
     def cautions(self) -> Iterable[str]:
         """Return what people should know before they restart a member."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 
 from zkdash.apps.application import Names, application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, whole_number
+from zkdash.apps.model import Membership, Model, NamedPart, Problem, Reading, Rule, Znodes, whole_number
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
@@ -73,6 +73,9 @@ class ClickHouse(Model):
         tables = [table for table in self.tables if sees(table.path)]
         statements = [statement for statement in self.statements if sees(statement.path)]
         return _model(tables, statements, self.at) if tables or statements else None
+
+    def named_parts(self, root: str) -> Iterable[NamedPart]:
+        return (NamedPart("table", table.path, table.path) for table in self.tables)
 
     def membership(self) -> Membership:
         return Membership(frozenset(f"server {server}" for server, alive in _servers(self.tables).items() if alive))

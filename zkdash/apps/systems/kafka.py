@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import unquote
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Fields, Membership, Model, Problem, Reading, Rule, Znodes, whole_number
+from zkdash.apps.model import Fields, Membership, Model, NamedPart, Problem, Reading, Rule, Znodes, whole_number
 from zkdash.common.words import count, listed
 from zkdash.zookeeper.states import Severity
 
@@ -175,6 +175,11 @@ class Kafka(Model):
     def not_preferred(self) -> int:
         """The number of partitions that aren't led by their preferred replica."""
         return sum(not partition.preferred for topic in self.topics for partition in topic.partitions)
+
+    def named_parts(self, root: str) -> Iterable[NamedPart]:
+        for topic in self.topics:
+            yield NamedPart("topic", topic.name, f"{root}/brokers/topics/{topic.name}")
+            yield NamedPart("settings of the topic", topic.name, f"{root}/config/topics/{topic.name}")
 
     def membership(self) -> Membership | None:
         if self.kraft:

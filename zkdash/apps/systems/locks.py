@@ -15,7 +15,7 @@ from graphlib import CycleError, TopologicalSorter
 from itertools import islice, pairwise
 
 from zkdash.apps.application import Names, application_type
-from zkdash.apps.model import Model, Problem, Reading, Rule, TimedProblem, Znodes, whole_number
+from zkdash.apps.model import Model, NamedPart, Problem, Reading, Rule, TimedProblem, Znodes, whole_number
 from zkdash.common.words import count
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper import paths
@@ -112,6 +112,9 @@ class Locks(Model):
     def within(self, sees: Callable[[str], bool]) -> Locks | None:
         seen = [queue for queue in self.queues if sees(queue.path) and all(sees(entry.path) for entry in queue.entries)]
         return _locks(seen) if seen else None
+
+    def named_parts(self, root: str) -> Iterable[NamedPart]:
+        return (NamedPart(queue.kind, queue.path, queue.path) for queue in self.queues)
 
     def lasting(self) -> Iterator[TimedProblem]:
         for queue in self.queues:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Fields, Membership, Model, Problem, Reading, Rule, Znodes, whole_number
+from zkdash.apps.model import Fields, Membership, Model, NamedPart, Problem, Reading, Rule, Znodes, whole_number
 from zkdash.common.words import count
 from zkdash.zookeeper.states import Severity
 
@@ -82,6 +82,9 @@ class Solr(Model):
     overseer: str
     waiting: int
     collections: tuple[Collection, ...]
+
+    def named_parts(self, root: str) -> Iterable[NamedPart]:
+        return (NamedPart("collection", each.name, f"{root}/collections/{each.name}") for each in self.collections)
 
     def membership(self) -> Membership:
         return Membership(frozenset(self.nodes), {"overseer": self.overseer})

@@ -6,18 +6,21 @@ import asyncio
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from itertools import islice
 from urllib.parse import urlsplit, urlunsplit
 
 from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from zkdash.access.permissions import Role
+from zkdash.apps.application import ApplicationStatus
 from zkdash.common.invisible import visible
 from zkdash.features.help.manual import ManualPage, manual
 from zkdash.features.help.pages import WORDS, GlossaryEntry
 from zkdash.features.help.switching import same_page_of
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
+from zkdash.web.components.applications import url_of, visible_applications
 from zkdash.web.core import CHILDREN, SHARED, Dashboard, menus, urls
 from zkdash.web.core.permissions import current_person, permissions_of, route_of, safe_return_url
 from zkdash.web.core.query import Query
@@ -34,6 +37,8 @@ SHOWN = 8
 """The maximum number of results of each kind."""
 SWITCHED = 100
 """The maximum number of clusters that the switcher lists."""
+NAMED_PARTS = 2000
+"""The maximum number of matching topics, tables and the like that are ranked."""
 ASKED = 5
 """The maximum number of clusters that are searched for a path or listed for a client's address."""
 ZNODES_S = 1.0
@@ -82,6 +87,7 @@ async def _everything(
         "Clusters": fitting(typed, map(_cluster, seen), SHOWN),
         "Incidents": await _incidents(viewer, typed, is_open=True),
         "Znodes": await _znodes(request, seen, here, typed),
+        "In applications": fitting(typed, await _named_parts(viewer.whole, seen, typed), SHOWN),
         "Servers": fitting(typed, _servers(viewer.whole, seen), SHOWN) if typed else (),
         "Clients": tuple(_clients(seen, here, typed)),
         "Actions": fitting(typed, _actions(request, viewer, here, typed, of, await _can_share(request, of)), SHOWN),
@@ -110,6 +116,32 @@ def _servers(dashboard: Dashboard, seen: list[ClusterReader]) -> Iterator[Hit]:
         view = dashboard.ensemble.latest(container.name)
         for server in view.servers if view is not None else ():
             yield Hit(server.name, url_for_server(container.name, server.name), container.label, mono=True)
+
+
+async def _named_parts(dashboard: Dashboard, seen: list[ClusterReader], typed: str) -> list[Hit]:
+    """Return the topics, collections, tables and locks that may match, as far as the visitor can see them."""
+    if not typed:
+        return []
+    statuses = [
+        (cluster, status)
+        for cluster in seen
+        for status in visible_applications(dashboard.apps.latest(cluster.name), cluster).statuses
+    ]
+    words = typed.casefold().split()
+    hits = (hit for cluster, status in statuses for hit in _parts_of(cluster, status, words))
+    return await asyncio.to_thread(list, islice(hits, NAMED_PARTS))
+
+
+def _parts_of(cluster: ClusterReader, status: ApplicationStatus, words: list[str]) -> Iterator[Hit]:
+    application = status.application
+    for part in status.model.named_parts(application.root.rstrip("/")) if status.model else ():
+        also = f"{part.kind} {application.type.title} {cluster.name} {cluster.label}"
+        name, text = part.name.casefold(), f"{part.name} {also}".casefold()
+        if any(word in name for word in words) and all(word in text for word in words):
+            has_own_page = application.type.name == "locks"
+            own_page, znode = url_of(cluster.name, application, part.path), urls.url_for_znode(cluster.name, part.path)
+            href = own_page if has_own_page else znode
+            yield Hit(visible(part.name), href, f"{part.kind} in {cluster.label}", also=also, mono=True)
 
 
 async def _incidents(viewer: Visible, typed: str, *, is_open: bool) -> tuple[Hit, ...]:

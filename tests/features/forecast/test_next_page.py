@@ -63,6 +63,17 @@ async def test_nearest_forecast_of_all_clusters_comes_first(tmp_path: Path) -> N
         assert Page(await site.text("/clusters/c")).attribute("data-forecast") == []
 
 
+async def test_risks_group_old_versions_and_can_be_filtered(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a", "b", "c", "d") as site:
+        for cluster, version in (("a", "3.8.0"), ("b", "3.4.14"), ("c", "3.8.0")):
+            sample = serving("zk1:2181", ServerRole.STANDALONE, now_ms(), cluster)
+            site.platform.ensemble.told(replace(sample, version=version))
+        _, _, versions = (await site.text("/next?q=3.8+C")).partition('id="versions-title"')
+        rows = re.findall(r'<tr data-find="([^"]*)"( hidden)?>', versions)
+        assert rows == [("3.4.14 b b", " hidden"), ("3.8.0 a c a c", "")]
+        assert "Not checked for all servers of d:" in Page(versions).text
+
+
 async def test_clusters_on_the_same_servers_have_one_row(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a", "b", "c", "d") as site:
         site.platform.clusters.paths = ["a", "b"]

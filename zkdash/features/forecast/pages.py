@@ -1,4 +1,4 @@
-"""What breaks next: GET /next for all clusters, GET /clusters/{name}/next for one, and a section on its page."""
+"""Risks: GET /next for all clusters, GET /clusters/{name}/next for one, and a section on its page."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from zkdash.ensemble.clients import ConnectedClients, fetch_clients
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.checks import Forecast, hosts, if_lost
 from zkdash.features.forecast.service import FRESH_MS, ForecastService, by_ensemble
+from zkdash.features.versions.pages import fleet_versions
 from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
 from zkdash.web.core.failures import if_readable
 from zkdash.web.core.query import Query
@@ -25,8 +26,8 @@ FORECASTS: web.AppKey[ForecastService] = web.AppKey("forecasts")
 
 
 async def index(request: web.Request) -> web.Response:
-    """GET /next"""
-    Query(request, ())
+    """GET /next?q=: forecasts and old versions; `q` are words to filter them by."""
+    wanted = Query(request, ("q",)).text("q").strip()
     clusters = {cluster.name: cluster for cluster in visible_to(request).clusters}
     known = await _read(request, *clusters)
     rows = by_ensemble(known or {}, visible_to(request).alerts.names_of_clusters.together)
@@ -37,6 +38,8 @@ async def index(request: web.Request) -> web.Response:
         "forecast/page.html",
         rows=[([clusters[name] for name in names], forecast) for names, forecast in rows],
         known=known,
+        versions=fleet_versions(request),
+        wanted=wanted,
         unchecked=unchecked,
         without_data=[name for name in clusters if known is not None and name not in (*known, *unchecked)],
         now=now_ms(),

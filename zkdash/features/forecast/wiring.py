@@ -28,7 +28,7 @@ def setup(app: App) -> None:
     site.api(api)
     also = "what breaks next forecast prediction what if capacity failure"
     menus.add(
-        Menu.MAIN, MenuItem("next", "Risks", "/next", "g x", also, order=4, icon="chart-line", first_part="Forecasts")
+        Menu.MAIN, MenuItem("next", "Risks", "/next", "g x", also, order=4, icon="chart-line", first_part="All risks")
     )
     menus.add(
         Menu.CLUSTER, MenuItem("next", "What breaks next", "/clusters/{name}/next", "c x", also, order=7, under="state")

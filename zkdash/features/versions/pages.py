@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from dataclasses import dataclass
+
 from aiohttp import web
 
 from zkdash.ensemble.verdict import EnsembleStatus
@@ -10,6 +13,7 @@ from zkdash.web.core import ZKDASH
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import visible_to
+from zkdash.znodes.reader import ClusterReader
 
 RELEASES: web.AppKey[Releases] = web.AppKey("releases", Releases)
 
@@ -22,6 +26,33 @@ def versions_of(status: EnsembleStatus, releases: Releases) -> tuple[list[tuple[
         by_version.setdefault(sample.version if sample is not None else "", []).append(server.name)
     silent = by_version.pop("", [])
     return [(releases.of(version), names) for version, names in sorted(by_version.items())], silent
+
+
+@dataclass(frozen=True, slots=True)
+class FleetVersions:
+    """The clusters by the versions that have an upgrade, oldest first, and the names of those that can't be judged."""
+
+    old: list[tuple[ReleaseStatus, list[ClusterReader]]]
+    unknown: list[str]
+
+
+def fleet_versions(request: web.Request) -> FleetVersions:
+    """Return which of the visible clusters run an old version."""
+    releases, ensemble = request.app[RELEASES], request.app[ZKDASH].ensemble
+    by_release: dict[ReleaseStatus, list[ClusterReader]] = {}
+    unknown = []
+    for cluster in visible_to(request).clusters:
+        versions, silent = versions_of(ensemble.latest(cluster.name) or EnsembleStatus(cluster.name), releases)
+        if silent or not versions or any(release.branch is None for release, _ in versions):
+            unknown.append(cluster.name)
+        for release, _ in versions:
+            if release.upgrade:
+                by_release.setdefault(release, []).append(cluster)
+    return FleetVersions(sorted(by_release.items(), key=lambda entry: _numbers_in(entry[0].version)), unknown)
+
+
+def _numbers_in(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d{1,9}", version)]
 
 
 async def index(request: web.Request) -> web.Response:

@@ -1,5 +1,7 @@
 // form[data-auto-submit]: submits the form when a choice changes, unless the choice reveals a field that is still
-// empty.
+// empty. What is typed is submitted with Enter, or when the focus leaves the form.
+const typedInto = new WeakSet();
+
 function reveal() {
   for (const choice of document.querySelectorAll("form[data-auto-submit] [data-reveals]")) {
     document.getElementById(choice.dataset.reveals).hidden = !choice.checked;
@@ -12,7 +14,14 @@ document.addEventListener("change", (event) => {
   reveal();
   const revealed = document.getElementById(form.querySelector("[data-reveals]:checked")?.dataset.reveals);
   const waits = revealed && !revealed.querySelector("input").value;
-  if (event.target.matches("[type=radio], [type=checkbox]") && !waits) form.requestSubmit();
+  if (!event.target.matches("select, [type=radio], [type=checkbox]")) typedInto.add(form);
+  else if (!waits) form.requestSubmit();
+});
+document.addEventListener("submit", (event) => typedInto.delete(event.target));
+document.addEventListener("focusout", ({ target, relatedTarget }) => {
+  const form = target.closest?.("form[data-auto-submit]");
+  const hasOtherPlans = form?.contains(relatedTarget) || relatedTarget?.closest("a, button, dialog") || !document.hasFocus();
+  if (typedInto.has(form) && !hasOtherPlans) form.requestSubmit();
 });
 document.addEventListener("htmx:after:swap", reveal);
 reveal();

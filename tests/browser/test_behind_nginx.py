@@ -64,15 +64,17 @@ def test_sign_in_a_live_page_and_sign_out_below_a_path_behind_tls(address: str, 
     assert (cookie["name"], cookie["path"], cookie["secure"], cookie["httpOnly"], cookie["sameSite"]) == (
         "__Secure-zkdash-session", "/zkdash/", True, True, "Lax",
     )  # fmt: skip
-    page.locator('.top__nav a[href$="/alerts"]').first.click()
+    page.get_by_role("navigation", name="Main").get_by_role("link", name="Alerts").click()
     expect(page).to_have_url(f"{address}/alerts")
 
     other = page.context.new_page()
     other.goto(f"{address}/")
     expect(other.locator("#live")).to_have_attribute("data-state", "live")
-    page.get_by_role("link", name="ada").click()
+    page.locator("#who").click()
+    page.get_by_role("link", name="Your account").click()
     expect(page.get_by_role("heading", name="Your sessions")).to_be_visible()
     expect(page.locator("[id^=session-] .mono").first).to_have_text("127.0.0.1")
+    page.locator("#who").click()
     page.get_by_role("button", name="Sign out", exact=True).click()
     # Either the response shows this, or the signed-out page redirects there before the response arrives.
     expect(page.get_by_role("button", name="Sign in", exact=True)).to_be_visible()
@@ -106,5 +108,6 @@ def test_sign_in_behind_nginx_works_without_javascript(address: str, open_page: 
     page.get_by_label("Password").fill(PASSWORD)
     page.get_by_role("button", name="Sign in").click()
     expect(page).to_have_url(f"{address}/")
+    page.locator("#who").click()
     page.get_by_role("button", name="Sign out").click()
     expect(page).to_have_url(f"{address}/sign-in")

@@ -15,7 +15,7 @@ from tests.support.zkdash_process import ZkDashProcess
 from zkdash.web.core.elements import partial
 
 OpenPage = Callable[..., Page]
-MOVING = ".top, .side, time[data-as=ago], time[data-as=for]"
+MOVING = ".rail, time[data-as=ago], time[data-as=for]"
 EMPTY = {
     "/": "zkdash prod=zk1:2181",
     "/timeline": "how to add one",

@@ -72,8 +72,9 @@ def test_sign_in_a_wrong_password_and_sign_out(guarded: ZkDashProcess, open_page
     expect(page.get_by_role("alert")).to_have_text("Wrong name or password.")
     sign_in(page, PASSWORD)
     expect(page).to_have_url(guarded.url("/timeline?range=24h"))
-    tab_to(page, "Sign out")
-    page.keyboard.press("Enter")
+    for name in ("Menu", "ada", "Sign out"):
+        tab_to(page, name)
+        page.keyboard.press("Enter")
     expect(page.get_by_role("button", name="Sign in", exact=True)).to_be_visible()
     expect(page.locator("#user")).to_be_focused()
 

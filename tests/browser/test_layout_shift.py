@@ -44,7 +44,7 @@ def words_of(markup: str) -> str:
 def test_layout_does_not_shift_while_pages_load(site: ZkDashProcess, open_page: OpenPage, width: int) -> None:
     page = open_page(own=True, viewport={"width": width, "height": 900}, timezone_id="America/New_York", locale="en-US")
     page.add_init_script(WATCH)
-    page.add_init_script(STOP_CLOCKS)  # the top bar changes if connecting takes long
+    page.add_init_script(STOP_CLOCKS)  # the rail changes if connecting takes long
     hosts = set[str]()
     page.on("request", lambda request: hosts.add(urlsplit(request.url).netloc))
     paths = "/", "/clusters/prod", "/clusters/gone", "/timeline/events/1", "/search", "/clusters/prod/znodes/apps"

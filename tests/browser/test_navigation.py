@@ -100,6 +100,7 @@ def test_go_box_is_a_page_without_javascript(site: ZkDashProcess, open_page: Ope
     page.get_by_role("main").get_by_role("button", name="Find").click()
     page.get_by_role("main").get_by_role("link", name="/apps/shop/config").click()
     expect(page).to_have_url(site.url("/clusters/prod/znodes/apps/shop/config"))
+    page.get_by_role("button", name="Help").click()
     page.get_by_role("link", name="Glossary").click()
     expect(page.locator("#zxid")).to_contain_text("epoch")
 
@@ -117,7 +118,7 @@ def test_time_fields_are_in_the_readers_zone_and_urls_in_utc(site: ZkDashProcess
     expect(page).to_have_url(re.compile("from=2026-11-03T13%3A00&to=2026-11-03T23%3A30%3A10"))
     expect(start).to_have_value("2026-11-03T22:00")
     page.wait_for_load_state()  # the switch needs the last script
-    custom.click()
+    page.get_by_role("button", name="Settings").click()
     page.locator("#zone").get_by_text("UTC", exact=True).click()
     expect(start).to_have_value("2026-11-03T13:00")
     expect(page.locator("#own")).to_contain_text("UTC")
@@ -131,6 +132,7 @@ def test_times_can_be_shown_in_utc_and_exactly_on_focus(site: ZkDashProcess, ope
     page.goto(site.url("/timeline/events/1"))
     at = page.locator("#event time").first
     own = at.inner_text()
+    page.get_by_role("button", name="Settings").click()
     page.locator("#zone").get_by_text("UTC", exact=True).click()
     assert at.inner_text() != own
     assert at.inner_text().endswith("UTC")

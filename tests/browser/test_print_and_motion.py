@@ -19,7 +19,7 @@ REPORTS = {
     "/alerts/incidents/1": ["#incident", "#story", "h1"],
     "/timeline/events/2/story": ["#story", "h1"],
 }
-NOT_PRINTED = ".top, .side, .foot, .tabs, .skip, .button, .copy, #act, #live"
+NOT_PRINTED = ".rail, .bar__up, .tabs, .skip, .button, .copy, #act, #live"
 FLIP = """async () => {
     document.querySelector('#cluster-prod').dataset.state = 'SUSPENDED';
     await null; // the page's MutationObserver runs first

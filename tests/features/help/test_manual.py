@@ -45,6 +45,6 @@ async def test_documentation_is_found_by_its_headings(site: Site) -> None:
 
 
 async def test_pages_that_cannot_be_shared_offer_no_share(site: Site) -> None:
-    assert "goto--share" in await site.text("/")
+    assert "bar__share" in await site.text("/")
     for path in ("/go", "/help", "/help/access", "/glossary", "/keys", "/about", "/add-cluster"):
-        assert "goto--share" not in await site.text(path), path
+        assert "bar__share" not in await site.text(path), path

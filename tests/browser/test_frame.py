@@ -1,0 +1,90 @@
+"""The frame around every page: the rail, a cluster's tabs, its switcher and its menu."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+from playwright.sync_api import Locator, Page, expect
+
+from tests.support.axe import violations
+from tests.support.keyboard import keys
+from tests.support.overflow import spills
+from tests.support.page_clocks import STOP_CLOCKS
+from tests.support.zkdash_process import ZkDashProcess
+
+OpenPage = Callable[..., Page]
+TABS = ["Summary", "Znodes", "Applications", "Clients", "Charts", "Timeline"]
+THUMB_PX = 44
+HEIGHT_OF_BARS = """() => [...document.querySelectorAll('body *')].filter(one => ['sticky', 'fixed'].includes(
+    getComputedStyle(one).position) && one.checkVisibility() && !one.matches('.skip')).reduce(
+    (sum, one) => sum + one.getBoundingClientRect().height, 0)"""
+
+
+def boxes_of(links: Locator) -> list[dict[str, float]]:
+    return links.evaluate_all("links => links.map(link => link.getBoundingClientRect().toJSON())")
+
+
+@pytest.mark.main_way
+def test_switcher_keeps_the_tab_and_the_path(site: ZkDashProcess, page: Page) -> None:
+    page.goto(site.url("/clusters/prod/znodes/apps"))
+    page.locator("#tree").get_by_role("link", name="shop", exact=True).click()
+    expect(page).to_have_url(site.url("/clusters/prod/znodes/apps/shop"))
+    page.get_by_role("heading", level=1).get_by_role("link").click()
+    expect(page.locator("#go-hits .goal")).to_have_count(2)
+    page.keyboard.press("Escape")
+
+    page.keyboard.press("Control+k")
+    expect(page.locator("#go-hits")).to_contain_text("Pages")
+    page.keyboard.press("Escape")
+
+    page.get_by_role("heading", level=1).get_by_role("link").click()
+    page.keyboard.type("gon")
+    page.keyboard.press("Enter")
+    expect(page).to_have_url(site.url("/clusters/gone/znodes/apps/shop"))
+
+
+def test_six_tabs_and_a_menu_lead_to_the_pages_of_a_cluster(site: ZkDashProcess, page: Page) -> None:
+    page.goto(site.url("/clusters/prod"))
+    tabs = page.get_by_role("navigation", name="Pages of prod")
+    expect(tabs.get_by_role("link")).to_have_text(TABS)
+    tabs.get_by_role("link", name="Clients").click()
+    page.get_by_role("navigation", name="Parts of this tab").get_by_role("link", name="Lost sessions").click()
+    expect(page).to_have_url(site.url("/clusters/prod/losses"))
+    expect(tabs.locator("[aria-current]")).to_have_text("Clients")
+
+    for above in ("/clusters/prod/clients", "/clusters/prod"):
+        keys(page, "u")
+        expect(page).to_have_url(site.url(above))
+
+    page.get_by_role("button", name="Maintenance").click()
+    expect(page.locator("#maintenance").get_by_role("link")).to_have_text(["Silence alerts", "Rolling restart"])
+    assert violations(page, "#maintenance") == {}
+    page.get_by_role("link", name="Silence alerts").click()
+    expect(page.locator("main [name=clusters]")).to_have_value("prod")
+
+
+def test_phone_has_one_bar_one_row_of_tabs_and_a_drawer(site: ZkDashProcess, open_page: OpenPage) -> None:
+    page = open_page(viewport={"width": 390, "height": 780}, has_touch=True, is_mobile=True, reduced_motion="reduce")
+    page.goto(site.url("/clusters/prod"))
+    page.evaluate(STOP_CLOCKS)
+    expect(page.locator("#live")).to_have_attribute("data-state", "live")
+    expect(page.locator("#live")).to_be_visible()
+    assert page.evaluate(HEIGHT_OF_BARS) < 70
+    tabs = page.get_by_role("navigation", name="Pages of prod").get_by_role("link")
+    for width in (390, 360, 320):
+        assert spills(page, width) == [], width
+        boxes = boxes_of(tabs)
+        assert len(boxes) == len(TABS), width
+        assert min(box["height"] for box in boxes) >= THUMB_PX, width
+        assert len({box["y"] for box in boxes}) == 1, width
+
+    main_pages = page.get_by_role("navigation", name="Main").get_by_role("link")
+    expect(main_pages).to_have_count(0)
+    page.get_by_role("button", name="Menu").click()
+    expect(main_pages).to_have_count(5)
+    assert min(box["height"] for box in boxes_of(main_pages)) >= THUMB_PX
+    assert violations(page, "#drawer") == {}
+    page.get_by_role("button", name="Help").click()
+    page.get_by_role("link", name="Manual").click()
+    expect(page).to_have_url(site.url("/help"))

@@ -61,7 +61,7 @@ def test_six_tabs_and_a_menu_lead_to_the_pages_of_a_cluster(site: ZkDashProcess,
     expect(page.locator("#maintenance").get_by_role("link")).to_have_text(["Silence alerts", "Rolling restart"])
     assert violations(page, "#maintenance") == {}
     page.get_by_role("link", name="Silence alerts").click()
-    expect(page.locator("main [name=clusters]")).to_have_value("prod")
+    expect(page.get_by_role("dialog", name="Silence Production")).to_be_visible()
 
 
 def test_phone_has_one_bar_one_row_of_tabs_and_a_drawer(site: ZkDashProcess, open_page: OpenPage) -> None:

@@ -118,6 +118,7 @@ def test_time_fields_are_in_the_readers_zone_and_urls_in_utc(site: ZkDashProcess
     expect(page).to_have_url(re.compile("from=2026-11-03T13%3A00&to=2026-11-03T23%3A30%3A10"))
     expect(start).to_have_value("2026-11-03T22:00")
     page.wait_for_load_state()  # the switch needs the last script
+    custom.click()
     page.get_by_role("button", name="Settings").click()
     page.locator("#zone").get_by_text("UTC", exact=True).click()
     expect(start).to_have_value("2026-11-03T13:00")

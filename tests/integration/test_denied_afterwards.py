@@ -56,6 +56,7 @@ VALUES = {"name": CLUSTER, "server": SERVER, "route": "ops", "app": "locks", "pa
 """Parameters of routes other than ids. Routes with any other one are only reached through links."""
 QUERIES = {
     "/search": "name=&larger=0B",
+    "/timeline": "view=events",
     "/compare": f"left={CLUSTER}:/&right={CLUSTER}:/public",
     "/audit": "action=silence-create,share-create,view-save,token-create",
     "/go": "q=/zq",
@@ -67,7 +68,6 @@ CROWDED = 3
 """A znode with so many children gets a forecast."""
 STREAM = "/api/v1/events/stream?after=0"
 MUST_SHOW_MARKERS = {
-    "/timeline?view=events", "/timeline?view=changes", "/timeline?view=sessions",
     "/", "/timeline", "/timeline/events/{id}", "/timeline/events/{id}/story", "/timeline/events/{id}/story.md",
     "/alerts", "/alerts/history", "/alerts/incidents/{id}", "/alerts/deliveries/{id}",
     "/alerts/silences/{id}", "/audit", "/account/everybody", "/shares", "/views", "/next", "/search", "/compare",

@@ -12,10 +12,9 @@ from yarl import URL
 
 from tests.features.recorder.test_changes_pages import change, record
 from tests.support.http import OUR_FORM
-from tests.support.people import grant, may
+from tests.support.people import Door, grant, may
 from tests.support.site import Site, config_of, message, message_with, running_site
 from tests.support.until import until
-from tests.web.core.test_permissions import Door
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
@@ -128,7 +127,7 @@ async def test_changes_arrive_live_without_what_the_visitor_may_not_see(site: Si
         assert "Changes are recorded in 1 of 7 clusters." in await message(viewer)
         await record(site, change("/open", Operation.SET, b"1"), change("/hidden", Operation.CREATE, b"2"))
         await message_with(viewer, "/open", "/hidden", "10.0.0.7")
-    site.platform.access = door = Door()
+    site.platform.access = door = Door(site.platform.access)
     door.person = may(grant(), grant(None, "/hidden"))
     page = await site.text("/timeline?view=changes")
     assert [text in page for text in ("/open", "/hidden", "10.0.0.7")] == [True, False, False]

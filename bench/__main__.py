@@ -22,6 +22,7 @@ NAMES = (
     "pages",
     "first_page",
     "arrow_keys",
+    "timeline_zoom",
     "search",
     "applications",
     "lost_sessions",

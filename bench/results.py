@@ -64,6 +64,7 @@ PROMISES = (
     Promise("the first page of a znode with 100,000 children", "first_page", "first page", "ms"),
     Promise("the next page of a znode with 100,000 children", "first_page", "next page", "ms", 8),
     Promise("from an arrow key in the tree to the next znode's data", "arrow_keys", "wall", "ms"),
+    Promise("zooming into the timeline of 300 clusters and 30 days", "timeline_zoom", "wall", "ms"),
     Promise("a search through 111,000 znodes", "search", "end", "s"),
     Promise("a Kafka with 2,000 topics of 6 partitions, read for the first time", "applications", "first", "s"),
     Promise("… and after a change", "applications", "after a change", "s"),
@@ -103,6 +104,7 @@ class Ratio:
 
 RATIOS = (
     Ratio("arrow_keys", "wall", "zkdash", "twice the API and a frame", goal=1),
+    Ratio("timeline_zoom", "wall", "zkdash, zoom", "first load", goal=2),
     Ratio("start", "first page", "zkdash", "libraries and an empty page", goal=1.5),
     Ratio("transitions", "CPU", "zkdash, no open page", "SQLite, a row each", goal=3),
     Ratio("clusters", "slowest answer", "zkdash, 1,000 clusters", "version 1.1, 1,000 clusters", goal=1 / 8),

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
@@ -16,7 +15,7 @@ from pathlib import Path
 
 from playwright.sync_api import Page, sync_playwright
 
-from bench.results import Figures, Measured, alternate, section
+from bench.results import Figures, Measured, alternate
 from tests.support.chromium import HEADLESS_CHROMIUM
 from tests.support.site import Site, config_of, running_site
 from zkdash.common.clock import now_ms
@@ -86,7 +85,3 @@ async def with_site(runs: int) -> Measured:
 
 def measure(runs: int) -> Measured:
     return asyncio.run(with_site(runs))
-
-
-if __name__ == "__main__":
-    print(section(sys.modules[__name__], measure(runs=3)))

@@ -1,7 +1,7 @@
 // [data-state]: briefly highlights a row when its state changes.
 import { flipped } from "./lib/motion.js";
 
-const rows = ".cluster, .server, .facts";
+const rows = ".cluster, .fleet__row, .server, .facts";
 new MutationObserver((changes) => {
   const changed = changes.filter(({ target, oldValue }) => target.matches(rows) && target.dataset.state !== oldValue);
   new Set(changed.map(({ target }) => target)).forEach(flipped);

@@ -1,17 +1,19 @@
-// [data-sorted]: keeps the children sorted by data-sort, as the server sorts them. While the pointer or the focus is
+// [data-sorted], [data-sorted="descending"]: keeps the children sorted by data-sort, as the server sorts them. While the pointer or the focus is
 // among them, they stay where they are, so that nobody clicks the wrong one: new rows come last, and those that have gone
 // keep their place. [data-sort-again] sorts them at once.
 import { moved } from "./lib/motion.js";
 
 const shown = new Map(); // by the id of each list: its rows as they were last sorted, with their keys
-const isHeld = (list) => list.matches(":hover") || list.contains(document.activeElement);
+// Only a list with a button can be held: without one, nothing would say that it's out of date.
+const isHeld = (list) => buttonOf(list) && (list.matches(":hover") || list.contains(document.activeElement));
 const rowsOf = (list) => [...list.querySelectorAll(":scope > [data-sort]:not([inert])")];
 const buttonOf = (list) => document.querySelector(`[data-sort-again="${CSS.escape(list.id)}"]`);
 
 function sort(list) {
   for (const gone of list.querySelectorAll(":scope > [inert]")) gone.remove();
   const rows = rowsOf(list);
-  const sorted = rows.toSorted((a, b) => (a.dataset.sort < b.dataset.sort ? -1 : 1));
+  const sign = list.dataset.sorted === "descending" ? -1 : 1;
+  const sorted = rows.toSorted((a, b) => (a.dataset.sort < b.dataset.sort ? -sign : sign));
   shown.set(list.id, sorted.map((row) => ({ id: row.id, key: row.dataset.sort, row })));
   if (sorted.some((row, index) => row !== rows[index])) moved(rows, () => arrange(list, sorted));
   offer(list, 0);

@@ -119,9 +119,11 @@ async def test_ages_go_on_counting_while_zkdash_does_not_answer(async_browser: B
 
 async def test_a_lost_cluster_moves_no_row_under_the_pointer(async_browser: Browser, tmp_path: Path) -> None:
     async with site_with_page(async_browser, tmp_path, "a", "b", "c") as (site, page):
+        for name in "abc":
+            site[name].drop()
         await open_live(page, site, "/")
         await page.locator("#cluster-a").hover()
-        await lose(site, "c")
+        site["c"].time_out()
         again = page.get_by_text("changed: sort again")
         await expect(again).to_be_visible()
         await expect(page.locator("#cluster-c")).to_have_attribute("data-display-state", "lost")

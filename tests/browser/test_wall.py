@@ -7,6 +7,7 @@ from playwright.sync_api import expect
 from tests.browser.conftest import MakeProcess, OpenPage
 from tests.support.axe import violations
 from tests.support.page_clocks import START_CLOCKS, STOP_CLOCKS
+from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 from zkdash.demo import free_port
 
@@ -21,6 +22,12 @@ OVERLAPPING = """cards => cards.filter(card => {
     const [above, own, below] = [name, state, lane].map(one => one.getBoundingClientRect());
     return own.top < above.bottom - 1 || own.bottom > below.top + 1;
 }).map(card => card.id)"""
+CUT_OFF = """cards => cards.filter(card => {
+    const [why, own, wall] = [card.querySelector('.cluster__why'), card, card.closest('.clusters')];
+    const bottoms = [why, own, wall].map(one => one.getBoundingClientRect().bottom);
+    return why.scrollHeight > why.clientHeight + 2 || bottoms[0] > bottoms[1] || bottoms[1] > bottoms[2] + 1;
+}).map(card => card.id)"""
+AREAS = "cards => cards.map(card => card.offsetWidth * card.offsetHeight)"
 SHORTENED = "names => names.filter(one => one.scrollHeight - one.clientHeight > 1).map(one => one.innerText)"
 
 
@@ -39,6 +46,9 @@ def test_wall_shows_every_cluster_and_warns_if_it_is_not_live(zkdash: MakeProces
     live = page.locator("#live")
     expect(live).to_have_attribute("data-state", "live")  # otherwise, there may be less room for the clusters
     assert page.locator(".cluster").evaluate_all(OVERLAPPING) == []
+    block_until(lambda: page.locator(".cluster").evaluate_all(CUT_OFF) == [], "every reason to fit")
+    first, *others = page.locator(".cluster").evaluate_all(AREAS)
+    assert first > max(others)
     assert page.locator(".cluster__name").evaluate_all(SHORTENED) == []
 
     assert page.evaluate("window.locks") == ["screen"]

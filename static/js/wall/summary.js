@@ -11,7 +11,7 @@ function count() {
   const levels = [...all.querySelectorAll("[data-display-state]")].map((one) => one.dataset.displayState);
   const found = Object.keys(WORDS).map((each) => [levels.filter((one) => one === each).length, each]).filter(([number]) => number);
   sum.textContent = found.map(([number, level]) => `${number} ${WORDS[level]}`).join(", ") || "no clusters";
-  sum.dataset.worst = found[0]?.[1] ?? "none";
+  sum.dataset.worst = document.querySelector(".cluster--lost") ? "lost" : found[0]?.[1] ?? "none"; // critical problems are red, too
 }
 
 function tick() { shown.textContent = clock(new Date(now())); }

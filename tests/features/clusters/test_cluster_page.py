@@ -422,7 +422,8 @@ async def test_the_impact_stays_with_the_outage_and_after_the_recovery(site: Sit
     await until(lambda: site.platform.history.waiting == 0)
     site.platform.ensemble.judged("a", NO_QUORUM, full={})
     assert "there were 36 connections" in await site.text("/clusters/a")
-    await becomes(site, lambda text: "<p>It had <" in text, "/")  # first, because the end of a long row is cut off
+    row = await becomes(site, lambda text: " It had <" in text, "/")
+    assert row.index("cluster__cause") < row.index("cluster__affected") < row.index(" It had <")
     site.platform.ensemble.judged("a", Verdict(Health.HEALTHY, "3 of 3 serving", serving=3, servers=3, may_fail=1))
     site["a"].connect(2)
     text = await becomes(site, lambda text: "Recovered after" in text)

@@ -11,12 +11,14 @@ from typing import Any
 import pytest
 
 from tests.support.deadlines import patience_s
+from tests.support.ensembles import serving
 from tests.support.models import statuses_of
 from tests.support.replay import tree
-from tests.support.site import Site, running_site
+from tests.support.site import Site, message, running_site
 from tests.support.until import until
 from zkdash.access.permissions import Grant, Permissions, Role
 from zkdash.apps.application import ClusterApplications
+from zkdash.common.clock import now_ms
 from zkdash.config.alerts import AlertConfig
 from zkdash.features.overview.board import BOARD
 from zkdash.web.components.applications import trouble_of
@@ -36,16 +38,16 @@ def rows(text: str) -> list[str]:
     return re.findall(r'<article (?!hidden)[^>]*id="(?:cluster|together)-([^"]+)"', text)
 
 
-def cells(text: str) -> list[str]:
-    return re.findall(r'<a (?!hidden)[^>]*id="cell-([^"]+)"', text)
+def healthy(text: str) -> list[str]:
+    return re.findall(r'<tr (?!hidden)[^>]*id="cluster-([^"]+)"', text)
 
 
 async def test_only_what_needs_attention_has_a_row_production_first(site: Site) -> None:
     page = await site.text("/")
     assert rows(page) == []
-    assert "No cluster needs attention." in page
-    assert cells(page) == sorted(STAGES)
-    assert re.findall(r'group__name">([^<]+)', page) == ["ads", "maps", "search", "video"]
+    assert "No cluster needs attention." in await site.text("/?view=wall")
+    assert healthy(page) == sorted(STAGES)
+    assert re.findall(r'rowgroup">([^<]+)', page) == ["ads", "maps", "search", "video"]
     site["ads-dev"].drop()
     site["ads-dev"].time_out()
     site["maps-dev"].drop()
@@ -66,18 +68,18 @@ async def test_sidebar_lists_problems_and_pinned_clusters(site: Site) -> None:
 async def test_filters_can_be_set_in_the_url(site: Site) -> None:
     site["maps-qa"].drop()
     page = await site.text("/?q=MAPS+qa")
-    assert cells(page) == ["maps-qa"]
-    assert "<span data-shown>1 of</span> 16 clusters" in page
+    assert (rows(page), healthy(page)) == (["maps-qa"], [])
+    assert "<span data-shown>3 of </span>15" in await site.text("/?q=maps")
     assert rows(await site.text("/?q=ads")) == []
-    assert cells(await site.text("/?state=degraded")) == ["maps-qa"]
-    assert cells(await site.text("/?state=fine&q=maps")) == ["maps-dev", "maps-prod", "maps-test"]
-    for query in ("state=odd", "group=size"):
+    assert rows(await site.text("/?state=degraded")) == ["maps-qa"]
+    assert healthy(await site.text("/?state=fine&q=maps")) == ["maps-dev", "maps-prod", "maps-test"]
+    for query in ("state=odd", "group=size", "sort=size", "sort=-"):
         await site.text(f"/?{query}", 400)
 
 
 async def test_a_grouping_is_remembered(site: Site) -> None:
-    assert re.findall(r'group__name">([^<]+)', await site.text("/?group=2")) == ["dev", "prod", "qa", "test"]
-    assert re.findall(r'group__name">([^<]+)', await site.text("/")) == ["dev", "prod", "qa", "test"]
+    assert re.findall(r'rowgroup">([^<]+)', await site.text("/?group=2")) == ["dev", "prod", "qa", "test"]
+    assert re.findall(r'rowgroup">([^<]+)', await site.text("/")) == ["dev", "prod", "qa", "test"]
 
 
 async def test_clusters_that_are_lost_together_have_one_row(site: Site) -> None:
@@ -119,7 +121,7 @@ async def test_open_page_is_updated(site: Site) -> None:
     site["maps-qa"].drop()
     text = ""
     async with asyncio.timeout(patience_s()):
-        while 'id="cluster-maps-qa"' not in text or "cell--suspended" not in text:
+        while 'id="cluster-maps-qa"' not in text or "cluster--suspended" not in text:
             text += await socket.receive_str()
     site["maps-qa"].connect()
     async with asyncio.timeout(patience_s()):
@@ -161,7 +163,7 @@ async def test_applications_are_found_and_their_problems_shown(site: Site) -> No
     site.platform.events.record(Observation("maps-qa", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
     await until(lambda: board.alerts.of("maps-qa").waits)  # which gives the cluster a row
     page = await site.text("/?q=Kafka")
-    assert (rows(page), cells(page)) == (["maps-qa"], ["maps-qa"])
+    assert (rows(page), healthy(page)) == (["maps-qa"], [])
     assert trouble_of(statuses[0])[:20] in page
     part = Permissions(frozenset({Grant("part", Role.VIEWER, paths=("/other",))}))
     assert "maps-qa" in board.content(part)
@@ -180,7 +182,7 @@ async def test_open_incident_of_connected_cluster_needs_attention(site: Site) ->
     assert 'data-summary="1 degraded, ' in page
     assert 'data-display-state="suspended"' in page
     for state in ("degraded", "at-risk"):  # old saved links use "at-risk"
-        assert rows(await site.text(f"/?state={state}")) == cells(await site.text(f"/?state={state}")) == ["ads-dev"]
+        assert rows(await site.text(f"/?state={state}")) == ["ads-dev"]
     assert "zk2:2181 writes slowly." in page
 
 
@@ -196,3 +198,64 @@ async def test_flapping_incident_without_its_condition_is_not_an_alert(site: Sit
 
     await until(is_shown)
     assert "warning alert" not in await site.text("/")
+
+
+async def test_table_is_sorted_by_the_url_and_unknown_numbers_come_last(site: Site) -> None:
+    for name, latency in (("maps-qa", 12.0), ("ads-qa", 9.0), ("video-dev", 0.0)):
+        for age_s, received in ((10, 100.0), (0, 600.0)):
+            at = 1_800_000_000_000 - 1000 * age_s
+            sample = serving("zk1:2181", at=at, cluster=name, avg_latency=latency, packets_received=received)
+            site.platform.ensemble.told(sample)
+    assert healthy(await site.text("/?sort=latency"))[:3] == ["video-dev", "ads-qa", "maps-qa"]
+    page = await site.text("/?sort=-latency&q=qa")
+    assert healthy(page)[:2] == ["maps-qa", "ads-qa"]
+    assert 'aria-sort="descending"><a href="/?q=qa&amp;sort=latency"' in page
+    known, unknown = (page.partition(f'id="cluster-{name}"')[2].partition("</tr>")[0] for name in ("ads-qa", "ads-dev"))
+    assert "<span>50</span>" in known
+    assert 'href="/clusters/ads-qa/clients" tabindex="-1">12<' in known
+    assert unknown.count('aria-label="unknown"') == 5
+
+
+async def test_wall_begins_with_the_worst_problem_even_if_somebody_is_on_it(site: Site) -> None:
+    alerts = site.platform.alerts
+    site["maps-prod"].drop()
+    site["maps-prod"].time_out()
+    critical = {"rule": "fsync", "severity": Severity.CRITICAL}
+    site.platform.events.record(Observation("ads-prod", now_ms(), EventKind.RULE, Cause.FIRING, **critical))
+    await until(lambda: alerts.current("maps-prod").groups and alerts.current("ads-prod").groups)
+    await alerts.acknowledge(alerts.current("maps-prod").groups[0].first.id, "Ada")
+
+    async def is_second_on_the_overview() -> bool:
+        return rows(await site.text("/")) == ["ads-prod", "maps-prod"]
+
+    await until(is_second_on_the_overview)
+    assert rows(await site.text("/?view=wall")) == ["maps-prod", "ads-prod"]
+
+
+async def test_a_minute_of_60_busy_clusters_needs_less_than_300_kb(tmp_path: Path) -> None:
+    names = [f"{stage}-{number}" for stage in STAGES[:15] for number in range(4)]
+    async with running_site(tmp_path, *names) as site:
+        board = site.find(BOARD)
+
+        def probe(second: int) -> None:
+            at, count = 1_800_000_000_000 + 1000 * second, 37.0 * second**2
+            for name in names:
+                numbers = {"cluster": name, "at": at, "packets_received": count, "znode_count": 5000.0 + second}
+                site.platform.ensemble.told(*(serving(f"zk{number}:2181", **numbers) for number in range(5)))
+
+        probe(0)
+        probe(1)
+        for name in names:
+            board._cards.meters[name].requests.extend(100.0 + minute % 7 for minute in range(30))
+        async with await site.listen("/?sort=-requests") as viewer:
+            await message(viewer)
+            before = board.version.number
+            probe(30)
+            probe(60)
+            assert board.version.number == before
+            for name in names:
+                board._end_minute(name)
+            sent = ""
+            while sent.count(">5,060<") < len(names):
+                sent += await message(viewer)
+        assert len(sent.encode()) < 250_000  # leaves room for heartbeats

@@ -27,6 +27,7 @@ from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import iso, now_ms
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.overview.board import BOARD
+from zkdash.features.overview.table import BY_NAME
 from zkdash.rules.firing import PendingRule
 from zkdash.web.components.applications import trouble_of
 from zkdash.web.core.rendering import fragment
@@ -35,7 +36,7 @@ from zkdash.zookeeper import container
 from zkdash.zookeeper.handshake import EXPECTS_TLS
 from zkdash.zookeeper.states import AuthFailed, Cause, Diagnosis, EventKind, Observation, Severity, State, Unreachable
 
-ORDER = re.compile(r'<article [^>]*id="cluster-([^"]+)"')
+ORDER = re.compile(r'<(?:article|tr) [^>]*id="cluster-([^"]+)"')
 
 
 EVERYTHING = Permissions(frozenset({Grant("all", Role.ADMIN)}))
@@ -49,7 +50,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 
 def card(text: str, name: str) -> str:
     """Return the part of a page that shows this cluster."""
-    found = re.search(rf'<article [^>]*id="cluster-{re.escape(name)}".*?</article>', text, re.DOTALL)
+    found = re.search(rf'<(article|tr) [^>]*id="cluster-{re.escape(name)}".*?</\1>', text, re.DOTALL)
     assert found, text
     return found[0]
 
@@ -100,7 +101,7 @@ async def test_parts_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
 
         await until(ordered, what="the acknowledged one after the others")
         titles = re.findall(r'class="part"[^>]*>([^<]+) <', await site.text("/"))
-        assert titles == ["Nobody is on it", "Somebody is on it", "Can wait", "Fine"]
+        assert titles == ["Nobody is on it", "Somebody is on it", "Can wait"]
 
 
 async def test_cluster_that_failed_while_zkdash_was_restarted_cannot_wait(site: Site) -> None:
@@ -195,14 +196,19 @@ async def test_a_calm_overview_counts_the_outages_since_yesterday_evening(site: 
         return text.startswith("2 outages, the longest 10 min, since 20")
 
     await until(shown, what="the outages of the night")
+    (link,) = re.findall(r'href="([^"]+)">2 outages', await site.text("/"))
+    await site.text(link.replace("&amp;", "&"))
 
 
 async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem(site: Site) -> None:
-    assert '"state__word">fine<' in card(await site.text("/"), "a")
+    assert 'class="fleet__row"' in card(await site.text("/"), "a")
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
     site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
     site.bus.PubSub.publish("Applications.changed!", "a")
-    assert '"state__word">serving<' in card(await site.text("/"), "a")
+    page = await site.text("/")
+    assert "cluster--lost" in card(page, "a"), "before its rule fires"
+    assert "glyph--lost" in page.partition('id="side-a"')[2].partition("</li>")[0]
+    assert "/favicon.svg?state=lost" in page
     verdict = re.search(r'verdict--lost".*?"verdict__sentence">(.*?)</p>', await site.text("/clusters/a"), re.DOTALL)
     assert verdict
     assert f">Kafka</a>: {trouble_of(kafka)[:20]}" in verdict[1]
@@ -278,6 +284,7 @@ async def test_first_connection_attempt_is_not_a_loss_until_the_session_timeout(
     page = await site.text("/")
     assert 'data-state="LOST" data-display-state="connecting"' in page
     assert 'data-summary="1 connecting, 3 fine"' in page
+    assert re.findall(r'class="part"[^>]*>([^<]+) <', page) == ["Connecting"]
     site["new"].time_out()
     page = await site.text("/")
     assert 'data-state="LOST" data-display-state="lost"' in page
@@ -329,14 +336,17 @@ async def test_loss_is_dated_from_the_start_of_its_outage(site: Site) -> None:
 
 async def test_lane_shows_recorded_states_and_unwatched_time(site: Site) -> None:
     board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
-    site["a"].drop()
-    await until(lambda: "suspended" in board.content(EVERYTHING))
-    await site.recorded(7)
-    row = card(await site.text("/"), "a")
+    await site.recorded(6)
+    await until(lambda: now_ms() > site["a"].status.since + 100)
+    site.add(config_of("late"))
+    site["late"].connect()
+    site["late"].drop()
+    await until(lambda: 'lane__bar--unknown"' in card(board.content(EVERYTHING), "late"))
+    row = card(await site.text("/"), "late")
     assert "lane__bar--suspended" in row
     assert 'lane__bar--unknown"' in row
     assert 'fill="url(#hatch)"' in row
-    assert re.search(r'aria-label="a: [^"]*unknown ', row)
+    assert re.search(r'aria-label="late: [^"]*unknown ', row)
 
 
 async def test_states_stay_current_with_a_warning_while_log_is_unwritable(site: Site) -> None:
@@ -396,7 +406,7 @@ async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path
             task.cancel()  # they render cards as well
         for number in range(35):
             site[f"c{number}"].drop()
-        missing = partial(board._cards.undrawn, OPERATOR_OF_ALL, is_large=True)
+        missing = partial(board._cards.undrawn, OPERATOR_OF_ALL, BY_NAME)
         assert len(missing()) == 35
         turns: list[int] = []
 

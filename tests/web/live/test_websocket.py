@@ -34,7 +34,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 
 def states(text: str) -> dict[str, str]:
     """Return {cluster: state} of the clusters in a message."""
-    return dict(re.findall(r'<article [^>]*id="cluster-([^"]+)"\s+data-state="([A-Z]+)"', text))
+    return dict(re.findall(r'<(?:article|tr) [^>]*id="cluster-([^"]+)"\s+data-state="([A-Z]+)"', text))
 
 
 async def test_frame_takes_pinned_clusters_by_their_released_name(tmp_path: Path) -> None:

@@ -18,21 +18,27 @@ from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Subscriber, Topic
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
+from zkdash.common.spans import MINUTE_MS
 from zkdash.common.tasks import Version, Work, few_at_a_time
-from zkdash.ensemble.topics import OFFLINE_CHANGED, VERDICT_CHANGED
-from zkdash.features.overview.cards import Cards, in_short, settings_of
+from zkdash.ensemble.topics import OFFLINE_CHANGED, SERVERS_SAMPLED, VERDICT_CHANGED
+from zkdash.features.overview.cards import LANE_MS, Cards, Part, TableRow, in_short, settings_of
 from zkdash.features.overview.groups import KEPT_LEVELS, Grouping, choices, grouped, guessed
+from zkdash.features.overview.meter import MINUTES
 from zkdash.features.overview.night import evening_before, night_of
+from zkdash.features.overview.table import BY_NAME, TITLES, Order
 from zkdash.replicas.topics import REPLICAS_CHANGED
+from zkdash.store.errors import StoreUnavailable
 from zkdash.store.topics import HISTORY_TROUBLE
 from zkdash.timeline.events import Event, Outage, outages_of
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.web.components.notified import AttentionCache
+from zkdash.web.components.numbers import REQUESTS, history_of
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.elements import live_part
+from zkdash.web.core.query import minute
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import at, with_query
 from zkdash.web.core.words import DISPLAY_STATE_WORDS, DisplayState, of_event, summary, worst
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Cause, EventKind
@@ -40,9 +46,9 @@ from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_TOPICS
 
 HELD, OFFLINE = "It is offline or overloaded.", "The states of the clusters aren't known."
 MOST_ROWS = 12
-"""Up to this number of clusters, each has a row. With more, only those that need attention have one."""
+"""Up to this number of clusters, each has a tile on the wall. With more, only those that need attention have one."""
 MOST_NAMED = 100
-"""Up to this number of clusters, those without a row are shown by name. With more, each is a mark."""
+"""Up to this number of clusters, the wall shows those without a tile by name. With more, each is a mark."""
 MOST_IN_RAIL = 8
 """How many of the clusters that need attention the rail lists."""
 RECENT = 8
@@ -57,6 +63,8 @@ LANES_S = 1.0
 AGES_S = 60.0
 """How often all rows are rendered again. In the meantime, the browser moves their lanes."""
 RETRY_S = 5.0
+START_S = 3.0
+"""How long after the start the recorded requests are read. Until then, connecting has priority."""
 TROUBLES: tuple[Topic[...], ...] = HISTORY_TROUBLE, USERS_TROUBLE, HOLD_CHANGED, OFFLINE_CHANGED
 """The messages about zkdash's own problems."""
 L = get_logger("zkdash.web.overview.board")  # its name in released versions
@@ -107,7 +115,7 @@ class Board(SitePart):
         self._on_clusters(CLUSTERS_CHANGED.name)
 
     def background(self) -> Iterable[Work]:
-        return self._read_lanes, self._age
+        return self._read_lanes, self._read_requests, self._age
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in STATE_TOPICS:
@@ -120,21 +128,22 @@ class Board(SitePart):
         yield ALERTS_CHANGED.subscriber(self._bus, self._on_alerts)
         yield DELIVERY_CHANGED.subscriber(self._bus, self._on_delivery)
         yield VERDICT_CHANGED.subscriber(self._bus, self._on_cluster)
+        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_sampled)
         yield APPLICATIONS_CHANGED.subscriber(self._bus, self._on_cluster)
 
     # Content
 
-    async def drawn(self, level: Permissions) -> None:
+    async def drawn(self, level: Permissions, order: Order = BY_NAME) -> None:
         """Render all missing rows, a few at a time."""
-        names = self._cards.undrawn(level, is_large=self.is_large(level))
-        await few_at_a_time(names, lambda name: self._cards.draw(name, level))
+        names = self._cards.undrawn(level, order)
+        await few_at_a_time(names, lambda name: self._cards.draw(name, level, order))
 
     def names(self, level: Permissions) -> Collection[str]:
         """Return the names of visible clusters, in the order of the configuration."""
         return self._cards.names(level)
 
     def is_large(self, level: Permissions) -> bool:
-        """Return whether the user sees so many clusters that only those that need attention have a row."""
+        """Return whether the user sees so many clusters that they are grouped and can be filtered."""
         return len(self._cards.names(level)) > MOST_ROWS
 
     def counts(self, level: Permissions) -> Mapping[str, int]:
@@ -153,26 +162,64 @@ class Board(SitePart):
         """Return the grouping that fits the names of the visible clusters."""
         return guessed(tuple(card.label for card in self._cards.seen(level)))
 
-    def content(self, level: Permissions, grouping: Grouping | None = None) -> Markup:
-        """Return the overview of all visible clusters."""
-        chosen, total = grouping or self.grouping(level), len(self._cards.names(level))
-        if not total:
+    def content(
+        self,
+        level: Permissions,
+        grouping: Grouping | None = None,
+        order: Order = BY_NAME,
+        query: Mapping[str, object] | None = None,
+    ) -> Markup:
+        """Return the overview of all visible clusters. The links that sort it keep the parameters in `query`."""
+        if not self._cards.names(level):
             return fragment("overview/_nothing.html", every=level.sees_every_cluster)
-        labels = tuple((card.container.name, card.label) for card in self._cards.seen(level))
-        cells = [
-            (title, [(f"cell-{name}", self._cards.cell(name, chosen, level)) for name, _ in members])
-            for title, members in (grouped(labels, chosen) if self.is_large(level) else ())
-        ]
+        is_large = self.is_large(level)
+        is_grouped = is_large and order == BY_NAME
+        chosen = (grouping or self.grouping(level)) if is_grouped else Grouping()
+        groups = [(title, self._table_rows(names, order, level)) for title, names in self._groups(level, chosen)]
         return fragment(
             "overview/_board.html",
-            rows=self._cards.rows(level, is_large=self.is_large(level)),
-            groups=cells,
-            total=total,
-            density="marks" if total > MOST_NAMED else "names",
-            recent=self._recent(level) if not cells else "",
+            rows=self._cards.rows(level, is_large=is_large),
+            groups=groups,
+            healthy=sum(len(rows) for _, rows in groups),
+            order=order,
+            columns=[
+                (column, title, _sorted_url(query or {}, order.after_click(column))) for column, title in TITLES.items()
+            ],
+            groupings={one.key: text for one, text in self.groupings(level).items()} if is_grouped else {},
+            grouping=chosen.key,
+            recent=None if is_large else self._recent(level),
             watched_since=self._cards.watched_since(now_ms()),
-            night=night_of(self._outages, self._ensembles(level), now_ms()) if self._cards.is_calm(level) else None,
         )
+
+    def _groups(self, level: Permissions, grouping: Grouping) -> list[tuple[str, list[str]]]:
+        """Return the title of each group with the names of its clusters."""
+        labels = tuple((card.container.name, card.label) for card in self._cards.seen(level))
+        return [(title, [name for name, _ in members]) for title, members in grouped(labels, grouping)]
+
+    def _table_rows(self, names: Iterable[str], order: Order, level: Permissions) -> list[TableRow]:
+        rows = [self._cards.table_row(name, order, level) for name in names if self._cards[name].part is Part.FINE]
+        return sorted(rows, key=lambda row: row.place, reverse=order.is_descending)
+
+    def wall(self, level: Permissions) -> Markup:
+        """Return the wall screen's tiles, and a cell for each cluster if there are many."""
+        total, is_large, grouping = len(self._cards.names(level)), self.is_large(level), self.grouping(level)
+        if not total:
+            return fragment("overview/_nothing.html", every=level.sees_every_cluster)
+        groups = [
+            (title, [(f"cell-{name}", self._cards.cell(name, grouping)) for name in names])
+            for title, names in (self._groups(level, grouping) if is_large else ())
+        ]
+        return fragment(
+            "overview/_tiles.html",
+            tiles=self._cards.tiles(level, is_large=is_large),
+            groups=groups,
+            density="marks" if total > MOST_NAMED else "names",
+        )
+
+    def night(self, level: Permissions) -> Markup:
+        """Render the number of outages since yesterday evening, unless something urgent is going on."""
+        night = night_of(self._outages, self._ensembles(level), now_ms()) if self._cards.is_calm(level) else None
+        return fragment("overview/_night.html", night=night, since=minute(night.since) if night else "")
 
     def _ensembles(self, level: Permissions) -> Collection[str]:
         """Return one of the visible clusters on each ensemble, because their outages are the same."""
@@ -241,7 +288,7 @@ class Board(SitePart):
                 list=kind,
                 name=name,
                 label=card.label,
-                display_state=card.shown.display_state,
+                display_state=card.shown.look,
                 word=DISPLAY_STATE_WORDS[card.shown.display_state],
                 is_silenced=self.alerts.of(name).is_silenced,
                 is_current=name == current,
@@ -264,7 +311,7 @@ class Board(SitePart):
             alerts = [self.alerts.of(card.container.name) for card in seen]
             waiting = {incident.id for each in alerts if each.waits for incident in each.waiting}
             words, counts = summary(shown), Counter(shown)
-            favicon = at(f"/favicon.svg?state={worst(shown) or 'none'}")
+            favicon = at(f"/favicon.svg?state={worst(card.shown.look for card in seen) or 'none'}")
             counted = [(each, counts[each], DISPLAY_STATE_WORDS[each]) for each in DisplayState if counts[each]]
             frame = self._frames[level] = Frame(
                 words,
@@ -284,6 +331,12 @@ class Board(SitePart):
 
     def _on_cluster(self, _message: str, name: str, *_: object) -> None:
         self._out_of_date(name)
+
+    def _on_sampled(self, _message: str, names: Iterable[str], *_: object) -> None:
+        for name in names:
+            meter = self._cards.meters.get(name)
+            if meter is not None and meter.complete(self._dashboard.ensemble.latest(name)):
+                self._out_of_date(name)
 
     def _on_change(self, container: ClusterFacts) -> None:
         before = self._cards.get(container.name)
@@ -344,7 +397,7 @@ class Board(SitePart):
             self._reads.clear()
             names, self._unread, now = list(filter(self._cards.__contains__, self._unread)), set(), now_ms()
             try:
-                lanes = await self._dashboard.events.lanes(names, evening_before(now), now)
+                lanes = await self._dashboard.events.lanes(names, min(evening_before(now), now - LANE_MS), now)
                 await self._cards.read_impacts(names)
             except Exception as error:
                 L.warning("The lanes can't be read.", struct_data={"error": str(error)})
@@ -357,11 +410,33 @@ class Board(SitePart):
             self._changed()
             await asyncio.sleep(LANES_S)
 
+    async def _read_requests(self) -> None:
+        """Begin the sparklines with the requests that were recorded before zkdash was started."""
+        await asyncio.sleep(START_S)
+        for name, meter in list(self._cards.meters.items()):
+            now = now_ms()
+            since = now - MINUTES * MINUTE_MS
+            try:
+                recorded = await self._dashboard.history.series(name, None, [REQUESTS], since, now, MINUTES)
+            except StoreUnavailable:
+                return
+            if any(requests := history_of(recorded, REQUESTS)):
+                meter.requests.extend(requests)
+                self._out_of_date(name)
+
     async def _age(self) -> None:
         """Forget every row once a minute, because lanes and numbers change without a message."""
         while True:
             await asyncio.sleep(AGES_S)
-            await few_at_a_time(list(self._cards), self._out_of_date)
+            await few_at_a_time(list(self._cards), self._end_minute)
+
+    def _end_minute(self, name: str) -> None:
+        self._cards.read_meter(name)
+        self._out_of_date(name)
+
+
+def _sorted_url(query: Mapping[str, object], order: Order) -> str:
+    return with_query(at("/"), {**query, "sort": order.key})
 
 
 def troubles(dashboard: Dashboard, level: Permissions) -> dict[str, object]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 
 from markupsafe import Markup
@@ -14,10 +14,13 @@ from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.clock import now_ms
+from zkdash.common.spans import DAY_MS
 from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample
-from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.overview.groups import KEPT_LEVELS, Grouping, stage_rank
+from zkdash.features.overview.meter import Meter
+from zkdash.features.overview.table import Order
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import LaneSegment
 from zkdash.web.components.applications import trouble_of, url_of, with_problems
@@ -27,12 +30,15 @@ from zkdash.web.components.cluster_state import (
     connection_advice,
     is_outdated,
     server_marks,
+    situation,
+    with_alerts,
 )
 from zkdash.web.components.labels import in_common
 from zkdash.web.components.lanes import SHORTEST_MS, lane_of, swimlane
 from zkdash.web.components.lost_at_once import NEARLY_ALL, lost_at_once
 from zkdash.web.components.notified import Attention, AttentionCache, word_attention
 from zkdash.web.components.outage import Impact, read_impact
+from zkdash.web.components.sparkline import trend
 from zkdash.web.core import Dashboard
 from zkdash.web.core.formatting import value_in_words
 from zkdash.web.core.reader import Reader
@@ -42,7 +48,7 @@ from zkdash.zookeeper.admin import merged
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Cause, Severity
 
-LANE_MS = 3_600_000
+LANE_MS = DAY_MS
 LANES_MS = 300_000
 """How often an unchanged lane is rendered again."""
 
@@ -53,11 +59,21 @@ class Part(enum.IntEnum):
     NOBODY = 0
     SOMEBODY = 1
     CAN_WAIT = 2
-    FINE = 3
+    CONNECTING = 3
+    FINE = 4
 
     @property
     def title(self) -> str:
-        return ("Nobody is on it", "Somebody is on it", "Can wait", "Fine")[self]
+        return ("Nobody is on it", "Somebody is on it", "Can wait", "Connecting", "Healthy")[self]
+
+
+@dataclass(frozen=True, slots=True)
+class TableRow:
+    """A row in the table of healthy clusters. `place` is the text by which it's sorted."""
+
+    id: str
+    place: str
+    html: Markup
 
 
 @dataclass(eq=False)
@@ -76,7 +92,8 @@ class Card:
     part: Part
     rows: dict[Permissions, Markup] = field(default_factory=dict)
     """The row for each kind of reader. See `Cards._simplify`."""
-    cells: dict[tuple[Grouping, bool], Markup] = field(default_factory=dict)
+    cells: dict[Grouping, Markup] = field(default_factory=dict)
+    table_rows: dict[tuple[Order, Permissions], TableRow] = field(default_factory=dict)
 
     @property
     def label(self) -> str:
@@ -104,6 +121,9 @@ class Cards(dict[str, Card]):
         self._watched_since: int | None = None
         self.impacts: dict[str, Impact] = {}
         """What the clusters that are lost had right before."""
+        self.meters: dict[str, Meter] = {}
+        self._summaries: dict[tuple[str, str], str] = {}
+        """The summaries of applications by cluster and title. Like numbers, they change only once a minute."""
 
     def reset(self, containers: Iterable[ClusterFacts]) -> None:
         """Replace all cached clusters with these. Their markup is rendered again."""
@@ -112,6 +132,14 @@ class Cards(dict[str, Card]):
         for container in containers:
             self[container.name] = self._now(container, before.get(container.name))
         self._lanes, self._drawn = {name: self._lanes.get(name, ()) for name in self}, {}
+        self.meters = {name: self.meters.get(name) or Meter() for name in self}
+
+    def read_meter(self, name: str) -> None:
+        """Take a cluster's numbers at the end of a minute."""
+        if name in self.meters:
+            self.meters[name].read(self._dashboard.ensemble.latest(name))
+            for title in self._titles(self[name], whole=True):
+                self._summaries.pop((name, title), None)
 
     def change(self, container: ClusterFacts) -> Card:
         """Update a cluster's state and discard its cached markup."""
@@ -124,7 +152,8 @@ class Cards(dict[str, Card]):
         state = cluster_state(status, view)
         just_back = view is not None and is_outdated(status, view)  # its incidents resolve after the next probes
         alerts = self._alerts.of(container.name)
-        shown = state if just_back else _shown_state(state, alerts)
+        troubled = with_problems(self._dashboard.apps.latest(container.name).statuses)
+        shown = state if just_back else with_alerts(state, alerts, troubled)
         part = _part(container, state, shown, alerts)
         seen = before is not None and before.container is container
         if before is not None and seen and before.state.display_state is state.display_state:
@@ -151,6 +180,7 @@ class Cards(dict[str, Card]):
         for name in self.keys() & lanes.keys():
             self._lanes[name] = lanes[name]
             self[name].rows.clear()
+            self[name].table_rows.clear()
         known = (segment.start for lane in self._lanes.values() for segment in lane if segment.state is not None)
         self._watched_since = min(known, default=None)
 
@@ -176,7 +206,7 @@ class Cards(dict[str, Card]):
 
     def is_calm(self, level: Permissions) -> bool:
         """Return whether nothing urgent has happened to the visible clusters."""
-        return all(card.part in (Part.CAN_WAIT, Part.FINE) for card in self.seen(level))
+        return all(card.part >= Part.CAN_WAIT for card in self.seen(level))
 
     def _row(self, card: Card, level: Permissions) -> Markup:
         permissions = self._simplify(card.container.name, level)
@@ -193,32 +223,79 @@ class Cards(dict[str, Card]):
             return level
         return _permissions_for(whole)
 
-    def cell(self, name: str, grouping: Grouping, level: Permissions) -> Markup:
+    def cell(self, name: str, grouping: Grouping) -> Markup:
         """Return a cluster's cell in a group, which leaves out the group's part of the label."""
-        card, whole = self[name], self.names(level)[name]
-        if (grouping, whole) not in card.cells:
-            card.cells[grouping, whole] = fragment(
+        card = self[name]
+        if grouping not in card.cells:
+            card.cells[grouping] = fragment(
                 "overview/_cell.html",
                 cluster=card.container,
                 shown=card.shown,
                 short=grouping.split(card.label)[1],
-                note=latency(self._dashboard.ensemble.latest(name)) if not card.state.needs_attention else "",
-                find=self._find(card, whole),
             )
-        return card.cells[grouping, whole]
+        return card.cells[grouping]
 
-    def draw(self, name: str, level: Permissions) -> None:
+    def table_row(self, name: str, order: Order, level: Permissions) -> TableRow:
+        """Return a healthy cluster's row."""
+        card, permissions = self[name], self._simplify(name, level)
+        if (order, permissions) not in card.table_rows:
+            card.table_rows[order, permissions] = self._draw_table_row(card, order, permissions)
+        return card.table_rows[order, permissions]
+
+    def _draw_table_row(self, card: Card, order: Order, level: Permissions) -> TableRow:
+        name = card.container.name
+        whole, meter = level.sees_whole(name), self.meters[name]
+        view = self._dashboard.ensemble.latest(name)
+        applications, marks = self._applications(card, whole), server_marks(view)
+        titles = list(self._titles(card, whole))
+        place = order.place(
+            name=name, label=card.label, applications=" ".join(titles), servers=len(marks), numbers=meter.numbers
+        )
+        is_unclear = view is not None and bool(view.samples) and view.verdict.health is Health.UNKNOWN
+        html = fragment(
+            "overview/_table_row.html",
+            cluster=card.container,
+            shown=card.shown,
+            place=place,
+            find=self._find(card, whole),
+            titles=titles,
+            summary=self._summary(name, applications),
+            note="".join(card.shown.why) if is_unclear else "",
+            divided=self._dashboard.replicas.divided.get(name, ""),
+            alerts=word_attention(self._alerts.of(name), Reader(self._dashboard, level)),
+            marks=marks,
+            numbers=meter.numbers,
+            requests=trend([*meter.requests] if any(meter.requests) else [meter.numbers.requests_per_s]),
+            lane=self._lane(card.container, now_ms()),
+        )
+        return TableRow(f"cluster-{name}", place, html)
+
+    def _summary(self, name: str, applications: Sequence[ApplicationStatus]) -> str:
+        """Return the summary of a cluster's only application; empty if there are more, or if it needs a time."""
+        if len(applications) != 1:
+            return ""
+        (status,) = applications
+        if status.model is None or status.model.since or status.outdated:
+            return ""
+        return self._summaries.setdefault((name, status.application.type.title), status.summary)
+
+    def draw(self, name: str, level: Permissions, order: Order) -> None:
         """Render a cluster's row, unless the cluster no longer exists."""
-        if name in self.names(level):
+        if name not in self.names(level):
+            return
+        if self[name].part is Part.FINE:
+            self.table_row(name, order, level)
+        else:
             self._row(self[name], level)
 
-    def undrawn(self, level: Permissions, *, is_large: bool) -> list[str]:
-        """Return the clusters that need a row (see `rows`) and have none yet."""
+    def undrawn(self, level: Permissions, order: Order) -> list[str]:
+        """Return the clusters whose rows haven't been rendered yet."""
         return [
-            name
-            for name in self.names(level)
-            if not (is_large and self[name].part is Part.FINE) and self._simplify(name, level) not in self[name].rows
+            name for name in self.names(level) if not self._is_drawn(self[name], self._simplify(name, level), order)
         ]
+
+    def _is_drawn(self, card: Card, permissions: Permissions, order: Order) -> bool:
+        return (order, permissions) in card.table_rows if card.part is Part.FINE else permissions in card.rows
 
     def _applications(self, card: Card, whole: bool) -> tuple[ApplicationStatus, ...]:
         return self._dashboard.apps.latest(card.container.name).statuses if whole else ()
@@ -243,7 +320,7 @@ class Cards(dict[str, Card]):
         whole = level.sees_whole(name)
         alerts = word_attention(self._alerts.of(name), Reader(self._dashboard, level))
         since = card.since if card.exact else min(card.since, alerts.opened_at or card.since)
-        if card.shown is not card.state:
+        if card.shown.word != card.state.word:
             since = alerts.alert.began_at if alerts.alert else since
         elif card.state.word == DisplayState.SUSPENDED:  # the session's state; the servers may have been at risk before
             since = container.status.since
@@ -252,14 +329,10 @@ class Cards(dict[str, Card]):
         view = self._dashboard.ensemble.latest(name)
         just_back = view is not None and is_outdated(container.status, view)
         applications, shown = self._applications(card, whole), card.shown
-        troubled = with_problems(applications)
-        if shown.display_state is DisplayState.CONNECTED and troubled:
-            shown = replace(shown, word="serving")  # the servers are fine, but an application isn't
-        is_critical = alerts.alert is not None and alerts.alert.severity is Severity.CRITICAL and alerts.silence is None
+        troubled = with_problems(self._dashboard.apps.latest(name).statuses)
         return fragment(
             "overview/_row.html",
             cluster=container,
-            row_state=DisplayState.LOST if is_critical and shown.needs_attention else shown.display_state,
             impact=self.impacts.get(name),
             status=container.status,
             shown=shown,
@@ -269,8 +342,10 @@ class Cards(dict[str, Card]):
             find=self._find(card, whole),
             numbers=numbers(self._dashboard.ensemble.latest(name)) if not card.state.needs_attention else "",
             divided=self._dashboard.replicas.divided.get(name, ""),
-            applications=applications,
+            titles=list(dict.fromkeys(status.application.type.title for status in applications if status.model)),
             troubled=troubled,
+            names_applications=whole,
+            clients=situation(container.status, view or EnsembleStatus(name)).clients,
             trouble_of=trouble_of,
             application_url=url_of,
             advice=connection_advice(container),
@@ -285,36 +360,41 @@ class Cards(dict[str, Card]):
         lane = lane_of(container, self._lanes.get(container.name, ()), now)
         content = [(span.word, span.start) for span in lane], now // LANES_MS
         if container.name not in self._drawn or self._drawn[container.name][0] != content:
-            since = min(self.watched_since(now) or now - LANE_MS, now - SHORTEST_MS)
-            drawn = swimlane(container.name, lane, since, now, live=LANE_MS)
+            since = self.watched_since(now) or now - LANE_MS
+            drawn = swimlane(container.name, lane, since, max(now, since + SHORTEST_MS), live=LANE_MS)
             self._drawn[container.name] = content, drawn
         return self._drawn[container.name][1]
 
     def rows(self, level: Permissions, *, is_large: bool) -> list[tuple[str, Markup]]:
-        """Return rows by id for the visible clusters, each part of the overview after its title.
-
-        If there are many, only those that need attention have a row, and those that were lost together share one.
-        """
-        cards = self.seen(level)
-        rows = [card for card in cards if card.part is not Part.FINE] if is_large else cards
-        lost = [card for card in rows if is_large and card.state.display_state is DisplayState.LOST]
-        groups = [[card] for card in rows if card not in lost]
-        groups += lost_at_once(((card.since, card.label, card) for card in lost), len(cards))
-        groups = sorted(
-            (sorted(group, key=lambda card: card.sort) for group in groups), key=lambda group: group[0].sort
-        )
+        """Return rows by id for the visible clusters that aren't healthy, each part of the overview after its title."""
+        cards = [card for card in self.seen(level) if card.part is not Part.FINE]
         rendered: list[tuple[str, Markup]] = []
         sizes, titled = Counter(card.part for card in cards), None
-        for group in groups:
-            first, name = group[0], group[0].container.name
-            if first.part is not titled:
-                titled = first.part
+        for group in self._groups(cards, level, is_large=is_large):
+            if group[0].part is not titled:
+                titled = group[0].part
                 rendered.append((f"part-{titled:d}", fragment("overview/_part.html", part=titled, size=sizes[titled])))
-            if group[1:]:
-                rendered.append((f"together-{name}", self._together(group, level)))
-            else:
-                rendered.append((f"cluster-{name}", self._row(first, level)))
+            rendered.append(self._row_of_group(group, level))
         return rendered
+
+    def tiles(self, level: Permissions, *, is_large: bool) -> list[tuple[str, Markup]]:
+        """Return the wall's tiles by id, the worst problem first. Of many clusters, only problems have a tile."""
+        cards = [card for card in self.seen(level) if card.shown.needs_attention or not is_large]
+        groups = sorted(self._groups(cards, level, is_large=is_large), key=_worst_first)
+        return [self._row_of_group(group, level) for group in groups]
+
+    def _groups(self, cards: Sequence[Card], level: Permissions, *, is_large: bool) -> list[list[Card]]:
+        """Return the clusters of each row, in order. If there are many, those that were lost together share one."""
+        lost = [card for card in cards if is_large and card.state.display_state is DisplayState.LOST]
+        groups = [[card] for card in cards if card not in lost]
+        groups += lost_at_once(((card.since, card.label, card) for card in lost), len(self.names(level)))
+        return sorted((sorted(group, key=lambda card: card.sort) for group in groups), key=lambda group: group[0].sort)
+
+    def _row_of_group(self, group: Sequence[Card], level: Permissions) -> tuple[str, Markup]:
+        name = group[0].container.name
+        if len(group) > 1:
+            return f"together-{name}", self._together(group, level)
+        return f"cluster-{name}", self._row(group[0], level)
 
     def _together(self, group: Sequence[Card], level: Permissions) -> Markup:
         """Render several clusters as one row."""
@@ -346,13 +426,17 @@ def _permissions_for(clusters: frozenset[str]) -> Permissions:
 
 def _part(container: ClusterFacts, state: ClusterState, shown: ClusterState, alerts: Attention) -> Part:
     """Return the part of the overview where a cluster belongs."""
+    if shown.display_state is DisplayState.CONNECTING:
+        return Part.CONNECTING
     if not shown.needs_attention:
         return Part.FINE
     incidents = [incident for group in alerts.groups for incident in group.incidents if incident.is_open]
     # Before zkdash was restarted, it may have worked or been lost.
     known = container.has_worked or any(incident.rule in (LOST, NO_ANSWER) for incident in incidents)
     is_new = container.status.cause is Cause.NEVER_CONNECTED and not known
-    is_critical = alerts.worsens or any(incident.severity is Severity.CRITICAL for incident in incidents)
+    is_critical = (
+        shown.is_critical or alerts.worsens or any(incident.severity is Severity.CRITICAL for incident in incidents)
+    )
     if alerts.silence is not None or is_new or not (is_critical or state.display_state is DisplayState.LOST):
         return Part.CAN_WAIT
     lost = state.display_state is DisplayState.LOST  # then applications fail, too
@@ -361,16 +445,10 @@ def _part(container: ClusterFacts, state: ClusterState, shown: ClusterState, ale
     return Part.SOMEBODY if alerts.acknowledged is not None and not waits else Part.NOBODY
 
 
-def _shown_state(state: ClusterState, alerts: Attention) -> ClusterState:
-    """Return the state to show on pages. A connected cluster isn't shown as fine while it has an alert."""
-    if state.display_state is not DisplayState.CONNECTED or alerts.silence is not None:
-        return state
-    alert = alerts.alert
-    if alert is None:
-        return state
-    return replace(
-        state, display_state=DisplayState.SUSPENDED, word=f"{alert.severity} alert" if alert.firing else "flapping"
-    )
+def _worst_first(group: Sequence[Card]) -> tuple[bool, int, int, int]:
+    """Return a tile's sort key: what can't wait, then lost before critical before degraded, then the most clusters."""
+    first = group[0]
+    return first.part >= Part.CAN_WAIT, first.shown.look.rank, first.shown.display_state.rank, -len(group)
 
 
 def _answers(view: EnsembleStatus | None, *, full: bool = False) -> list[Sample]:

@@ -14,8 +14,9 @@ from markupsafe import Markup
 from zkdash.access.permissions import Permissions
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
-from zkdash.features.overview.board import BOARD, MOST_NAMED, Board
+from zkdash.features.overview.board import BOARD, Board
 from zkdash.features.overview.groups import Grouping, grouping_of
+from zkdash.features.overview.table import BY_NAME, TITLES, Order, order_of
 from zkdash.web.components.notified import Attention
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.assets import compress, encoding_for, shipped
@@ -33,11 +34,11 @@ KEPT_PAGES: web.AppKey[KeptPages] = web.AppKey("kept pages")
 GROUP_COOKIE = "zkdash-group"
 START_COOKIE = "zkdash-start"
 GROUP_LIVES_S = 365 * 86_400
-STATES = {"": "All", "lost": "Lost", "degraded": "Degraded", "silenced": "Silenced", "fine": "Fine"}
+STATES = {"": "All", "lost": "Lost", "degraded": "Degraded", "silenced": "Silenced", "fine": "Healthy"}
 """The states to filter by, as in URLs."""
 EARLIER_STATES = {"at-risk": "degraded"}
 """Former names of states, which saved links may still contain."""
-FOUND = re.compile(r'(?<=<)(a|article)( [^>]*?data-find="([^"]*)")')
+FOUND = re.compile(r'(?<=<)(tr|article)( [^>]*?data-find="([^"]*)")')
 PageKey = tuple[Permissions, str, Grouping | None, tuple[tuple[str, ...], tuple[str, ...]], bool, str]
 """The cache key of a page: visibility level, name, grouping, pinned and recent clusters, getting started, encoding."""
 
@@ -60,13 +61,16 @@ class KeptPages:
 
 
 async def index(request: web.Request) -> web.Response:
-    """GET /?q=&state=&group=&view="""
+    """GET /?q=&state=&group=&sort=&view="""
     headers = {"Vary": "HX-Request, Accept-Encoding, Cookie"}
     level, board, query = level_of(request), request.app[BOARD], request.query
-    await board.drawn(level)
+    order = order_of(query.get("sort", ""))
+    if order is None:
+        raise web.HTTPBadRequest(text=f"sort is one of {', '.join(TITLES)}, with - in front for the highest first.")
+    await board.drawn(level, order)
     redirect(request, level)
     if query.get("view") == "wall" and (is_update() or not is_partial(request)):
-        return render(request, "overview/wall.html", content=board.content(level))
+        return render(request, "overview/wall.html", content=board.wall(level))
     grouping = grouping_of(query.get("group", "") or request.cookies.get(GROUP_COOKIE, ""))
     words, state = query.get("q", ""), query.get("state", "")
     state = EARLIER_STATES.get(state, state)
@@ -74,7 +78,7 @@ async def index(request: web.Request) -> web.Response:
         known = ", ".join(filter(None, STATES))
         raise web.HTTPBadRequest(text=f"group counts the parts of names, such as 1 or 1-2; state is one of {known}.")
     if request.query or is_partial(request) or flash_message(request):  # the page contains its own URL
-        response = render(request, "overview/page.html", **context(request, level, grouping, words, state))
+        response = render(request, "overview/page.html", **context(request, level, grouping, words, state, order))
         if query.get("group"):
             response.set_cookie(GROUP_COOKIE, query["group"], max_age=GROUP_LIVES_S, path=at("/"), samesite="Strict")
         return response
@@ -130,7 +134,12 @@ def starts(request: web.Request, level: Permissions) -> bool:
 
 
 def context(
-    request: web.Request, level: Permissions, grouping: Grouping | None, words: str = "", state: str = ""
+    request: web.Request,
+    level: Permissions,
+    grouping: Grouping | None,
+    words: str = "",
+    state: str = "",
+    order: Order = BY_NAME,
 ) -> dict[str, Any]:
     """Return the template variables for the overview page."""
     board = request.app[BOARD]
@@ -138,16 +147,18 @@ def context(
     is_new = bool(board.names(level)) and starts(request, level)
     wanted = [*words.lower().split(), *([f":{state}"] if state else [])]
     live_query = {"q": words, "state": state, "group": grouping.key if grouping else None}
+    content = board.content(level, grouping, order, {"q": words, "state": state})
+    live_query["sort"] = order.key
     if board.is_new and not starts(request, level):
         live_query["start"] = "hidden"
     return {
-        "content": filtered(board.content(level, grouping), wanted),
+        "content": filtered(content, wanted),
+        "night": board.night(level),
+        "sort": order.key,
         "live_page": with_query("/", live_query),
         "large": large,
         "counts": board.counts(level),
         "states": STATES,
-        "groupings": {one.key: text for one, text in board.groupings(level).items()} if large else {},
-        "grouping": (grouping or board.grouping(level)).key,
         "q": words,
         "found": board.summaries(level) if is_new else "",
         "starts": is_new,
@@ -167,14 +178,12 @@ def filtered(content: Markup, words: Sequence[str]) -> Markup:
         nonlocal shown
         text = Markup(match[3]).unescape()  # noqa: S704 - only read
         if all(word in text for word in words):
-            shown += match[1] == "a"
+            shown += match[1] == "tr"
             return match[0]
         return f"{match[1]} hidden{match[2]}"
 
     marked = FOUND.sub(hide, str(content))
-    marked = marked.replace("<span data-shown>All</span>", f"<span data-shown>{shown} of</span>", 1)
-    if shown <= MOST_NAMED:
-        marked = marked.replace('data-density="marks"', 'data-density="names"', 1)
+    marked = marked.replace("<span data-shown></span>", f"<span data-shown>{shown} of </span>", 1)
     return Markup(marked)  # noqa: S704 - only attributes without text are added
 
 

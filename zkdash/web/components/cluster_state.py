@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from markupsafe import Markup
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, Incident
+from zkdash.apps.application import ApplicationStatus
 from zkdash.common.words import capitalised, count, listed
 from zkdash.ensemble.failures import all_known, clients_without_quorum, failures, without_quorum
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, short_names
+from zkdash.web.components.notified import Attention
 from zkdash.web.core.words import HEALTH_DISPLAY_STATES, DisplayState, display_state
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import Cause, ClusterStatus, Diagnosis, State, explain
+from zkdash.zookeeper.states import Cause, ClusterStatus, Diagnosis, Severity, State, explain
 
 HEALTH_WORDS = {
     Health.NO_QUORUM: "no quorum",
@@ -43,11 +45,18 @@ class Reason(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ClusterState:
-    """A cluster's state: `display_state` selects the colour and shape, `word` names it, and `why` explains it."""
+    """A cluster's state: `display_state` says how it's counted, `word` names it, and `why` explains it."""
 
     display_state: DisplayState
     word: str
     why: Reason
+    is_critical: bool = False
+    """Whether it has a critical alert, or an application with a critical problem."""
+
+    @property
+    def look(self) -> DisplayState:
+        """The cluster's colour and shape, on every page."""
+        return DisplayState.LOST if self.is_critical else self.display_state
 
     @property
     def needs_attention(self) -> bool:
@@ -74,6 +83,25 @@ def cluster_state(status: ClusterStatus, view: EnsembleStatus | None) -> Cluster
         return ClusterState(session, "fine", why)
     word = SESSION_WORDS.get(status.cause, session.value) if session is DisplayState.LOST else session.value
     return ClusterState(session, word, Reason(explain(status.cause, status.reason)))
+
+
+def with_alerts(state: ClusterState, alerts: Attention, troubled: Sequence[ApplicationStatus]) -> ClusterState:
+    """Return the state to show on pages. A cluster isn't fine while it has an alert or `troubled` applications."""
+    if state.display_state is DisplayState.CONNECTING:
+        return state
+    is_silenced = alerts.silence is not None
+    alert = None if is_silenced else alerts.alert
+    severities = {status.severity for status in troubled} | {alert.severity if alert else None}
+    is_critical = Severity.CRITICAL in severities and not is_silenced
+    if state.needs_attention:
+        return replace(state, is_critical=is_critical)
+    if troubled:
+        word = "application problem"
+    elif alert is not None:
+        word = f"{alert.severity} alert" if alert.firing else "flapping"
+    else:
+        return state
+    return ClusterState(DisplayState.SUSPENDED, word, state.why, is_critical)
 
 
 def connection_advice(container: ClusterFacts) -> Markup:

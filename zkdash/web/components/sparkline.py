@@ -1,4 +1,4 @@
-"""Small charts of a server's latency."""
+"""Small charts of a metric."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ WIDTH = 120
 HEIGHT = 24
 INSET = 2
 """The margin at the top and bottom, so that the line isn't cut off."""
+HEADROOM = 1.25
+"""Keeps a steady line away from the top."""
 FLAT_MS = 5.0
 """The scale for latencies ends at this value or higher."""
 
@@ -37,6 +39,15 @@ def path(points: Sequence[float | None], floor: float = 1.0) -> str:
         alone = begins and (index + 1 == len(points) or points[index + 1] is None)
         drawn.append(f"{'M' if begins else 'L'}{x:.4g} {y:.4g}{'h.01' if alone else ''}")
     return "".join(drawn)
+
+
+def trend(points: Sequence[float | None]) -> str:
+    """Return a line from the first known value to the last, which has the whole width also if the history is short."""
+    known = {index: value for index, value in enumerate(points) if value is not None}
+    if not known:
+        return ""
+    shown = list(points[min(known) : max(known) + 1])
+    return path(shown if len(shown) > 1 else shown * 2, floor=max(HEADROOM * max(known.values()), 1.0))
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,41 @@
+"""The numbers of a cluster on the overview. They change once a minute, so that open pages need little traffic."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import replace
+
+from zkdash.ensemble.samples import Sample
+from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.web.components.numbers import Numbers, answers, numbers_of
+
+MINUTES = 30
+"""The length of the sparkline of requests."""
+
+
+class Meter:
+    """A cluster's numbers, and its requests per second in each of the last minutes."""
+
+    def __init__(self) -> None:
+        self.numbers = Numbers()
+        self.requests: deque[float | None] = deque(maxlen=MINUTES)
+        self._earlier: Sequence[Sample] = ()
+
+    def read(self, view: EnsembleStatus | None) -> None:
+        """Take the numbers at the end of a minute."""
+        self.numbers = numbers_of(view, self._earlier)
+        self.requests.append(self.numbers.requests_per_s)
+        self._earlier = answers(view)
+
+    def complete(self, view: EnsembleStatus | None) -> bool:
+        """Take the numbers before the minute ends if more of them are known now. Return whether that's so."""
+        numbers = numbers_of(view, self._earlier)
+        if numbers.requests_per_s is None:
+            numbers = replace(numbers, requests_per_s=self.numbers.requests_per_s)
+        if len(self._earlier) < len(answers(view)):
+            self._earlier = answers(view)
+        if numbers.known <= self.numbers.known:
+            return False
+        self.numbers = numbers
+        return True

@@ -1,0 +1,79 @@
+"""The columns of the table of healthy clusters, and the order of its rows."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from zkdash.web.components.numbers import Numbers
+
+TITLES = {
+    "cluster": "Cluster",
+    "applications": "Applications",
+    "servers": "Servers",
+    "latency": "Latency",
+    "requests": "Requests/s",
+    "connections": "Connections",
+    "znodes": "Znodes",
+    "version": "Version",
+}
+"""The columns by their names in URLs."""
+HIGHEST_FIRST = ("servers", "latency", "requests", "connections", "znodes")
+"""The columns that the first click sorts in descending order."""
+DIGITS = re.compile(r"[0-9]+")
+
+
+@dataclass(frozen=True, slots=True)
+class Order:
+    """The order of the rows. Only the default one has groups."""
+
+    column: str = "cluster"
+    is_descending: bool = False
+
+    @property
+    def key(self) -> str:
+        """The order as in URLs: "latency" or "-latency"; empty for the default."""
+        if self == BY_NAME:
+            return ""
+        return f"-{self.column}" if self.is_descending else self.column
+
+    @property
+    def direction(self) -> str:
+        return "descending" if self.is_descending else "ascending"
+
+    def after_click(self, column: str) -> Order:
+        """Return the order that a click on a column's title chooses."""
+        return Order(column, not self.is_descending if column == self.column else column in HIGHEST_FIRST)
+
+    def place(self, name: str, label: str, applications: str, servers: int, numbers: Numbers) -> str:
+        """Return the text by which a row is sorted, also in the browser. Unknown values come last either way."""
+        texts = {
+            "cluster": label.casefold(),
+            "applications": applications.casefold(),
+            "servers": _padded(servers or None),
+            "latency": _padded(numbers.latency_ms),
+            "requests": _padded(numbers.requests_per_s),
+            "connections": _padded(numbers.connections),
+            "znodes": _padded(numbers.znodes),
+            "version": min((_padded_version(version) for version in numbers.versions), default=""),
+        }
+        text = texts[self.column]
+        is_high = bool(text) == self.is_descending
+        return f"{is_high:d}{text} {name}"
+
+
+BY_NAME = Order()
+
+
+def order_of(text: str) -> Order | None:
+    """Parse an order; None if it's invalid."""
+    column = text.removeprefix("-") if text else BY_NAME.column
+    return Order(column, text.startswith("-")) if column in TITLES else None
+
+
+def _padded(value: float | None) -> str:
+    return "" if value is None else f"{value:016.3f}"
+
+
+def _padded_version(version: str) -> str:
+    return DIGITS.sub(lambda digits: digits[0].zfill(4), version)

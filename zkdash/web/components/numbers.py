@@ -1,0 +1,94 @@
+"""The main numbers of an ensemble, from the latest answers of its servers. Pure functions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from zkdash.ensemble.samples import MAX_GAP_MS, Sample, increase
+from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.history.rollups import Series
+
+LATENCY = "avg_latency"
+REQUESTS = "packets_received"
+CONNECTIONS = "num_alive_connections"
+ZNODES = "znode_count"
+DATA = "approximate_data_size"
+ADDED_UP = (REQUESTS, CONNECTIONS)
+"""The metrics of which each server has a share. Of the others, the highest value counts."""
+
+
+@dataclass(frozen=True, slots=True)
+class Numbers:
+    """An ensemble's numbers; None if unknown. If `is_partial`, the sums lack servers that may have clients, too."""
+
+    latency_ms: float | None = None
+    requests_per_s: float | None = None
+    connections: float | None = None
+    znodes: float | None = None
+    data_bytes: float | None = None
+    versions: tuple[str, ...] = ()
+    is_partial: bool = True
+
+    @property
+    def known(self) -> int:
+        """How many facts are known."""
+        values = self.latency_ms, self.requests_per_s, self.connections, self.znodes
+        return sum(value is not None for value in values) + (not self.is_partial)
+
+
+def answers(view: EnsembleStatus | None) -> list[Sample]:
+    """Return the latest answers of the ensemble's own servers that serve."""
+    if view is None:
+        return []
+    return [sample for sample in view.samples.values() if sample.ok and sample.server not in view.verdict.foreign]
+
+
+def numbers_of(view: EnsembleStatus | None, earlier: Sequence[Sample] = ()) -> Numbers:
+    """Return an ensemble's numbers. The requests are those since the `earlier` answers."""
+    samples = answers(view)
+    if view is None or not samples:
+        return Numbers()
+
+    def values(metric: str) -> list[float]:
+        found = (
+            sample.metrics.get(metric, view.full.get(sample.server, sample).metrics.get(metric)) for sample in samples
+        )
+        return [value for value in found if value is not None and value >= 0]
+
+    verdict = view.verdict
+    connections = values(CONNECTIONS)
+    has_unseen = bool(verdict.unreachable or verdict.nameless or verdict.unknown)
+    return Numbers(
+        latency_ms=max(values(LATENCY), default=None),
+        requests_per_s=_requests_per_s(earlier, samples),
+        connections=sum(connections) if connections else None,
+        znodes=max(values(ZNODES), default=None),
+        data_bytes=max(values(DATA), default=None),
+        versions=tuple(sorted({sample.version for sample in samples if sample.version})),
+        is_partial=has_unseen or len(connections) < len(samples),
+    )
+
+
+def _requests_per_s(earlier: Sequence[Sample], latest: Sequence[Sample]) -> float | None:
+    """Return the sum of the servers' rates; None unless that of each is known."""
+    by_server = {sample.server: sample for sample in earlier}
+    total = 0.0
+    for sample in latest:
+        before = by_server.get(sample.server, sample)
+        elapsed_ms = sample.at - before.at
+        if not 0 < elapsed_ms <= MAX_GAP_MS or REQUESTS not in before.metrics or REQUESTS not in sample.metrics:
+            return None
+        total += increase(before.metrics[REQUESTS], sample.metrics[REQUESTS]) * 1000 / elapsed_ms
+    return total
+
+
+def history_of(recorded: Series, metric: str) -> list[float | None]:
+    """Combine the servers' averages of a metric into one value for each time; None where none has reported it."""
+    combine: Callable[[list[float]], float] = sum if metric in ADDED_UP else max
+    of_servers = [buckets for (_, name), buckets in recorded.series.items() if name == metric]
+    points: list[float | None] = []
+    for buckets in zip(*of_servers, strict=True):
+        averages = [bucket[1] for bucket in buckets if bucket is not None]
+        points.append(combine(averages) if averages else None)
+    return points

@@ -396,3 +396,23 @@ async def test_own_problems_are_shown_on_every_page(own_site: Site) -> None:
     own_site.bus.PubSub.publish("Ensemble.offline!", own_site.platform.ensemble.offline)
     for path in ("/", "/clusters/a", "/clusters/a/charts"):
         assert "zkdash is offline or overloaded" in await own_site.text(path)
+
+
+async def test_summary_has_five_numbers_and_no_box_until_there_is_trouble(own_site: Site) -> None:
+    text = await own_site.text("/clusters/a")
+    vitals = " ".join(Page(text.partition('id="vitals"')[2].partition("</ul>")[0]).text.split())
+    for words in ("Latency 1.2 ms", "Requests – unknown", "Connections 36", "Znodes 1,204", "Data 2"):
+        assert words in vitals
+    assert "verdict--calm" in text
+    assert 'id="lane-server-zk1_3a_2181"' in text.partition('id="servers"')[2].partition("</tbody>")[0]
+    assert 'href="/clusters/a/next">What breaks next' in text
+    own_site.platform.ensemble.judged("a", Verdict(Health.AT_RISK, "2 of 3 serving", serving=2, unreachable=("zk4",)))
+    text = await own_site.text("/clusters/a")
+    assert "verdict--suspended" in text
+    assert "≥ 36" in text
+
+
+async def test_lanes_of_a_new_installation_begin_when_it_was_started(own_site: Site) -> None:
+    await own_site.recorded(2)
+    (since,) = re.findall(r'id="lane-a"[^>]*data-since="(\d+)"', await own_site.text("/clusters/a"))
+    assert int(since) >= own_site.bus.heard["Event.recorded!"][0].at - 1000

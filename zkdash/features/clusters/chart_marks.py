@@ -25,6 +25,9 @@ MARKS = 300
 """The maximum number of events in the lane, newest first."""
 STINTS_LISTED = 100
 """The maximum number of server states in the list, newest first."""
+STARTING_MS = 10_000
+"""How long after its start zkdash may take for its first probes."""
+SHORTEST_MS = 1000
 TROUBLE = (ServerState.READ_ONLY, ServerState.NOT_SERVING, ServerState.CLOSING, ServerState.DOWN, ServerState.SILENT)
 """The server states that are problems. They are drawn last, so that they lie on top, and have a minimum width."""
 DRAWN = (*(state for state in ServerState if state not in TROUBLE), *TROUBLE)
@@ -55,6 +58,20 @@ async def draw(
     events = await visible.events.find(clusters=[name], since=since, until=until, limit=MARKS)
     changes = await visible.whole.server_states.between(name, since, until)
     return draw_recorded(container, servers, recorded[name], events, changes, since, until, live)
+
+
+async def draw_since_first_probe(
+    visible: Visible, container: ClusterFacts, servers: Sequence[str], since: int, until: int, live: int
+) -> dict[str, Any]:
+    """Like `draw`, without events. The lanes of a new cluster begin with its first probes, so that they are full."""
+    name = container.name
+    recorded = (await visible.events.lanes([name], since, until))[name]
+    changes = await visible.whole.server_states.between(name, since, until)
+    began = min((segment.start for segment in recorded if segment.state is not None), default=since)
+    if began > since:
+        first_probes = [change.at for change in changes if change.was is None and change.at < began + STARTING_MS]
+        since = min(max([began, *first_probes]), until - SHORTEST_MS)
+    return draw_recorded(container, servers, recorded, (), changes, since, until, live)
 
 
 def draw_recorded(

@@ -19,9 +19,11 @@ from zkdash.features.clusters.metrics import rows
 from zkdash.features.clusters.sequence import LOOK_BACK_MS, draw_sequence
 from zkdash.features.clusters.servers import metrics_of, refusals
 from zkdash.features.clusters.views import CLUSTER_VIEWS
+from zkdash.features.clusters.vitals import vitals_of
 from zkdash.timeline.events import WINDOW_WORDS, WINDOWS_MS, Availability, worth_showing
 from zkdash.timeline.service import availability_by_window
 from zkdash.web.components.applications import applications_section
+from zkdash.web.components.numbers import numbers_of
 from zkdash.web.components.outage import OutageContext
 from zkdash.web.components.slots import CLUSTER_PAGE, CLUSTER_WARNINGS, render_slot
 from zkdash.web.core import ZKDASH
@@ -55,10 +57,10 @@ async def show_cluster(request: web.Request) -> web.Response:
     alerts = dashboard.alerts.current(container.name)
 
     async def read() -> tuple[dict[str, Availability], TimelineQuery, dict[str, Any], Markup, OutageContext | None]:
-        await views.read_latencies(container.name)
         watched = await availability_by_window(visible.events, container, now)
+        await views.read_history(container.name, watched["24h"].known_ms)
         time = TimelineQuery(range=range_of(container, alerts, watched["24h"].known_ms, now))
-        drawn = await chart_marks.draw(visible_to(request), container, servers, time.since(now), now, live=time.live)
+        drawn = await chart_marks.draw_since_first_probe(visible, container, servers, time.since(now), now, time.live)
         changes = await visible.whole.server_states.between(container.name, now - LOOK_BACK_MS, now)
         outage = await views.read_outage(container, watched["30d"].outages, changes)
         return worth_showing(watched), time, drawn, await draw_sequence(visible, container.name, changes), outage
@@ -70,12 +72,15 @@ async def show_cluster(request: web.Request) -> web.Response:
         stored = {}, time, drawn, fragment("clusters/_sequence.html", unreadable=True), None
     watched, time, drawn, newest, outage = stored
     view, status, writes = views.view(container.name), container.status, container.writes
+    numbers = numbers_of(view)
     return render(
         request,
         "clusters/page.html",
         cluster=container,
         verdict=views.verdict(visible, container, outage),
         drawn=drawn,
+        vitals=vitals_of(numbers, views.history(container.name)),
+        versions=numbers.versions,
         sequence=newest,
         display_state=display_state(status.state, status.cause),
         checks=[

@@ -14,18 +14,28 @@ from zkdash.apps.application import application_types
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import HOUR_MS
-from zkdash.ensemble.failures import first_step
+from zkdash.ensemble.failures import all_known, first_step
 from zkdash.ensemble.samples import Server
 from zkdash.ensemble.server_states import ServerStateChange
 from zkdash.ensemble.topics import VERDICT_CHANGED
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.clusters import servers
+from zkdash.features.clusters.vitals import TITLES
+from zkdash.history.rollups import Series
 from zkdash.timeline.events import WINDOWS_MS, Outage
 from zkdash.web.components.applications import trouble_of, url_of, with_problems
-from zkdash.web.components.cluster_state import cluster_state, connection_advice, sentence_of, since_of, situation
+from zkdash.web.components.cluster_state import (
+    cluster_state,
+    connection_advice,
+    sentence_of,
+    since_of,
+    situation,
+    with_alerts,
+)
 from zkdash.web.components.notified import Attention, attention, word_attention
+from zkdash.web.components.numbers import LATENCY
 from zkdash.web.components.outage import OutageContext, progress_of, read_impact, recovered_lately
-from zkdash.web.components.sparkline import BUCKETS, Sparkline, sparkline
+from zkdash.web.components.sparkline import BUCKETS, sparkline
 from zkdash.web.core import Dashboard, SitePart, words
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.visibility import Visible
@@ -34,8 +44,7 @@ from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 SAME_START_MS = 5_000
 """Smaller changes of a server's start time are ignored, because some versions round the uptime to seconds."""
-READ_AGAIN_S = HOUR_MS / 1000 / BUCKETS
-"""How often the servers' latencies are read for an open page."""
+MIN_READ_AGAIN_S = 3.0
 CLUSTER_VIEWS: web.AppKey[ClusterViews] = web.AppKey("cluster_views")
 
 
@@ -44,8 +53,8 @@ class ClusterViews(SitePart):
 
     def __init__(self, dashboard: Dashboard) -> None:
         super().__init__(dashboard)
-        self._latencies: dict[str, tuple[float, dict[str, Sparkline]]] = {}
-        """The sparklines of latencies by cluster and server, and when they were read (monotonic)."""
+        self._histories: dict[str, tuple[float, Series]] = {}
+        """What the sparklines of each cluster show, and when to read it again (monotonic)."""
         self._started: dict[tuple[str, str], int] = {}
         self._health: dict[str, tuple[Health, int | None]] = {}
         """Each ensemble's health, and the time (UTC ms) when it last changed; None if zkdash hasn't seen a change."""
@@ -54,19 +63,24 @@ class ClusterViews(SitePart):
         yield VERDICT_CHANGED.subscriber(self._bus, self._on_verdict)
         yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
 
-    async def read_latencies(self, cluster: str) -> None:
-        """Read the servers' latencies of the last hour for their sparklines. Raises StoreUnavailable."""
-        if cluster in self._latencies and time.monotonic() - self._latencies[cluster][0] < READ_AGAIN_S:
+    async def read_history(self, cluster: str, watched_ms: int) -> None:
+        """Read the last hour for the sparklines, once a minute. Raises StoreUnavailable.
+
+        If zkdash has only just begun to watch the cluster, it's read more often, so that lines appear soon.
+        """
+        if cluster in self._histories and time.monotonic() < self._histories[cluster][0]:
             return
-        began, now = time.monotonic(), now_ms()
-        recorded = await self._dashboard.history.series(cluster, None, ["avg_latency"], now - HOUR_MS, now, BUCKETS)
-        self._latencies[cluster] = (
-            began,
-            {
-                server: sparkline([None if point is None else point[2] for point in points])
-                for (server, _), points in recorded.series.items()
-            },
+        now = now_ms()
+        recorded = await self._dashboard.history.series(cluster, None, TITLES, now - HOUR_MS, now, BUCKETS)
+        self._histories[cluster] = (
+            time.monotonic() + max(min(watched_ms, HOUR_MS) / 1000 / BUCKETS, MIN_READ_AGAIN_S),
+            recorded,
         )
+
+    def history(self, cluster: str) -> Series | None:
+        """Return what `read_history` has read last; None if that's out of date, because the store can't be read."""
+        again_at, recorded = self._histories.get(cluster, (0.0, None))
+        return recorded if time.monotonic() < again_at + MIN_READ_AGAIN_S else None
 
     # Rendering
 
@@ -137,6 +151,8 @@ class ClusterViews(SitePart):
             cluster=container,
             status=status,
             situation=summary,
+            shown=with_alerts(cluster_state(status, view), noticed, troubled),
+            is_plain=works and view.verdict.health is Health.HEALTHY and all_known(view.verdict),
             since=since,
             health=view.verdict.health,
             sentence=sentence_of(view),
@@ -171,7 +187,9 @@ class ClusterViews(SitePart):
 
     def row(self, view: EnsembleStatus, server: Server) -> servers.ServerRow:
         """Return the table row for a server."""
-        spark = self._latencies.get(view.cluster, (0.0, {}))[1].get(server.name) or sparkline(())
+        recorded = self.history(view.cluster)
+        buckets = recorded.series.get((server.name, LATENCY), ()) if recorded else ()
+        spark = sparkline([None if bucket is None else bucket[2] for bucket in buckets])
         return servers.row(view, server, spark, self.started(view, server.name))
 
     def _on_verdict(self, _message: str, cluster: str, status: EnsembleStatus) -> None:
@@ -181,6 +199,6 @@ class ClusterViews(SitePart):
 
     def _on_clusters(self, _message: str) -> None:
         watched = set(self._dashboard.clusters.names())
-        self._latencies = {name: read for name, read in self._latencies.items() if name in watched}
+        self._histories = {name: read for name, read in self._histories.items() if name in watched}
         self._started = {key: at for key, at in self._started.items() if key[0] in watched}
         self._health = {name: health for name, health in self._health.items() if name in watched}

@@ -25,7 +25,7 @@ from zkdash.features.overview.cards import LANE_MS, Cards, Part, TableRow, in_sh
 from zkdash.features.overview.groups import KEPT_LEVELS, Grouping, choices, grouped, guessed
 from zkdash.features.overview.meter import MINUTES
 from zkdash.features.overview.night import evening_before, night_of
-from zkdash.features.overview.table import BY_NAME, TITLES, Order
+from zkdash.features.overview.table import BY_NAME, NOT_SHARED, TITLES, Order
 from zkdash.replicas.topics import REPLICAS_CHANGED
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.topics import HISTORY_TROUBLE
@@ -182,6 +182,7 @@ class Board(SitePart):
             groups=groups,
             healthy=sum(len(rows) for _, rows in groups),
             order=order,
+            not_shared=NOT_SHARED,
             columns=[
                 (column, title, _sorted_url(query or {}, order.after_click(column))) for column, title in TITLES.items()
             ],
@@ -417,10 +418,11 @@ class Board(SitePart):
             now = now_ms()
             since = now - MINUTES * MINUTE_MS
             try:
-                recorded = await self._dashboard.history.series(name, None, [REQUESTS], since, now, MINUTES)
+                recorded = await self._dashboard.history.series(name, None, [REQUESTS], since, now, MINUTES + 1)
             except StoreUnavailable:
                 return
             if any(requests := history_of(recorded, REQUESTS)):
+                meter.requests.clear()
                 meter.requests.extend(requests)
                 self._out_of_date(name)
 

@@ -20,7 +20,7 @@ from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.overview.groups import KEPT_LEVELS, Grouping, stage_rank
 from zkdash.features.overview.meter import Meter
-from zkdash.features.overview.table import Order
+from zkdash.features.overview.table import NOT_SHARED, Order
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import LaneSegment
 from zkdash.web.components.applications import trouble_of, url_of, with_problems
@@ -257,6 +257,7 @@ class Cards(dict[str, Card]):
             cluster=card.container,
             shown=card.shown,
             place=place,
+            not_shared=NOT_SHARED,
             find=self._find(card, whole),
             titles=titles,
             summary=self._summary(name, applications),
@@ -360,7 +361,7 @@ class Cards(dict[str, Card]):
         lane = lane_of(container, self._lanes.get(container.name, ()), now)
         content = [(span.word, span.start) for span in lane], now // LANES_MS
         if container.name not in self._drawn or self._drawn[container.name][0] != content:
-            since = self.watched_since(now) or now - LANE_MS
+            since = min(self.watched_since(now) or now - LANE_MS, now - 1)  # or the present state has no width
             drawn = swimlane(container.name, lane, since, max(now, since + SHORTEST_MS), live=LANE_MS)
             self._drawn[container.name] = content, drawn
         return self._drawn[container.name][1]

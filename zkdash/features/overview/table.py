@@ -20,6 +20,8 @@ TITLES = {
 """The columns by their names in URLs."""
 HIGHEST_FIRST = ("servers", "latency", "requests", "connections", "znodes")
 """The columns that the first click sorts in descending order."""
+NOT_SHARED = ("requests", "znodes", "version")
+"""The columns that share links leave out."""
 DIGITS = re.compile(r"[0-9]+")
 
 

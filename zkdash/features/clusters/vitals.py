@@ -1,0 +1,49 @@
+"""The five numbers on a cluster's summary, each with a sparkline."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from zkdash.history.rollups import Series
+from zkdash.web.components.numbers import ADDED_UP, CONNECTIONS, DATA, LATENCY, REQUESTS, ZNODES, Numbers, history_of
+from zkdash.web.components.sparkline import trend
+from zkdash.web.core.formatting import value_in_words
+
+TITLES = {LATENCY: "Latency", REQUESTS: "Requests", CONNECTIONS: "Connections", ZNODES: "Znodes", DATA: "Data"}
+UNITS = {LATENCY: "ms", DATA: "B"}
+RECENT_POINTS = 2
+"""The requests count as current if they are among this many last points, because samples are written late."""
+
+
+@dataclass(frozen=True, slots=True)
+class Vital:
+    """A number in words, empty if it's unknown, and the path of its sparkline."""
+
+    metric: str
+    title: str
+    value: str
+    line: str
+
+
+def vitals_of(numbers: Numbers, recorded: Series | None) -> list[Vital]:
+    """Return the numbers from the servers' latest answers, with their recorded history."""
+    histories = {metric: history_of(recorded, metric) if recorded else [] for metric in TITLES}
+    recent = [rate for rate in histories[REQUESTS][-RECENT_POINTS:] if rate is not None]
+    values = {
+        LATENCY: numbers.latency_ms,
+        REQUESTS: recent[-1] if recent and numbers.connections is not None else None,
+        CONNECTIONS: numbers.connections,
+        ZNODES: numbers.znodes,
+        DATA: numbers.data_bytes,
+    }
+    return [
+        Vital(metric, title, _in_words(metric, values[metric], numbers), trend(histories[metric] or [values[metric]]))
+        for metric, title in TITLES.items()
+    ]
+
+
+def _in_words(metric: str, value: float | None, numbers: Numbers) -> str:
+    if value is None:
+        return ""
+    text = value_in_words(round(value, 1 if value < 10 else 0), UNITS.get(metric, ""))
+    return f"≥ {text}" if numbers.is_partial and metric in ADDED_UP else text

@@ -25,6 +25,7 @@ from tests.support.watching import watched
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import iso, now_ms
+from zkdash.config.rules import RulesConfig, defaults
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.overview.board import BOARD
 from zkdash.features.overview.table import BY_NAME
@@ -204,6 +205,11 @@ async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem
     assert 'class="fleet__row"' in card(await site.text("/"), "a")
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
     site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.bus.PubSub.publish("Applications.changed!", "a")
+    row = card(await site.text("/"), "a")
+    assert 'class="fleet__row"' in row, "its rules are turned off"
+    assert trouble_of(kafka)[:20] in row
+    site.platform.config = replace(site.platform.config, rules=RulesConfig(defaults(), {}))
     site.bus.PubSub.publish("Applications.changed!", "a")
     page = await site.text("/")
     assert "cluster--lost" in card(page, "a"), "before its rule fires"

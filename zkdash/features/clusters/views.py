@@ -23,7 +23,7 @@ from zkdash.features.clusters import servers
 from zkdash.features.clusters.vitals import TITLES
 from zkdash.history.rollups import Series
 from zkdash.timeline.events import WINDOWS_MS, Outage
-from zkdash.web.components.applications import trouble_of, url_of, with_problems
+from zkdash.web.components.applications import trouble_of, url_of, with_problems, worst_problem
 from zkdash.web.components.cluster_state import (
     cluster_state,
     connection_advice,
@@ -139,6 +139,7 @@ class ClusterViews(SitePart):
         known = self._dashboard.apps.latest(container.name).statuses
         works = summary.display_state != "lost" and container.is_connected()
         troubled, since = with_problems(known) if works else (), self.began(container, noticed)
+        problem = worst_problem(troubled, self._dashboard.config.rules.of(container.name))
         names = ClusterNames(together=self._dashboard.clusters.together)
         rule_advice = advice(group.first, names) if group else "Whether the servers run, and the network to them."
         if troubled:  # the headline is about the application
@@ -151,8 +152,8 @@ class ClusterViews(SitePart):
             cluster=container,
             status=status,
             situation=summary,
-            shown=with_alerts(cluster_state(status, view), noticed, troubled),
-            is_plain=works and view.verdict.health is Health.HEALTHY and all_known(view.verdict),
+            shown=with_alerts(cluster_state(status, view), noticed, problem),
+            is_plain=works and not troubled and view.verdict.health is Health.HEALTHY and all_known(view.verdict),
             since=since,
             health=view.verdict.health,
             sentence=sentence_of(view),

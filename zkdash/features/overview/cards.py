@@ -23,7 +23,7 @@ from zkdash.features.overview.meter import Meter
 from zkdash.features.overview.table import NOT_SHARED, Order
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import LaneSegment
-from zkdash.web.components.applications import trouble_of, url_of, with_problems
+from zkdash.web.components.applications import trouble_of, url_of, with_problems, worst_problem
 from zkdash.web.components.cluster_state import (
     ClusterState,
     cluster_state,
@@ -152,8 +152,9 @@ class Cards(dict[str, Card]):
         state = cluster_state(status, view)
         just_back = view is not None and is_outdated(status, view)  # its incidents resolve after the next probes
         alerts = self._alerts.of(container.name)
-        troubled = with_problems(self._dashboard.apps.latest(container.name).statuses)
-        shown = state if just_back else with_alerts(state, alerts, troubled)
+        rules = self._dashboard.config.rules.of(container.name)
+        problem = worst_problem(self._dashboard.apps.latest(container.name).statuses, rules)
+        shown = state if just_back else with_alerts(state, alerts, problem)
         part = _part(container, state, shown, alerts)
         seen = before is not None and before.container is container
         if before is not None and seen and before.state.display_state is state.display_state:
@@ -261,6 +262,7 @@ class Cards(dict[str, Card]):
             find=self._find(card, whole),
             titles=titles,
             summary=self._summary(name, applications),
+            problems=[f"{one.application.type.title}: {trouble_of(one)}" for one in with_problems(applications)],
             note="".join(card.shown.why) if is_unclear else "",
             divided=self._dashboard.replicas.divided.get(name, ""),
             alerts=word_attention(self._alerts.of(name), Reader(self._dashboard, level)),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from markupsafe import Markup
@@ -10,6 +10,7 @@ from markupsafe import Markup
 from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications, meaning_of
 from zkdash.apps.rules import subject_of
 from zkdash.common.words import count
+from zkdash.config.rules import RuleConfig
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_cluster, with_query
 from zkdash.znodes.reader import ClusterReader
@@ -35,6 +36,14 @@ def visible_status(status: ApplicationStatus, container: ClusterReader) -> Appli
 def with_problems(statuses: Iterable[ApplicationStatus]) -> tuple[ApplicationStatus, ...]:
     """Return the applications that currently have a problem, ignoring outdated statuses."""
     return tuple(one for one in statuses if one.severity in (Severity.CRITICAL, Severity.WARNING) and not one.outdated)
+
+
+def worst_problem(statuses: Iterable[ApplicationStatus], rules: Mapping[str, RuleConfig | None]) -> Severity | None:
+    """Return the severity of the applications' worst problem, if any. It doesn't count if its rule is turned off."""
+    severities: set[Severity] = set()
+    for status in with_problems(statuses):
+        severities.update(problem.severity for problem in status.problems if rules.get(problem.rule) is not None)
+    return next((severity for severity in (Severity.CRITICAL, Severity.WARNING) if severity in severities), None)
 
 
 def application_of(known: ClusterApplications, container: ClusterReader, subject: str) -> ApplicationStatus | None:

@@ -10,7 +10,6 @@ from typing import NamedTuple
 from markupsafe import Markup
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, Incident
-from zkdash.apps.application import ApplicationStatus
 from zkdash.common.words import capitalised, count, listed
 from zkdash.ensemble.failures import all_known, clients_without_quorum, failures, without_quorum
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, short_names
@@ -85,17 +84,17 @@ def cluster_state(status: ClusterStatus, view: EnsembleStatus | None) -> Cluster
     return ClusterState(session, word, Reason(explain(status.cause, status.reason)))
 
 
-def with_alerts(state: ClusterState, alerts: Attention, troubled: Sequence[ApplicationStatus]) -> ClusterState:
-    """Return the state to show on pages. A cluster isn't fine while it has an alert or `troubled` applications."""
+def with_alerts(state: ClusterState, alerts: Attention, problem: Severity | None) -> ClusterState:
+    """Return the state to show on pages. A cluster isn't fine with an alert, or an application's `problem`."""
     if state.display_state is DisplayState.CONNECTING:
         return state
     is_silenced = alerts.silence is not None
     alert = None if is_silenced else alerts.alert
-    severities = {status.severity for status in troubled} | {alert.severity if alert else None}
+    severities = problem, alert.severity if alert else None
     is_critical = Severity.CRITICAL in severities and not is_silenced
     if state.needs_attention:
         return replace(state, is_critical=is_critical)
-    if troubled:
+    if problem is not None:
         word = "application problem"
     elif alert is not None:
         word = f"{alert.severity} alert" if alert.firing else "flapping"

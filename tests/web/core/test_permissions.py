@@ -96,7 +96,7 @@ async def test_pages_offer_no_actions_to_viewers(site: Site, role: Role) -> None
     text = await site.text("/alerts/silences")
     assert f'<body data-role="{role.word}">' in text
     assert '<a class="button bar__end" data-acts href="/alerts/silences/new">' in text
-    assert '[data-role="viewer"] [data-acts] { display: none; }' in shipped().files["css/all.css"].body.decode()
+    assert '[data-role="viewer"] [data-acts]{display:none}' in shipped().files["css/all.css"].body.decode()
 
 
 @READS

@@ -30,6 +30,8 @@ TYPES = {".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml", 
 COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
 INDENT_OR_COMMENT_LINE = re.compile(rb"^ *(?://.*|/\*(?:(?!\*/).)*\*/)$|^ +", re.MULTILINE)
 """What is left out of zkdash's own scripts and of all.css. Lines keep their numbers, for errors in the console."""
+CSS_FILLER = re.compile(rb'("[^"\n]*")| */\*.*?\*/|;? (?=[{}])|(?<=[{;:,]) |(?<=[{}])\n+', re.DOTALL)
+"""The comments and optional spaces that are left out of all.css. Its group matches strings, which stay as they are."""
 FOR_EVER = "public, max-age=31536000, immutable"
 
 
@@ -93,7 +95,8 @@ class Assets:
                 digest.update(name.encode() + b"\0" + asset.body)
         # One file for all pages saves requests and compresses better.
         sheets = b"\n".join(self.files[name].body for name in self._in("css", ".css"))
-        self.files["css/all.css"] = Asset(INDENT_OR_COMMENT_LINE.sub(b"", sheets), TYPES[".css"])
+        sheets = CSS_FILLER.sub(rb"\1", INDENT_OR_COMMENT_LINE.sub(b"", sheets))
+        self.files["css/all.css"] = Asset(sheets, TYPES[".css"])
         self.version = digest.hexdigest()[:12]
 
     def url(self, name: str) -> str:

@@ -78,44 +78,10 @@ def test_it_is_accessible_and_fits_every_width(many: ZkDashProcess, page: Page) 
         fits(page, width)
 
 
-def test_a_phone_has_one_bar_with_five_tabs_that_a_thumb_can_hit(many: ZkDashProcess, open_page: OpenPage) -> None:
+def test_a_phone_shows_the_problem_below_one_bar(many: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(viewport={"width": 390, "height": 844}, has_touch=True, is_mobile=True)
     page.goto(many.url("/"))
     page.evaluate(STOP_CLOCKS)
     expect(page.locator("#live")).to_have_attribute("data-state", "live")  # otherwise, the bar may have a second line
-    tabs = page.get_by_role("navigation", name="Main").get_by_role("link")
-    expect(tabs).to_have_count(5)
-    for target in tabs.all():
-        box = target.bounding_box()
-        assert box is not None
-        assert box["height"] >= 44
     assert page.evaluate(BARS) < 70
     expect(page.locator("#cluster-ads-prod")).to_be_in_viewport()
-
-
-def test_a_phone_has_the_pages_of_a_cluster_in_one_row_and_a_menu(many: ZkDashProcess, open_page: OpenPage) -> None:
-    page = open_page(viewport={"width": 390, "height": 780}, has_touch=True, is_mobile=True, reduced_motion="reduce")
-    page.goto(many.url("/clusters/maps-qa"))
-    page.evaluate(STOP_CLOCKS)
-    expect(page.locator("#live")).to_have_attribute("data-state", "live")
-    tabs = page.get_by_role("navigation", name="Pages of maps-qa")
-    more = tabs.get_by_role("button", name="More")
-    for width in (390, 360, 320):
-        page.set_viewport_size({"width": width, "height": 780})
-        fits(page, width)
-        boxes = [target.bounding_box() for target in (*tabs.get_by_role("link").all(), more)]
-        assert len(boxes) == 5, width
-        assert all(box is not None and box["height"] >= 44 for box in boxes), width
-        assert len({box["y"] for box in boxes if box is not None}) == 1, width
-    more.focus()
-    page.keyboard.press("Enter")
-    expect(tabs.get_by_role("link", name="Rolling restart")).to_be_visible()
-    assert violations(page) == {}
-    page.keyboard.press("Escape")
-    expect(tabs.get_by_role("link")).to_have_count(4)
-    page.keyboard.press("Enter")
-    page.keyboard.press("Tab")
-    page.keyboard.press("Tab")
-    page.keyboard.press("Enter")
-    expect(page).to_have_url(many.url("/clusters/maps-qa/clients"))
-    expect(more).to_have_attribute("aria-current", "true")

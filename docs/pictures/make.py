@@ -28,7 +28,7 @@ def main() -> None:
 
 def take_overview(browser: Browser, running: Scene) -> None:
     """Cause the problems, and take the overview in both themes."""
-    page = browser.new_page(viewport={"width": 1200, "height": 640}, device_scale_factor=1.5, locale="en")
+    page = browser.new_page(viewport={"width": 1440, "height": 760}, device_scale_factor=1.25, locale="en")
     page.goto(running.url)
     running.lose_quorum()
     expect(page.locator(f"#cluster-{LOST}[data-state=LOST]")).to_be_visible(timeout=30_000)
@@ -45,7 +45,7 @@ def take_overview(browser: Browser, running: Scene) -> None:
 def take_tour(browser: Browser, url: str) -> None:
     """Take the pictures of docs/tour.md."""
     page = browser.new_page(
-        viewport={"width": 1100, "height": 620}, color_scheme="light", reduced_motion="reduce", locale="en"
+        viewport={"width": 1280, "height": 720}, color_scheme="light", reduced_motion="reduce", locale="en"
     )
     station(page, "cluster", f"{url}/clusters/{LOST}")
     page.goto(f"{url}/timeline?range=1h&cluster={LOST}&state=LOST")
@@ -57,7 +57,7 @@ def take_tour(browser: Browser, url: str) -> None:
     station(page, "znode", f"{url}/clusters/orders-kafka/znodes/apps/shop/config")
     page.keyboard.press("Control+k")
     page.keyboard.type("kafka")
-    expect(page.locator("#go-hits")).to_contain_text("Kafka, orders: State")
+    expect(page.locator("#go-hits")).to_contain_text("Kafka, orders: Summary")
     page.screenshot(path=FOLDER / "tour-go.png")
     page.close()
 

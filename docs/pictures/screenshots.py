@@ -17,7 +17,7 @@ from docs.pictures.scene import LOST, PASSWORD, Scene, scene
 from docs.pictures.shots import KAFKA, SHOTS, Shot
 from tests.support.chromium import CHROMIUM
 
-WIDTHS = {360: 780, 1280: 900, 2560: 1440}
+WIDTHS = {390: 780, 1440: 900, 3840: 2160}
 SETTLED_S = 20.0
 TROUBLE_S = 75.0
 """Long enough for the rules about servers to fire."""
@@ -54,7 +54,7 @@ class Camera:
 
     def take(self, shots: dict[str, Shot]) -> int:
         """Take all of them, at every width and in both themes. Returns the number of screenshots."""
-        known = self._find(self._window(Shot("/"), 1280).new_page())
+        known = self._find(self._window(Shot("/"), 1440).new_page())
         count = 0
         for width, height in WIDTHS.items():
             for name, shot in shots.items():

@@ -34,7 +34,7 @@ def open_go(page: Page) -> None:
     """Open the box "Go to" and type something."""
     page.keyboard.press("Control+k")
     page.keyboard.type("kafka")
-    expect(page.locator("#go-hits")).to_contain_text("Kafka, orders: State")
+    expect(page.locator("#go-hits")).to_contain_text("Kafka, orders: Summary")
 
 
 def open_keys(page: Page) -> None:

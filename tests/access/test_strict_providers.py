@@ -105,7 +105,7 @@ async def sign_in(site: Site, provider: StrictProvider) -> tuple[int, str]:
 async def test_client_identifies_itself_once(site: Site, provider: StrictProvider, methods: list[str]) -> None:
     provider.methods = methods
     status, text = await sign_in(site, provider)
-    assert (status, ">ada</a>" in text) == (200, True)
+    assert (status, 'id="who">ada<' in text) == (200, True)
 
 
 @pytest.mark.parametrize(

@@ -108,6 +108,7 @@ def test_sign_in_behind_nginx_works_without_javascript(address: str, open_page: 
     page.get_by_label("Password").fill(PASSWORD)
     page.get_by_role("button", name="Sign in").click()
     expect(page).to_have_url(f"{address}/")
+    page.get_by_role("button", name="Menu").click()
     page.locator("#who").click()
     page.get_by_role("button", name="Sign out").click()
     expect(page).to_have_url(f"{address}/sign-in")

@@ -172,7 +172,7 @@ def test_main_pages_work_without_javascript(site: ZkDashProcess, open_page: Open
     for link in page.get_by_role("navigation", name="Main").get_by_role("link").all():
         assert site.get(str(link.get_attribute("href"))).status == 200
     page.locator("#cluster-prod").get_by_role("link", name="Production").click()
-    page.get_by_role("link", name="Znodes").click()
+    page.get_by_role("link", name="Znodes", exact=True).click()
     page.locator("#tree").get_by_role("link", name="apps", exact=True).click()
     page.locator("#tree").get_by_role("link", name="shop", exact=True).click()
     page.locator('#tree [aria-level="4"]').get_by_role("link", name="config", exact=True).click()

@@ -109,7 +109,7 @@ def test_table_is_paged_sorted_and_filtered(site: ZkDashProcess, same_page: Page
 
 def test_a_view_is_saved_opened_and_removed(site: ZkDashProcess, same_page: Page) -> None:
     same_page.goto(site.url("/timeline?range=24h&state=LOST"))
-    keys(same_page, "/")
+    same_page.keyboard.press("Control+k")
     focus_is_seen(same_page)
     same_page.keyboard.type("save this")
     same_page.keyboard.press("Enter")

@@ -129,7 +129,9 @@ def test_a_view_is_shared_opened_and_revoked(guarded: ZkDashProcess, ada: Page) 
 
 
 def test_choosing_a_locale_returns_to_the_previous_page(guarded: ZkDashProcess, ada: Page) -> None:
-    tab_to(ada, "Numbers and dates", "Shift+Tab")
+    tab_to(ada, "ada")
+    ada.keyboard.press("Enter")
+    tab_to(ada, "Numbers and dates")
     ada.keyboard.press("Enter")
     expect(ada).to_have_url(re.compile("/locale"))
     tab_to(ada, "Format")

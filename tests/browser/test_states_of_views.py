@@ -212,7 +212,7 @@ VIEWS = {
         "/usage",
         connecting=("/clusters/away/usage", AWAY),
         empty=("/clusters/prod/usage?path=/apps/shop/maintenance", "No children."),
-        partly=("/clusters/prod/usage", "12 znodes"),
+        partly=("/clusters/prod/usage", "13 znodes"),
         lost=("/clusters/gone/usage", "gone is LOST"),
         large="it is about what is large",
         error=("/clusters/prod/usage?path=/nowhere", "The starting znode doesn't exist."),

@@ -102,7 +102,7 @@ def test_every_shortcut_works_on_every_page(site: ZkDashProcess, ada: Page) -> N
 
 def test_a_view_is_saved_and_opened(site: ZkDashProcess, ada: Page) -> None:
     ada.goto(site.url("/timeline?range=24h"))
-    keys(ada, "/")
+    ada.keyboard.press("Control+k")
     ada.keyboard.type("save this")
     ada.keyboard.press("Enter")
     expect(ada).to_have_url(re.compile("/views"))

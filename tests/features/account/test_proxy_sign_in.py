@@ -32,7 +32,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 
 async def test_proxy_header_identifies_the_user(site: Site) -> None:
     page = await site.text("/clusters/prod", headers=ADA)
-    assert ">ada</a>" in page
+    assert 'id="who">ada<' in page
     assert "/sign-out" not in page  # only the proxy can end the session
     page = await site.text("/account", headers=ADA)
     assert "in ops, all" in page

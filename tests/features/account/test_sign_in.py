@@ -53,7 +53,8 @@ async def test_sign_in_returns_to_the_requested_page(site: Site) -> None:
     answer = await sign_in(site, "ada", after="/clusters/prod")
     assert (answer.status, answer.headers["Location"]) == (303, "/clusters/prod")
     page = await site.text("/clusters/prod")
-    assert 'href="/account">ada</a>' in page
+    assert 'id="who">ada</span>' in page
+    assert 'href="/account"' in page
     assert 'action="/sign-out"' in page
     assert await actions(site) == [("sign-in", "ada", "")]
 

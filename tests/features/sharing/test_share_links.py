@@ -134,6 +134,21 @@ async def test_shared_view_has_the_styles_of_its_page(site: Site, page: str) -> 
 
 
 @READS
+@pytest.mark.parametrize(
+    ("of", "kept", "left_out"),
+    [("/?sort=latency", "fleet__latency", ("fleet__requests", "fleet__znodes", "fleet__version")),
+     ("/clusters/prod", ">Latency</span>", (">Requests</span>", ">Data</span>"))],
+)  # fmt: skip
+async def test_shared_view_leaves_out_numbers_that_links_of_earlier_versions_did_not_show(
+    site: Site, of: str, kept: str, left_out: tuple[str, ...]
+) -> None:
+    own = await site.text(of)
+    shared = await site.text(await share(site, of))
+    assert [each for each in (kept, *left_out) if each in own] == [kept, *left_out]
+    assert [each for each in (kept, *left_out) if each in shared] == [kept]
+
+
+@READS
 async def test_pages_that_cannot_be_shared_are_rejected(site: Site) -> None:
     for of in (
         "/audit",

@@ -82,7 +82,7 @@ class TimelineAddress:
         for name, span in TIMELINE_RANGES_MS.items():
             if abs(span - (until - since)) <= span // 100:
                 return self.url(range=name, start=None, end=None, outage=outage)
-        start = min(since, now - (until - since))
+        start = max(min(since, now - (until - since)), 0)
         return self.url(range="own", start=start // 1000 * 1000, end=None, outage=outage)
 
     def url_around(self, start: int, end: int, now: int, outage: int | None) -> str:

@@ -57,11 +57,21 @@ def test_six_tabs_and_a_menu_lead_to_the_pages_of_a_cluster(site: ZkDashProcess,
         keys(page, "u")
         expect(page).to_have_url(site.url(above))
 
+    page.wait_for_load_state()  # a script opens the dialog
     page.get_by_role("button", name="Maintenance").click()
     expect(page.locator("#maintenance").get_by_role("link")).to_have_text(["Silence alerts", "Rolling restart"])
     assert violations(page, "#maintenance") == {}
     page.get_by_role("link", name="Silence alerts").click()
     expect(page.get_by_role("dialog", name="Silence Production")).to_be_visible()
+
+
+def test_typed_filter_applies_when_the_focus_leaves_its_form(site: ZkDashProcess, page: Page) -> None:
+    page.goto(site.url("/clusters/prod/changes"))
+    expect(page.locator("#live")).to_have_attribute("data-state", "live")
+    expect(page.get_by_role("button", name="Show", exact=True)).to_have_count(0)
+    page.locator("#filters [name=path]").fill("/apps")
+    page.get_by_role("main").focus()
+    expect(page).to_have_url(site.url("/clusters/prod/changes?path=%2Fapps"))
 
 
 def test_phone_has_one_bar_one_row_of_tabs_and_a_drawer(site: ZkDashProcess, open_page: OpenPage) -> None:

@@ -55,6 +55,15 @@ async def test_only_what_needs_attention_has_a_row_production_first(site: Site) 
     assert rows(await site.text("/")) == ["ads-dev", "video-prod", "maps-dev"]
 
 
+async def test_rail_says_how_many_more_clusters_need_attention(site: Site) -> None:
+    assert '<p id="side-more"></p>' in await site.text("/alerts")
+    for name in STAGES[:11]:
+        site[name].drop()
+    page = await site.text("/alerts")
+    assert page.count('<li id="side-') == 8
+    assert 'href="/">3 more</a>' in page
+
+
 async def test_sidebar_lists_problems_and_pinned_clusters(site: Site) -> None:
     site["maps-qa"].drop()
     site.client.session.cookie_jar.update_cookies(

@@ -29,5 +29,5 @@ def setup(app: App) -> None:
     )
     menus.add(
         Menu.CLUSTER,
-        MenuItem("timeline", "Timeline", "/timeline?cluster={name}", "c t", "events", order=6, first_part="Outages"),
+        MenuItem("timeline", "Timeline", "/timeline?cluster={name}", "c t", "events", order=6, first_part="Events"),
     )

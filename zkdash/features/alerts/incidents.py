@@ -210,9 +210,11 @@ async def show(request: web.Request) -> web.Response:
     return await page(request, await find(request))
 
 
-async def page_around_outage(request: web.Request, incident: Incident, heading: str, parts: Markup) -> web.Response:
+async def page_around_outage(
+    request: web.Request, incident: Incident, heading: str, link: str, parts: Markup
+) -> web.Response:
     """Return the page for the URL of an event, with the parts that the timeline has rendered."""
-    return await page(request, incident, heading=heading, outage_parts=parts)
+    return await page(request, incident, heading=heading, link=link, outage_parts=parts)
 
 
 async def page(
@@ -221,6 +223,7 @@ async def page(
     problems: dict[str, str] | None = None,
     status: int = 400,
     heading: str = "",
+    link: str = "",
     outage_parts: Markup | None = None,
 ) -> web.Response:
     """Return the page, with errors and this status if a form was rejected."""
@@ -247,6 +250,7 @@ async def page(
         "alerts/incident.html",
         outage_parts=outage_parts,
         heading=heading,
+        link=link or url_for_incident(incident.id),
         verdict=verdict,
         application=application,
         outages=await alerts.page(gone, 1) if application else (),

@@ -96,7 +96,7 @@ async def outage_page(request: web.Request, report: StoryReport, link: str, deta
     parts = await draw_story(request, report) + details
     incident = None if is_shared(request) else await find_incident(visible, report.evidence)
     if incident is not None and INCIDENT_PAGE in request.app:
-        return await request.app[INCIDENT_PAGE](request, incident, title, parts)
+        return await request.app[INCIDENT_PAGE](request, incident, title, link, parts)
     return page_of_parts(request, report.event, title, link, parts)
 
 

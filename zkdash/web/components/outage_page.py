@@ -11,5 +11,6 @@ from zkdash.alerts.incidents import Incident
 
 OUTAGE_PARTS: web.AppKey[Callable[[web.Request, Incident], Awaitable[Markup]]] = web.AppKey("outage parts")
 """Renders what happened in the outage of an incident, and its event. The feature `timeline` provides it."""
-INCIDENT_PAGE: web.AppKey[Callable[[web.Request, Incident, str, Markup], Awaitable[web.Response]]] = web.AppKey("page")
-"""Renders the page of an incident with a heading and those parts. The feature `alerts` provides it."""
+RenderIncident = Callable[[web.Request, Incident, str, str, Markup], Awaitable[web.Response]]
+INCIDENT_PAGE: web.AppKey[RenderIncident] = web.AppKey("page")
+"""Renders the page of an incident with a heading, a link to copy and those parts. The feature `alerts` provides it."""

@@ -105,7 +105,7 @@ class Writer:
         if not others:
             return own
         if incident.rule not in CLUSTER_IS_GONE or first.is_back or incident.flapping_since is not None:
-            return f"{own} (likewise in {self.names.listed(others, _MOST_IN_TITLE)})"
+            return f"{own} (also in {self.names.listed(others, _MOST_IN_TITLE)})"
         state = "are lost" if incident.rule == LOST else "can't be reached"
         named = replace(self.names, label=str).listed(clusters, _MOST_IN_TITLE)
         return f"{len(clusters)} clusters {state if incident.is_open else 'are connected again'} ({named})"

@@ -27,9 +27,9 @@ from zkdash.common.clock import iso, now_ms
 from zkdash.config.web import WebConfig
 from zkdash.features.recorder import queries
 from zkdash.features.recorder.changes import Change, Operation, columns_of, row_of
-from zkdash.features.sharing import viewer
-from zkdash.features.sharing.pages import SharedPage, drawn, scope_of
-from zkdash.features.sharing.viewer import SHARING
+from zkdash.features.sharing import service, viewer
+from zkdash.features.sharing.pages import SharedPage, find_scope, render_content
+from zkdash.features.sharing.service import SHARING
 from zkdash.store.access import AuditFilter
 from zkdash.web.core import Shared
 from zkdash.web.core.urls import mount
@@ -172,7 +172,7 @@ async def test_pages_that_cannot_be_shared_are_rejected(site: Site) -> None:
 
 @pytest.mark.parametrize("sides", ["left=a:/x&right=b:/y", "left_in=a&left=/x&right_in=b&right=/y", "left=a&right=b"])
 def test_a_shared_comparison_is_limited_to_its_clusters(sides: str) -> None:
-    assert scope_of(make_mocked_request("GET", f"/compare?{sides}"), Shared.SNAPSHOT) == Scope(("a", "b"))
+    assert find_scope(make_mocked_request("GET", f"/compare?{sides}"), Shared.SNAPSHOT) == Scope(("a", "b"))
 
 
 @READS
@@ -246,7 +246,7 @@ async def test_all_invalid_links_get_the_same_response(site: Site, monkeypatch: 
     await over(site, link)
     site.platform.access.permissions_of["ada"] = someone(Role.OPERATOR, "prod").permissions
     await site.text(link)
-    monkeypatch.setattr(viewer, "now_ms", lambda: 2**50)
+    monkeypatch.setattr(service, "now_ms", lambda: 2**50)
     await over(site, link)
 
 
@@ -295,7 +295,7 @@ async def test_live_view_shows_the_present_state(own_site: Site) -> None:
 
 
 async def test_revoking_a_link_closes_its_open_pages(own_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(viewer, "REDRAW_S", 3600.0)  # so that no page notices it by redrawing
+    monkeypatch.setattr(viewer, "RENDER_INTERVAL_S", 3600.0)  # so that no page notices it by redrawing
     maker, link = own_site.platform.access.person, await share(own_site, "/clusters/prod")
     async with own_site.client.ws_connect(f"{link}/live") as socket:
         await message(socket)
@@ -315,7 +315,7 @@ async def test_revoking_a_link_does_not_wait_for_a_rendering(own_site: Site, mon
     maker, link = own_site.platform.access.person, await share(own_site, "/clusters/prod")
     async with own_site.client.ws_connect(f"{link}/live") as socket:
         await message(socket)
-        monkeypatch.setattr(viewer, "drawn", hang)
+        monkeypatch.setattr(service, "render_content", hang)
         own_site["prod"].drop()
         await hangs.wait()
         own_site.platform.access.person = maker
@@ -350,16 +350,16 @@ async def test_link_asks_for_its_password(site: Site) -> None:
 
 @READS
 async def test_concurrent_requests_share_one_rendering(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(viewer, "KEEP_S", 60.0)
+    monkeypatch.setattr(service, "VIEW_TTL_S", 60.0)
     link = await share(site, "/clusters/prod")
     rendered = []
 
     async def counted(target: SharedPage, person: Person) -> Markup:
         rendered.append(target)
         await asyncio.sleep(0)
-        return await drawn(target, person)
+        return await render_content(target, person)
 
-    monkeypatch.setattr(viewer, "drawn", counted)
+    monkeypatch.setattr(service, "render_content", counted)
     await asyncio.gather(*(site.text(link) for _ in range(8)))
     assert len(rendered) == 1
 
@@ -373,7 +373,7 @@ async def test_error_is_logged_without_the_token(
     async def render(*_: object) -> str:
         raise RuntimeError
 
-    monkeypatch.setattr(viewer, "drawn", render)
+    monkeypatch.setattr(service, "render_content", render)
     await site.text(link, 500)
     logged = "".join(f"{vars(record)}" for record in caplog.records)
     assert "'path': '/s/…'" in logged
@@ -387,7 +387,7 @@ async def test_view_is_not_rendered_before_the_password(site: Site, monkeypatch:
     async def render(*_: object) -> str:
         pytest.fail("the view was rendered for somebody who has not entered the password")
 
-    monkeypatch.setattr(viewer, "drawn", render)
+    monkeypatch.setattr(service, "render_content", render)
     assert "Password required" in await site.text(link)
 
 
@@ -443,7 +443,7 @@ async def test_opening_a_link_is_counted_and_audited(own_site: Site) -> None:
     link = await share(own_site, "/")
     await own_site.text(link)
     await own_site.text(link)
-    made = (await own_site.client.server.app[SHARING].book.all())[0]  # type: ignore[attr-defined]  # of a TestServer
+    made = (await own_site.client.server.app[SHARING].links.all())[0]  # type: ignore[attr-defined]  # of a TestServer
     assert made.opened == 2
     entries = await own_site.platform.audit.entries(AuditFilter(), 100)
     assert [each.action for each in entries] == ["share-open", "share-open", "share-create"]

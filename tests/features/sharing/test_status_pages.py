@@ -22,8 +22,8 @@ from zkdash.access.permissions import Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
 from zkdash.config.web import SharingConfig, StatusConfig
-from zkdash.features.sharing import status
-from zkdash.features.sharing.status import parts_of, usable
+from zkdash.features.sharing import status, status_content
+from zkdash.features.sharing.status_content import compute_usable_share, find_repeated_outages
 from zkdash.store.access import AuditFilter
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.events import Availability, Outage
@@ -37,7 +37,7 @@ NASTY = '<script>&"</text>'
 
 @pytest.fixture
 async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
-    monkeypatch.setattr(status, "KEEP_S", 0.0)
+    monkeypatch.setattr(status, "STATUS_TTL_S", 0.0)
     async with running_site(tmp_path) as running:
         running.add(config_of("prod", label=NASTY), config_of("hidden"))
         for name in ("prod", "hidden"):
@@ -146,14 +146,14 @@ async def test_viewers_cannot_publish_notes(site: Site) -> None:
 
 
 async def test_status_page_is_rendered_once_for_all_readers(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(status, "KEEP_S", 60.0)
+    monkeypatch.setattr(status, "STATUS_TTL_S", 60.0)
     made = []
 
     async def counted(*args: object) -> object:
         made.append(1)
         return await availability_by_window(*args)  # type: ignore[arg-type]  # as it was called
 
-    monkeypatch.setattr(status, "availability_by_window", counted)
+    monkeypatch.setattr(status_content, "availability_by_window", counted)
     await asyncio.gather(*(site.text("/status/shop") for _ in range(20)))
     assert len(made) == 1
 
@@ -195,9 +195,9 @@ async def test_service_is_down_before_its_application_has_been_read_after_a_rest
 def test_time_without_a_usable_application_lowers_the_availability() -> None:
     availability = Availability(T0, T0, T0 + 1000, up_ms=900, suspended_ms=0, lost_ms=100, unknown_ms=0, outages=())
     topic, other = (incident(id, 100 * id, Severity.CRITICAL, 100 * id + 200) for id in (2, 3))
-    assert usable(availability, []) == 0.9
-    assert usable(availability, [other, topic]) == 0.6
-    assert usable(availability, [incident(3, 600, Severity.CRITICAL)]) == 0.5
+    assert compute_usable_share(availability, []) == 0.9
+    assert compute_usable_share(availability, [other, topic]) == 0.6
+    assert compute_usable_share(availability, [incident(3, 600, Severity.CRITICAL)]) == 0.5
 
 
 async def test_incidents_of_one_outage_are_one_entry_without_contradictions(site: Site) -> None:
@@ -238,9 +238,9 @@ async def test_service_that_comes_and_goes_was_only_down_in_between(
 def test_parts_of_an_outage_are_only_those_of_its_incident() -> None:
     outages = [Outage(start, start + 20, lost=True, ended=True) for start in (T0 + 900, T0 + 200, T0 + 90, T0)]
     lost = replace(incident(1, 100, Severity.CRITICAL, 800), rule="lost")
-    assert parts_of([lost], outages, T0 + 1000) == (outages[2], outages[1])
-    assert parts_of([lost], outages[2:], T0 + 1000) == ()
-    assert parts_of([replace(lost, rule="no-leader")], outages, T0 + 1000) == ()
+    assert find_repeated_outages([lost], outages, T0 + 1000) == (outages[2], outages[1])
+    assert find_repeated_outages([lost], outages[2:], T0 + 1000) == ()
+    assert find_repeated_outages([replace(lost, rule="no-leader")], outages, T0 + 1000) == ()
 
 
 async def test_warnings_that_an_outage_leaves_neither_prolong_nor_hide_it(site: Site) -> None:

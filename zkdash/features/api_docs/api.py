@@ -28,7 +28,9 @@ class ApiDocument:
     def content(self) -> dict[str, Any]:
         paths: dict[str, Schema] = {}
         for operation in sorted(self._operations, key=lambda operation: operation.path):
-            paths.setdefault(operation.path, {})[operation.method.lower()] = operation.described()
+            operations_by_method = paths.setdefault(operation.path, {})
+            operations_by_method[operation.method.lower()] = operation.described()
+
         document: Schema = read_table(__file__, "openapi.toml")
         document["info"]["version"] = zkdash.__version__
         document["components"]["schemas"] = SCHEMAS
@@ -49,8 +51,9 @@ DOCUMENT: web.AppKey[ApiDocument] = web.AppKey("API document")
 async def get_document(request: web.Request) -> web.Response:
     """Get this document."""
     document = request.app[DOCUMENT]
-    here = await asyncio.to_thread(lambda: document.content) | {"servers": [{"url": at("/")}]}
-    return web.Response(body=orjson.dumps(here, option=orjson.OPT_INDENT_2), content_type="application/json")
+    content = await asyncio.to_thread(lambda: document.content)
+    body = orjson.dumps(content | {"servers": [{"url": at("/")}]}, option=orjson.OPT_INDENT_2)
+    return web.Response(body=body, content_type="application/json")
 
 
 @get("/api/docs", "about", refused=(401, 403), answer=Annotated[str, "The web page."], of="text/html")

@@ -22,8 +22,8 @@ async def readyz(request: web.Request) -> web.Response:
     Otherwise all replicas that share a database would become unready at once.
     """
     dashboard = request.app[ZKDASH]
-    waiting = {config.name for config in dashboard.config.clusters} - set(dashboard.clusters.names())
-    if waiting:
-        reasons = [f"not watched yet: {count(len(waiting), 'cluster')}"]
+    unwatched_clusters = {config.name for config in dashboard.config.clusters} - set(dashboard.clusters.names())
+    if unwatched_clusters:
+        reasons = [f"not watched yet: {count(len(unwatched_clusters), 'cluster')}"]
         return json_response({"status": "not ready", "reasons": reasons}, 503)
     return json_response({"status": "ready", "version": zkdash.__version__})

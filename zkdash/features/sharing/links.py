@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
@@ -15,16 +16,17 @@ from zkdash.common.clock import now_ms
 from zkdash.common.spans import span_words, spans_ms
 from zkdash.config.values import is_loopback
 from zkdash.features.sharing.pages import (
-    LONGEST_TITLE,
+    MAX_TITLE_LENGTH,
     NotShared,
     SharedPage,
-    drawn,
-    is_earlier_title,
-    name_of,
-    target_of,
-    title_of,
+    build_menu_title,
+    build_outage_title,
+    find_shared_page,
+    is_suggested_outage_title,
+    render_content,
 )
-from zkdash.features.sharing.viewer import LONGEST_PASSWORD, SHARING
+from zkdash.features.sharing.service import SHARING
+from zkdash.features.sharing.viewer import audit_link
 from zkdash.features.timeline.address import spell_out_defaults
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import LONGEST, write_audit_entry
@@ -38,10 +40,12 @@ from zkdash.web.core.urls import absolute_url, at
 from zkdash.web.core.visibility import visible_to
 from zkdash.zookeeper import ClusterUnavailable
 
-LASTS_MS = spans_ms("1h", "1d", "7d", "30d", "90d")
-DEFAULT_LASTS = "7d"
-FIELDS = ("of", "title", "lasts", "kind", "password")
-WAITS = 20
+LIFETIMES_MS = spans_ms("1h", "1d", "7d", "30d", "90d")
+DEFAULT_LIFETIME = "7d"
+FORM_FIELDS = ("of", "title", "lasts", "kind", "password")
+MAX_PASSWORD_LENGTH = 200
+MAX_SNAPSHOT_RETRIES = 20
+"""How often a page is requested again for a snapshot while its results are incomplete."""
 
 
 @dataclass(slots=True)
@@ -53,40 +57,49 @@ class ShareForm:
     can_be_live: bool = True
 
 
-async def index(request: web.Request) -> web.Response:
+async def list_links(request: web.Request) -> web.Response:
     """GET /shares"""
     Query(request, ())
     person = require_person(request)
-    reader = visible_to(request).reader
+    creator = None if person.is_admin else person.name
+
     shares = []
-    for each in await request.app[SHARING].book.all(None if person.is_admin else person.name):
-        is_visible = await shows(request, each.address, person.permissions, typed_by_them=each.made_by == person.name)
-        if each.made_by != person.name and not reader.may_read_name(each.title):
-            is_visible = False
-        # Users can revoke their links even if they may no longer see the title of the shared page.
-        shares.append(each if is_visible else replace(each, title=NO_PERMISSION, address=""))
+    for share in await request.app[SHARING].links.all(creator):
+        if await _may_see_title_and_url(request, share):
+            shares.append(share)
+        else:  # users can still revoke it
+            shares.append(replace(share, title=NO_PERMISSION, address=""))
+
     return render(
         request,
         "sharing/links.html",
         shares=shares,
         is_admin=person.is_admin,
         can_share=person.role >= Role.OPERATOR,
-        at_now=now_ms(),
     )
 
 
-async def new(request: web.Request) -> web.Response:
+async def _may_see_title_and_url(request: web.Request, share: ShareLink) -> bool:
+    person = require_person(request)
+    is_own = share.made_by == person.name
+    if not await shows(request, share.address, person.permissions, typed_by_them=is_own):
+        return False
+    return is_own or visible_to(request).reader.may_read_name(share.title)
+
+
+async def show_form(request: web.Request) -> web.Response:
     """GET /shares/new?of="""
     _refuse_token(request)
     address = spell_out_defaults(Query(request, ("of",)).text("of", "/"))
-    form = ShareForm({name: "" for name in FIELDS} | {"of": address, "lasts": DEFAULT_LASTS, "kind": "live"})
+    form = ShareForm({"of": address, "title": "", "lasts": DEFAULT_LIFETIME, "kind": "live", "password": ""})
+
     try:
-        target = await target_of(request, address)
-        form.can_be_live = target.can_be_live
-        form.typed["title"] = await title_of(target) or name_of(target)
+        page = await find_shared_page(request, address)
+        form.can_be_live = page.can_be_live
+        form.typed["title"] = await build_outage_title(page) or build_menu_title(page)
     except NotShared as error:
-        form.problems["of"] = f"{error}"
-    return link_form(request, form)
+        form.problems["of"] = str(error)
+    return _render_form(request, form)
 
 
 def _refuse_token(request: web.Request) -> None:
@@ -95,119 +108,153 @@ def _refuse_token(request: web.Request) -> None:
         raise web.HTTPForbidden(text="A token can't create share links: sign in for that.")
 
 
-def link_form(request: web.Request, form: ShareForm) -> web.Response:
-    """Return the form with the entered values and their errors."""
-    return render(
-        request, "sharing/link_new.html", status=400 if form.problems else 200, form=form, lasts=choices(request)
-    )
+def _render_form(request: web.Request, form: ShareForm) -> web.Response:
+    status = 400 if form.problems else 200
+    return render(request, "sharing/link_new.html", status=status, form=form, lifetimes=_list_lifetimes(request))
 
 
-def choices(request: web.Request) -> dict[str, str]:
-    """Return the lifetimes that the configuration allows for share links."""
-    longest = request.app[ZKDASH].config.sharing.longest_s * 1000
-    return span_words(key for key, span_ms in LASTS_MS.items() if span_ms <= longest) or {"1h": "the maximum"}
+def _list_lifetimes(request: web.Request) -> dict[str, str]:
+    """Return the labels of the lifetimes that the configuration allows, by their values in the form."""
+    max_lifetime_ms = request.app[ZKDASH].config.sharing.longest_s * 1000
+    allowed = [lifetime for lifetime, lifetime_ms in LIFETIMES_MS.items() if lifetime_ms <= max_lifetime_ms]
+    if not allowed:
+        return {"1h": "the maximum"}
+    return span_words(allowed)
 
 
-async def create(request: web.Request) -> web.Response:
+async def create_link(request: web.Request) -> web.Response:
     """POST /shares (of, title, lasts, kind, password): returns the page that shows the link once"""
     _refuse_token(request)
-    person, blank = require_person(request), request.clone()
-    form = ShareForm(await read_form(request, FIELDS))
-    title = text_field(form.typed, "title", LONGEST_TITLE, form.problems)
-    if form.typed["lasts"] not in choices(request):
-        form.problems["lasts"] = f"The lifetime must be one of {', '.join(choices(request))}."
-    if form.typed["kind"] not in ("live", "fixed"):
-        form.problems["kind"] = "Choose live data or a snapshot."
-    if len(form.typed["password"]) > LONGEST_PASSWORD:
-        form.problems["password"] = f"A password has at most {LONGEST_PASSWORD} characters."
+    person = require_person(request)
+    unread_request = request.clone()  # a request can't be cloned once its body was read
+    form = ShareForm(await read_form(request, FORM_FIELDS))
+    title = text_field(form.typed, "title", MAX_TITLE_LENGTH, form.problems)
+    _check_options(request, form)
+
     try:
-        target = await target_of(blank, form.typed["of"])
-        form.can_be_live = target.can_be_live
-        if form.typed["kind"] == "live" and not target.can_be_live:
+        page = await find_shared_page(unread_request, form.typed["of"])
+        form.can_be_live = page.can_be_live
+        if form.typed["kind"] == "live" and not page.can_be_live:
             form.problems["kind"] = "This page is expensive to update. Share a snapshot instead."
         if form.problems:
-            return link_form(request, form)
-        of_outage = await title_of(target)
-        title = title or of_outage or form.typed["of"][:LONGEST_TITLE]
-        draft = await _draft(blank, target, person, form.typed, title)
-        draft = replace(draft, title_follows_outage=title == of_outage or await is_earlier_title(target, title))
+            return _render_form(request, form)
+        draft = await _draft_link(page, person, form, title)
     except NotShared as error:
-        form.problems["of"] = f"{error}"
-        return link_form(request, form)
-    share_id, token = await request.app[SHARING].book.make(draft, person)
-    what, of = f"share {share_id}: {title}", form.typed["of"][:LONGEST]
-    await write_audit_entry(request, "share-create", what, of=of, kind=form.typed["kind"])
+        form.problems["of"] = str(error)
+        return _render_form(request, form)
+
+    share_id, token = await request.app[SHARING].links.make(draft, person)
+    await write_audit_entry(
+        request, "share-create", f"share {share_id}: {draft.title}", of=draft.address[:LONGEST], kind=form.typed["kind"]
+    )
+
     link = absolute_url(at(f"/s/{token}"), request)
     return render(
         request,
         "sharing/link_created.html",
         link=link,
-        only_here=is_loopback(urlsplit(link).hostname or ""),
-        share_title=title,
-        until=now_ms() + draft.lasts_ms,
+        is_local_only=is_loopback(urlsplit(link).hostname or ""),
+        share_title=draft.title,
+        expires_at=now_ms() + draft.lasts_ms,
     )
 
 
-async def _draft(
-    blank: web.Request, target: SharedPage, person: Person, typed: dict[str, str], title: str
-) -> NewShareLink:
+def _check_options(request: web.Request, form: ShareForm) -> None:
+    """Add the errors of the lifetime, the kind and the password to the form."""
+    lifetimes = _list_lifetimes(request)
+    if form.typed["lasts"] not in lifetimes:
+        form.problems["lasts"] = f"The lifetime must be one of {', '.join(lifetimes)}."
+    if form.typed["kind"] not in ("live", "fixed"):
+        form.problems["kind"] = "Choose live data or a snapshot."
+    if len(form.typed["password"]) > MAX_PASSWORD_LENGTH:
+        form.problems["password"] = f"A password has at most {MAX_PASSWORD_LENGTH} characters."
+
+
+async def _draft_link(page: SharedPage, creator: Person, form: ShareForm, title: str) -> NewShareLink:
     """Return the link to create, with its content if it's a snapshot. Raises NotShared if there is nothing to show."""
-    shared = person.permissions.at_least(Role.OPERATOR)
-    permissions = restricted_to(shared, target.scope)
-    if not covers(person.permissions, target.scope):
+    dashboard = page.request.app[ZKDASH]
+    title = title or await build_outage_title(page) or form.typed["of"][:MAX_TITLE_LENGTH]
+    viewer = _restrict_to_page(creator, page)
+    max_lifetime_ms = round(dashboard.config.sharing.longest_s * 1000)
+    draft = NewShareLink(
+        title=title,
+        address=form.typed["of"],
+        lasts_ms=min(LIFETIMES_MS[form.typed["lasts"]], max_lifetime_ms),
+        password=form.typed["password"],
+        title_follows_outage=await is_suggested_outage_title(page, title),
+        clusters=page.scope.clusters,
+    )
+
+    if form.typed["kind"] == "live":
+        with suppress(ClusterUnavailable, NoNodeError, NoAuthError):  # a live view may have content later
+            await _require_content(page, viewer, max_retries=0)
+        return draft
+
+    content = await _require_content(page, viewer, max_retries=MAX_SNAPSHOT_RETRIES)
+    clusters = list(page.scope.clusters)
+    if not clusters:  # the page is about all clusters, including removed ones that have events
+        clusters = await dashboard.events.clusters() + dashboard.clusters.names()
+    return replace(
+        draft,
+        content=content,
+        clusters=tuple(name for name in dict.fromkeys(clusters) if viewer.permissions.sees_cluster(name)),
+        seen=viewer.permissions.level,
+        masking=dashboard.config.masking,
+    )
+
+
+def _restrict_to_page(creator: Person, page: SharedPage) -> Person:
+    """Return the creator with only the permissions that the page needs. Raises NotShared if they may not share it."""
+    if not covers(creator.permissions, page.scope):
         raise NotShared("The page doesn't exist.")
-    if not covers(shared, target.scope):
+    operator_permissions = creator.permissions.at_least(Role.OPERATOR)
+    if not covers(operator_permissions, page.scope):
         raise NotShared("This requires the role operator on every cluster of the page.")
-    shown, clusters, fixed = "", target.scope.clusters, typed["kind"] == "fixed"
+    return Person(restricted_to(operator_permissions, page.scope), creator.name, creator.groups, via="share")
+
+
+async def _require_content(page: SharedPage, viewer: Person, *, max_retries: int) -> str:
     try:
-        viewer = Person(permissions, person.name, person.groups, "share")
-        shown = str(await drawn(target, viewer, patience=WAITS if fixed else 0))
+        return str(await render_content(page, viewer, max_retries=max_retries))
     except web.HTTPException as error:
         raise NotShared(error.text or "This page is empty.") from None
-    except (ClusterUnavailable, NoNodeError, NoAuthError):
-        if fixed:
-            raise
-    dashboard = blank.app[ZKDASH]
-    lasts_ms = min(LASTS_MS[typed["lasts"]], round(dashboard.config.sharing.longest_s * 1000))
-    draft = NewShareLink(title, typed["of"], lasts_ms, typed["password"], clusters=clusters)
-    if not fixed:
-        return draft
-    names = clusters or await dashboard.events.clusters() + dashboard.clusters.names()
-    clusters = tuple(filter(permissions.sees_cluster, dict.fromkeys(names)))
-    return replace(draft, content=shown, clusters=clusters, seen=permissions.level, masking=dashboard.config.masking)
 
 
-async def revoke(request: web.Request) -> web.Response:
+async def revoke_link(request: web.Request) -> web.Response:
     """POST /shares/{id}/revoke"""
     person = require_person(request)
     await read_form(request, ())
-    share = await find(request, person)
-    if await request.app[SHARING].book.revoke(share.id, person.name):
+    share = await _require_own_link(request, person)
+
+    was_revoked = await request.app[SHARING].links.revoke(share.id, person.name)
+    if was_revoked:
         request.app[ZKDASH].bus.publish(ACCESS_CHANGED)  # closes the page for current viewers
-        await write_audit_entry(request, "share-revoke", f"share {share.id}: {share.title}", of=share.address[:LONGEST])
+        await audit_link(request, "share-revoke", share)
     return forms.redirect(at("/shares"), "revoked")
 
 
-async def release(request: web.Request) -> web.Response:
+async def release_link(request: web.Request) -> web.Response:
     """POST /shares/{id}/release"""
     await read_form(request, ())
-    share = await find(request, require_person(request))
+    share = await _require_own_link(request, require_person(request))
     if not share.is_held:
         raise web.HTTPConflict(text="This link works already, or its content was deleted.")
+
+    sharing = request.app[SHARING]
     try:
-        _, creator = await request.app[SHARING].creator(request.clone(), share)
+        access = await sharing.require_creator_access(request.clone(), share)
     except NotShared:
         raise web.HTTPConflict(text=f"{share.made_by} may no longer share this page. Share it yourself.") from None
-    masking = request.app[ZKDASH].config.masking
-    await request.app[SHARING].book.release(share.id, creator.permissions.level, masking)
-    await write_audit_entry(request, "share-release", f"share {share.id}: {share.title}", of=share.address[:LONGEST])
+
+    await sharing.links.release(share.id, access.creator.permissions.level, request.app[ZKDASH].config.masking)
+    await audit_link(request, "share-release", share)
     return forms.redirect(at("/shares"), "released")
 
 
-async def find(request: web.Request, person: Person) -> ShareLink:
+async def _require_own_link(request: web.Request, person: Person) -> ShareLink:
     """Return the link in the URL. Raises 404 unless it's the user's own or the user is an admin."""
     share_id = number(request.match_info["id"])
-    share = None if share_id is None else await request.app[SHARING].book.get(share_id)
+    share = None if share_id is None else await request.app[SHARING].links.get(share_id)
     if share is None or (share.made_by != person.name and not person.is_admin):
         raise web.HTTPNotFound(text="Link not found.")
     return share

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -24,7 +25,8 @@ from zkdash.web.live.endpoint import content_request
 from zkdash.zookeeper import InvalidPath
 from zkdash.zookeeper.states import State
 
-LONGEST_TITLE = 120
+MAX_TITLE_LENGTH = 120
+RESULTS_POLL_INTERVAL_S = 0.5
 STILL_RUNS = 'http-equiv="refresh"'
 """Text that a results page contains until its results are complete."""
 
@@ -43,92 +45,121 @@ class SharedPage:
     can_be_live: bool
 
 
-async def target_of(request: web.Request, address: str) -> SharedPage:
+async def find_shared_page(request: web.Request, address: str) -> SharedPage:
     """Return the page at a URL, given without base_path. Raises NotShared."""
     if len(address) > LONGEST_ADDRESS or not address.startswith("/") or address.startswith("//"):
         raise NotShared("Only zkdash's own pages can be shared.")
     try:
-        inner = await content_request(request, address)
+        page_request = await content_request(request, address)
     except ValueError:
         raise NotShared("The URL has parameters that can't be read.") from None
-    route = route_of(inner)
-    shared = request.app[SHARED].get(route)
-    if inner.match_info.http_exception is not None or shared is None:
+
+    route = route_of(page_request)
+    sharing_mode = request.app[SHARED].get(route)
+    if page_request.match_info.http_exception is not None or sharing_mode is None:
         raise NotShared("This page can't be shared.")
     if route.endswith("/charts"):
-        inner = await content_request(request, f"{URL(address, encoded=True).update_query(form='tables')}")
+        url_of_tables = URL(address, encoded=True).update_query(form="tables")
+        page_request = await content_request(request, str(url_of_tables))
+
     try:
-        scope = scope_of(inner, shared)
+        scope = find_scope(page_request, sharing_mode)
     except InvalidPath as error:
-        raise NotShared(f"{error}") from None
+        raise NotShared(str(error)) from None
     if any(is_moment(name) for name in scope.clusters):
         raise NotShared("A past moment can't be shared outside the team. Send its URL to people who can sign in.")
-    return SharedPage(inner, route, scope, shared is Shared.LIVE)
+    return SharedPage(request=page_request, route=route, scope=scope, can_be_live=sharing_mode is Shared.LIVE)
 
 
-def scope_of(request: web.Request, shared: Shared) -> Scope:
+def find_scope(request: web.Request, sharing_mode: Shared) -> Scope:
     """Return the clusters and paths that a page shows, based on its URL. Raises InvalidPath."""
-    name = request.match_info.get("name")
-    if name is not None and shared is Shared.CLIENTS:
-        return Scope(tuple(request.app[ZKDASH].clusters.together(name)))
-    if name is not None:
-        return Scope((name,), "/" + request.match_info.get("path", "").strip("/"))
-    address = PageAddress({}, {name: request.query.getall(name) for name in request.query})
-    return Scope(tuple(dict.fromkeys(name for name, _ in address.places() if name)))
+    cluster = request.match_info.get("name")
+    if cluster is None:
+        return Scope(_find_clusters_in_query(request))
+    if sharing_mode is Shared.CLIENTS:  # clients belong to the whole ensemble
+        return Scope(tuple(request.app[ZKDASH].clusters.together(cluster)))
+
+    path = "/" + request.match_info.get("path", "").strip("/")
+    return Scope((cluster,), path)
 
 
-async def title_of(target: SharedPage, *, as_ongoing: bool = False) -> str:
+def _find_clusters_in_query(request: web.Request) -> tuple[str, ...]:
+    parameters = {name: request.query.getall(name) for name in request.query}
+    clusters = [cluster for cluster, _path in PageAddress({}, parameters).places() if cluster]
+    return tuple(dict.fromkeys(clusters))
+
+
+async def build_outage_title(page: SharedPage, *, as_ongoing: bool = False) -> str:
     """Return the title of a shared outage, such as "search: lost for 19 s, Dec 17", or "" for other pages."""
-    if not target.route.startswith("/timeline/events/"):
+    if not page.route.startswith("/timeline/events/"):
         return ""
     try:
-        report = await require_report(target.request)
+        report = await require_report(page.request)
     except web.HTTPNotFound:
         return ""
+
     evidence = report.evidence
-    label = await name_affected_clusters(visible_to(target.request), report)
-    word = "lost" if any(event.to_state is State.LOST for event in evidence.transitions) else "suspended"
-    began = datetime.fromtimestamp(evidence.start / 1000, UTC)
-    day = f"{began:%b} {began.day}"
+    label = await name_affected_clusters(visible_to(page.request), report)
+    was_lost = any(event.to_state is State.LOST for event in evidence.transitions)
+    state = "lost" if was_lost else "suspended"
+    began_at = datetime.fromtimestamp(evidence.start / 1000, UTC)
+    day = f"{began_at:%b} {began_at.day}"
+
     if evidence.end is None or as_ongoing:
-        return f"{label}: {word} since {began:%H:%M} UTC, {day}"[:LONGEST_TITLE]
-    return f"{label}: {word} for {duration(evidence.end - evidence.start)}, {day}"[:LONGEST_TITLE]
+        title = f"{label}: {state} since {began_at:%H:%M} UTC, {day}"
+    else:
+        title = f"{label}: {state} for {duration(evidence.end - evidence.start)}, {day}"
+    return title[:MAX_TITLE_LENGTH]
 
 
-def name_of(target: SharedPage) -> str:
+async def is_suggested_outage_title(page: SharedPage, title: str) -> bool:
+    """Return whether the form suggested this title for an outage, which may have ended since then."""
+    return title == await build_outage_title(page) or title == await build_outage_title(page, as_ongoing=True)
+
+
+def build_menu_title(page: SharedPage) -> str:
     """Return what the menus call a page, such as "Timeline" or "Orders: Charts"; "" if they don't have it."""
-    fields = target.request.match_info
-    if "name" not in fields:
-        return next((item.text for item in menus.main() if item.href == target.route), "")
+    url_fields = page.request.match_info
+    if "name" not in url_fields:
+        return _find_menu_text(menus.main(), page.route)
 
-    label = visible_to(target.request).clusters.label(fields["name"])
-    names = (item.text for item in menus.items(menus.Menu.CLUSTER) if item.href == target.route)
-    page = f"/{fields['path']}" if "path" in fields else next(names, "")
-    return f"{label}: {page}"[:LONGEST_TITLE] if page else ""
+    if "path" in url_fields:
+        page_name = f"/{url_fields['path']}"
+    else:
+        page_name = _find_menu_text(menus.items(menus.Menu.CLUSTER), page.route)
+    if not page_name:
+        return ""
+
+    label = visible_to(page.request).clusters.label(url_fields["name"])
+    return f"{label}: {page_name}"[:MAX_TITLE_LENGTH]
 
 
-async def is_earlier_title(target: SharedPage, title: str) -> bool:
-    """Return whether the form suggested this title for an outage that has ended since then."""
-    return title == await title_of(target, as_ongoing=True)
+def _find_menu_text(items: Iterable[menus.MenuItem], route: str) -> str:
+    return next((item.text for item in items if item.href == route), "")
 
 
-async def drawn(target: SharedPage, person: Person, *, patience: int = 0) -> Markup:
+async def render_content(page: SharedPage, person: Person, *, max_retries: int = 0) -> Markup:
     """Return the page's content as `person` sees it, without links and forms.
 
-    If the page is still collecting results, it's requested again, up to `patience` times. Raises NotShared, and
+    If the page is still collecting results, it's requested again, up to `max_retries` times. Raises NotShared, and
     whatever the page's handler raises.
     """
-    inner = target.request
-    inner[PERSON] = person
-    if decide(person, RequiredRole.VIEWER, inner.match_info.get("name")) is not Decision.YES:
+    page.request[PERSON] = person
+    if decide(person, RequiredRole.VIEWER, page.request.match_info.get("name")) is not Decision.YES:
         raise NotShared("The page doesn't exist.")
-    while True:
-        with not_collected():  # links and forms must not get into an update
-            response = await inner.match_info.handler(inner)
-        if response.status != 200 or response.content_type != "text/html" or not isinstance(response, web.Response):
-            raise NotShared("This URL doesn't show a page.")  # a file or plain text would be taken for HTML
-        text = response.text or ""
-        if patience <= 0 or STILL_RUNS not in text:
-            return await asyncio.to_thread(sanitize, text)
-        patience -= 1
-        await asyncio.sleep(0.5)
+
+    html = await _request_html(page.request)
+    for _ in range(max_retries):
+        if STILL_RUNS not in html:
+            break
+        await asyncio.sleep(RESULTS_POLL_INTERVAL_S)
+        html = await _request_html(page.request)
+    return await asyncio.to_thread(sanitize, html)
+
+
+async def _request_html(request: web.Request) -> str:
+    with not_collected():  # links and forms must not get into an update
+        response = await request.match_info.handler(request)
+    if response.status != 200 or response.content_type != "text/html" or not isinstance(response, web.Response):
+        raise NotShared("This URL doesn't show a page.")  # a file or plain text would be taken for HTML
+    return response.text or ""

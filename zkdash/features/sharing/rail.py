@@ -47,7 +47,7 @@ class ViewCache(SitePart):
         with suppress(StoreUnavailable):
             self._views = await self._saved_views.of_everybody(MAX_VIEWS_KEPT)
 
-    def views_of(self, user: str) -> list[SavedView]:
+    def list_views_for(self, user: str) -> list[SavedView]:
         """Return the views of the team and of a user."""
         return [view for view in self._views if view.owner in ("", user)]
 
@@ -60,12 +60,12 @@ async def add_rail_views(request: web.Request, handler: Handler) -> web.StreamRe
     """Choose the views for the rail, if the request is for a whole page."""
     is_whole_page = request.method == "GET" and not is_partial(request) and not own_path(request).startswith(NO_PAGES)
     if is_whole_page and current_person(request) is not None:
-        request[RAIL_VIEWS] = await _first_visible_views(request)
+        request[RAIL_VIEWS] = await _find_first_visible_views(request)
     return await handler(request)
 
 
-async def _first_visible_views(request: web.Request) -> tuple[SavedView, ...]:
-    views = request.app[VIEW_CACHE].views_of(require_person(request).name)
+async def _find_first_visible_views(request: web.Request) -> tuple[SavedView, ...]:
+    views = request.app[VIEW_CACHE].list_views_for(require_person(request).name)
     visible: list[SavedView] = []
     for view in views[:MAX_VIEWS_CHECKED]:
         if await is_view_visible(request, view):

@@ -16,109 +16,133 @@ from zkdash.web.core.query import Query, number
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import at
 
-LONGEST_NAME = 80
-NO_VIEW = {"of": "", "name": "", "for": "", "pinned": ""}
+MAX_NAME_LENGTH = 80
+EMPTY_FORM = {"of": "", "name": "", "for": "", "pinned": ""}
 
 
-def _saved_views(request: web.Request) -> SavedViews:
-    dashboard = request.app[ZKDASH]
-    return SavedViews(dashboard.store, dashboard.access.normalize)
-
-
-async def index(request: web.Request) -> web.Response:
+async def list_views(request: web.Request) -> web.Response:
     """GET /views?of="""
-    of = Query(request, ("of",)).text("of")
-    return await page(request, NO_VIEW | {"of": of if await is_page(request, of) else ""}, {})
+    address = Query(request, ("of",)).text("of")
+    if not await is_page(request, address):
+        address = ""
+    return await _render_list(request, form=EMPTY_FORM | {"of": address}, problems={})
 
 
-async def page(request: web.Request, typed: dict[str, str], problems: dict[str, str]) -> web.Response:
+async def _render_list(request: web.Request, *, form: dict[str, str], problems: dict[str, str]) -> web.Response:
     """Return the list with a form to save a view."""
     person = require_person(request)
-    views = await _saved_views(request).all(person.name)
-    visible = [view for view in views if await is_view_visible(request, view)]
+    views = await _get_saved_views(request).all(person.name)
+    visible_views = [view for view in views if await is_view_visible(request, view)]
+    changeable_ids = {view.id for view in visible_views if await _may_change(request, view)}
+
     return render(
         request,
         "sharing/views.html",
         status=400 if problems else 200,
-        views=[(each, await may_change(request, each)) for each in visible],
-        typed=typed,
+        views=visible_views,
+        changeable_ids=changeable_ids,
+        form=form,
         problems=problems,
         person=person,
-        is_admin=person.is_admin,
-        for_team=person.role >= Role.OPERATOR,
+        may_save_for_team=person.role >= Role.OPERATOR,
     )
 
 
-async def save(request: web.Request) -> web.Response:
+async def save_view(request: web.Request) -> web.Response:
     """POST /views (of, name, for, pinned)"""
-    person, blank = require_person(request), request.clone()
-    typed, problems = await read_form(request, NO_VIEW), dict[str, str]()
-    name = text_field(typed, "name", LONGEST_NAME, problems)
-    if not name and not problems:
-        problems["name"] = "Enter a name."
-    if not await is_page(blank, typed["of"]):
+    person = require_person(request)
+    unread_request = request.clone()  # a request can't be cloned once its body was read
+    form = await read_form(request, EMPTY_FORM)
+    address = form["of"]
+    owner = person.name if form["for"] == "me" else ""
+
+    problems: dict[str, str] = {}
+    name = _read_name(form, problems)
+    if not await is_page(unread_request, address):
         problems["of"] = "Only zkdash's own pages can be saved."
-    is_personal = typed["for"] == "me" and bool(person.name)
-    if not is_personal and not problems and not await is_operator_of(blank, typed["of"]):
+    if not owner and not problems and not await _is_operator_of_page(unread_request, address):
         problems["for"] = (
             "Saving for the team requires the role operator on every cluster in this view. Save it for yourself "
             "instead."
         )
     if problems:
-        return await page(blank, typed, problems)
-    book = _saved_views(request)
-    pinned = typed["pinned"] == "yes"
+        return await _render_list(unread_request, form=form, problems=problems)
+
     try:
-        await book.save(name, typed["of"], person.name if is_personal else "", person.name, pinned=pinned)
+        await _get_saved_views(request).save(name, address, owner, person.name, pinned=form["pinned"] == "yes")
     except ValueError as error:
-        return await page(blank, typed, {"name": f"{error}".capitalize() + "."})
-    await write_audit_entry(request, "view-save", name, of=typed["of"][:LONGEST])
+        return await _render_list(unread_request, form=form, problems={"name": f"{str(error).capitalize()}."})
+    await write_audit_entry(request, "view-save", name, of=address[:LONGEST])
     await request.app[VIEW_CACHE].refresh()
     return forms.redirect(at("/views"), "saved")
 
 
-async def change(request: web.Request) -> web.Response:
+async def change_view(request: web.Request) -> web.Response:
     """POST /views/{id} (name, pinned)"""
-    view, blank = await find(request), request.clone()
-    form, problems = await read_form(request, ("name", "pinned")), dict[str, str]()
-    name = text_field(form, "name", LONGEST_NAME, problems)
-    if not name or problems:
-        return await page(blank, NO_VIEW, problems or {"name": "Enter a name."})
-    await _saved_views(request).change(view.id, name, pinned=form["pinned"] == "yes")
+    view = await _require_changeable_view(request)
+    unread_request = request.clone()
+    form = await read_form(request, ("name", "pinned"))
+
+    problems: dict[str, str] = {}
+    name = _read_name(form, problems)
+    if problems:
+        return await _render_list(unread_request, form=EMPTY_FORM, problems=problems)
+
+    await _get_saved_views(request).change(view.id, name, pinned=form["pinned"] == "yes")
     await write_audit_entry(request, "view-save", name, of=view.address[:LONGEST])
     await request.app[VIEW_CACHE].refresh()
     return forms.redirect(at("/views"), "saved")
 
 
-async def remove(request: web.Request) -> web.Response:
+async def remove_view(request: web.Request) -> web.Response:
     """POST /views/{id}/remove"""
-    view = await find(request)
+    view = await _require_changeable_view(request)
     await read_form(request, ())
-    await _saved_views(request).remove(view.id)
+
+    await _get_saved_views(request).remove(view.id)
     await write_audit_entry(request, "view-remove", view.name, of=view.address[:LONGEST])
     await request.app[VIEW_CACHE].refresh()
     return forms.redirect(at("/views"), "removed")
 
 
-async def may_change(request: web.Request, view: SavedView) -> bool:
-    """Return whether the user may change a view: their own, or the team's if they are an operator of its clusters."""
-    return view.owner == require_person(request).name if view.owner else await is_operator_of(request, view.address)
+def _get_saved_views(request: web.Request) -> SavedViews:
+    dashboard = request.app[ZKDASH]
+    return SavedViews(dashboard.store, dashboard.access.normalize)
 
 
-async def is_operator_of(request: web.Request, address: str) -> bool:
-    """Return whether the user is an operator of everything that a URL names, or of a whole cluster if it names none."""
-    permissions, page = require_person(request).permissions, await page_at(request, address)
-    operator = permissions.at_least(Role.OPERATOR)
-    if page is None or not await shows(request, address, operator):
-        return False
-    places = page.places()
-    return all(operator.sees(*place) for place in places) if places else permissions.operates_some
+def _read_name(form: dict[str, str], problems: dict[str, str]) -> str:
+    """Return the name in the form, and add its error to `problems`."""
+    name = text_field(form, "name", MAX_NAME_LENGTH, problems)
+    if not name:
+        problems.setdefault("name", "Enter a name.")
+    return name
 
 
-async def find(request: web.Request) -> SavedView:
+async def _require_changeable_view(request: web.Request) -> SavedView:
     """Return the view in the URL if the user may change it. Raises 404."""
     view_id = number(request.match_info["id"])
-    view = None if view_id is None else await _saved_views(request).get(view_id)
-    if view is None or not await may_change(request, view):
+    view = None if view_id is None else await _get_saved_views(request).get(view_id)
+    if view is None or not await _may_change(request, view):
         raise web.HTTPNotFound(text="View not found, or you may not change it.")
     return view
+
+
+async def _may_change(request: web.Request, view: SavedView) -> bool:
+    """Return whether the user may change a view: their own, or the team's if they are an operator of its clusters."""
+    if view.owner:
+        return view.owner == require_person(request).name
+    return await _is_operator_of_page(request, view.address)
+
+
+async def _is_operator_of_page(request: web.Request, address: str) -> bool:
+    """Return whether the user is an operator of everything that a URL names, or of a whole cluster if it names none."""
+    permissions = require_person(request).permissions
+    operator_permissions = permissions.at_least(Role.OPERATOR)
+    page = await page_at(request, address)
+    if page is None or not await shows(request, address, operator_permissions):
+        return False
+
+    znodes = page.places()
+    if not znodes:
+        return permissions.operates_some
+    return all(operator_permissions.sees(cluster, path) for cluster, path in znodes)

@@ -7,8 +7,8 @@ from zkdash.common.tasks import TimedCache
 from zkdash.context import App
 from zkdash.features.sharing import links, status, viewer, views
 from zkdash.features.sharing.rail import VIEW_CACHE, ViewCache, add_rail_views
+from zkdash.features.sharing.service import SHARING, VIEW_TOPICS, Sharing
 from zkdash.features.sharing.status import STATUSES
-from zkdash.features.sharing.viewer import SHARING, WAKES, Sharing
 from zkdash.web.core import Live, menus
 from zkdash.web.core.menus import Menu, MenuItem
 
@@ -19,20 +19,26 @@ def setup(app: App) -> None:
     site.provide(STATUSES, TimedCache())
     site.provide(VIEW_CACHE, app.services.add(ViewCache(site.dashboard)))
     site.app.middlewares.append(add_rail_views)
-    site.page("/views", views.index)
-    site.action("/views", views.save, RequiredRole.VIEWER)
-    site.action("/views/{id}", views.change, RequiredRole.VIEWER)
-    site.action("/views/{id}/remove", views.remove, RequiredRole.VIEWER)
-    site.page("/shares", links.index)
-    site.action("/shares", links.create)
-    site.page("/shares/new", links.new, RequiredRole.OPERATOR)
-    site.action("/shares/{id}/revoke", links.revoke)
-    site.action("/shares/{id}/release", links.release, RequiredRole.ADMIN)
-    site.page("/s/{token}", viewer.show, RequiredRole.NOTHING, live=Live(WAKES, guard=viewer.guard))
-    site.action("/s/{token}", viewer.unlock, RequiredRole.NOTHING)
-    site.resource("/s/{token}/live", viewer.live, RequiredRole.NOTHING)
-    site.page("/status/{page}", status.show, RequiredRole.NOTHING)
-    site.resource("/status/{page}/badge.svg", status.badge, RequiredRole.NOTHING)
-    site.resource("/status/{page}/feed.atom", status.feed, RequiredRole.NOTHING)
+
+    site.page("/views", views.list_views)
+    site.action("/views", views.save_view, RequiredRole.VIEWER)
+    site.action("/views/{id}", views.change_view, RequiredRole.VIEWER)
+    site.action("/views/{id}/remove", views.remove_view, RequiredRole.VIEWER)
+
+    site.page("/shares", links.list_links)
+    site.action("/shares", links.create_link)
+    site.page("/shares/new", links.show_form, RequiredRole.OPERATOR)
+    site.action("/shares/{id}/revoke", links.revoke_link)
+    site.action("/shares/{id}/release", links.release_link, RequiredRole.ADMIN)
+
+    view_updates = Live(VIEW_TOPICS, guard=viewer.end_updates_if_expired)
+    site.page("/s/{token}", viewer.show_view, RequiredRole.NOTHING, live=view_updates)
+    site.action("/s/{token}", viewer.unlock_view, RequiredRole.NOTHING)
+    site.resource("/s/{token}/live", viewer.serve_updates, RequiredRole.NOTHING)
+
+    site.page("/status/{page}", status.show_page, RequiredRole.NOTHING)
+    site.resource("/status/{page}/badge.svg", status.show_badge, RequiredRole.NOTHING)
+    site.resource("/status/{page}/feed.atom", status.show_feed, RequiredRole.NOTHING)
+
     menus.add(Menu.OTHERS, MenuItem("views", "Saved views", "/views", "g v", "filters named pinned"))
     menus.add(Menu.OTHERS, MenuItem("shares", "Shared links", "/shares", "g l", "links read-only"))

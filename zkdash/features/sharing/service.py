@@ -1,0 +1,159 @@
+"""What a share link shows now, and who has entered its password.
+
+A link has no permissions of its own. Each time it's opened, its page is rendered for its creator, with the creator's
+current permissions restricted to that page.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from aiohttp import web
+from kazoo.exceptions import NoAuthError, NoNodeError
+from markupsafe import Markup
+
+from zkdash.access.permissions import Person, Role, covers, restricted_to
+from zkdash.access.sessions import digest, new_secret
+from zkdash.access.sharing import ShareLink, ShareLinks
+from zkdash.access.throttle import GuessThrottle
+from zkdash.access.topics import ACCESS_CHANGED
+from zkdash.alerts.topics import INCIDENT_CHANGED
+from zkdash.common.bus import Subscriber, Topic
+from zkdash.common.clock import now_ms
+from zkdash.common.tasks import TimedCache
+from zkdash.ensemble.topics import VERDICT_CHANGED
+from zkdash.features.sharing.pages import NotShared, SharedPage, build_outage_title, find_shared_page, render_content
+from zkdash.timeline.topics import EVENT_RECORDED
+from zkdash.web.core import Dashboard, SitePart
+from zkdash.web.core.elements import is_update
+from zkdash.web.core.failures import failure_of
+from zkdash.zookeeper import ClusterUnavailable
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
+
+TICKET_TTL_S = 12 * 3600
+VIEW_TTL_S = 1.0
+VIEW_TTL_FACTOR = 4.0
+"""A view is cached for this many times as long as rendering took, so that one link can't use a whole processor core."""
+VIEW_TOPICS: tuple[Topic[...], ...] = (
+    ACCESS_CHANGED,
+    EVENT_RECORDED,
+    INCIDENT_CHANGED,
+    CLUSTERS_CHANGED,
+    VERDICT_CHANGED,
+    *STATE_CHANGES,
+)
+"""The messages after which a view may look different."""
+SHARING: web.AppKey[Sharing] = web.AppKey("sharing")
+
+
+@dataclass(frozen=True, slots=True)
+class LinkAccess:
+    """The page behind a link, and the link's creator with the permissions that apply to the page now."""
+
+    page: SharedPage
+    creator: Person
+
+
+@dataclass(frozen=True, slots=True)
+class SharedView:
+    title: Markup
+    content: Markup
+
+
+@dataclass(frozen=True, slots=True)
+class _Ticket:
+    """Proof that somebody has entered a link's password. `expires_at` is a monotonic time."""
+
+    share_id: int
+    expires_at: float
+
+
+class Sharing(SitePart):
+    """Share links, their current viewers, and the throttling of wrong guesses."""
+
+    def __init__(self, dashboard: Dashboard) -> None:
+        super().__init__(dashboard)
+        self.links = ShareLinks(dashboard.store, dashboard.access.normalize)
+        self.throttle = GuessThrottle()
+        self._tickets_by_hash: dict[str, _Ticket] = {}
+        self._views = TimedCache[SharedView]()
+
+    def subscribers(self) -> Iterable[Subscriber]:
+        for topic in VIEW_TOPICS:
+            yield topic.subscriber(self._bus, self._on_change)
+
+    async def stop(self) -> None:
+        await super().stop()
+        await self._views.stop()
+
+    def _on_change(self, _message: str, *_: object) -> None:
+        self._views.clear()
+
+    def issue_ticket(self, share: ShareLink) -> str:
+        """Return a cookie value that unlocks the link for somebody who has entered the password."""
+        now = time.monotonic()
+        self._tickets_by_hash = {
+            secret_hash: ticket for secret_hash, ticket in self._tickets_by_hash.items() if ticket.expires_at > now
+        }
+
+        secret = new_secret()
+        self._tickets_by_hash[digest(secret)] = _Ticket(share_id=share.id, expires_at=now + TICKET_TTL_S)
+        return secret
+
+    def is_unlocked(self, share: ShareLink, secret: str) -> bool:
+        if not share.password_hash:
+            return True
+        ticket = self._tickets_by_hash.get(digest(secret))
+        return ticket is not None and ticket.share_id == share.id and ticket.expires_at > time.monotonic()
+
+    async def require_working_link(self, request: web.Request, share: ShareLink) -> LinkAccess:
+        """Return the page behind a link, and the person to render it for. Raises NotShared if it no longer works."""
+        if share.is_over(now_ms()):
+            raise NotShared
+        access = await self.require_creator_access(request, share)
+        if share.fixed and not share.may_show(access.creator.permissions, self._dashboard.config.masking):
+            raise NotShared
+        return access
+
+    async def require_creator_access(self, request: web.Request, share: ShareLink) -> LinkAccess:
+        """Return the page behind a link, and its creator. Raises NotShared if the creator may no longer share it."""
+        page = await find_shared_page(request, share.address)
+        permissions = self._dashboard.access.again(share.made_by, share.groups, share.via)
+        operator_permissions = permissions.at_least(Role.OPERATOR)
+        if not covers(operator_permissions, page.scope, share.clusters):
+            raise NotShared
+
+        page_permissions = restricted_to(operator_permissions, page.scope)
+        creator = Person(page_permissions, share.made_by, share.groups, via="share", session=f"share {share.id}")
+        return LinkAccess(page, creator)
+
+    async def get_view(self, request: web.Request, share: ShareLink) -> SharedView:
+        """Return what a link shows now. Raises NotShared if the link no longer works."""
+        access = await self.require_working_link(request, share)
+        if share.fixed:
+            snapshot = Markup(share.content)  # noqa: S704 - sanitized when the link was made
+            return SharedView(Markup.escape(share.title), snapshot)
+
+        if is_update():  # all open pages of a link share it already, and it must not be older than they say
+            return await _render_live_view(share, access)
+        cache_key = (share.id, access.creator.permissions)
+        return await self._views.get(
+            cache_key, lambda: _render_live_view(share, access), VIEW_TTL_S, keep_times=VIEW_TTL_FACTOR
+        )
+
+
+async def _render_live_view(share: ShareLink, access: LinkAccess) -> SharedView:
+    try:
+        content = await render_content(access.page, access.creator)
+    except (ClusterUnavailable, NoNodeError, NoAuthError) as error:
+        failure = failure_of(error, access.page.request)
+        content = Markup('<p class="blank"><strong>{0.title}.</strong> {0.detail}</p>').format(failure)
+    except web.HTTPException:
+        raise NotShared from None
+
+    title = share.title
+    if share.has_live_title:  # an outage that was ongoing when it was shared may have ended
+        title = await build_outage_title(access.page) or share.title
+    return SharedView(Markup.escape(title), content)

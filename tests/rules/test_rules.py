@@ -557,7 +557,6 @@ async def test_paths_of_one_ensemble_are_judged_once_as_the_first_of_them() -> N
     desk.bus.ensemble.latest = lambda name: replace(view({}), cluster=name)
     judged: list[str] = []
     desk.service.judge = lambda view, *_: judged.append(view.cluster)  # type: ignore[method-assign,assignment]  # a spy
-    desk.service.tracker.held["kafka"] = {}
     desk.service._on_sampled("", ["kafka", "solr"], [sample(desk.now, NAMES[0])])
     assert judged == ["kafka"]
     # The incident for the previous path is closed, because the rule now reports the first path.

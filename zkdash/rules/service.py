@@ -131,7 +131,7 @@ class ServerRules(Service):
             return
 
         self.judge(status, samples, self._engine.log.now())
-        if self.tracker.held[cluster]:
+        if self.tracker.held.get(cluster):
             self._quiet_clusters.pop(cluster, None)
         else:
             self._quiet_clusters[cluster] = fingerprint

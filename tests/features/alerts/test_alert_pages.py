@@ -380,6 +380,12 @@ async def test_test_message_is_sent_and_its_result_shown(site: Site, there: Rece
     assert "Request of attempt 1" in page
 
 
+async def test_last_answer_of_a_sent_message_is_that_it_was_accepted(site: Site) -> None:
+    await site.platform.alerts.send_test("ops", "Ada")
+    await delivered(site)
+    assert ">Accepted</td>" in await site.text("/alerts/routes/ops")
+
+
 async def test_delivery_can_be_sent_again(site: Site, there: Receiver) -> None:
     await site.platform.alerts.send_test("ops", "Ada")
     one = await delivered(site)

@@ -17,7 +17,8 @@ from zkdash.access.permissions import RequiredRole
 from zkdash.config.alerts import notifier_types
 from zkdash.config.options import Option
 from zkdash.config.sections import SECTIONS
-from zkdash.features.metrics.service import KINDS, LAG_HELP, LAG_NAME
+from zkdash.features.metrics.families import METRIC_KINDS
+from zkdash.features.metrics.service import LAG_HELP, LAG_NAME
 
 DOCS = Path(__file__).parents[1]
 BEGIN, END = "<!-- generated: make fmt -->", "<!-- end -->"
@@ -75,7 +76,7 @@ def _argument_row(action: argparse.Action) -> tuple[str, ...]:
 
 def describe_metrics() -> str:
     rows = [(code(LAG_NAME), "", f"{LAG_HELP} A histogram.")]
-    for name, kind in KINDS.items():
+    for name, kind in METRIC_KINDS.items():
         exposed_name = f"{name}_total" if kind.counter else name
         rows.append((code(exposed_name), ", ".join(kind.labels), from_plain_text(kind.help)))
     return table(("metric", "labels", "meaning"), sorted(rows))

@@ -20,7 +20,7 @@ from tests.support.site import Site, running_site
 from tests.support.stores import sqlite_store
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.samples import ServerRole
-from zkdash.features.metrics.service import FRESH_MS, KINDS
+from zkdash.features.metrics.families import MAX_SAMPLE_AGE_MS, METRIC_KINDS
 from zkdash.store import Store
 from zkdash.store.server_history import add_state_changes
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
@@ -29,7 +29,7 @@ from zkdash.zookeeper.states import CheckStatus, WriteStatus
 ROOT = Path(__file__).parents[3]
 RULES = ROOT / "etc/prometheus/zkdash.rules.yml"
 DASHBOARD = ROOT / "etc/grafana/zkdash.json"
-EVERYTHING = {kind.sources[0]: 4000.0 for kind in KINDS.values() if kind.sources}
+EVERYTHING = {kind.sources[0]: 4000.0 for kind in METRIC_KINDS.values() if kind.sources}
 UP = "zkdash_server_up"
 NAME = re.compile(r"\bzkdash_[a-z_]+")
 
@@ -98,7 +98,7 @@ async def test_servers_that_were_reached_before_a_restart_stay_down(tmp_path: Pa
 
 
 async def test_a_server_that_was_not_probed_for_long_disappears(site: Site) -> None:
-    tell(site, at=now_ms() - FRESH_MS - 1000)
+    tell(site, at=now_ms() - MAX_SAMPLE_AGE_MS - 1000)
     assert not [key for key in await samples(site) if "zk1:2181" in key]
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from zkdash.context import App
-from zkdash.features.metrics.service import METRICS, Metrics, metrics
+from zkdash.features.metrics.service import METRICS, Metrics, serve_metrics
 from zkdash.features.recorder.pages import RECORDER
 from zkdash.features.timeline.api import STREAMS
 from zkdash.web.live.service import LIVE_PAGES
@@ -11,7 +11,9 @@ from zkdash.web.live.service import LIVE_PAGES
 
 def setup(app: App) -> None:
     site = app.site
-    streams, recorder = site.find(STREAMS, "timeline"), site.find(RECORDER, "recorder")
+    streams = site.find(STREAMS, "timeline")
+    recorder = site.find(RECORDER, "recorder")
+
     service = Metrics(site.dashboard, site.app[LIVE_PAGES], streams, recorder)
     site.provide(METRICS, app.services.add(service))
-    site.resource("/metrics", metrics)
+    site.resource("/metrics", serve_metrics)

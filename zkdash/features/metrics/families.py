@@ -1,0 +1,179 @@
+"""Build Prometheus' metric families from the states of clusters and servers. Unknown values are left out."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+
+from zkdash.common.files import read_table
+from zkdash.ensemble.samples import Sample, ServerRole
+from zkdash.ensemble.verdict import EnsembleStatus, Health
+from zkdash.zookeeper.facts import ClusterFacts
+from zkdash.zookeeper.states import State
+
+MAX_SAMPLE_AGE_MS = 120_000
+"""Servers that haven't been probed for this long are left out, because their values aren't known."""
+Labels = TypeVar("Labels", bound=tuple[str, ...])
+ClusterAndServer = tuple[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class MetricKind:
+    """A metric as metrics.toml describes it. `sources` and `scale` are those of a server's metric."""
+
+    help: str
+    labels: Sequence[str] = ()
+    counter: bool = False
+    sources: Sequence[str] = ()
+    scale: float = 1.0
+
+    def read_value(self, sample: Sample) -> float | None:
+        """Return its value; None if the server doesn't report it."""
+        for source in self.sources:
+            if source in sample.metrics:
+                return sample.metrics[source] * self.scale
+        return None
+
+
+METRIC_KINDS = {name: MetricKind(**kind) for name, kind in read_table(__file__, "metrics.toml").items()}
+
+
+def build_family(name: str, values: Mapping[Labels, float | None]) -> Metric:
+    """Return a metric. The keys of `values` are the values of its labels; None is a value that isn't known."""
+    kind = METRIC_KINDS[name]
+    family_type = CounterMetricFamily if kind.counter else GaugeMetricFamily
+    family = family_type(name, kind.help, labels=kind.labels)
+    for labels, value in values.items():
+        if value is not None:
+            family.add_metric(labels, value)
+    return family
+
+
+def build_state_families(clusters: Sequence[ClusterFacts]) -> Iterator[Metric]:
+    """Yield the state of each cluster, and since when it's in that state."""
+    is_in_state = {}
+    for cluster in clusters:
+        for state in State:
+            is_in_state[cluster.name, state] = state is cluster.status.state
+    yield build_family("zkdash_cluster_state", is_in_state)
+
+    since_s = {(cluster.name,): cluster.status.since / 1000 for cluster in clusters}
+    yield build_family("zkdash_cluster_since_seconds", since_s)
+
+
+def build_write_families(clusters: Iterable[ClusterFacts]) -> Iterator[Metric]:
+    """Yield the results of the checks of whether clusters accept writes."""
+    checks = {}
+    for cluster in clusters:
+        checks[cluster.name, "sync"] = cluster.writes.sync
+        checks[cluster.name, "commit"] = cluster.writes.commits
+
+    yield build_family("zkdash_cluster_writes_answered", {labels: check.answered for labels, check in checks.items()})
+    yield build_family(
+        "zkdash_cluster_writes_latency_seconds",
+        {labels: _to_seconds(check.latency_ms) for labels, check in checks.items()},
+    )
+    yield build_family(
+        "zkdash_cluster_writes_confirmed_seconds",
+        {labels: _to_seconds(check.confirmed_at) for labels, check in checks.items()},
+    )
+
+
+def build_verdict_families(ensembles: Sequence[EnsembleStatus]) -> Iterator[Metric]:
+    """Yield the verdict on each cluster."""
+    has_health = {}
+    for ensemble in ensembles:
+        for health in Health:
+            has_health[ensemble.cluster, health] = health is ensemble.verdict.health
+    yield build_family("zkdash_cluster_health", has_health)
+
+    verdicts = {(ensemble.cluster,): ensemble.verdict for ensemble in ensembles}
+    yield build_family("zkdash_cluster_may_fail", {labels: verdict.may_fail for labels, verdict in verdicts.items()})
+
+    probed = {labels: verdict for labels, verdict in verdicts.items() if verdict.health is not Health.NOT_PROBED}
+    yield build_family(
+        "zkdash_cluster_servers_serving", {labels: verdict.serving for labels, verdict in probed.items()}
+    )
+    yield build_family("zkdash_cluster_servers", {labels: verdict.servers for labels, verdict in probed.items()})
+
+
+def build_server_families(
+    ensembles: Sequence[EnsembleStatus], now: int, reached_before_start: Collection[ClusterAndServer]
+) -> Iterator[Metric]:
+    """Yield the metrics of all servers at `now` (UTC ms)."""
+    samples = _find_fresh_samples(ensembles, now)
+    yield build_family("zkdash_server_up", _assess_servers_up(ensembles, samples, reached_before_start))
+    yield build_family(
+        "zkdash_server_probe_seconds", {labels: _to_seconds(sample.took_ms) for labels, sample in samples.items()}
+    )
+    yield build_family(
+        "zkdash_server_uptime_seconds", {labels: _to_seconds(sample.uptime_ms) for labels, sample in samples.items()}
+    )
+    yield build_family("zkdash_server_zxid", {labels: sample.zxid for labels, sample in samples.items()})
+
+    has_role = {}
+    for (cluster, server), sample in samples.items():
+        for role in ServerRole:
+            has_role[cluster, server, role] = sample.role is role
+    yield build_family("zkdash_server_role", has_role)
+
+    full_samples = _find_fresh_full_samples(ensembles, samples, now)
+    for name, kind in METRIC_KINDS.items():
+        if kind.sources:
+            yield build_family(name, {labels: kind.read_value(sample) for labels, sample in full_samples.items()})
+
+
+def _find_fresh_samples(ensembles: Iterable[EnsembleStatus], now: int) -> dict[ClusterAndServer, Sample]:
+    samples = {}
+    for ensemble in ensembles:
+        for server in ensemble.servers:
+            sample = ensemble.samples.get(server.name)
+            if sample is not None and now - sample.at <= MAX_SAMPLE_AGE_MS:
+                samples[ensemble.cluster, server.name] = sample
+    return samples
+
+
+def _find_fresh_full_samples(
+    ensembles: Iterable[EnsembleStatus], latest_samples: Mapping[ClusterAndServer, Sample], now: int
+) -> dict[ClusterAndServer, Sample]:
+    """Return the last sample with all metrics of each server that still answers."""
+    ensembles_by_cluster = {ensemble.cluster: ensemble for ensemble in ensembles}
+    full_samples = {}
+    for (cluster, server), latest in latest_samples.items():
+        full = ensembles_by_cluster[cluster].full.get(server)
+        if latest.ok and full is not None and full.ok and now - full.at <= MAX_SAMPLE_AGE_MS:
+            full_samples[cluster, server] = full
+    return full_samples
+
+
+def _assess_servers_up(
+    ensembles: Iterable[EnsembleStatus],
+    samples: Mapping[ClusterAndServer, Sample],
+    reached_before_start: Collection[ClusterAndServer],
+) -> dict[ClusterAndServer, float]:
+    """Return 1 or 0 for each server that was ever reached.
+
+    Servers that were only reached before zkdash started count too, so that alerts about them don't resolve.
+    """
+    is_up = {}
+    for labels, sample in samples.items():
+        if not sample.never_reached or labels in reached_before_start:
+            is_up[labels] = float(sample.ok)
+
+    # If no server of a cluster answers, those that only the others could name have no sample.
+    silent_clusters = {ensemble.cluster for ensemble in ensembles if _is_silent(ensemble)}
+    for cluster, server in sorted(reached_before_start):
+        if cluster in silent_clusters:
+            is_up.setdefault((cluster, server), 0.0)
+    return is_up
+
+
+def _is_silent(ensemble: EnsembleStatus) -> bool:
+    return bool(ensemble.samples) and not any(sample.ok for sample in ensemble.samples.values())
+
+
+def _to_seconds(ms: float | None) -> float | None:
+    return None if ms is None else ms / 1000

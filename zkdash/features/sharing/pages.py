@@ -27,8 +27,8 @@ from zkdash.zookeeper.states import State
 
 MAX_TITLE_LENGTH = 120
 RESULTS_POLL_INTERVAL_S = 0.5
-STILL_RUNS = 'http-equiv="refresh"'
-"""Text that a results page contains until its results are complete."""
+STILL_RUNS = 'data-results="incomplete"'
+"""The attribute that a page has while it's still collecting its results."""
 
 
 class NotShared(Exception):

@@ -148,9 +148,7 @@ async def _save_tracker(
     worsened = [incident for incident in updated if incident.id in tracker.worsened_ids and incident.is_open]
     notifications = await _match_routes_again(connection, worsened, settings, now=now)
     for incident in created:
-        for route in settings.routes:
-            if route_matches_incident(route, incident, settings.names):
-                notifications.append(_new_notification(route, incident, since=min(incident.opened_at, now)))
+        notifications.extend(_build_first_notifications(incident, settings, now=now))
 
     await save(
         connection,
@@ -168,6 +166,11 @@ async def _save_tracker(
         return IncidentChanges(updated + created, next_check_at=0)
     check_times = [condition.look_at for condition in conditions if condition.look_at is not None]
     return IncidentChanges(updated + created, next_check_at=min(check_times, default=math.inf))
+
+
+def _build_first_notifications(incident: Incident, settings: AlertSettings, *, now: int) -> list[Notification]:
+    routes = [route for route in settings.routes if route_matches_incident(route, incident, settings.names)]
+    return [_new_notification(route, incident, since=min(incident.opened_at, now)) for route in routes]
 
 
 async def _insert_new_incidents(

@@ -27,15 +27,15 @@ _MARKDOWN_LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
 def incident_types() -> Mapping[str, IncidentType]:
     """Return all rules and the other types of incidents, by name. Raises ValueError if two have the same name."""
     types: dict[str, IncidentType] = {}
-    for module in _module_names():
-        for declared in import_module(module).RULES:
-            if declared.name in types:
-                raise ValueError(f"{module} declares the rule {declared.name}, which already exists")
-            types[declared.name] = declared
+    for module in _list_module_names():
+        for incident_type in import_module(module).RULES:
+            if incident_type.name in types:
+                raise ValueError(f"{module} declares the rule {incident_type.name}, which already exists")
+            types[incident_type.name] = incident_type
     return types
 
 
-def _module_names() -> Iterator[str]:
+def _list_module_names() -> Iterator[str]:
     """Yield the modules with rules, also of features that aren't listed: their options and incidents remain."""
     yield from MODULES
     for file in sorted(_FEATURES_FOLDER.glob("*/rules.py")):
@@ -44,8 +44,8 @@ def _module_names() -> Iterator[str]:
 
 def is_about_data(rule: str) -> bool:
     """Return whether a rule is about a cluster's znodes, and not about its servers."""
-    declared = incident_types().get(rule)
-    return declared is not None and declared.is_about_data
+    incident_type = incident_types().get(rule)
+    return incident_type is not None and incident_type.is_about_data
 
 
 def rule_options() -> tuple[RuleOption, ...]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count, listed
 from zkdash.config.rules import RuleConfig, Unit
-from zkdash.ensemble.samples import MemberType, ServerRole
+from zkdash.ensemble.samples import MemberType, Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.interruptions import COUNTED_MS, Interruption, InterruptionKind
 from zkdash.rules.metric import format_amount
@@ -260,22 +260,30 @@ def _check_server_down(status: EnsembleStatus, server: str, *, votes: bool) -> R
 
     problem = ""
     if server in verdict.closing or server in verdict.down or server in verdict.silent:
-        problem = f"{server} doesn't answer"
-        if sample.refusal:
-            problem += f": {sample.refusal.reason}"
+        problem = _describe_missing_answer(server, sample)
     elif is_idle:
         problem = f"{server} doesn't serve, although there is a quorum"
 
-    if server in verdict.closing:
-        advice = "whether its process runs behind the relay or load balancer, and its connections (maxClientCnxns)"
-    else:
-        advice = f"the machine of the server: its process, free disk space and network; {_SERVER_LOG}"
-
     no_other_may_fail = votes and verdict.may_fail is not None and verdict.may_fail <= 0
-    severity = Severity.CRITICAL if no_other_may_fail else Severity.WARNING
     return _build_reading(
-        bool(problem), problem=problem, fine=f"{server} serves again", advice=advice, severity=severity
+        bool(problem),
+        problem=problem,
+        fine=f"{server} serves again",
+        advice=_advise_on_down_server(closes_connections=server in verdict.closing),
+        severity=Severity.CRITICAL if no_other_may_fail else Severity.WARNING,
     )
+
+
+def _describe_missing_answer(server: str, sample: Sample) -> str:
+    if sample.refusal:
+        return f"{server} doesn't answer: {sample.refusal.reason}"
+    return f"{server} doesn't answer"
+
+
+def _advise_on_down_server(*, closes_connections: bool) -> str:
+    if closes_connections:
+        return "whether its process runs behind the relay or load balancer, and its connections (maxClientCnxns)"
+    return f"the machine of the server: its process, free disk space and network; {_SERVER_LOG}"
 
 
 def _check_restarted(probes: Probes, server: str, _settings: RuleConfig) -> RuleReading:

@@ -45,7 +45,7 @@ class Interruptions:
 
     def __init__(self, since: int) -> None:
         self.since = since
-        self._seen: list[tuple[int, Interruption]] = []
+        self._history: list[tuple[int, Interruption]] = []
         self._term: _Term | None = None
         self._serving: set[str] = set()
         """The servers that have served since they were last down."""
@@ -53,18 +53,18 @@ class Interruptions:
 
     def add(self, status: EnsembleStatus, now: int) -> None:
         """Add what has happened since the last status."""
-        self._seen = [(at, interruption) for at, interruption in self._seen if now - at < COUNTED_MS]
+        self._history = [(at, interruption) for at, interruption in self._history if now - at < COUNTED_MS]
         self._add_restarts(status)
         self._add_failures(status, now)
         self._add_election(status, now)
 
     def count(self) -> Counter[Interruption]:
-        return Counter(interruption for _, interruption in self._seen)
+        return Counter(interruption for _, interruption in self._history)
 
     def shift_times(self, by_ms: int) -> None:
         """Shift all times after the wall clock was set."""
         self.since += by_ms
-        self._seen = [(at + by_ms, interruption) for at, interruption in self._seen]
+        self._history = [(at + by_ms, interruption) for at, interruption in self._history]
         self._restarts = {server: at + by_ms for server, at in self._restarts.items()}
 
     def _add_restarts(self, status: EnsembleStatus) -> None:
@@ -73,12 +73,12 @@ class Interruptions:
             is_new = at > self._restarts.get(server, self.since) + 1000
             if is_new and server not in status.verdict.foreign:
                 self._restarts[server] = at
-                self._seen.append((at, Interruption(server, InterruptionKind.RESTARTED)))
+                self._history.append((at, Interruption(server, InterruptionKind.RESTARTED)))
 
     def _add_failures(self, status: EnsembleStatus, now: int) -> None:
         verdict = status.verdict
         for server in self._serving.intersection(verdict.down):
-            self._seen.append((now, Interruption(server, InterruptionKind.WENT_DOWN)))
+            self._history.append((now, Interruption(server, InterruptionKind.WENT_DOWN)))
 
         self._serving.difference_update(verdict.down)
         self._serving.update(verdict.followers, verdict.observers, verdict.standalone)
@@ -95,7 +95,7 @@ class Interruptions:
         if self._term is None:
             self._term = term
         elif self._term.ends_with(term):
-            self._seen.append((now, Interruption(self._term.leader, InterruptionKind.STOPPED_LEADING)))
+            self._history.append((now, Interruption(self._term.leader, InterruptionKind.STOPPED_LEADING)))
             self._term = term
         elif term.epoch is not None:
             self._term = term

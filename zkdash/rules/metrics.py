@@ -21,9 +21,9 @@ class _RecentLatency(MetricAbove):
 
 class _ThreadErrors(MetricAbove):
     def read(self, probes: Probes, server: str, settings: RuleConfig) -> RuleReading:
-        changed = {counter.server for counter in probes.elections if counter.growth > 0}
-        changed |= {name for name, at in probes.status.restarts.items() if probes.now - at < WINDOW_MS}
-        if changed - {server}:
+        disturbed_servers = {counter.server for counter in probes.elections if counter.growth > 0}
+        disturbed_servers |= {name for name, at in probes.status.restarts.items() if probes.now - at < WINDOW_MS}
+        if disturbed_servers - {server}:
             return UNKNOWN  # a follower that loses its leader reports such an error, too
         return super().read(probes, server, settings)
 

@@ -248,13 +248,13 @@ def _is_visible_to(visible: VisibleTo) -> ColumnElement[bool]:
     links = select(delivery_incidents.c.delivery_id).where(delivery_incidents.c.delivery_id == deliveries.c.id)
     has_incidents = links.exists()
 
-    about_one_cluster = and_(deliveries.c.cluster.in_(visible.clusters), _has_only_incidents_of(visible.clusters))
-    about_several_clusters = and_(deliveries.c.cluster == "", has_incidents, _has_only_incidents_of(visible.entire))
+    about_one_cluster = and_(deliveries.c.cluster.in_(visible.clusters), _is_only_about_clusters(visible.clusters))
+    about_several_clusters = and_(deliveries.c.cluster == "", has_incidents, _is_only_about_clusters(visible.entire))
     test_message = and_(deliveries.c.kind == "test", deliveries.c.route.in_(visible.routes), ~has_incidents)
     return or_(about_one_cluster, about_several_clusters, test_message)
 
 
-def _has_only_incidents_of(clusters: Collection[str]) -> ColumnElement[bool]:
+def _is_only_about_clusters(clusters: Collection[str]) -> ColumnElement[bool]:
     """Return an SQL condition for deliveries. An incident that was deleted may have been of any cluster."""
     deleted_or_foreign_incidents = (
         select(delivery_incidents.c.delivery_id)

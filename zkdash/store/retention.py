@@ -18,7 +18,7 @@ Deletion = Callable[[Connection, int, int], Awaitable[int]]
 
 
 @dataclass(frozen=True, slots=True)
-class _Kept:
+class _Policy:
     deletions: tuple[Deletion, ...]
     days: Callable[[Config], int]
 
@@ -31,16 +31,16 @@ class Retention(Service):
         self._store = store
         self._config = config
         self._now = now
-        self._kept: list[_Kept] = []
+        self._policies: list[_Policy] = []
 
     def add(self, *deletions: Deletion, days: Callable[[Config], int]) -> None:
         """Run these deletions every night, for rows that are older than so many `days`."""
-        self._kept.append(_Kept(deletions, days))
+        self._policies.append(_Policy(deletions, days))
 
     def subscribers(self) -> Iterable[Subscriber]:
         yield HOUSEKEEPING.subscriber(self._bus, self._on_housekeeping)
 
     async def _on_housekeeping(self, _message: str) -> None:
-        for kept in self._kept:
-            before = self._now() - kept.days(self._config()) * DAY_MS
-            await prune(self._store, before, *kept.deletions)
+        for policy in self._policies:
+            cutoff = self._now() - policy.days(self._config()) * DAY_MS
+            await prune(self._store, cutoff, *policy.deletions)

@@ -48,14 +48,14 @@ def keep_revocations(restored: sqlite3.Connection, replaced: sqlite3.Connection 
     if replaced is not None:
         replaced.row_factory = sqlite3.Row
 
-    carrier = _Carrier(restored, replaced)
-    carrier.remove_ended("tokens", kind="token")
-    carrier.remove_ended("sessions", kind="session")
-    carrier.revoke_shares()
-    return carrier.access
+    copier = _RevocationCopier(restored, replaced)
+    copier.remove_ended("tokens", kind="token")
+    copier.remove_ended("sessions", kind="session")
+    copier.revoke_shares()
+    return copier.access
 
 
-class _Carrier:
+class _RevocationCopier:
     """Compares the credentials of both databases, table by table, so that a damaged table costs only itself."""
 
     def __init__(self, restored: sqlite3.Connection, replaced: sqlite3.Connection | None) -> None:

@@ -108,8 +108,12 @@ def _invent_transitions(cluster: str, outages: int, begin: int, end: int) -> Ite
 
     common_columns = {"kind": "state", "cluster": cluster, "session_id": None, "server": None, "about": None}
     common_columns |= {"reason": "", "rule": "", "subject": ""}
-    was, since = None, begin
+
+    previous_state = None
+    previous_at = begin
     for at, state, cause in steps:
-        lasted_ms = None if was is None else at - since
-        yield common_columns | {"at": at, "cause": cause, "from_state": was, "to_state": state, "lasted_ms": lasted_ms}
-        was, since = state, at
+        lasted_ms = None if previous_state is None else at - previous_at
+        transition = {"at": at, "cause": cause, "from_state": previous_state, "to_state": state, "lasted_ms": lasted_ms}
+        yield common_columns | transition
+        previous_state = state
+        previous_at = at

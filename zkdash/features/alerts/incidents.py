@@ -97,9 +97,8 @@ async def _render_page(
 
     verdict = Markup()
     is_opened_as_past_outage = bool(heading) and not incident.is_open
-    if cluster and _is_current_outage(incident) and recurrence is None and not is_opened_as_past_outage:
-        other_paths = [visible.clusters.get(name) for name in alerts.clusters_of(incident) if name != incident.cluster]
-        verdict = await draw_verdict(request, cluster, [path for path in other_paths if path is not None])
+    if recurrence is None and not is_opened_as_past_outage:
+        verdict = await _render_outage_verdict(request, incident)
 
     application = None
     if cluster and is_about_data(incident.rule):
@@ -136,6 +135,18 @@ async def _render_page(
         notes=await alerts.public_notes(incident),
         history_entries=await _read_history(alerts, incident, group),
     )
+
+
+async def _render_outage_verdict(request: web.Request, incident: Incident) -> Markup:
+    """Return the cluster's verdict if the incident is a current outage; else nothing."""
+    visible = visible_to(request)
+    cluster = visible.clusters.get(incident.cluster)
+    if cluster is None or not _is_current_outage(incident):
+        return Markup()
+
+    other_names = [name for name in visible.alerts.clusters_of(incident) if name != incident.cluster]
+    other_clusters = [visible.clusters.get(name) for name in other_names]
+    return await draw_verdict(request, cluster, [other for other in other_clusters if other is not None])
 
 
 def _is_current_outage(incident: Incident) -> bool:

@@ -24,12 +24,15 @@ def upgrade(connection: Connection, where: str) -> None:
     config = Config()
     config.set_main_option("script_location", str(FOLDER).replace("%", "%%"))
     config.attributes["connection"] = connection
-    present = MigrationContext.configure(connection).get_current_heads()
-    known = {script.revision for script in ScriptDirectory.from_config(config).walk_revisions()}
-    newer = sorted(set(present) - known)
-    if newer:
+
+    stored_revisions = MigrationContext.configure(connection).get_current_heads()
+    known_revisions = {script.revision for script in ScriptDirectory.from_config(config).walk_revisions()}
+    newer_revisions = sorted(set(stored_revisions) - known_revisions)
+    if newer_revisions:
         raise StartError(
-            f"{where} was written by a newer zkdash (its tables are at {newer[0]}, this one knows {max(known)}); "
+            f"{where} was written by a newer zkdash "
+            f"(its tables are at {newer_revisions[0]}, this one knows {max(known_revisions)}); "
             "start that version, or set [store] url to another store"
         )
+
     command.upgrade(config, "head")

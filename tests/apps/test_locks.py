@@ -9,7 +9,7 @@ from tests.support.replay import Captured, Replayed, tree
 from zkdash.apps.parsing import build_status
 from zkdash.apps.reading import ApplicationReader
 from zkdash.apps.systems import locks
-from zkdash.apps.systems.locks import Entry, Locks, Queue, QueueKind, deadlocks
+from zkdash.apps.systems.locks import Entry, Locks, Queue, QueueKind, find_deadlocks
 
 
 async def queues(name: str) -> dict[str, Queue]:
@@ -98,7 +98,7 @@ async def test_summary_has_counts_and_the_longest_wait() -> None:
 async def test_lock_may_have_changed_hands_since_the_last_read() -> None:
     (before,) = await statuses_of(tree("kazoo"), "locks")
     assert isinstance(before.model, Locks)
-    held = before.model.at("/kazoo/lock/deploy")
+    held = before.model.find_queue("/kazoo/lock/deploy")
     assert held is not None
     left = Replayed(tuple(one for one in tree("kazoo") if one.path != held.holders[0].path))
     snapshot = await ApplicationReader(before.application).read(left)
@@ -106,7 +106,7 @@ async def test_lock_may_have_changed_hands_since_the_last_read() -> None:
     after = await build_status(before.application, snapshot, replace(before, at=seen_at))
     assert after is not None
     assert isinstance(after.model, Locks)
-    now_held = after.model.at("/kazoo/lock/deploy")
+    now_held = after.model.find_queue("/kazoo/lock/deploy")
     assert now_held is not None
     assert (now_held.holders[0].data, now_held.at_least) == ("deployer-1", True)
     assert (now_held.held_earliest, now_held.held_since) == (seen_at, snapshot.at)
@@ -123,16 +123,16 @@ def queue(path: str, holder: str, *waiting: str) -> Queue:
 
 def test_sessions_that_wait_for_one_another_are_a_deadlock() -> None:
     circle = [queue("/a", "1", "2"), queue("/b", "2", "3"), queue("/c", "3", "1", "4"), queue("/d", "5", "4")]
-    (found,) = deadlocks(circle)
+    (found,) = find_deadlocks(circle)
     assert {one.path for _, one in found} == {"/a", "/b", "/c"}
-    assert list(deadlocks(circle[:2])) == []
+    assert list(find_deadlocks(circle[:2])) == []
 
 
 def test_threads_of_one_session_are_not_a_deadlock() -> None:
-    assert list(deadlocks([queue("/a", "1", "1"), queue("/b", "1", "1", "2")])) == []
+    assert list(find_deadlocks([queue("/a", "1", "1"), queue("/b", "1", "1", "2")])) == []
 
 
 def test_a_deadlock_is_a_critical_problem_with_its_locks() -> None:
-    (problem,) = locks._locks([queue("/a", "1", "2"), queue("/b", "2", "1")]).problems
+    (problem,) = locks._build_model([queue("/a", "1", "2"), queue("/b", "2", "1")]).problems
     assert (problem.severity, problem.subject) == ("critical", "/a /b")
     assert "session 2 waits for /a" in problem.text

@@ -47,34 +47,36 @@ class Services(Model):
         return Membership(frozenset(instance.id for instance in self.instances))
 
 
-def _fits(names: Names, path: str) -> bool:
+def _looks_like_root(names: Names, path: str) -> bool:
     return "run" in names.of(path) and any(INSTANCE.fullmatch(name) for name in names.of(paths.join(path, "run")))
 
 
-def _read(reading: Reading) -> Services | None:
-    z = reading.root
-    instances = [_instance(z, name) for name in z.names("run") if INSTANCE.fullmatch(name)]
+def _read_model(reading: Reading) -> Services | None:
+    znodes = reading.root
+    instances = [_read_instance(znodes, name) for name in znodes.names("run") if INSTANCE.fullmatch(name)]
     instances.sort(key=lambda instance: (not instance.attention, instance.service, instance.id))
-    worried = [instance for instance in instances if instance.attention]
+    needing_attention = [instance for instance in instances if instance.attention]
     services = {instance.service for instance in instances}
     parts = [f"{count(len(instances), 'instance')} of {count(len(services), 'service')}"]
-    if worried:
-        parts.append(f"{len(worried):,} {'needs' if len(worried) == 1 else 'need'} attention")
+    if needing_attention:
+        parts.append(f"{len(needing_attention):,} {'needs' if len(needing_attention) == 1 else 'need'} attention")
+
     problems = tuple(
         Problem(Rule.ATTENTION, f"{instance.id}: {'; '.join(instance.attention)}", instance.id, path=instance.path)
-        for instance in worried
+        for instance in needing_attention
     )
     return Services(summary=", ".join(parts), problems=problems, instances=tuple(instances))
 
 
-def _instance(z: Znodes, name: str) -> Instance:
+def _read_instance(znodes: Znodes, name: str) -> Instance:
     path = f"run/{name}"
-    fields = z.json(path)
-    asks = fields.fields("attention_required")
-    messages = tuple(asks.fields(key).text("message") or "no message" for key in asks)
+    fields = znodes.json(path)
+    requests = fields.fields("attention_required")
+    messages = tuple(requests.fields(key).text("message") or "no message" for key in requests)
     web = [(str(address[0]), str(address[1])) for address in fields.lists("web") if len(address) >= 2]
+
     return Instance(
-        path=z.path(path),
+        path=znodes.path(path),
         id=fields.text("instance_id") or name,
         service=fields.text("service_id") or fields.text("appclass") or name.rpartition(".")[0],
         node=fields.text("node_id"),
@@ -88,4 +90,4 @@ def _instance(z: Znodes, name: str) -> Instance:
     )
 
 
-APPLICATION = application_type(__file__, _read, fits=_fits)
+APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root)

@@ -29,29 +29,32 @@ class BookKeeper(Model):
         return Membership(frozenset(f"bookie {name}" for name in (*self.writable, *self.read_only)))
 
 
-def _read(reading: Reading) -> BookKeeper:
-    z = reading.root
-    writable = tuple(name for name in z.names("available") if name != "readonly")
-    read_only = z.names("available/readonly")
-    missing = tuple(name for name in z.names("cookies") if name not in {*writable, *read_only})
+def _read_model(reading: Reading) -> BookKeeper:
+    znodes = reading.root
+    writable = tuple(name for name in znodes.names("available") if name != "readonly")
+    read_only = znodes.names("available/readonly")
+    missing = tuple(name for name in znodes.names("cookies") if name not in {*writable, *read_only})
     live = len(writable) + len(read_only)
     parts = [f"{live} of {live + len(missing)} bookies" if missing else count(live, "bookie")]
     if read_only:
         parts.append(f"{len(read_only)} read-only")
+
     problems = [
-        Problem(Rule.MEMBER_MISSING, f"{name} is missing.", name, path=z.path(f"cookies/{name}")) for name in missing
+        Problem(Rule.MEMBER_MISSING, f"{name} is missing.", name, path=znodes.path(f"cookies/{name}"))
+        for name in missing
     ]
     if not writable:
         text = "No bookie accepts data, so nothing can be written."
-        problems.append(Problem(Rule.UNAVAILABLE, text, "bookies", Severity.CRITICAL, z.path("available")))
+        problems.append(Problem(Rule.UNAVAILABLE, text, "bookies", Severity.CRITICAL, znodes.path("available")))
     for name in read_only:
         text = f"{name} is read-only: its disks may be full."
-        problems.append(Problem(Rule.BEHIND, text, name, path=z.path(f"available/readonly/{name}")))
-    if ledgers := _count(z, LEDGERS, 4):
+        problems.append(Problem(Rule.BEHIND, text, name, path=znodes.path(f"available/readonly/{name}")))
+    if ledgers := _count_at_depth(znodes, LEDGERS, 4):
         parts.append(f"{ledgers:,} under-replicated")
-        off = ". Automatic recovery is disabled" if z.has("underreplication/disable") else ""
-        text = f"{count(ledgers, 'ledger')} {'has' if ledgers == 1 else 'have'} too few copies{off}."
-        problems.append(Problem(Rule.BEHIND, text, "ledgers", path=z.path(LEDGERS)))
+        note = ". Automatic recovery is disabled" if znodes.has("underreplication/disable") else ""
+        text = f"{count(ledgers, 'ledger')} {'has' if ledgers == 1 else 'have'} too few copies{note}."
+        problems.append(Problem(Rule.BEHIND, text, "ledgers", path=znodes.path(LEDGERS)))
+
     return BookKeeper(
         summary=", ".join(parts),
         problems=tuple(problems),
@@ -62,10 +65,10 @@ def _read(reading: Reading) -> BookKeeper:
     )
 
 
-def _count(z: Znodes, path: str, levels: int) -> int:
+def _count_at_depth(znodes: Znodes, path: str, levels: int) -> int:
     """Count the znodes that are a number of levels below the children of `path`."""
-    names = z.names(path)
-    return sum(_count(z, f"{path}/{name}", levels - 1) for name in names) if levels else len(names)
+    names = znodes.names(path)
+    return sum(_count_at_depth(znodes, f"{path}/{name}", levels - 1) for name in names) if levels else len(names)
 
 
-APPLICATION = application_type(__file__, _read)
+APPLICATION = application_type(__file__, _read_model)

@@ -6,7 +6,7 @@ Sources: StorageReplicatedMergeTree, ReplicatedMergeTreeQueue and DDLWorker of C
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from zkdash.apps.application import Names, application_type
@@ -76,7 +76,7 @@ class ClickHouse(Model):
     def within(self, sees: Callable[[str], bool]) -> ClickHouse | None:
         tables = [table for table in self.tables if sees(table.path)]
         statements = [statement for statement in self.statements if sees(statement.path)]
-        return _model(tables, statements, self.at) if tables or statements else None
+        return _build_model(tables, statements, self.at) if tables or statements else None
 
     def named_parts(self, root: str) -> Iterable[NamedPart]:
         return (NamedPart("table", table.path, table.path) for table in self.tables)
@@ -103,24 +103,24 @@ def _is_tree(names: Names, path: str) -> bool:
     return paths.last_name(path) == "clickhouse" or uuids or "ddl" in names.of(paths.join(path, "task_queue"))
 
 
-def _read(reading: Reading) -> ClickHouse:
-    queues = [place for place in reading.places if paths.last_name(place.root) == "ddl"]
+def _read_model(reading: Reading) -> ClickHouse:
+    ddl_queues = [znodes for znodes in reading.places if paths.last_name(znodes.root) == "ddl"]
     before = {table.path: table for table in reading.before.tables} if isinstance(reading.before, ClickHouse) else {}
-    places = [place for place in reading.places if place not in queues and place.has("replicas")]
-    tables = [_table(place, before.get(place.root)) for place in places]
-    statements = [_statement(place, name) for place in queues for name in reversed(place.names())]
-    return _model(tables, statements, reading.at - reading.at % SLOW_MS)
+    table_roots = [znodes for znodes in reading.places if znodes not in ddl_queues and znodes.has("replicas")]
+    tables = [_read_table(znodes, before.get(znodes.root)) for znodes in table_roots]
+    statements = [_read_statement(znodes, name) for znodes in ddl_queues for name in reversed(znodes.names())]
+    return _build_model(tables, statements, reading.at - reading.at % SLOW_MS)
 
 
-def _table(z: Znodes, before: ReplicatedTable | None) -> ReplicatedTable:
-    log = [number for name in z.names("log") if (number := parse_integer(name.rpartition("-")[2])) is not None]
-    replicas = tuple(_replica(z, name, log) for name in z.names("replicas"))
+def _read_table(znodes: Znodes, before: ReplicatedTable | None) -> ReplicatedTable:
+    log = [number for name in znodes.names("log") if (number := parse_integer(name.rpartition("-")[2])) is not None]
+    replicas = tuple(_read_replica(znodes, name, log) for name in znodes.names("replicas"))
     if any(replica.active for replica in replicas):
-        return ReplicatedTable(z.root, replicas)
+        return ReplicatedTable(znodes.root, replicas)
 
     left = {replica.name for replica in replicas}
-    dropped = _saw_removal_while_down(before, left) or _stats_show_removal_while_down(z, left)
-    return ReplicatedTable(z.root, replicas, dropped)
+    dropped = _saw_removal_while_down(before, left) or _stats_show_removal_while_down(znodes, left)
+    return ReplicatedTable(znodes.root, replicas, dropped)
 
 
 def _saw_removal_while_down(before: ReplicatedTable | None, left: set[str]) -> bool:
@@ -131,87 +131,107 @@ def _saw_removal_while_down(before: ReplicatedTable | None, left: set[str]) -> b
     return left <= were_down and (before.dropped or len(left) < len(before.replicas))
 
 
-def _stats_show_removal_while_down(z: Znodes, left: set[str]) -> bool:
+def _stats_show_removal_while_down(znodes: Znodes, left: set[str]) -> bool:
     """Return whether the list of replicas has changed since each of those that are `left` lost its `is_active`."""
-    parent = z.stat("replicas")
-    if not z.pzxid_counts_deletions or parent is None or parent.cversion == parent.numChildren:
+    parent = znodes.stat("replicas")
+    if not znodes.pzxid_counts_deletions or parent is None or parent.cversion == parent.numChildren:
         return False
-    stats = [z.stat(f"replicas/{name}") for name in left]
+    stats = [znodes.stat(f"replicas/{name}") for name in left]
     return all(stat is not None and stat.pzxid < parent.pzxid for stat in stats)
 
 
-def _replica(z: Znodes, name: str, log: Iterable[int]) -> TableReplica:
+def _read_replica(znodes: Znodes, name: str, log: Iterable[int]) -> TableReplica:
     path = f"replicas/{name}"
-    host = dict(line.partition(": ")[::2] for line in z.text(f"{path}/host").splitlines())
-    pointer = z.number(f"{path}/log_pointer")
+    host = dict(line.partition(": ")[::2] for line in znodes.text(f"{path}/host").splitlines())
+    pointer = znodes.number(f"{path}/log_pointer")
+
     return TableReplica(
         name=name,
         host=f"{host.get('host', '')}:{host.get('tcp_port', '')}".strip(":"),
-        active=z.has(f"{path}/is_active"),
-        lost=z.text(f"{path}/is_lost").strip() == "1",
+        active=znodes.has(f"{path}/is_active"),
+        lost=znodes.text(f"{path}/is_lost").strip() == "1",
         behind=None if pointer is None else sum(number >= pointer for number in log),
-        queue=len(z.names(f"{path}/queue")),
+        queue=len(znodes.names(f"{path}/queue")),
     )
 
 
-def _statement(z: Znodes, name: str) -> DdlStatement:
-    fields = dict(line.partition(": ")[::2] for line in z.text(name).splitlines())
-    stat = z.stat(name)
+def _read_statement(znodes: Znodes, name: str) -> DdlStatement:
+    fields = dict(line.partition(": ")[::2] for line in znodes.text(name).splitlines())
+    stat = znodes.stat(name)
     hosts = HOST.findall(fields.get("hosts", ""))
-    done = {host: z.text(f"{name}/finished/{host}").strip() for host in z.names(f"{name}/finished")}
+    done = {host: znodes.text(f"{name}/finished/{host}").strip() for host in znodes.names(f"{name}/finished")}
+
     return DdlStatement(
-        path=z.path(name),
+        path=znodes.path(name),
         text=fields.get("query", "").replace("\\'", "'")[:STATEMENT_CHARS],
         at=0 if stat is None else stat.ctime,
-        waiting=tuple(_host(host) for host in hosts if host not in done),
-        failed=tuple(_host(host) for host, code in done.items() if code.partition("\n")[0] != "0"),
+        waiting=tuple(_unescape_host(host) for host in hosts if host not in done),
+        failed=tuple(_unescape_host(host) for host, code in done.items() if code.partition("\n")[0] != "0"),
     )
 
 
-def _host(name: str) -> str:
+def _unescape_host(name: str) -> str:
     return name.replace("%2E", ".").replace("%2D", "-")
 
 
-def _model(tables: Iterable[ReplicatedTable], statements: Iterable[DdlStatement], at: int) -> ClickHouse:
-    tables, statements = tuple(tables), tuple(statements)
-    used = [table for table in tables if not table.dropped]
-    replicas = [replica for table in used for replica in table.replicas]
+def _build_model(tables: Sequence[ReplicatedTable], statements: Sequence[DdlStatement], at: int) -> ClickHouse:
+    in_use = [table for table in tables if not table.dropped]
+    dead = frozenset(server for server, alive in _servers(in_use).items() if not alive)
+    stuck = list(_find_stuck_statements(statements, dead, at))
+
+    problems = list(_report_dead_servers(in_use, dead))
+    for table in tables:
+        problems += _find_problems(table, dead)
+
+    return ClickHouse(
+        summary=_summarize(in_use, stuck_statements=len(stuck)),
+        problems=(*problems, *stuck),
+        tables=tuple(tables),
+        statements=tuple(statements),
+        at=at,
+    )
+
+
+def _summarize(tables: Sequence[ReplicatedTable], stuck_statements: int) -> str:
+    replicas = [replica for table in tables for replica in table.replicas]
     down = sum(not replica.active for replica in replicas)
-    dead = frozenset(server for server, alive in _servers(used).items() if not alive)
-    parts = [
-        count(len(used), "replicated table"),
-        f"{count(down, 'replica')} down" if down else f"{len(replicas)} replicas",
-    ]
-    problems = [*_dead_servers(used, dead), *(problem for table in tables for problem in _problems(table, dead))]
-    stuck, down_hosts = 0, {_short(server) for server in dead}
+
+    parts = [count(len(tables), "replicated table")]
+    parts.append(f"{count(down, 'replica')} down" if down else f"{len(replicas)} replicas")
+    if stuck_statements:
+        parts.append(f"{count(stuck_statements, 'statement')} stuck")
+    return ", ".join(parts)
+
+
+def _find_stuck_statements(statements: Iterable[DdlStatement], dead: Iterable[str], at: int) -> Iterator[Problem]:
+    """Report the statements that have waited for long, or wait for a server that is down."""
+    down_hosts = {_strip_domain(server) for server in dead}
     for statement in statements:
-        waits = [f"{host} (down)" if _short(host) in down_hosts else host for host in statement.waiting]
-        if waits and (at - statement.at > SLOW_MS or waits != [*statement.waiting]):
-            stuck += 1
-            text = f"An ON CLUSTER statement hasn't run on {listed(waits, 5)}: {statement.text[:80]}"
-            problems.append(Problem(Rule.BEHIND, text, paths.last_name(statement.path), path=statement.path))
-    if stuck:
-        parts.append(f"{count(stuck, 'statement')} stuck")
-    return ClickHouse(summary=", ".join(parts), problems=tuple(problems), tables=tables, statements=statements, at=at)
+        is_slow = bool(statement.waiting) and at - statement.at > SLOW_MS
+        if is_slow or any(_strip_domain(host) in down_hosts for host in statement.waiting):
+            hosts = [f"{host} (down)" if _strip_domain(host) in down_hosts else host for host in statement.waiting]
+            text = f"An ON CLUSTER statement hasn't run on {listed(hosts, 5)}: {statement.text[:80]}"
+            yield Problem(Rule.BEHIND, text, paths.last_name(statement.path), path=statement.path)
 
 
-def _short(address: str) -> str:
+def _strip_domain(address: str) -> str:
     """Return an address without the domain, which a cluster's configuration may omit."""
     host, _, port = address.rpartition(":")
     return address if host.replace(".", "").isdigit() else f"{host.partition('.')[0]}:{port}"
 
 
-def _dead_servers(tables: Iterable[ReplicatedTable], dead: Iterable[str]) -> Iterator[Problem]:
+def _report_dead_servers(tables: Iterable[ReplicatedTable], dead: Iterable[str]) -> Iterator[Problem]:
     """Report each server that is down once, however many tables it has."""
     for server in sorted(dead):
-        own = [(table, replica) for table in tables for replica in table.replicas if replica.server == server]
-        tasks = sum((replica.behind or 0) + replica.queue for _, replica in own)
+        replicas = [(table, replica) for table in tables for replica in table.replicas if replica.server == server]
+        tasks = sum((replica.behind or 0) + replica.queue for _, replica in replicas)
         late = f", {count(tasks, 'task')} behind" if tasks else ""
-        text = f"{server} is down: it has replicas of {count(len(own), 'table')}{late}."
-        yield Problem(Rule.MEMBER_MISSING, text, server, path=f"{own[0][0].path}/replicas/{own[0][1].name}")
+        text = f"{server} is down: it has replicas of {count(len(replicas), 'table')}{late}."
+        first_table, first_replica = replicas[0]
+        yield Problem(Rule.MEMBER_MISSING, text, server, path=f"{first_table.path}/replicas/{first_replica.name}")
 
 
-def _problems(table: ReplicatedTable, dead: Collection[str]) -> Iterator[Problem]:
+def _find_problems(table: ReplicatedTable, dead: Collection[str]) -> Iterator[Problem]:
     if table.dropped and table.replicas:
         names = listed([replica.name for replica in table.replicas], 5)
         text = (
@@ -224,7 +244,8 @@ def _problems(table: ReplicatedTable, dead: Collection[str]) -> Iterator[Problem
         text = f"{table.path} is unavailable, because all of its replicas are down."
         yield Problem(Rule.UNAVAILABLE, text, table.path, Severity.CRITICAL, table.path)
     for replica in table.replicas:
-        path, subject = f"{table.path}/replicas/{replica.name}", f"{table.path} {replica.name}"
+        path = f"{table.path}/replicas/{replica.name}"
+        subject = f"{table.path} {replica.name}"
         tasks = (replica.behind or 0) + replica.queue
         late = f", {count(tasks, 'task')} behind" if tasks else ""
         if replica.lost:
@@ -238,4 +259,4 @@ def _problems(table: ReplicatedTable, dead: Collection[str]) -> Iterator[Problem
             yield Problem(Rule.BEHIND, text, subject, path=path)
 
 
-APPLICATION = application_type(__file__, _read, fits=_is_queue, tree=_is_tree)
+APPLICATION = application_type(__file__, _read_model, fits=_is_queue, tree=_is_tree)

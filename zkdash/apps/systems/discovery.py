@@ -42,15 +42,15 @@ class Registry(Model):
     services: tuple[Service, ...]
 
 
-def _fits(names: Names, path: str) -> bool:
+def _looks_like_root(names: Names, path: str) -> bool:
     instances = ((name, instance) for name in names.of(path) for instance in names.of(paths.join(path, name)))
     return any(INSTANCE.fullmatch(instance) or instance.startswith(f"{name}-") for name, instance in instances)
 
 
-def _read(reading: Reading) -> Registry | None:
+def _read_model(reading: Reading) -> Registry | None:
     """Read a registry. Return None if no instance has an address: names alone don't prove that this is a registry."""
-    z = reading.root
-    services = tuple(Service(name, _instances(z, name)) for name in z.names())
+    znodes = reading.root
+    services = tuple(Service(name, _read_instances(znodes, name)) for name in znodes.names())
     services = tuple(service for service in services if service.instances)
     if not services:
         return None
@@ -58,19 +58,19 @@ def _read(reading: Reading) -> Registry | None:
     return Registry(summary=f"{count(len(services), 'service')}, {count(total, 'instance')}", services=services)
 
 
-def _instances(z: Znodes, service: str) -> tuple[RegisteredInstance, ...]:
+def _read_instances(znodes: Znodes, service: str) -> tuple[RegisteredInstance, ...]:
     instances = []
-    for name in z.names(service):
+    for name in znodes.names(service):
         path = f"{service}/{name}"
-        if not z.data(path).startswith(b"{"):
+        if not znodes.data(path).startswith(b"{"):
             continue
-        fields = z.json(path)
+        fields = znodes.json(path)
         if fields.text("address") and "port" in fields:
             port = fields.text("port") or fields.text("sslPort")
             since = fields.number("registrationTimeUTC")
             address = f"{fields.text('address')}:{port}"
-            instances.append(RegisteredInstance(fields.text("id") or name, address, z.path(path), since))
+            instances.append(RegisteredInstance(fields.text("id") or name, address, znodes.path(path), since))
     return tuple(instances)
 
 
-APPLICATION = application_type(__file__, _read, fits=_fits)
+APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root)

@@ -5,6 +5,7 @@ Sources: CuratorDruidNodeAnnouncer, DiscoveryModule and NodeRole of Druid 34.
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from zkdash.apps.application import Names, application_type
@@ -48,42 +49,60 @@ class Druid(Model):
         return Membership(members, leaders)
 
 
-def _fits(names: Names, path: str) -> bool:
-    return SERVERS in names.of(path) and not NEEDED.keys().isdisjoint(map(_role, names.of(paths.join(path, SERVERS))))
+def _looks_like_root(names: Names, path: str) -> bool:
+    return SERVERS in names.of(path) and not NEEDED.keys().isdisjoint(
+        map(_parse_role, names.of(paths.join(path, SERVERS)))
+    )
 
 
-def _role(name: str) -> str:
+def _parse_role(name: str) -> str:
     """Return the role in a znode's name, such as MIDDLE_MANAGER: "middle manager"."""
     return name.replace("_", " ").lower()
 
 
-def _read(reading: Reading) -> Druid:
-    z = reading.root
-    registered = {_role(name): names for name in z.names(SERVERS) if (names := z.names(f"{SERVERS}/{name}"))}
-    before = {role.name for role in reading.before.roles} if isinstance(reading.before, Druid) else set()
-    gone = sorted(WORKERS & before) if WORKERS.isdisjoint(registered) else []
-    roles = tuple(
-        DruidRole(name, registered.get(name, ()), _leader(z, LEADERS[name]) if name in LEADERS else None)
-        for name in dict.fromkeys((*NEEDED, *registered, *gone))
-    )
-    empty = [role for role in roles if not role.servers]
-    problems = []
-    for role in empty:
-        text = f"No {role.name} is registered: {NEEDED.get(role.name, 'no task runs')}."
-        problems.append(Problem(Rule.UNAVAILABLE, text, role.name, Severity.CRITICAL, z.path(SERVERS)))
+def _read_model(reading: Reading) -> Druid:
+    znodes = reading.root
+    roles = tuple(_read_roles(reading))
+
+    parts = [count(len({server for role in roles for server in role.servers}), "server")]
+    parts += [f"no {role.name}" for role in roles if not role.servers]
+    return Druid(summary=", ".join(parts), problems=tuple(_find_problems(znodes, roles)), roles=roles)
+
+
+def _read_roles(reading: Reading) -> Iterator[DruidRole]:
+    """Yield the roles that Druid needs, those that are registered, and the workers if all of them have gone."""
+    znodes = reading.root
+    registered = {
+        _parse_role(name): names for name in znodes.names(SERVERS) if (names := znodes.names(f"{SERVERS}/{name}"))
+    }
+
+    gone_workers = []
+    if WORKERS.isdisjoint(registered) and isinstance(reading.before, Druid):
+        gone_workers = sorted(role.name for role in reading.before.roles if role.name in WORKERS)
+
+    for name in dict.fromkeys((*NEEDED, *registered, *gone_workers)):
+        leader = _read_leader(znodes, LEADERS[name]) if name in LEADERS else None
+        yield DruidRole(name, registered.get(name, ()), leader)
+
+
+def _find_problems(znodes: Znodes, roles: Sequence[DruidRole]) -> Iterator[Problem]:
+    for role in roles:
+        if not role.servers:
+            text = f"No {role.name} is registered: {NEEDED.get(role.name, 'no task runs')}."
+            yield Problem(Rule.UNAVAILABLE, text, role.name, Severity.CRITICAL, znodes.path(SERVERS))
+
     for role in roles:
         if role.servers and role.leader == "":
-            text, path = f"No {role.name} leads: {NEEDED[role.name]}.", z.path(LEADERS[role.name])
-            problems.append(Problem(Rule.UNAVAILABLE, text, role.name, Severity.CRITICAL, path, brief=True))
-    parts = [count(len({server for role in roles for server in role.servers}), "server")]
-    parts += [f"no {role.name}" for role in empty]
-    return Druid(summary=", ".join(parts), problems=tuple(problems), roles=roles)
+            text = f"No {role.name} leads: {NEEDED[role.name]}."
+            yield Problem(
+                Rule.UNAVAILABLE, text, role.name, Severity.CRITICAL, znodes.path(LEADERS[role.name]), brief=True
+            )
 
 
-def _leader(z: Znodes, path: str) -> str:
+def _read_leader(znodes: Znodes, path: str) -> str:
     """Return the address of the server with the lowest sequence number in a latch; "" if there is none."""
-    first = min(z.names(path), key=lambda name: name[-10:], default="")
-    return z.text(f"{path}/{first}").partition("://")[2] if first else ""
+    first = min(znodes.names(path), key=lambda name: name[-10:], default="")
+    return znodes.text(f"{path}/{first}").partition("://")[2] if first else ""
 
 
-APPLICATION = application_type(__file__, _read, fits=_fits)
+APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root)

@@ -70,50 +70,52 @@ class Dubbo(Model):
     interfaces: tuple[Interface, ...]
 
 
-def _fits(names: Names, path: str) -> bool:
+def _looks_like_root(names: Names, path: str) -> bool:
     below = [names.of(paths.join(path, name)) for name in names.of(path)]
     return any("providers" in names or {"consumers", "configurators"} <= names for names in below)
 
 
-def _read(reading: Reading) -> Dubbo | None:
-    z = reading.root
+def _read_model(reading: Reading) -> Dubbo | None:
+    znodes = reading.root
     interfaces = []
-    for name in z.names():
-        providers = tuple(_endpoints(z, f"{name}/providers"))
-        consumers = tuple(_endpoints(z, f"{name}/consumers"))
+    for name in znodes.names():
+        providers = tuple(_read_endpoints(znodes, f"{name}/providers"))
+        consumers = tuple(_read_endpoints(znodes, f"{name}/consumers"))
         if providers or consumers:
-            interfaces.append(Interface(unquote(name), providers, consumers, _applications(z, name, providers)))
+            interfaces.append(
+                Interface(unquote(name), providers, consumers, _read_applications(znodes, name, providers))
+            )
     interfaces.sort(key=lambda interface: (interface.provided, interface.name))
 
-    problems = tuple(_problem(interface) for interface in interfaces if not interface.provided)
+    problems = tuple(_report_unserved_consumers(interface) for interface in interfaces if not interface.provided)
     summary = count(len(interfaces), "interface")
     if problems:
         summary += f", {len(problems):,} without providers"
     return Dubbo(summary=summary, problems=problems, interfaces=tuple(interfaces))
 
 
-def _applications(z: Znodes, interface: str, providers: tuple[Endpoint, ...]) -> dict[str, int]:
+def _read_applications(znodes: Znodes, interface: str, providers: tuple[Endpoint, ...]) -> dict[str, int]:
     """Return how many instances each application has that provides an interface without registering `providers`."""
-    if z.root == "/":
+    if znodes.root == "/":
         return {}
-    mapped = {name.strip() for name in z.text(f"mapping/{unquote(interface)}").split(",")}
+    mapped = {name.strip() for name in znodes.text(f"mapping/{unquote(interface)}").split(",")}
     names = sorted(mapped - {provider.application for provider in providers} - {""})
-    instances = {name: len(z.names(f"{INSTANCES}/{name}")) for name in names}
+    instances = {name: len(znodes.names(f"{INSTANCES}/{name}")) for name in names}
     if providers:  # the mapping keeps applications that provided it long ago
         return {name: number for name, number in instances.items() if number}
     return instances
 
 
-def _problem(interface: Interface) -> Problem:
+def _report_unserved_consumers(interface: Interface) -> Problem:
     unserved = interface.unserved
     if interface.providers:
-        wanted = listed(sorted({_describe_group_and_version(consumer) for consumer in unserved}), 5)
-        why = f"no provider has {wanted}"
+        requested = listed(sorted({_describe_group_and_version(consumer) for consumer in unserved}), 5)
+        reason = f"no provider has {requested}"
     elif interface.applications:
-        why = f"{INSTANCES} has no instance of {listed(interface.applications)}"
+        reason = f"{INSTANCES} has no instance of {listed(interface.applications)}"
     else:
-        why = "nobody provides it"
-    text = f"{interface.name} has {count(len(unserved), 'consumer')}, but {why}."
+        reason = "nobody provides it"
+    text = f"{interface.name} has {count(len(unserved), 'consumer')}, but {reason}."
     return Problem(Rule.UNAVAILABLE, text, interface.name, path=paths.parent(unserved[0].path) or "")
 
 
@@ -123,13 +125,13 @@ def _describe_group_and_version(consumer: Endpoint) -> str:
     return f"{version} in {group}"
 
 
-def _endpoints(z: Znodes, path: str) -> Iterator[Endpoint]:
-    for name in z.names(path):
+def _read_endpoints(znodes: Znodes, path: str) -> Iterator[Endpoint]:
+    for name in znodes.names(path):
         try:
             url = urlsplit(unquote(name))
             fields = dict(parse_qsl(url.query))
         except ValueError:
-            z.note(f"{path}/{name}", "its name isn't a URL")
+            znodes.note(f"{path}/{name}", "its name isn't a URL")
             continue
         yield Endpoint(
             application=fields.get("application", ""),
@@ -137,8 +139,8 @@ def _endpoints(z: Znodes, path: str) -> Iterator[Endpoint]:
             group=fields.get("group") or fields.get("default.group", ""),
             version=fields.get("version") or fields.get("default.version", ""),
             release=fields.get("release", ""),
-            path=z.path(f"{path}/{name}"),
+            path=znodes.path(f"{path}/{name}"),
         )
 
 
-APPLICATION = application_type(__file__, _read, fits=_fits)
+APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root)

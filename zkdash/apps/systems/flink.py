@@ -40,44 +40,55 @@ class Flink(Model):
         return Membership(frozenset(), {"leader": self.rest})
 
 
-def _read(reading: Reading) -> Flink:
-    z = reading.root
-    candidates = len(z.names("leader/latch"))
-    dispatcher = _leader(z, "dispatcher")
-    jobs = tuple(FlinkJob(id, _leader(z, f"job-{id}"), _newest(z, id)) for id in z.names("jobgraphs"))
+def _read_model(reading: Reading) -> Flink:
+    znodes = reading.root
+    candidates = len(znodes.names("leader/latch"))
+    dispatcher = _read_leader(znodes, "dispatcher")
+    jobs = tuple(
+        FlinkJob(id, _read_leader(znodes, f"job-{id}"), _find_newest_checkpoint(znodes, id))
+        for id in znodes.names("jobgraphs")
+    )
+
     problems = []
     if not candidates and not dispatcher:
         text = "No job manager leads" + (f", and {count(len(jobs), 'job')} should run." if jobs else ".")
-        problems.append(Problem(Rule.UNAVAILABLE, text, "job manager", Severity.CRITICAL, z.path("leader")))
+        problems.append(Problem(Rule.UNAVAILABLE, text, "job manager", Severity.CRITICAL, znodes.path("leader")))
+
     standby = max(0, candidates - 1)
+    if not candidates and not dispatcher:
+        state = "no leader"
+    elif not standby:
+        state = "no standby"
+    else:
+        state = count(standby, "standby")
+
     return Flink(
-        summary=f"{paths.last_name(z.root)}: {count(len(jobs), 'job')}, "
-        + ((count(standby, "standby") if standby else "no standby") if candidates or dispatcher else "no leader"),
+        summary=f"{paths.last_name(znodes.root)}: {count(len(jobs), 'job')}, {state}",
         problems=tuple(problems),
         dispatcher=dispatcher,
-        resource_manager=_leader(z, "resource_manager"),
-        rest=_leader(z, "rest_server"),
+        resource_manager=_read_leader(znodes, "resource_manager"),
+        rest=_read_leader(znodes, "rest_server"),
         standby=standby,
         jobs=jobs,
     )
 
 
-def _leader(z: Znodes, component: str) -> str:
+def _read_leader(znodes: Znodes, component: str) -> str:
     """Return the address of a component's leader, which is the first string in a Java stream."""
     path = f"leader/{component}/connection_info"
-    data = z.data(path)
+    data = znodes.data(path)
     if not data:
         return ""
     size = int.from_bytes(data[6:8], "big")
     if not data.startswith(JAVA_BLOCK) or len(data) < 8 + size:
-        z.note(path, "it isn't a leader's address as Flink writes it")
+        znodes.note(path, "it isn't a leader's address as Flink writes it")
         return ""
     return data[8 : 8 + size].decode(errors="replace")
 
 
-def _newest(z: Znodes, job: str) -> int | None:
-    numbers = (parse_integer(name.lstrip("0") or "0") for name in z.names(f"jobs/{job}/checkpoints"))
+def _find_newest_checkpoint(znodes: Znodes, job: str) -> int | None:
+    numbers = (parse_integer(name.lstrip("0") or "0") for name in znodes.names(f"jobs/{job}/checkpoints"))
     return max((number for number in numbers if number is not None), default=None)
 
 
-APPLICATION = application_type(__file__, _read)
+APPLICATION = application_type(__file__, _read_model)

@@ -29,24 +29,28 @@ class Hadoop(Model):
         return Membership(frozenset(), {f"active {self.role}": self.active})
 
 
-def _read(reading: Reading) -> Hadoop:
-    z = reading.root
-    name = paths.last_name(z.root)
-    active, address = _node(z, LOCK)
-    last, last_address = _node(z, CRUMB)
+def _read_model(reading: Reading) -> Hadoop:
+    znodes = reading.root
+    name = paths.last_name(znodes.root)
+    active, address = _read_node(znodes, LOCK)
+    last, last_address = _read_node(znodes, CRUMB)
     role = "name node" if address or last_address else "resource manager"
     if not active and not last and isinstance(reading.before, Hadoop):
         role = reading.before.role
+
     problems = []
-    if not z.has(LOCK):
+    if not znodes.has(LOCK):
         text = f"No {role} is active. The last one was {last}." if last else f"No {role} is active."
-        problems.append(Problem(Rule.UNAVAILABLE, text, name, Severity.CRITICAL, z.path()))
+        problems.append(Problem(Rule.UNAVAILABLE, text, name, Severity.CRITICAL, znodes.path()))
     elif last and last != active:
         text = f"The last failover wasn't clean: {last} may still believe that it's active."
-        problems.append(Problem(Rule.ATTENTION, text, name, path=z.path(CRUMB)))
-    stat = z.stat(LOCK)
+        problems.append(Problem(Rule.ATTENTION, text, name, path=znodes.path(CRUMB)))
+
+    state = f"{active} is the active {role}" if active else f"no active {role}"
+    stat = znodes.stat(LOCK)
+
     return Hadoop(
-        summary=f"{name}: {f'{active} is the active {role}' if active else f'no active {role}'}",
+        summary=f"{name}: {state}",
         problems=tuple(problems),
         service=name,
         role=role,
@@ -56,13 +60,14 @@ def _read(reading: Reading) -> Hadoop:
     )
 
 
-def _node(z: Znodes, name: str) -> tuple[str, str]:
+def _read_node(znodes: Znodes, name: str) -> tuple[str, str]:
     """Return the ID of a node, and its address if it's a name node."""
-    if not z.data(name):
+    if not znodes.data(name):
         return "", ""
-    node = z.message(name)
-    host, port = node.text(3), node.number(4)
+    node = znodes.message(name)
+    host = node.text(3)
+    port = node.number(4)
     return node.text(2), f"{host}:{port}" if host else ""
 
 
-APPLICATION = application_type(__file__, _read)
+APPLICATION = application_type(__file__, _read_model)

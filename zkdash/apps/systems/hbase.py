@@ -47,20 +47,25 @@ class HBase(Model):
         return Membership(members, {"master": self.master})
 
 
-def _read(reading: Reading) -> HBase:
-    z = reading.root
-    master, meta = (_server(z.message(name).message(1)) for name in ("master", "meta-region-server"))
-    backups = tuple(_named(name) for name in z.names("backup-masters"))
-    draining = z.names("draining")
-    servers = tuple(_named(name, draining=name in draining) for name in z.names("rs"))
-    running = z.has("running")
+def _read_model(reading: Reading) -> HBase:
+    znodes = reading.root
+    master = _parse_address(znodes.message("master").message(1))
+    meta = _parse_address(znodes.message("meta-region-server").message(1))
+    backups = tuple(_parse_server_name(name) for name in znodes.names("backup-masters"))
+    draining = znodes.names("draining")
+    servers = tuple(_parse_server_name(name, draining=name in draining) for name in znodes.names("rs"))
+    running = znodes.has("running")
+
     problems = []
-    if running and not z.has("master"):
-        problems.append(Problem(Rule.UNAVAILABLE, "There is no active master.", "master", Severity.CRITICAL, z.path()))
+    if running and not znodes.has("master"):
+        problems.append(
+            Problem(Rule.UNAVAILABLE, "There is no active master.", "master", Severity.CRITICAL, znodes.path())
+        )
     if running and not servers:
         text = "No region server is running: no data can be read."
-        problems.append(Problem(Rule.UNAVAILABLE, text, "region servers", Severity.CRITICAL, z.path("rs")))
+        problems.append(Problem(Rule.UNAVAILABLE, text, "region servers", Severity.CRITICAL, znodes.path("rs")))
     parts = [f"master {master}" if master else "no master", count(len(servers), "region server")]
+
     return HBase(
         summary=", ".join(parts if running else ["shut down", *parts]),
         problems=tuple(problems),
@@ -68,25 +73,26 @@ def _read(reading: Reading) -> HBase:
         backup_masters=backups,
         region_servers=servers,
         meta=meta,
-        tables=tuple(_table(z, name) for name in z.names("table")),
+        tables=tuple(_read_table(znodes, name) for name in znodes.names("table")),
     )
 
 
-def _server(message: Message) -> str:
-    host, port = message.text(1), message.number(2)
+def _parse_address(message: Message) -> str:
+    host = message.text(1)
+    port = message.number(2)
     return f"{host}:{port}" if host else ""
 
 
-def _named(name: str, *, draining: bool = False) -> HBaseServer:
+def _parse_server_name(name: str, *, draining: bool = False) -> HBaseServer:
     """Parse a server from the name of its znode, HOST,PORT,START."""
     host, _, rest = name.partition(",")
     port, _, start = rest.partition(",")
     return HBaseServer(f"{host}:{port}" if port else host, parse_integer(start), draining)
 
 
-def _table(z: Znodes, name: str) -> HBaseTable:
-    state = z.message(f"table/{name}").number(1)
+def _read_table(znodes: Znodes, name: str) -> HBaseTable:
+    state = znodes.message(f"table/{name}").number(1)
     return HBaseTable(name, TABLE_STATES.get(0 if state is None else state, "unknown"))
 
 
-APPLICATION = application_type(__file__, _read)
+APPLICATION = application_type(__file__, _read_model)

@@ -41,18 +41,19 @@ class Helix(Model):
         return Membership(frozenset(self.instances), {"controller": self.controller})
 
 
-def _read(reading: Reading) -> Helix:
-    z = reading.root
-    live = z.names("LIVEINSTANCES")
-    missing = tuple(name for name in z.names("INSTANCES") if name not in live)
-    controller = z.json("CONTROLLER/LEADER").text("id")
-    resources = tuple(_resource(z, name) for name in z.names("IDEALSTATES"))
+def _read_model(reading: Reading) -> Helix:
+    znodes = reading.root
+    live = znodes.names("LIVEINSTANCES")
+    missing = tuple(name for name in znodes.names("INSTANCES") if name not in live)
+    controller = znodes.json("CONTROLLER/LEADER").text("id")
+    resources = tuple(_read_resource(znodes, name) for name in znodes.names("IDEALSTATES"))
     wrong = sum(len({*resource.short, *resource.errors}) for resource in resources)
     parts = [f"{len(live)} of {len(live) + len(missing)} instances" if missing else count(len(live), "instance")]
     parts.append(f"{count(wrong, 'partition')} not as configured" if wrong else count(len(resources), "resource"))
+
     return Helix(
-        summary=f"{paths.last_name(z.root)}: {', '.join(parts)}",
-        problems=tuple(_problems(z, missing, resources)),
+        summary=f"{paths.last_name(znodes.root)}: {', '.join(parts)}",
+        problems=tuple(_find_problems(znodes, missing, resources)),
         controller=controller,
         instances=live,
         missing=missing,
@@ -60,12 +61,15 @@ def _read(reading: Reading) -> Helix:
     )
 
 
-def _resource(z: Znodes, name: str) -> Resource:
-    ideal, view = z.json(f"IDEALSTATES/{name}"), z.json(f"EXTERNALVIEW/{name}").fields("mapFields")
+def _read_resource(znodes: Znodes, name: str) -> Resource:
+    ideal = znodes.json(f"IDEALSTATES/{name}")
+    view = znodes.json(f"EXTERNALVIEW/{name}").fields("mapFields")
     settings = ideal.fields("simpleFields")
     partitions = sorted({*ideal.fields("mapFields"), *ideal.fields("listFields"), *view})
     replicas = settings.number("REPLICAS") if settings.text("REPLICAS").isdigit() else None
-    short, errors = [], []
+
+    short = []
+    errors = []
     for partition in partitions:
         by_instance = view.fields(partition)
         states = [by_instance.text(instance) for instance in by_instance]
@@ -76,14 +80,14 @@ def _resource(z: Znodes, name: str) -> Resource:
     return Resource(name, len(partitions), replicas, tuple(short), tuple(errors))
 
 
-def _problems(z: Znodes, missing: tuple[str, ...], resources: tuple[Resource, ...]) -> Iterator[Problem]:
-    if not z.has("CONTROLLER/LEADER"):
+def _find_problems(znodes: Znodes, missing: tuple[str, ...], resources: tuple[Resource, ...]) -> Iterator[Problem]:
+    if not znodes.has("CONTROLLER/LEADER"):
         text = "There is no controller: nothing is moved when an instance fails."
-        yield Problem(Rule.UNAVAILABLE, text, "controller", Severity.CRITICAL, z.path("CONTROLLER"))
+        yield Problem(Rule.UNAVAILABLE, text, "controller", Severity.CRITICAL, znodes.path("CONTROLLER"))
     for name in missing:
-        yield Problem(Rule.MEMBER_MISSING, f"{name} is missing.", name, path=z.path(f"INSTANCES/{name}"))
+        yield Problem(Rule.MEMBER_MISSING, f"{name} is missing.", name, path=znodes.path(f"INSTANCES/{name}"))
     for resource in resources:
-        path = z.path(f"EXTERNALVIEW/{resource.name}")
+        path = znodes.path(f"EXTERNALVIEW/{resource.name}")
         if resource.errors:
             verb = "is" if len(resource.errors) == 1 else "are"
             text = f"{resource.name}: {listed(resource.errors, 5)} {verb} in state ERROR."
@@ -94,4 +98,4 @@ def _problems(z: Znodes, missing: tuple[str, ...], resources: tuple[Resource, ..
             yield Problem(Rule.BEHIND, text, resource.name, path=path)
 
 
-APPLICATION = application_type(__file__, _read)
+APPLICATION = application_type(__file__, _read_model)

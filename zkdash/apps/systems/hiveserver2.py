@@ -37,44 +37,61 @@ class SqlServers(Model):
     registries: Mapping[str, tuple[SqlServer, ...]]
 
     def within(self, sees: Callable[[str], bool]) -> SqlServers | None:
-        return _model({path: instances for path, instances in self.registries.items() if sees(path)})
+        return _build_model({path: instances for path, instances in self.registries.items() if sees(path)})
 
     def membership(self) -> Membership:
         instances = (instance for registry in self.registries.values() for instance in registry)
         return Membership(frozenset(f"server {instance.address}" for instance in instances if not instance.engine))
 
 
-def _fits(names: Names, path: str) -> bool:
+def _looks_like_root(names: Names, path: str) -> bool:
     empty = names.known(path) and not names.of(path) and paths.last_name(path) in DEFAULTS
     return empty or any(name.startswith(PREFIXES) for name in names.of(path))
 
 
-def _read(reading: Reading) -> SqlServers | None:
-    used = (place for place in reading.places if (stat := place.stat()) is not None and stat.cversion)
-    registries = {place.root: tuple(_instances(place)) for place in used}
+def _read_model(reading: Reading) -> SqlServers | None:
     before = reading.before.registries if isinstance(reading.before, SqlServers) else {}
-    # Engines end when they're idle, and leave an empty registry behind.
-    used_by_clients = {path for path, instances in before.items() if not any(one.engine for one in instances)}
-    kept = {path for path in registries if path in used_by_clients or paths.last_name(path) in DEFAULTS}
-    return _model({path: instances for path, instances in registries.items() if instances or path in kept})
+
+    registries = {}
+    for znodes in reading.places:
+        stat = znodes.stat()
+        if stat is None or not stat.cversion:
+            continue  # it was never used
+
+        instances = tuple(_read_instances(znodes))
+        # Engines end when they're idle, and leave an empty registry behind.
+        was_for_clients = znodes.root in before and not any(instance.engine for instance in before[znodes.root])
+        if instances or was_for_clients or paths.last_name(znodes.root) in DEFAULTS:
+            registries[znodes.root] = instances
+    return _build_model(registries)
 
 
-def _instances(z: Znodes) -> Iterator[SqlServer]:
-    for name in z.names():
+def _read_instances(znodes: Znodes) -> Iterator[SqlServer]:
+    for name in znodes.names():
         if name.startswith(PREFIXES):
             fields = dict(part.partition("=")[::2] for part in name.split(";"))
             address = fields[name.partition("=")[0]]
-            yield SqlServer(address, fields.get("version", ""), "refId" in fields, z.path(name))
+            yield SqlServer(address, fields.get("version", ""), "refId" in fields, znodes.path(name))
 
 
-def _model(registries: Mapping[str, tuple[SqlServer, ...]]) -> SqlServers | None:
-    engines = [instance.engine for registry in registries.values() for instance in registry]
-    parts = [count(engines.count(False), "server"), *([count(sum(engines), "engine")] if any(engines) else [])]
+def _build_model(registries: Mapping[str, tuple[SqlServer, ...]]) -> SqlServers | None:
+    if not registries:
+        return None
+
+    instances: list[SqlServer] = []
+
     problems = []
-    for path in (path for path, instances in registries.items() if not instances):
-        text = f"No instance is registered in {path}, so clients can't connect."
-        problems.append(Problem(Rule.UNAVAILABLE, text, path, Severity.CRITICAL, path))
-    return SqlServers(summary=", ".join(parts), problems=tuple(problems), registries=registries) if registries else None
+    for path, registry in registries.items():
+        instances += registry
+        if not registry:
+            text = f"No instance is registered in {path}, so clients can't connect."
+            problems.append(Problem(Rule.UNAVAILABLE, text, path, Severity.CRITICAL, path))
+
+    engines = sum(instance.engine for instance in instances)
+    summary = count(len(instances) - engines, "server")
+    if engines:
+        summary += f", {count(engines, 'engine')}"
+    return SqlServers(summary=summary, problems=tuple(problems), registries=registries)
 
 
-APPLICATION = application_type(__file__, _read, fits=_fits)
+APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root)

@@ -223,88 +223,118 @@ class Kafka(Model):
                 yield f"While broker {broker.id} restarts, {topics} can't be used: no other replica is in sync."
 
 
-def _read(reading: Reading) -> Kafka:
-    z = reading.root
-    leader, kraft = _controller(z, reading.at)
-    ids = {number: name for name in z.names("brokers/ids") if (number := parse_integer(name)) is not None}
-    default = z.json("config/brokers/<default>").fields("config").number("min.insync.replicas")
+def _read_model(reading: Reading) -> Kafka:
+    znodes = reading.root
+    controller, kraft = _read_controller(znodes, reading.at)
+    ids = {number: name for name in znodes.names("brokers/ids") if (number := parse_integer(name)) is not None}
+
+    default_min_isr = znodes.json("config/brokers/<default>").fields("config").number("min.insync.replicas")
     live = None if kraft else frozenset(ids)
-    topics = [_topic(z, name, live, default, known=kraft != UNWRITTEN) for name in z.names("brokers/topics")]
-    if _is_before_3_4(z, reading.before):
+    topics = [
+        _read_topic(znodes, name, live, default_min_isr, is_current=kraft != UNWRITTEN)
+        for name in znodes.names("brokers/topics")
+    ]
+    if _is_before_3_4(znodes, reading.before):
         topics = [replace(topic, min_isr_is_strict=True) for topic in topics]
+    topics.sort(key=lambda topic: (not topic.offline, not topic.under_replicated, topic.name))
+
     kafka = Kafka(
         summary="",
-        controller=leader,
+        controller=controller,
         brokers=(),
-        topics=tuple(sorted(topics, key=lambda topic: (not topic.offline, not topic.under_replicated, topic.name))),
-        deleting=z.names("admin/delete_topics"),
+        topics=tuple(topics),
+        deleting=znodes.names("admin/delete_topics"),
         kraft=kraft,
-        permissions=tuple(permissions(z)),
-        quotas=tuple(quotas(z)),
-        changes=tuple(changes(z)),
-        scram_users=tuple(_settings(z, ("users",), "SCRAM-")),
-        throttles=tuple(_settings(z, ("brokers", "topics"), *THROTTLES)),
+        permissions=tuple(_read_permissions(znodes)),
+        quotas=tuple(_read_quotas(znodes)),
+        changes=tuple(_read_config_changes(znodes)),
+        scram_users=tuple(_read_settings(znodes, ("users",), "SCRAM-")),
+        throttles=tuple(_read_settings(znodes, ("brokers", "topics"), *THROTTLES)),
     )
-    kafka = replace(kafka, brokers=tuple(_brokers(z, kafka, ids)))
+
+    # The brokers follow from the topics, and the rest from both.
+    kafka = replace(kafka, brokers=tuple(_read_brokers(znodes, kafka, ids)))
     return replace(
-        kafka, summary=_summary(kafka), problems=tuple(_problems(z, kafka)), one_rack=tuple(_in_one_rack(kafka))
+        kafka,
+        summary=_summarize(kafka),
+        problems=tuple(_find_problems(znodes, kafka)),
+        one_rack=tuple(_find_topics_in_one_rack(kafka)),
     )
 
 
-def _controller(z: Znodes, at: int) -> tuple[int | None, str]:
+def _read_controller(znodes: Znodes, at: int) -> tuple[int | None, str]:
     """Return the controller's ID, and the state of the migration to KRaft ("" if a broker is the controller)."""
-    controller, stat = z.json("controller"), z.stat("migration")
-    leader, epoch = controller.number("brokerid"), controller.number("kraftControllerEpoch")
+    controller = znodes.json("controller")
+    stat = znodes.stat("migration")
+    controller_id = controller.number("brokerid")
+    epoch = controller.number("kraftControllerEpoch")
+
     if epoch is None or epoch < 0:
-        return leader, ""
-    if _copied(z) and stat is not None and at - stat.mtime > WRITTEN_MS:
-        return leader, UNWRITTEN
+        return controller_id, ""
+    if _has_copied_metadata(znodes) and stat is not None and at - stat.mtime > WRITTEN_MS:
+        return controller_id, UNWRITTEN
     return (
-        leader,
-        f"The KRaft controller {leader} has taken over. Until the migration is finished, it also writes here.",
+        controller_id,
+        f"The KRaft controller {controller_id} has taken over. Until the migration is finished, it also writes here.",
     )
 
 
-def _is_before_3_4(z: Znodes, before: Model | None) -> bool:
+def _is_before_3_4(znodes: Znodes, before: Model | None) -> bool:
     """Return whether the controller registers as it did before 3.4. All later versions write the same to ZooKeeper."""
-    if not z.has("controller") and isinstance(before, Kafka):
+    if not znodes.has("controller") and isinstance(before, Kafka):
         return any(topic.min_isr_is_strict for topic in before.topics)
-    return z.json("controller").number("version") == 1
+    return znodes.json("controller").number("version") == 1
 
 
-def _copied(z: Znodes) -> bool:
+def _has_copied_metadata(znodes: Znodes) -> bool:
     """Return whether a migration has copied the metadata to KRaft."""
-    return (z.json("migration").number("kraft_metadata_offset") or 0) > 0
+    return (znodes.json("migration").number("kraft_metadata_offset") or 0) > 0
 
 
-def _topic(z: Znodes, name: str, live: frozenset[int] | None, default: int | None, *, known: bool) -> Topic:
+def _read_topic(
+    znodes: Znodes, name: str, live: frozenset[int] | None, default_min_isr: int | None, *, is_current: bool
+) -> Topic:
     """Read a topic. `live` are the registered brokers; None during a migration, when live brokers may be missing.
 
-    Unless its state is `known`, what ZooKeeper says about it is no longer true.
+    Unless its state `is_current`, what ZooKeeper says about it is no longer true.
     """
     path = f"brokers/topics/{name}"
-    topic, settings = z.json(path), z.json(f"config/topics/{name}").fields("config")
-    replicas, adding, removing = (topic.fields(key) for key in ("partitions", "adding_replicas", "removing_replicas"))
+    topic = znodes.json(path)
+    settings = znodes.json(f"config/topics/{name}").fields("config")
+    replicas = topic.fields("partitions")
+    adding = topic.fields("adding_replicas")
+    removing = topic.fields("removing_replicas")
+
     partitions = []
     for key in replicas:
         number = parse_integer(key)
         if number is None:
-            z.note(path, f"{key[:20]} isn't a partition's number")
+            znodes.note(path, f"{key[:20]} isn't a partition's number")
             continue
-        state = z.json(f"{path}/partitions/{number}/state")
-        leader = state.number("leader") if known else None
-        stat = z.stat(f"{path}/partitions/{number}/state") if leader == NO_LEADER else None
+
+        state_path = f"{path}/partitions/{number}/state"
+        state = znodes.json(state_path)
+        leader = state.number("leader") if is_current else None
+        stat = znodes.stat(state_path) if leader == NO_LEADER else None
         partition = Partition(
-            number, replicas.numbers(key), leader, state.numbers("isr") if known else (), adding.numbers(key),
-            removing.numbers(key), since=0 if stat is None else stat.mtime,
-        )  # fmt: skip
-        partitions.append(partition if live is None else _checked(partition, live))
+            number=number,
+            replicas=replicas.numbers(key),
+            leader=leader,
+            isr=state.numbers("isr") if is_current else (),
+            adding=adding.numbers(key),
+            removing=removing.numbers(key),
+            since=0 if stat is None else stat.mtime,
+        )
+        partitions.append(partition if live is None else _compare_with_live_brokers(partition, live))
     partitions.sort(key=lambda partition: partition.number)
+
     min_isr = settings.number("min.insync.replicas")
-    return Topic(name, tuple(partitions), default if min_isr is None else min_isr, len(list(settings)))
+    if min_isr is None:
+        min_isr = default_min_isr
+    return Topic(name, tuple(partitions), min_isr, len(list(settings)))
 
 
-def _checked(partition: Partition, live: frozenset[int]) -> Partition:
+def _compare_with_live_brokers(partition: Partition, live: frozenset[int]) -> Partition:
     """Compare a partition's state with the live brokers: one may have died before a controller has noticed."""
     if partition.leader in live:
         partition = replace(partition, isr=tuple(id for id in partition.isr if id in live))
@@ -315,94 +345,146 @@ def _checked(partition: Partition, live: frozenset[int]) -> Partition:
     if not partition.adding:
         return partition
     if dead := sorted({*partition.adding} - live):
-        return replace(partition, stalled=f"waits for {_broker_names(dead)}")
+        return replace(partition, stalled=f"waits for {_name_brokers(dead)}")
     return replace(partition, stalled="there is no leader to copy from" if partition.offline else "")
 
 
-def _broker_names(ids: Sequence[int]) -> str:
+def _name_brokers(ids: Sequence[int]) -> str:
     """Return "broker 3" or "brokers 3 and 4"."""
     return f"{'broker' if len(ids) == 1 else 'brokers'} {listed(ids, 5)}"
 
 
-def _brokers(z: Znodes, kafka: Kafka, ids: Mapping[int, str]) -> Iterator[Broker]:
+def _read_brokers(znodes: Znodes, kafka: Kafka, ids: Mapping[int, str]) -> Iterator[Broker]:
     """Return the registered brokers, and those that are missing. During a migration, nobody knows which are."""
-    partitions = [(topic.name, partition) for topic in kafka.kept for partition in topic.partitions]
-    leads = Counter(partition.leader for _, partition in partitions)
-    has = Counter(id for _, partition in partitions for id in partition.replicas)
-    alone: dict[int, dict[str, None]] = defaultdict(dict)
-    for name, partition in partitions:
-        if len(partition.isr) == 1 and not partition.offline:
-            alone[partition.isr[0]][name] = None
-    for id in sorted({*ids, *(() if kafka.kraft else has)}):
-        fields = z.json(f"brokers/ids/{ids.get(id, id)}")
-        endpoints = fields.texts("endpoints") or (
-            (f"{fields.text('host')}:{fields.text('port')}",) if id in ids else ()
-        )
+    leader_counts: Counter[int | None] = Counter()
+    replica_ids: list[int] = []
+    only_copies: dict[int, list[str]] = defaultdict(list)
+    for topic in kafka.kept:
+        for partition in topic.partitions:
+            leader_counts[partition.leader] += 1
+            replica_ids += partition.replicas
+            if len(partition.isr) == 1 and not partition.offline:
+                only_copies[partition.isr[0]].append(topic.name)
+    replica_counts = Counter(replica_ids)
+
+    all_ids = set(ids)
+    if not kafka.kraft:
+        all_ids.update(replica_counts)
+
+    for id in sorted(all_ids):
+        fields = znodes.json(f"brokers/ids/{ids.get(id, id)}")
+        endpoints = fields.texts("endpoints")
+        if not endpoints and id in ids:
+            endpoints = (f"{fields.text('host')}:{fields.text('port')}",)
         yield Broker(
-            id, id in ids, endpoints, fields.text("rack"), fields.number("timestamp"), leads[id], has[id], (*alone[id],)
+            id=id,
+            live=id in ids,
+            endpoints=endpoints,
+            rack=fields.text("rack"),
+            since=fields.number("timestamp"),
+            leads=leader_counts[id],
+            replicas=replica_counts[id],
+            only_copies=tuple(dict.fromkeys(only_copies[id])),
         )
 
 
-def _in_one_rack(kafka: Kafka) -> Iterator[str]:
+def _find_topics_in_one_rack(kafka: Kafka) -> Iterator[str]:
     racks = {broker.id: broker.rack for broker in kafka.brokers if broker.rack}
-    for topic in kafka.kept if len({*racks.values()}) > 1 else ():
-        several = (partition.replicas for partition in topic.partitions if len(partition.replicas) > 1)
-        if any(len({racks.get(id, id) for id in replicas}) == 1 for replicas in several):
+    if len(set(racks.values())) < 2:
+        return
+
+    for topic in kafka.kept:
+        replica_sets = (partition.replicas for partition in topic.partitions if len(partition.replicas) > 1)
+        if any(len({racks.get(id, id) for id in replicas}) == 1 for replicas in replica_sets):
             yield topic.name
 
 
-def _problems(z: Znodes, kafka: Kafka) -> Iterator[Problem]:
-    if kafka.controller is None and not z.has("controller"):
+def _find_problems(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
+    yield from _check_controller(znodes, kafka)
+    yield from _check_offline_partitions(znodes, kafka)
+    yield from _check_replication(znodes, kafka)
+    yield from _check_deletions(znodes, kafka)
+    yield from _check_reassignments(znodes, kafka)
+
+
+def _check_controller(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
+    if kafka.controller is None and not znodes.has("controller"):
         text = "There is no controller: nobody elects leaders, and topics can't be changed."
-        yield Problem(Rule.UNAVAILABLE, text, "controller", Severity.CRITICAL, z.path(), brief=True)
-    if kafka.controller is not None and not kafka.kraft and _copied(z):
+        yield Problem(Rule.UNAVAILABLE, text, "controller", Severity.CRITICAL, znodes.path(), brief=True)
+    if kafka.controller is not None and not kafka.kraft and _has_copied_metadata(znodes):
+        path = znodes.path("migration")
         text = (
-            f"Broker {kafka.controller} is the controller, but {z.path('migration')} says that the metadata was copied "
+            f"Broker {kafka.controller} is the controller, but {path} says that the metadata was copied "
             "to KRaft. If you have rolled a migration back, finish the steps in Kafka's manual before you migrate "
             "again: otherwise, KRaft skips copying the metadata from here, and deletes or overwrites it."
         )
-        yield Problem(Rule.ATTENTION, text, "migration", Severity.CRITICAL, z.path("migration"))
-    offline = [
-        (topic, [partition for partition in topic.partitions if partition.offline and not partition.electing])
-        for topic in kafka.kept
-    ]
-    offline = [(topic, partitions) for topic, partitions in offline if partitions]
-    for topic, partitions in offline[:TOPIC_PROBLEMS]:
-        which = f"{'partition' if len(partitions) == 1 else 'partitions'} {listed([p.number for p in partitions], 5)}"
-        text = f"Topic {topic.name}: {which} can't be used, because none of the replicas leads."
-        path, since = z.path(f"brokers/topics/{topic.name}"), min(partition.since for partition in partitions)
-        yield Problem(Rule.UNAVAILABLE, text, topic.name, Severity.CRITICAL, path, since)
-    if (more := len(offline) - TOPIC_PROBLEMS) > 0:
+        yield Problem(Rule.ATTENTION, text, "migration", Severity.CRITICAL, path)
+
+
+def _check_offline_partitions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
+    offline_by_topic = {}
+    for topic in kafka.kept:
+        if partitions := [partition for partition in topic.partitions if partition.offline and not partition.electing]:
+            offline_by_topic[topic.name] = partitions
+
+    for name, partitions in list(offline_by_topic.items())[:TOPIC_PROBLEMS]:
+        noun = "partition" if len(partitions) == 1 else "partitions"
+        numbers = listed([partition.number for partition in partitions], 5)
+        text = f"Topic {name}: {noun} {numbers} can't be used, because none of the replicas leads."
+        since = min(partition.since for partition in partitions)
+        yield Problem(
+            Rule.UNAVAILABLE, text, name, Severity.CRITICAL, path=znodes.path(f"brokers/topics/{name}"), since=since
+        )
+    if (more := len(offline_by_topic) - TOPIC_PROBLEMS) > 0:
         yield Problem(Rule.UNAVAILABLE, f"{more:,} more topics have offline partitions.", "*", Severity.CRITICAL)
+
     if electing := sum(partition.electing for topic in kafka.kept for partition in topic.partitions):
         text = f"{count(electing, 'partition')} can't be used until the controller elects another leader."
-        yield Problem(Rule.UNAVAILABLE, text, "election", Severity.CRITICAL, z.path("controller"), brief=True)
+        yield Problem(Rule.UNAVAILABLE, text, "election", Severity.CRITICAL, znodes.path("controller"), brief=True)
+
+
+def _check_replication(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
     for broker in kafka.brokers:
         if not broker.live:
             text = f"Broker {broker.id} is missing: it has {count(broker.replicas, 'replica')}, but isn't registered."
-            yield Problem(Rule.MEMBER_MISSING, text, f"broker {broker.id}", path=z.path("brokers/ids"))
+            yield Problem(Rule.MEMBER_MISSING, text, f"broker {broker.id}", path=znodes.path("brokers/ids"))
     if below := sum(topic.below_min_isr or 0 for topic in kafka.kept):
         text = f"{count(below, 'partition')} can't be written with acks=all: too few replicas are in sync."
         yield Problem(Rule.BEHIND, text, "min.insync.replicas")
     if behind := sum(topic.under_replicated for topic in kafka.kept):
         text = f"{count(behind, 'partition')} {'is' if behind == 1 else 'are'} under-replicated."
         yield Problem(Rule.BEHIND, text, "under-replicated")
-    yield from _unfinished(z, kafka)
 
 
-def _unfinished(z: Znodes, kafka: Kafka) -> Iterator[Problem]:
-    """Report deletions and reassignments that stand still, and what they have left behind."""
-    live = {broker.id for broker in kafka.brokers if broker.live}
-    deleted = [topic for topic in kafka.topics if topic.name in kafka.deleting and not kafka.kraft]
-    missing = [{id for partition in topic.partitions for id in partition.replicas} - live for topic in deleted]
-    if waiting := [ids for ids in missing if ids]:
-        brokers = sorted(set().union(*waiting))
-        returns = "returns" if len(brokers) == 1 else "return"
-        text = f"{count(len(waiting), 'topic')} can't be deleted until {_broker_names(brokers)} {returns}."
-        yield Problem(Rule.BEHIND, text, "deletion", path=z.path("admin/delete_topics"))
-    for why, number in Counter(partition.stalled for _, partition in kafka.reassignments if partition.stalled).items():
-        text = f"The reassignment of {count(number, 'partition')} stands still: {why}."
-        yield Problem(Rule.BEHIND, text, f"reassignment {why}", path=z.path("brokers/topics"))
+def _check_deletions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
+    """Report deletions that wait for a missing broker."""
+    if kafka.kraft:
+        return
+    live_ids = {broker.id for broker in kafka.brokers if broker.live}
+
+    waiting_topics = 0
+    missing_ids: set[int] = set()
+    for topic in kafka.topics:
+        if topic.name not in kafka.deleting:
+            continue
+        replica_ids = set[int]().union(*(partition.replicas for partition in topic.partitions))
+        if not replica_ids <= live_ids:
+            waiting_topics += 1
+            missing_ids |= replica_ids - live_ids
+
+    if waiting_topics:
+        verb = "returns" if len(missing_ids) == 1 else "return"
+        text = f"{count(waiting_topics, 'topic')} can't be deleted until {_name_brokers(sorted(missing_ids))} {verb}."
+        yield Problem(Rule.BEHIND, text, "deletion", path=znodes.path("admin/delete_topics"))
+
+
+def _check_reassignments(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
+    """Report reassignments that stand still, and what they have left behind."""
+    stalled_by_reason = Counter(partition.stalled for _, partition in kafka.reassignments if partition.stalled)
+    for reason, number in stalled_by_reason.items():
+        text = f"The reassignment of {count(number, 'partition')} stands still: {reason}."
+        yield Problem(Rule.BEHIND, text, f"reassignment {reason}", path=znodes.path("brokers/topics"))
+
     # A rate has no effect without a list of replicas, nor the list without a rate.
     texts = " ".join(setting.text for setting in kafka.throttles)
     if "throttled.rate" in texts and "throttled.replicas" in texts and not kafka.reassignments:
@@ -414,62 +496,83 @@ def _unfinished(z: Znodes, kafka: Kafka) -> Iterator[Problem]:
         yield Problem(Rule.BEHIND, text, "throttle", path=kafka.throttles[0].path)
 
 
-def _summary(kafka: Kafka) -> str:
+def _summarize(kafka: Kafka) -> str:
     topics = kafka.kept
     if kafka.kraft == UNWRITTEN:
         return f"{count(len(topics), 'topic')}, no longer written by the KRaft controller"
+
     live = sum(broker.live for broker in kafka.brokers)
     parts = [f"{live} of {len(kafka.brokers)} brokers" if live < len(kafka.brokers) else count(live, "broker")]
-    offline, unknown = sum(len(topic.offline) for topic in topics), sum(topic.unknown for topic in topics)
-    behind, moving = sum(topic.under_replicated for topic in topics), sum(topic.moving for topic in topics)
-    doubtful = len(kafka.may_refuse_writes)
-    for number, text in (
-        (offline, f"{count(offline, 'partition')} offline"),
-        (behind, f"{behind:,} under-replicated"),
-        (doubtful, f"{count(doubtful, 'topic')} may refuse acks=all"),
-        (moving, f"{moving:,} being reassigned"),
-        (unknown, f"{count(unknown, 'partition')} not read"),
-    ):
-        parts += [text] if number else []
-    parts += [count(len(topics), "topic")] if len(parts) == 1 else []
-    parts += ["migrating to KRaft"] if kafka.kraft else []
-    return ", ".join(parts if kafka.controller is not None else [*parts, "no controller"])
+    parts += _describe_partitions(kafka) or [count(len(topics), "topic")]
+    if kafka.kraft:
+        parts.append("migrating to KRaft")
+    if kafka.controller is None:
+        parts.append("no controller")
+    return ", ".join(parts)
 
 
-def _settings(z: Znodes, kinds: Iterable[str], *prefixes: str) -> Iterator[KafkaSetting]:
+def _describe_partitions(kafka: Kafka) -> list[str]:
+    """Return what is unusual about the partitions, the worst first."""
+    topics = kafka.kept
+    parts = []
+    if offline := sum(len(topic.offline) for topic in topics):
+        parts.append(f"{count(offline, 'partition')} offline")
+    if behind := sum(topic.under_replicated for topic in topics):
+        parts.append(f"{behind:,} under-replicated")
+    if refusing := kafka.may_refuse_writes:
+        parts.append(f"{count(len(refusing), 'topic')} may refuse acks=all")
+    if moving := sum(topic.moving for topic in topics):
+        parts.append(f"{moving:,} being reassigned")
+    if unknown := sum(topic.unknown for topic in topics):
+        parts.append(f"{count(unknown, 'partition')} not read")
+    return parts
+
+
+def _read_settings(znodes: Znodes, kinds: Iterable[str], *prefixes: str) -> Iterator[KafkaSetting]:
     """Return the settings whose names begin with one of the prefixes. Those of users are secrets, so without values."""
     for kind in kinds:
-        for name in z.names(f"config/{kind}"):
+        for name in znodes.names(f"config/{kind}"):
             path = f"config/{kind}/{name}"
-            settings = z.json(path).fields("config")
+            settings = znodes.json(path).fields("config")
             for key in sorted(key for key in settings if key.startswith(prefixes)):
                 value = "" if kind == "users" else f" = {settings.text(key)[:80]}"
-                yield KafkaSetting(f"{kind[:-1]} {unquote(name)}: {key}{value}", z.path(path))
+                yield KafkaSetting(f"{kind[:-1]} {unquote(name)}: {key}{value}", znodes.path(path))
 
 
-def permissions(z: Znodes) -> Iterator[KafkaSetting]:
+def _read_permissions(znodes: Znodes) -> Iterator[KafkaSetting]:
     """Describe each ACL in words: "alice may read topic orders"."""
-    extended = ((f"kafka-acl-extended/{name}", name) for name in z.names("kafka-acl-extended"))
+    extended = ((f"kafka-acl-extended/{name}", name) for name in znodes.names("kafka-acl-extended"))
     for base, pattern in [("kafka-acl", ""), *extended]:
-        for kind in z.names(base):
-            for name in z.names(f"{base}/{kind}"):
+        for kind in znodes.names(base):
+            for name in znodes.names(f"{base}/{kind}"):
                 path = f"{base}/{kind}/{name}"
-                what = f"{_words(kind)} {name}" if not pattern else f"{_words(kind)}s that begin with {name}"
-                for acl in z.json(path).objects("acls"):
-                    yield KafkaSetting(_permission(acl, what), z.path(path))
+                resource = (
+                    f"{_split_camel_case(kind)} {name}"
+                    if not pattern
+                    else f"{_split_camel_case(kind)}s that begin with {name}"
+                )
+                for acl in znodes.json(path).objects("acls"):
+                    yield KafkaSetting(_describe_acl(acl, resource), znodes.path(path))
 
 
-def _permission(acl: Fields, what: str) -> str:
-    operation = _words(acl.text("operation"))
-    denied = acl.text("permissionType") == "Deny"
-    does = ("do anything" if denied else "do everything") + " with" if operation == "all" else operation
+def _describe_acl(acl: Fields, resource: str) -> str:
+    operation = _split_camel_case(acl.text("operation"))
+    is_denied = acl.text("permissionType") == "Deny"
+    if operation == "all":
+        operation = "do anything with" if is_denied else "do everything with"
+
     host = acl.text("host")
-    who = acl.text("principal").removeprefix("User:")
-    where = "" if host in ("*", "") else f" from {host}"
-    return f"{'everybody' if who == '*' else who} {'may not' if denied else 'may'} {does} {what}{where}"
+    origin = "" if host in ("*", "") else f" from {host}"
+    user = acl.text("principal").removeprefix("User:")
+    if user == "*":
+        user = "everybody"
+
+    if is_denied:
+        return f"{user} may not {operation} {resource}{origin}"
+    return f"{user} may {operation} {resource}{origin}"
 
 
-def _words(name: str) -> str:
+def _split_camel_case(name: str) -> str:
     """Split a CamelCase name into lower-case words: "TransactionalId" becomes "transactional id"."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).lower()
 
@@ -483,37 +586,41 @@ QUOTAS = {
 }
 
 
-def quotas(z: Znodes) -> Iterator[KafkaSetting]:
-    for kind, word in (("users", "user"), ("clients", "client"), ("ips", "address")):
-        for name in z.names(f"config/{kind}"):
+def _read_quotas(znodes: Znodes) -> Iterator[KafkaSetting]:
+    for kind, noun in (("users", "user"), ("clients", "client"), ("ips", "address")):
+        for name in znodes.names(f"config/{kind}"):
             path = f"config/{kind}/{name}"
-            yield from _quota(z, path, _who(word, name))
-            for client in z.names(f"{path}/clients"):
-                yield from _quota(z, f"{path}/clients/{client}", f"{_who(word, name)} as {_who('client', client)}")
+            yield from _read_entity_quotas(znodes, path, _name_entity(noun, name))
+            for client in znodes.names(f"{path}/clients"):
+                yield from _read_entity_quotas(
+                    znodes,
+                    f"{path}/clients/{client}",
+                    f"{_name_entity(noun, name)} as {_name_entity('client', client)}",
+                )
 
 
-def _who(word: str, name: str) -> str:
-    return f"any other {word}" if name == "<default>" else f"{word} {unquote(name)}"
+def _name_entity(noun: str, name: str) -> str:
+    return f"any other {noun}" if name == "<default>" else f"{noun} {unquote(name)}"
 
 
-def _quota(z: Znodes, path: str, who: str) -> Iterator[KafkaSetting]:
-    settings = z.json(path).fields("config")
-    for key, words in QUOTAS.items():
+def _read_entity_quotas(znodes: Znodes, path: str, entity: str) -> Iterator[KafkaSetting]:
+    settings = znodes.json(path).fields("config")
+    for key, template in QUOTAS.items():
         if key in settings:
             number = parse_integer(settings.text(key).removesuffix(".0"))
             limit = settings.text(key) if number is None else f"{number:,}"
-            yield KafkaSetting(f"{who} {words.format(limit)}", z.path(path))
+            yield KafkaSetting(f"{entity} {template.format(limit)}", znodes.path(path))
 
 
-def changes(z: Znodes) -> Iterator[KafkaSetting]:
+def _read_config_changes(znodes: Znodes) -> Iterator[KafkaSetting]:
     """Return recent configuration changes, newest first. Kafka keeps them for about 15 minutes."""
     seen = {""}
-    for name in reversed(z.names("config/changes")):
-        stat = z.stat(f"config/changes/{name}")
-        entity = z.json(f"config/changes/{name}").text("entity_path")
+    for name in reversed(znodes.names("config/changes")):
+        stat = znodes.stat(f"config/changes/{name}")
+        entity = znodes.json(f"config/changes/{name}").text("entity_path")
         if entity not in seen and stat is not None:
             seen.add(entity)
-            yield KafkaSetting(unquote(entity), z.path(f"config/{entity}"), stat.ctime)
+            yield KafkaSetting(unquote(entity), znodes.path(f"config/{entity}"), stat.ctime)
 
 
-APPLICATION = application_type(__file__, _read)
+APPLICATION = application_type(__file__, _read_model)

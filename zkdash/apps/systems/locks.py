@@ -9,10 +9,10 @@ from __future__ import annotations
 import enum
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from graphlib import CycleError, TopologicalSorter
-from itertools import islice, pairwise
+from itertools import islice, pairwise, product
 
 from zkdash.apps.application import Names, application_type
 from zkdash.apps.model import Model, NamedPart, Problem, Reading, Rule, TimedProblem, Znodes, parse_integer
@@ -111,26 +111,28 @@ class Locks(Model):
 
     def within(self, sees: Callable[[str], bool]) -> Locks | None:
         seen = [queue for queue in self.queues if sees(queue.path) and all(sees(entry.path) for entry in queue.entries)]
-        return _locks(seen) if seen else None
+        return _build_model(seen) if seen else None
 
     def named_parts(self, root: str) -> Iterable[NamedPart]:
         return (NamedPart(queue.kind, queue.path, queue.path) for queue in self.queues)
 
     def lasting(self) -> Iterator[TimedProblem]:
         for queue in self.queues:
-            since, earliest = queue.held_since, queue.held_earliest
+            since = queue.held_since
+            earliest = queue.held_earliest
             if queue.kind in (QueueKind.LOCK, QueueKind.READ_WRITE_LOCK) and since is not None and earliest is not None:
-                text = f"{_who(queue.holders[0])} has held {queue.path} for"
+                text = f"{_name_client(queue.holders[0])} has held {queue.path} for"
                 yield TimedProblem(Rule.LOCK_HELD, text, since, earliest)
 
-    def at(self, path: str) -> Queue | None:
+    def find_queue(self, path: str) -> Queue | None:
         """Return the queue at `path`, or the queue of the entry at `path`; None if there is none."""
-        return next(
-            (each for each in self.queues if path in (each.path, *(entry.path for entry in each.entries))), None
-        )
+        for queue in self.queues:
+            if queue.path == path or any(entry.path == path for entry in queue.entries):
+                return queue
+        return None
 
 
-def _fits(names: Names, path: str) -> bool:
+def _looks_like_root(names: Names, path: str) -> bool:
     """Return whether a znode looks like a queue of clients: it has entries, or belongs to a kazoo semaphore."""
     if path.endswith(KAZOO_QUEUE) or f"{paths.last_name(path)}{KAZOO_QUEUE}" in names.of(paths.parent(path) or "/"):
         return True
@@ -140,45 +142,56 @@ def _fits(names: Names, path: str) -> bool:
     return any(match["recipe"] for match in entries) or 0 < len(entries) <= OTHERS_MAX
 
 
-def _read(reading: Reading) -> Locks | None:
-    places = {place.root: place for place in reading.places}
+def _read_model(reading: Reading) -> Locks | None:
+    by_root = {znodes.root: znodes for znodes in reading.places}
     before = {queue.path: queue for queue in reading.before.queues} if isinstance(reading.before, Locks) else {}
+
     queues = []
-    queue: Queue | None
-    for path, place in places.items():
-        above, name = paths.parent(path) or "/", paths.last_name(path)
-        if name == "locks" and paths.join(above, "leases") in places:
-            continue  # read together with the leases
-        if f"{path}{KAZOO_QUEUE}" in places:
-            queue = _kazoo_semaphore(place, places[f"{path}{KAZOO_QUEUE}"])
-        elif name.endswith(KAZOO_QUEUE):
-            continue  # read together with its semaphore
-        elif name == "leases" and any("-lease-" in lease for lease in place.names()):
-            queue = _curator_semaphore(place, places.get(paths.join(above, "locks")))
-        else:
-            queue = _queue(place)
+    for znodes in by_root.values():
+        queue = _read_any_recipe(znodes, by_root)
         if queue is not None and queue.entries:
-            queues.append(_held(queue, place, before.get(queue.path), reading))
+            queues.append(_add_hold_times(queue, znodes, before.get(queue.path), reading))
     if not queues:
         return None
-    locks = _locks(queues)
+
+    locks = _build_model(queues)
+    if reading.before is None:
+        return locks
     # A client that has lost its session is named afterwards.
-    earlier = list(reading.before.owner_roles.items())[-ROLES_MAX:] if reading.before is not None else []
-    return replace(locks, owner_roles={**dict(earlier), **locks.owner_roles})
+    earlier_roles = dict(list(reading.before.owner_roles.items())[-ROLES_MAX:])
+    return replace(locks, owner_roles={**earlier_roles, **locks.owner_roles})
 
 
-def _queue(place: Znodes) -> Queue | None:
-    entries = _entries(place)
-    recipes = {match["recipe"] for name in place.names() if (match := ENTRY.search(name))}
+def _read_any_recipe(znodes: Znodes, by_root: Mapping[str, Znodes]) -> Queue | None:
+    """Read a queue or a semaphore. The latter has two znodes, and the one with its waiting clients returns None."""
+    parent = paths.parent(znodes.root) or "/"
+    name = paths.last_name(znodes.root)
+
+    if name == "locks" and paths.join(parent, "leases") in by_root:
+        return None
+    if f"{znodes.root}{KAZOO_QUEUE}" in by_root:
+        return _read_kazoo_semaphore(znodes, by_root[f"{znodes.root}{KAZOO_QUEUE}"])
+    if name.endswith(KAZOO_QUEUE):
+        return None
+    if name == "leases" and any("-lease-" in lease for lease in znodes.names()):
+        return _read_curator_semaphore(znodes, by_root.get(paths.join(parent, "locks")))
+    return _read_queue(znodes)
+
+
+def _read_queue(znodes: Znodes) -> Queue:
+    entries = _read_entries(znodes)
+    recipes = {match["recipe"] for name in znodes.names() if (match := ENTRY.search(name))}
     shared = bool(recipes & {"__READ__", "__WRIT__", "__rlock__"})
-    readers = next((at for at, entry in enumerate(entries) if not entry.shared), len(entries))
-    kind = _kind(place.root, entries, recipes, shared)
-    holding = 0 if kind is QueueKind.QUEUE else max(1, readers)  # all readers at the front, or only the first entry
-    ordered = tuple(replace(entry, holds=at < holding) for at, entry in enumerate(entries))
-    return Queue(place.root, kind, _recipe(recipes), ordered)
+    leading_readers = next((index for index, entry in enumerate(entries) if not entry.shared), len(entries))
+    kind = _guess_kind(znodes.root, entries, recipes, shared)
+    holder_count = (
+        0 if kind is QueueKind.QUEUE else max(1, leading_readers)
+    )  # all readers at the front, or only the first entry
+    ordered = tuple(replace(entry, holds=index < holder_count) for index, entry in enumerate(entries))
+    return Queue(znodes.root, kind, _name_library(recipes), ordered)
 
 
-def _kind(path: str, entries: Iterable[Entry], recipes: set[str], shared: bool) -> QueueKind:
+def _guess_kind(path: str, entries: Iterable[Entry], recipes: set[str], shared: bool) -> QueueKind:
     if shared:
         return QueueKind.READ_WRITE_LOCK
     # A Curator LeaderSelector and a kazoo Election look like locks.
@@ -188,49 +201,61 @@ def _kind(path: str, entries: Iterable[Entry], recipes: set[str], shared: bool) 
     return QueueKind.LOCK if is_lock else QueueKind.QUEUE
 
 
-def _recipe(recipes: set[str]) -> str:
+def _name_library(recipes: set[str]) -> str:
     if recipes & set(CURATOR):
         return "Curator"
     return "kazoo" if recipes & {"__lock__", "__rlock__"} else ""
 
 
-def _curator_semaphore(leases: Znodes, locks: Znodes | None) -> Queue:
+def _read_curator_semaphore(leases: Znodes, locks: Znodes | None) -> Queue:
     """Read a Curator semaphore. A client stays in `locks` until it knows that its lease is within the limit."""
-    waiting = _entries(locks) if locks is not None else []
-    holding = _entries(leases)
-    trying = waiting[0].session if waiting else None
-    unsure = next((lease for lease in reversed(holding) if lease.session == trying), None)
-    holders = [replace(lease, holds=True) for lease in holding if lease is not unsure]
+    waiting = _read_entries(locks) if locks is not None else []
+    holding = _read_entries(leases)
+    trying_session = waiting[0].session if waiting else None
+    unconfirmed_lease = next((lease for lease in reversed(holding) if lease.session == trying_session), None)
+    holders = [replace(lease, holds=True) for lease in holding if lease is not unconfirmed_lease]
     path = paths.parent(leases.root) or "/"
     return Queue(path, QueueKind.SEMAPHORE, "Curator", (*holders, *waiting))
 
 
-def _kazoo_semaphore(place: Znodes, queue: Znodes) -> Queue:
-    holders = sorted((replace(entry, holds=True) for entry in _entries(place)), key=lambda entry: entry.since)
-    limit = parse_integer(place.text().strip())
-    return Queue(place.root, QueueKind.SEMAPHORE, "kazoo", (*holders, *_entries(queue)), limit)
+def _read_kazoo_semaphore(znodes: Znodes, queue: Znodes) -> Queue:
+    holders = sorted((replace(entry, holds=True) for entry in _read_entries(znodes)), key=lambda entry: entry.since)
+    limit = parse_integer(znodes.text().strip())
+    return Queue(znodes.root, QueueKind.SEMAPHORE, "kazoo", (*holders, *_read_entries(queue)), limit)
 
 
-def _entries(place: Znodes) -> list[Entry]:
+def _read_entries(znodes: Znodes) -> list[Entry]:
     """Return the clients in a queue, sorted by sequence number."""
     entries = []
-    for name in place.names():
-        stat = place.stat(name)
+    for name in znodes.names():
+        stat = znodes.stat(name)
         if stat is None or not stat.ephemeralOwner:
             continue
         entry = ENTRY.search(name)
         number = int(entry["number"]) if entry else None
         shared = entry is not None and entry["recipe"] in SHARED
-        data = place.text(name)[:DATA_CHARS]
-        entries.append(Entry(place.path(name), number, False, shared, data, hex_id(stat.ephemeralOwner), stat.ctime))
+        data = znodes.text(name)[:DATA_CHARS]
+        entries.append(
+            Entry(
+                path=znodes.path(name),
+                number=number,
+                holds=False,
+                shared=shared,
+                data=data,
+                session=hex_id(stat.ephemeralOwner),
+                since=stat.ctime,
+            )
+        )
     return sorted(entries, key=lambda entry: (entry.number is None, entry.number or 0, entry.path))
 
 
-def _held(queue: Queue, place: Znodes, before: Queue | None, reading: Reading) -> Queue:
+def _add_hold_times(queue: Queue, znodes: Znodes, before: Queue | None, reading: Reading) -> Queue:
     """Set `held_since` to when the holder joined an empty queue, or else to when zkdash first saw it as the holder."""
     if not queue.holders:
         return queue
-    first, stat = queue.holders[0], place.stat()
+
+    first = queue.holders[0]
+    stat = znodes.stat()
     if stat is not None and stat.cversion == stat.numChildren:  # no child was ever removed
         return replace(queue, held_since=first.since, held_earliest=first.since)
     if before is None or before.held_since is None:
@@ -241,55 +266,75 @@ def _held(queue: Queue, place: Znodes, before: Queue | None, reading: Reading) -
     return replace(queue, held_since=before.held_since, at_least=before.at_least, held_earliest=before.held_earliest)
 
 
-def _locks(queues: Iterable[Queue]) -> Locks:
+def _build_model(queues: Iterable[Queue]) -> Locks:
     ordered = sorted(
         queues, key=lambda queue: (queue.kind is QueueKind.ELECTION, queue.waiting_since or 1 << 62, queue.path)
     )
     exclusive = [queue for queue in ordered if queue.kind in (QueueKind.LOCK, QueueKind.READ_WRITE_LOCK)]
-    cycles = list(islice(deadlocks(exclusive), CYCLES_MAX))
-    parts = []
-    for kinds, word in (
-        ((QueueKind.LOCK, QueueKind.READ_WRITE_LOCK), "lock"),
-        ((QueueKind.SEMAPHORE,), "semaphore"),
-        ((QueueKind.ELECTION,), "election"),
-        ((QueueKind.QUEUE,), "other queue"),
-    ):
-        if number := sum(queue.kind in kinds for queue in ordered):
-            parts.append(count(number, word))
+    cycles = list(islice(find_deadlocks(exclusive), CYCLES_MAX))
     waits = [queue.waiting_since for queue in ordered if queue.kind is not QueueKind.ELECTION and queue.waiting_since]
-    problems = tuple(_deadlock(cycle) for cycle in cycles)
+
+    parts = _count_kinds(ordered)
     if cycles:
         parts.insert(0, "possible deadlock")
     if waits:
         parts.append("longest wait")
-    locks = (queue for queue in ordered if queue.kind not in (QueueKind.ELECTION, QueueKind.QUEUE))
-    roles = {one.path: "lock holder" if one.holds else "waiting for a lock" for lock in locks for one in lock.entries}
-    since = min(waits, default=None)
-    return Locks(summary=", ".join(parts), problems=problems, since=since, queues=tuple(ordered), owner_roles=roles)
+
+    return Locks(
+        summary=", ".join(parts),
+        problems=tuple(_describe_deadlock(cycle) for cycle in cycles),
+        since=min(waits, default=None),
+        queues=tuple(ordered),
+        owner_roles=_name_owner_roles(ordered),
+    )
 
 
-def _deadlock(cycle: Sequence[tuple[Entry, Queue]]) -> Problem:
+def _count_kinds(queues: Sequence[Queue]) -> list[str]:
+    kinds_by_noun = {
+        "lock": (QueueKind.LOCK, QueueKind.READ_WRITE_LOCK),
+        "semaphore": (QueueKind.SEMAPHORE,),
+        "election": (QueueKind.ELECTION,),
+        "other queue": (QueueKind.QUEUE,),
+    }
+    parts = []
+    for noun, kinds in kinds_by_noun.items():
+        if number := sum(queue.kind in kinds for queue in queues):
+            parts.append(count(number, noun))
+    return parts
+
+
+def _name_owner_roles(queues: Iterable[Queue]) -> dict[str, str]:
+    roles = {}
+    for queue in queues:
+        if queue.kind in (QueueKind.ELECTION, QueueKind.QUEUE):
+            continue
+        for entry in queue.entries:
+            roles[entry.path] = "lock holder" if entry.holds else "waiting for a lock"
+    return roles
+
+
+def _describe_deadlock(cycle: Sequence[tuple[Entry, Queue]]) -> Problem:
     """Describe a deadlock. `cycle` contains each client with the queue that it's waiting in."""
-    who = [f"{_who(entry)} waits for {queue.path}" for entry, queue in cycle]
-    text = f"Possible deadlock: {'; '.join(who)}, and each holds what the one before waits for."
+    waits = [f"{_name_client(entry)} waits for {queue.path}" for entry, queue in cycle]
+    text = f"Possible deadlock: {'; '.join(waits)}, and each holds what the one before waits for."
     subject = " ".join(sorted(queue.path for _, queue in cycle))
     return Problem(Rule.DEADLOCK, text, subject, Severity.CRITICAL, cycle[0][1].path)
 
 
-def _who(entry: Entry) -> str:
+def _name_client(entry: Entry) -> str:
     return entry.data or f"session {entry.session}"
 
 
-def deadlocks(queues: Sequence[Queue]) -> Iterator[list[tuple[Entry, Queue]]]:
+def find_deadlocks(queues: Sequence[Queue]) -> Iterator[list[tuple[Entry, Queue]]]:
     """Find sessions that wait for each other in a cycle. Waiting for a thread of the same session doesn't count."""
     waiting = {entry.session for queue in queues for entry in queue.waiting}
-    waits = {
-        (entry.session, holder.session): (entry, queue)
-        for queue in queues
-        for entry in queue.waiting
-        for holder in queue.holders
-        if holder.session != entry.session and holder.session in waiting
-    }
+    waits = {}
+    for queue in queues:
+        waiting_holders = [holder for holder in queue.holders if holder.session in waiting]
+        for entry, holder in product(queue.waiting, waiting_holders):
+            if holder.session != entry.session:
+                waits[entry.session, holder.session] = (entry, queue)
+
     while True:
         needs: dict[str, set[str]] = defaultdict(set)
         for session, holder_session in waits:
@@ -304,4 +349,4 @@ def deadlocks(queues: Sequence[Queue]) -> Iterator[list[tuple[Entry, Queue]]]:
             return
 
 
-APPLICATION = application_type(__file__, _read, fits=_fits, children_max=ENTRIES_MAX)
+APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root, children_max=ENTRIES_MAX)

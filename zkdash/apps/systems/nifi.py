@@ -33,22 +33,23 @@ class NiFi(Model):
         return Membership(frozenset(f"node {name}" for name in self.nodes), roles)
 
 
-def _fits(names: Names, path: str) -> bool:
+def _looks_like_root(names: Names, path: str) -> bool:
     return "leaders" in names.of(path) and bool(ROLES.keys() & names.of(paths.join(path, "leaders")))
 
 
-def _read(reading: Reading) -> NiFi:
-    z = reading.root
-    candidates = {role: _candidates(z, f"leaders/{role}") for role in ROLES}
+def _read_model(reading: Reading) -> NiFi:
+    znodes = reading.root
+    candidates = {role: _read_candidates(znodes, f"leaders/{role}") for role in ROLES}
     leaders = {role: next(iter(nodes), "") for role, nodes in candidates.items()}
     nodes = tuple(sorted({node for nodes in candidates.values() for node in nodes}))
     missing = [role for role, leader in leaders.items() if not leader]
+
     return NiFi(
         summary=", ".join([count(len(nodes), "node"), *(f"no {role.lower()}" for role in missing)]),
         problems=tuple(
             Problem(
                 Rule.UNAVAILABLE, f"There is no {role.lower()}: {ROLES[role]}.", role, Severity.CRITICAL,
-                z.path("leaders"), brief=bool(nodes),
+                znodes.path("leaders"), brief=bool(nodes),
             )
             for role in missing
         ),
@@ -58,9 +59,9 @@ def _read(reading: Reading) -> NiFi:
     )  # fmt: skip
 
 
-def _candidates(z: Znodes, path: str) -> list[str]:
+def _read_candidates(znodes: Znodes, path: str) -> list[str]:
     """Return the addresses in an election, of which the first one leads."""
-    return [z.text(f"{path}/{name}") for name in sorted(z.names(path), key=lambda name: name[-10:])]
+    return [znodes.text(f"{path}/{name}") for name in sorted(znodes.names(path), key=lambda name: name[-10:])]
 
 
-APPLICATION = application_type(__file__, _read, fits=_fits)
+APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root)

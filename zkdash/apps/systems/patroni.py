@@ -55,41 +55,50 @@ class Patroni(Model):
         return Membership(frozenset(member.name for member in self.members), {"primary": self.primary})
 
 
-def _read(reading: Reading) -> Patroni:
-    z = reading.root
-    primary, status, config, sync = z.text("leader"), z.json("status"), z.json("config"), z.json("sync")
-    members = tuple(_member(z, name, status.number("optime")) for name in z.names("members"))
+def _read_model(reading: Reading) -> Patroni:
+    znodes = reading.root
+    primary = znodes.text("leader")
+    status = znodes.json("status")
+    config = znodes.json("config")
+    sync = znodes.json("sync")
+
+    members = tuple(_read_member(znodes, name, status.number("optime")) for name in znodes.names("members"))
     names = {member.name for member in members}
     missing = tuple(sorted(name for name in status.texts("retain_slots") if name not in names))
     standby = tuple(filter(None, (name.strip() for name in sync.text("sync_standby").split(","))))
     paused = config.flag("pause")
-    problems = list(_problems(z, primary, missing, members))
+
+    problems = list(_find_problems(znodes, primary, missing, members))
     if config.flag("synchronous_mode") and not standby and primary:
         text = "Synchronous mode is on, but no standby is in sync: if the primary fails, none is promoted."
-        problems.append(Problem(Rule.BEHIND, text, "synchronous standby", path=z.path("sync")))
+        problems.append(Problem(Rule.BEHIND, text, "synchronous standby", path=znodes.path("sync")))
+
     total = len(members) + len(missing)
     parts = [
         f"primary {primary}" if primary else "no primary",
         f"{len(members)} of {total} members" if missing else count(len(members), "member"),
-        *(["paused"] if paused else []),
     ]
+    if paused:
+        parts.append("paused")
+
     return Patroni(
-        summary=f"{paths.last_name(z.root)}: {', '.join(parts)}",
+        summary=f"{paths.last_name(znodes.root)}: {', '.join(parts)}",
         problems=tuple(problems),
         primary=primary,
         members=tuple(sorted(members, key=lambda member: (member.name != primary, member.name))),
         missing=missing,
         paused=paused,
         sync_standby=standby,
-        failovers=tuple(_failovers(z))[:LAST_FAILOVERS],
+        failovers=tuple(_read_failovers(znodes))[:LAST_FAILOVERS],
     )
 
 
-def _member(z: Znodes, name: str, written: int | None) -> PatroniMember:
-    fields = z.json(f"members/{name}")
-    replayed = fields.number("replay_lsn") if "replay_lsn" in fields else fields.number("xlog_location")
-    lag = None if written is None or replayed is None else max(0, written - replayed)
+def _read_member(znodes: Znodes, name: str, primary_lsn: int | None) -> PatroniMember:
+    fields = znodes.json(f"members/{name}")
+    replayed_lsn = fields.number("replay_lsn") if "replay_lsn" in fields else fields.number("xlog_location")
+    lag = None if primary_lsn is None or replayed_lsn is None else max(0, primary_lsn - replayed_lsn)
     address = fields.text("conn_url").partition("://")[2].partition("/")[0]
+
     return PatroniMember(
         name,
         fields.text("role"),
@@ -101,17 +110,17 @@ def _member(z: Znodes, name: str, written: int | None) -> PatroniMember:
     )
 
 
-def _problems(
-    z: Znodes, primary: str, missing: tuple[str, ...], members: tuple[PatroniMember, ...]
+def _find_problems(
+    znodes: Znodes, primary: str, missing: tuple[str, ...], members: tuple[PatroniMember, ...]
 ) -> Iterator[Problem]:
-    if not z.has("leader"):
-        yield Problem(Rule.UNAVAILABLE, "There is no primary.", "primary", Severity.CRITICAL, z.path())
+    if not znodes.has("leader"):
+        yield Problem(Rule.UNAVAILABLE, "There is no primary.", "primary", Severity.CRITICAL, znodes.path())
     for name in missing:
         text = f"{name} is missing. Its replication slot is still kept."
-        yield Problem(Rule.MEMBER_MISSING, text, name, path=z.path("members"))
+        yield Problem(Rule.MEMBER_MISSING, text, name, path=znodes.path("members"))
     timeline = next((member.timeline for member in members if member.name == primary), None)
     for member in members:
-        path = z.path(f"members/{member.name}")
+        path = znodes.path(f"members/{member.name}")
         if member.state not in ("running", "streaming", "in archive recovery", ""):
             yield Problem(Rule.BEHIND, f"{member.name} is {member.state}.", member.name, path=path)
         elif timeline is not None and member.timeline is not None and member.timeline < timeline:
@@ -119,9 +128,9 @@ def _problems(
             yield Problem(Rule.BEHIND, text, member.name, path=path)
 
 
-def _failovers(z: Znodes) -> Iterator[Failover]:
+def _read_failovers(znodes: Znodes) -> Iterator[Failover]:
     """Return the changes of the primary, newest first."""
-    for entry in reversed(z.array("history")):
+    for entry in reversed(znodes.array("history")):
         if isinstance(entry, list) and len(entry) >= 3 and (timeline := parse_integer(str(entry[0]))) is not None:
             yield Failover(
                 timeline,
@@ -131,4 +140,4 @@ def _failovers(z: Znodes) -> Iterator[Failover]:
             )
 
 
-APPLICATION = application_type(__file__, _read)
+APPLICATION = application_type(__file__, _read_model)

@@ -5,7 +5,7 @@ Sources: the packages broker.loadbalance and broker.namespace, and MigrationStat
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 
@@ -49,53 +49,63 @@ class Pulsar(Model):
         return Membership(frozenset(f"broker {name}" for name in self.brokers), {"leader": self.leader})
 
 
-def _fits(names: Names, path: str) -> bool:
+def _looks_like_root(names: Names, path: str) -> bool:
     return "managed-ledgers" in names.of(path) and not BESIDE_TOPICS.isdisjoint(names.of(path))
 
 
-def _read(reading: Reading) -> Pulsar:
-    z = reading.root
-    state = z.json(MIGRATION)
-    phase, target = state.text("phase"), state.text("targetUrl")
+def _read_model(reading: Reading) -> Pulsar:
+    znodes = reading.root
+    state = znodes.json(MIGRATION)
+    phase = state.text("phase")
+    target = state.text("targetUrl")
     migration = f"The migration to {target} {MIGRATIONS[phase]}" if phase in MIGRATIONS else ""
-    data = {name: z.json(f"loadbalance/brokers/{name}") for name in z.names("loadbalance/brokers")}
+
+    brokers = {name: znodes.json(f"loadbalance/brokers/{name}") for name in znodes.names("loadbalance/brokers")}
     # The extensible load manager doesn't record the owners in ZooKeeper.
-    recorded = not any("Extensible" in fields.text("loadManagerClassName") for fields in data.values())
-    bundles = [
-        z.has(f"namespace/{tenant}/{namespace}/{low}_{high}")
-        for tenant in z.names("admin/local-policies")
-        for namespace in z.names(f"admin/local-policies/{tenant}")
-        for low, high in pairwise(_bounds(z, tenant, namespace))
-    ]
-    urls = (z.json(path).text("serviceUrl") for path in LEADERS)
+    are_owners_recorded = not any("Extensible" in fields.text("loadManagerClassName") for fields in brokers.values())
+    have_owner = list(_check_bundle_owners(znodes))
+
+    urls = (znodes.json(path).text("serviceUrl") for path in LEADERS)
     leader = next(filter(None, urls), "").partition("://")[2]
     migrated = phase == "COMPLETED"
+
     problems = []
-    if not data and not migrated:
+    if not brokers and not migrated:
         text = "No broker is registered, so no topic can be used."
-        problems.append(Problem(Rule.UNAVAILABLE, text, "brokers", Severity.CRITICAL, z.path("loadbalance/brokers")))
+        problems.append(
+            Problem(Rule.UNAVAILABLE, text, "brokers", Severity.CRITICAL, znodes.path("loadbalance/brokers"))
+        )
     elif not leader and not migrated:
         text = "No broker leads, so load isn't balanced."
-        problems.append(Problem(Rule.UNAVAILABLE, text, "leader", path=z.path("loadbalance"), brief=True))
+        problems.append(Problem(Rule.UNAVAILABLE, text, "leader", path=znodes.path("loadbalance"), brief=True))
     if phase == "FAILED":
-        problems.append(Problem(Rule.ATTENTION, migration, "migration", path=z.path(MIGRATION)))
+        problems.append(Problem(Rule.ATTENTION, migration, "migration", path=znodes.path(MIGRATION)))
+
     return Pulsar(
-        summary=f"moved to {target}" if migrated else f"{count(len(data), 'broker')}, led by {leader or 'nobody'}",
+        summary=f"moved to {target}" if migrated else f"{count(len(brokers), 'broker')}, led by {leader or 'nobody'}",
         problems=tuple(problems),
         brokers={
-            name: fields.text("brokerVersionString") or fields.text("brokerVersion") for name, fields in data.items()
+            name: fields.text("brokerVersionString") or fields.text("brokerVersion") for name, fields in brokers.items()
         },
         leader=leader,
-        bundles=len(bundles),
-        unowned=bundles.count(False) if recorded else None,
+        bundles=len(have_owner),
+        unowned=have_owner.count(False) if are_owners_recorded else None,
         migration=migration,
         migrated=migrated,
     )
 
 
-def _bounds(z: Znodes, tenant: str, namespace: str) -> tuple[str, ...]:
+def _check_bundle_owners(znodes: Znodes) -> Iterator[bool]:
+    """Yield for each bundle whether a broker owns it."""
+    for tenant in znodes.names("admin/local-policies"):
+        for namespace in znodes.names(f"admin/local-policies/{tenant}"):
+            for low, high in pairwise(_read_bundle_bounds(znodes, tenant, namespace)):
+                yield znodes.has(f"namespace/{tenant}/{namespace}/{low}_{high}")
+
+
+def _read_bundle_bounds(znodes: Znodes, tenant: str, namespace: str) -> tuple[str, ...]:
     """Return the limits of a namespace's bundles, which are ranges of hashes."""
-    return z.json(f"admin/local-policies/{tenant}/{namespace}").fields("bundles").texts("boundaries")
+    return znodes.json(f"admin/local-policies/{tenant}/{namespace}").fields("bundles").texts("boundaries")
 
 
-APPLICATION = application_type(__file__, _read, fits=_fits)
+APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root)

@@ -84,31 +84,40 @@ class Solr(Model):
     collections: tuple[Collection, ...]
 
     def named_parts(self, root: str) -> Iterable[NamedPart]:
-        return (NamedPart("collection", each.name, f"{root}/collections/{each.name}") for each in self.collections)
+        return (
+            NamedPart("collection", collection.name, f"{root}/collections/{collection.name}")
+            for collection in self.collections
+        )
 
     def membership(self) -> Membership:
         return Membership(frozenset(self.nodes), {"overseer": self.overseer})
 
 
-def _read(reading: Reading) -> Solr:
-    z = reading.root
-    live = z.names("live_nodes")
-    collections = tuple(_collection(z, name, frozenset(live)) for name in z.names("collections"))
+def _read_model(reading: Reading) -> Solr:
+    znodes = reading.root
+    live = znodes.names("live_nodes")
+    collections = tuple(_read_collection(znodes, name, frozenset(live)) for name in znodes.names("collections"))
     active = [(collection.name, shard) for collection in collections for shard in collection.shards if shard.active]
     used = {replica.node for _, shard in active for replica in shard.replicas}
     missing = tuple(sorted(used - {*live, ""}))
-    overseer = z.json("overseer_elect/leader").text("id").partition("-")[2].rpartition("-n_")[0]
-    waiting = sum(len(z.names(queue)) for queue in QUEUES)
-    dead = sum(not shard.serving for _, shard in active)
+    overseer = znodes.json("overseer_elect/leader").text("id").partition("-")[2].rpartition("-n_")[0]
+    waiting = sum(len(znodes.names(queue)) for queue in QUEUES)
+    unavailable = sum(not shard.serving for _, shard in active)
     read_only = sum(shard.serving > 0 and not shard.writable for _, shard in active)
+
     parts = [f"{len(live)} of {len(live) + len(missing)} nodes" if missing else count(len(live), "node")]
-    parts += [f"{count(dead, 'shard')} unavailable"] if dead else []
-    parts += [f"{count(read_only, 'shard')} without a leader"] if read_only else []
-    parts += [] if dead or read_only else [count(len(collections), "collection")]
-    problems = list(_problems(z, active, missing, live))
+    if unavailable:
+        parts.append(f"{count(unavailable, 'shard')} unavailable")
+    if read_only:
+        parts.append(f"{count(read_only, 'shard')} without a leader")
+    if not unavailable and not read_only:
+        parts.append(count(len(collections), "collection"))
+
+    problems = list(_find_problems(znodes, active, missing, live))
     if waiting > STUCK:
         text = f"{waiting:,} operations wait for the overseer."
-        problems.append(Problem(Rule.BEHIND, text, "overseer", path=z.path("overseer")))
+        problems.append(Problem(Rule.BEHIND, text, "overseer", path=znodes.path("overseer")))
+
     return Solr(
         summary=", ".join(parts),
         problems=tuple(problems),
@@ -120,20 +129,22 @@ def _read(reading: Reading) -> Solr:
     )
 
 
-def _collection(z: Znodes, name: str, live: frozenset[str]) -> Collection:
+def _read_collection(znodes: Znodes, name: str, live: frozenset[str]) -> Collection:
     path = f"collections/{name}/state.json"
-    state = z.json(path).fields(name)
-    apart = _states_apart(z.names(path)) if state.flag("perReplicaState") else None
-    described, shards = state.fields("shards"), []
-    for shard in described:
-        terms = z.json(f"collections/{name}/terms/{shard}")
-        fields = described.fields(shard)
-        replicas = tuple(_replicas(fields.fields("replicas"), terms, apart, live))
+    state = znodes.json(path).fields(name)
+    separate_states = _parse_per_replica_states(znodes.names(path)) if state.flag("perReplicaState") else None
+    all_shards = state.fields("shards")
+
+    shards = []
+    for shard in all_shards:
+        terms = znodes.json(f"collections/{name}/terms/{shard}")
+        fields = all_shards.fields(shard)
+        replicas = tuple(_read_replicas(fields.fields("replicas"), terms, separate_states, live))
         shards.append(Shard(shard, replicas, fields.text("state") or "active"))
     return Collection(name, tuple(shards))
 
 
-def _states_apart(names: Iterable[str]) -> dict[str, tuple[str, bool]]:
+def _parse_per_replica_states(names: Iterable[str]) -> dict[str, tuple[str, bool]]:
     """Parse replica states and whether they lead from znode names, REPLICA:VERSION:STATE or REPLICA:VERSION:STATE:L.
 
     The highest version of each replica counts.
@@ -148,46 +159,51 @@ def _states_apart(names: Iterable[str]) -> dict[str, tuple[str, bool]]:
     return {replica: (state, leads) for replica, (_, state, leads) in newest.items()}
 
 
-def _replicas(
-    replicas: Fields, terms: Fields, apart: dict[str, tuple[str, bool]] | None, live: frozenset[str]
+def _read_replicas(
+    replicas: Fields, terms: Fields, separate_states: dict[str, tuple[str, bool]] | None, live: frozenset[str]
 ) -> Iterator[ShardReplica]:
     highest = max((terms.number(name) or 0 for name in terms), default=0)
     for name in replicas:
         fields = replicas.fields(name)
         node = fields.text("node_name")
-        state, leads = (fields.text("state"), fields.flag("leader")) if apart is None else apart.get(name, ("", False))
+        state, leads = (
+            (fields.text("state"), fields.flag("leader"))
+            if separate_states is None
+            else separate_states.get(name, ("", False))
+        )
         term = terms.number(name) if name in terms else None
-        why = ""
+        reason = ""
         if node not in live:
-            why = "its node is gone"
+            reason = "its node is gone"
         elif state != "active":
-            why = state.replace("_", " ") or "its state isn't known"
+            reason = state.replace("_", " ") or "its state isn't known"
         elif term is not None and term < highest:
-            why = "it's out of date"
-        yield ShardReplica(name, node, fields.text("type"), leads and not why, not why, why)
+            reason = "it's out of date"
+        yield ShardReplica(name, node, fields.text("type"), leader=leads and not reason, serves=not reason, why=reason)
 
 
-def _problems(
-    z: Znodes, active: Iterable[tuple[str, Shard]], missing: Iterable[str], live: tuple[str, ...]
+def _find_problems(
+    znodes: Znodes, active: Iterable[tuple[str, Shard]], missing: Iterable[str], live: tuple[str, ...]
 ) -> Iterator[Problem]:
     if not live:
-        yield Problem(Rule.UNAVAILABLE, "No node is live.", "nodes", Severity.CRITICAL, z.path("live_nodes"))
+        yield Problem(Rule.UNAVAILABLE, "No node is live.", "nodes", Severity.CRITICAL, znodes.path("live_nodes"))
     for name, shard in active:
-        path, subject = z.path(f"collections/{name}/state.json"), f"{name}/{shard.name}"
+        path = znodes.path(f"collections/{name}/state.json")
+        subject = f"{name}/{shard.name}"
         if not shard.serving:
-            why = "none of its replicas serves" if shard.replicas else "it has no replicas"
-            text = f"{name}: {shard.name} is unavailable, because {why}."
+            reason = "none of its replicas serves" if shard.replicas else "it has no replicas"
+            text = f"{name}: {shard.name} is unavailable, because {reason}."
             yield Problem(Rule.UNAVAILABLE, text, subject, Severity.CRITICAL, path)
             continue
         if not shard.writable:
-            why = "is being elected" if shard.electing else "can be elected"
-            text = f"{name}: {shard.name} can't be written, because {'a' if shard.electing else 'no'} leader {why}."
+            reason = "a leader is being elected" if shard.electing else "no leader can be elected"
+            text = f"{name}: {shard.name} can't be written, because {reason}."
             yield Problem(Rule.UNAVAILABLE, text, subject, Severity.CRITICAL, path, brief=shard.electing)
         if shard.serving < len(shard.replicas):
             text = f"{name}: {shard.serving} of {len(shard.replicas)} replicas of {shard.name} serve."
             yield Problem(Rule.BEHIND, text, subject, path=path)
     for node in missing:
-        yield Problem(Rule.MEMBER_MISSING, f"{node} is missing.", node, path=z.path("live_nodes"))
+        yield Problem(Rule.MEMBER_MISSING, f"{node} is missing.", node, path=znodes.path("live_nodes"))
 
 
-APPLICATION = application_type(__file__, _read)
+APPLICATION = application_type(__file__, _read_model)

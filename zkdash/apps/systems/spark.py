@@ -35,18 +35,19 @@ class Spark(Model):
     drivers: tuple[str, ...]
 
 
-def _read(reading: Reading) -> Spark:
-    z = reading.root
-    candidates = sorted(z.names("leader_election"), key=lambda name: name[-10:])
-    masters = tuple(_master(z, f"leader_election/{name}") for name in candidates)
-    names = z.names("master_status")
+def _read_model(reading: Reading) -> Spark:
+    znodes = reading.root
+    candidates = sorted(znodes.names("leader_election"), key=lambda name: name[-10:])
+    masters = tuple(_read_master(znodes, f"leader_election/{name}") for name in candidates)
+    names = znodes.names("master_status")
     workers, applications, drivers = (
         tuple(name.removeprefix(kind) for name in names if name.startswith(kind))
         for kind in ("worker_", "app_", "driver_")
     )
     text = "No master is running: no application can be started."
-    problem = Problem(Rule.UNAVAILABLE, text, "master", Severity.CRITICAL, z.path("leader_election"))
+    problem = Problem(Rule.UNAVAILABLE, text, "master", Severity.CRITICAL, znodes.path("leader_election"))
     parts = [count(len(masters), "master") if masters else "no master", count(len(workers), "worker")]
+
     return Spark(
         summary=", ".join([*parts, count(len(applications), "application")]),
         problems=() if masters else (problem,),
@@ -57,10 +58,11 @@ def _read(reading: Reading) -> Spark:
     )
 
 
-def _master(z: Znodes, path: str) -> Master:
-    stat = z.stat(path)
-    session, since = ("", None) if stat is None else (hex_id(stat.ephemeralOwner), stat.ctime)
-    return Master(z.path(path), session, since)
+def _read_master(znodes: Znodes, path: str) -> Master:
+    stat = znodes.stat(path)
+    if stat is None:
+        return Master(znodes.path(path), "", None)
+    return Master(znodes.path(path), hex_id(stat.ephemeralOwner), stat.ctime)
 
 
-APPLICATION = application_type(__file__, _read)
+APPLICATION = application_type(__file__, _read_model)

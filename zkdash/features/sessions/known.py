@@ -363,7 +363,6 @@ class KnownSessions:
         timeouts = self.list_timeouts()
         assumed_timeout_ms = timeouts[len(timeouts) // 20]  # for sessions that no server has listed
         earliest_due_at = min(due.values())
-        gap_ms = answer.at - before.at
 
         for session in gone:
             self._note_last_ping(session)
@@ -377,20 +376,34 @@ class KnownSessions:
             # If sessions that expire earlier are still open, it wasn't due. A word shows only the time of day.
             due_at = expiry.due_at if answer.way is before.way else 0
             was_due = (due_at - earliest_due_at - CLOCK_PRECISION_MS) % DAY_MS > DAY_MS // 2
-            was_silent = before.at - expiry.unchanged_since > self._tolerated_silence_ms(
-                session.timeout_ms or assumed_timeout_ms
-            )
-            session.expired = was_silent and was_due and answer.at - expiry.changed_after >= session.timeout_ms
-            if not session.expired and gap_ms > session.timeout_ms // 2:
-                session.expired = self._could_not_be_closed(session, before, answer) or None
+            tolerated_ms = self._tolerated_silence_ms(session.timeout_ms or assumed_timeout_ms)
+            was_silent = before.at - expiry.unchanged_since > tolerated_ms
+            had_time_to_expire = answer.at - expiry.changed_after >= session.timeout_ms
+
+            if was_silent and was_due and had_time_to_expire:
+                session.expired = True
+            else:
+                session.expired = self._has_expired_unseen(session, before, answer, was_due=was_due)
 
             if session.expired:
                 self.lost_at = answer.at
-            elif was_due and 0 < session.timeout_ms < 2 * gap_ms + self._tolerated_silence_ms(session.timeout_ms):
-                session.expired = None  # it may have expired before it seemed silent
             # After an election, a client that seems silent may have come back just to close its session.
-            if (session.expired and expiry.unchanged_since < self._resumed_at) or (session.expired is None and was_due):
+            is_doubtful = session.expired and expiry.unchanged_since < self._resumed_at
+            if is_doubtful or (session.expired is None and was_due):
                 self._unclear_ids.add(session.id)
+
+    def _has_expired_unseen(
+        self, session: Session, before: CommandAnswer, answer: CommandAnswer, *, was_due: bool
+    ) -> bool | None:
+        """Return whether a session expired without having seemed silent; None if the answers can't tell."""
+        gap_ms = answer.at - before.at
+        if gap_ms > session.timeout_ms // 2:
+            return True if self._could_not_be_closed(session, before, answer) else None
+
+        has_short_timeout = 0 < session.timeout_ms < 2 * gap_ms + self._tolerated_silence_ms(session.timeout_ms)
+        if was_due and has_short_timeout:
+            return None
+        return False
 
     def _could_not_be_closed(self, session: Session, before: CommandAnswer, answer: CommandAnswer) -> bool:
         """Return whether the leader was frozen between two answers, or the client had no connection."""

@@ -192,6 +192,30 @@ def _choose_poll_interval_s(tracker: KnownSessions) -> float:
     return min(max(shortest_timeout_s / 4, MIN_POLL_INTERVAL_S), MAX_POLL_INTERVAL_S)
 
 
+def _plan_requests(
+    coverage: Coverage,
+    samples: Mapping[str, Sample],
+    answering: Mapping[str, CommandTarget],
+    *,
+    to_list: Collection[str],
+    leader: str,
+    now: int,
+) -> list[tuple[CommandTarget, Command]]:
+    """Return `cons` for the servers `to_list` and `dump` for the leader, except what they keep refusing."""
+    commands = [(server, Command.CONS) for server in answering if server in to_list]
+    if leader:
+        commands.append((leader, Command.DUMP))
+
+    requests = []
+    for server, command in commands:
+        if not coverage.may_send(server, command, now):
+            continue
+        is_balanced = server in samples and samples[server].role is ServerRole.LOAD_BALANCER
+        repetitions = BALANCED_REQUESTS if is_balanced else 1
+        requests += [(answering[server], command)] * repetitions
+    return requests
+
+
 def _is_keeper(samples: Iterable[Sample]) -> bool:
     """Return whether the servers are ClickHouse Keeper, whose versions begin with the year."""
     return any(sample.version and not sample.version.startswith("3.") for sample in samples)
@@ -421,14 +445,7 @@ class SessionService(Service):
         followed.known.note_unchanged_connections({server: samples[server].at for server in unchanged})
 
         to_list = only or answering.keys() - unchanged
-        commands = [(server, Command.CONS) for server in answering if server in to_list]
-        if leader:
-            commands.append((leader, Command.DUMP))
-        requests = []
-        for server, command in commands:
-            if followed.coverage.may_send(server, command, asked_at):
-                is_balanced = server in samples and samples[server].role is ServerRole.LOAD_BALANCER
-                requests += [(answering[server], command)] * (BALANCED_REQUESTS if is_balanced else 1)
+        requests = _plan_requests(followed.coverage, samples, answering, to_list=to_list, leader=leader, now=asked_at)
         replies = await asyncio.gather(*(ask(*request) for request in requests))  # at once: a server may be frozen
 
         answers = [reply for reply in replies if isinstance(reply, CommandAnswer)]

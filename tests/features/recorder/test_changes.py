@@ -9,22 +9,22 @@ import pytest
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.features.recorder.changes import (
-    KEPT_BYTES,
+    MAX_VALUE_BYTES,
     Change,
     KnownZnode,
     Operation,
     ReadZnode,
     Step,
-    change_of,
-    change_of_step,
+    change_from_row,
     columns_of,
-    last_of_children,
-    missed_steps,
-    owner_of,
+    derive_missed_steps,
+    derive_steps,
+    find_ephemeral_owner,
+    find_last_changed_children,
     row_of,
-    steps_of,
+    step_to_change,
 )
-from zkdash.features.recorder.frequent import CHILDREN_A_MINUTE, Flood, FrequentChanges
+from zkdash.features.recorder.frequent import MAX_CHILDREN_PER_MINUTE, FrequentChanges, RateLimit
 from zkdash.features.recorder.writers import Writers
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
 from zkdash.zookeeper.admin.answers import ClientConnection, connections
@@ -61,7 +61,7 @@ BEFORE = KnownZnode(zxid=5, version=2)
 def test_watch_events_and_a_read_become_operations(
     kinds: list[ChangeKind], before: KnownZnode | None, now: ReadZnode | None, expected: list[tuple[str, int, bool]]
 ) -> None:
-    found = steps_of(kinds, before, now)
+    found = derive_steps(kinds, before, now)
     assert [(one.operation, one.writes, one.now is not None) for one in found] == expected
 
 
@@ -79,39 +79,44 @@ def test_watch_events_and_a_read_become_operations(
 def test_missed_changes_are_derived_from_transactions(
     before: KnownZnode | None, now: ReadZnode, newest: int, expected: list[str]
 ) -> None:
-    assert [one.operation for one in missed_steps(before, now, newest)] == expected
+    assert [one.operation for one in derive_missed_steps(before, now, newest)] == expected
 
 
 def test_a_long_value_is_kept_as_its_beginning_and_a_hash() -> None:
     whole, long, none = (
         Change("prod", "/a", Operation.SET, 1, **columns_of(value))
-        for value in (b"x" * KEPT_BYTES, b"x" * (KEPT_BYTES + 1), None)
+        for value in (b"x" * MAX_VALUE_BYTES, b"x" * (MAX_VALUE_BYTES + 1), None)
     )
     assert whole.is_whole
-    assert (long.is_whole, long.size, len(long.value or b""), len(long.hash)) == (False, KEPT_BYTES + 1, KEPT_BYTES, 64)
+    assert (long.is_whole, long.size, len(long.value or b""), len(long.hash)) == (
+        False,
+        MAX_VALUE_BYTES + 1,
+        MAX_VALUE_BYTES,
+        64,
+    )
     assert (none.has_value, none.value) == (True, None)
 
 
 def test_change_is_unchanged_after_storing() -> None:
     change = Change("prod", "/a", Operation.SET, 5, session=0xFFFF_0000_0000_0001, owner=7, value=b"x", size=1, id=3)
-    assert change_of({**row_of(change), "id": 3}) == change
+    assert change_from_row({**row_of(change), "id": 3}) == change
 
 
 @pytest.mark.parametrize("server_id", [0, 1, 127, 128, 254, 255])
 def test_sessions_of_servers_with_any_id_own_ephemeral_znodes(server_id: int) -> None:
     session = server_id << 56 | 0x00AB_CDEF_0123_0001
     signed = session - (1 << 64) if server_id > 127 else session
-    assert owner_of(read(owner=signed).stat) == session
-    assert owner_of(read(owner=0).stat) is None
+    assert find_ephemeral_owner(read(owner=signed).stat) == session
+    assert find_ephemeral_owner(read(owner=0).stat) is None
 
 
 @pytest.mark.parametrize(("now", "session"), [(read(owner=7), 7), (read(1, owner=7), None), (read(), None)])
 def test_ephemeral_znode_was_created_by_its_owner(now: ReadZnode, session: int | None) -> None:
-    assert change_of_step("prod", "/a", Step(Operation.CREATE, now=now), 5).session == session
+    assert step_to_change("prod", "/a", Step(Operation.CREATE, now=now), 5).session == session
 
 
 def test_flood_ends_after_a_minute() -> None:
-    flood = Flood(2)
+    flood = RateLimit(2)
     assert [flood.passes("/a", 0) for _ in range(3)] == [True, True, False]
     assert flood.passes("/b", 0)
     assert flood.passes("/a", 60_000)
@@ -119,7 +124,7 @@ def test_flood_ends_after_a_minute() -> None:
 
 def test_new_children_beyond_the_limit_wait_for_the_sample_or_are_counted() -> None:
     sample: FrequentChanges[str] = FrequentChanges()
-    assert not any(sample.create(f"/a/{number}", "", 5) for number in range(CHILDREN_A_MINUTE))
+    assert not any(sample.create(f"/a/{number}", "", 5) for number in range(MAX_CHILDREN_PER_MINUTE))
     assert sample.due_at == math.inf
     assert sample.create("/a/stays", "kept", 6)
     assert sample.create("/a/goes", "", 7)
@@ -129,7 +134,7 @@ def test_new_children_beyond_the_limit_wait_for_the_sample_or_are_counted() -> N
     (counted,) = sample.counted.changes("prod", 9)
     assert (counted.path, counted.operation, counted.writes, counted.since) == ("/a", "children", 1, 6)
     assert sample.due_at < math.inf
-    following = sample.following()
+    following = sample.start_next()
     assert following.held == {}
     assert following.create("/a/next", "", 8)
 
@@ -143,7 +148,7 @@ async def test_busy_client_is_found_by_a_transaction_that_is_asked_for_later(mon
     async def ask() -> tuple[ClientConnection, ...]:
         return connections(CommandAnswer("zk1:2181", Command.CONS, Transport.WORD, lines.pop(0), 0)) if lines else ()
 
-    monkeypatch.setattr(writers, "_ask", ask)
+    monkeypatch.setattr(writers, "_list_connections", ask)
     assert await writers.find({5, 6}) == {}
     assert {zxid: one.session for zxid, one in (await writers.find({7, 8})).items()} == {7: 0x1B}
     assert {zxid: one.session for zxid, one in (await writers.find({9})).items()} == {9: 0x1B}
@@ -151,4 +156,7 @@ async def test_busy_client_is_found_by_a_transaction_that_is_asked_for_later(mon
 
 def test_last_deleted_child_is_found_by_parent() -> None:
     changes = [ZnodeChange(CREATED, "/a/1"), ZnodeChange(CREATED, "/b"), ZnodeChange(DELETED, "/a/2")]
-    assert list(last_of_children([*changes, ZnodeChange(CHANGED, "/b")]).items()) == [("/", "/b"), ("/a", "/a/2")]
+    assert list(find_last_changed_children([*changes, ZnodeChange(CHANGED, "/b")]).items()) == [
+        ("/", "/b"),
+        ("/a", "/a/2"),
+    ]

@@ -237,7 +237,7 @@ async def test_a_parent_whose_children_were_counted_keeps_its_last_state(site: S
     assert [(one.path, one.value) for one in await site.find(RECORDER).at("prod", "/a", NOW)] == [("/a", b"1")]
     async with site.platform.store.begin() as connection:
         assert await queries.prune(connection, NOW, 100) == 1  # removes the record of the number of children
-        assert [row["path"] for row in await queries.known(connection, "prod", "/a")] == ["/a"]
+        assert [row["path"] for row in await queries.find_existing(connection, "prod", "/a")] == ["/a"]
 
 
 async def test_past_with_only_counted_children_is_marked_incomplete(site: Site) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from zkdash.features.recorder import queries
-from zkdash.features.recorder.changes import Change, Operation, change_of, columns_of, row_of
+from zkdash.features.recorder.changes import Change, Operation, change_from_row, columns_of, row_of
 from zkdash.store import Store
 
 
@@ -21,11 +21,11 @@ async def test_changes_are_found_by_subtree_and_recorded_once(store: Store) -> N
         async with store.begin() as connection:
             await queries.add(connection, [row_of(one) for one in made])
     async with store.connect() as connection:
-        stored = [change_of(row) for row in await queries.find(connection, "prod", path="/a", limit=9)]
-        before = await queries.previous(connection, [one.id for one in stored])
-        then = await queries.latest(connection, "prod", below="/a", at=8)
-        known = await queries.known(connection, "prod", "/")
-        size = await queries.weigh(connection)
+        stored = [change_from_row(row) for row in await queries.find(connection, "prod", path="/a", limit=9)]
+        before = await queries.find_previous(connection, [one.id for one in stored])
+        then = await queries.find_last_changes(connection, "prod", below="/a", at=8)
+        known = await queries.find_existing(connection, "prod", "/")
+        size = await queries.estimate_size(connection)
     assert [(one.path, str(one.operation)) for one in stored] == [
         ("/a/b", "delete"), ("/a", "set"), ("/a/b", "create"), ("/a", "set"),
     ]  # fmt: skip
@@ -56,7 +56,7 @@ async def test_children_that_were_only_counted_are_unknown_until_their_parent_is
         await queries.add(connection, [row_of(one) for one in (short_lived, lasting)])
 
         async def counted(path: str, *times: int) -> list[list[str]]:
-            return [await queries.counted(connection, "prod", path, at) for at in times]
+            return [await queries.find_counted_parents(connection, "prod", path, at) for at in times]
 
         assert await counted("/", 3, 4, 6, 10, 99) == [[], ["/a"], [], ["/a/b"], ["/a/b"]]
         assert await counted("/a/b/c", 99) == [["/a/b"]]

@@ -127,37 +127,39 @@ async def list_changes(request: web.Request) -> Changes:
     """
     asked = Query(request)
     asked.flag("only")
-    container = cluster_of(request)
-    query, problems = read_changes_query(container.name, request.query)
+    cluster = cluster_of(request)
+    query, problems = read_changes_query(cluster.name, request.query)
     if problems:
         raise web.HTTPBadRequest(text=" ".join(problems.values()))
     recorder = request.app[RECORDER]
     recording = Recording(
-        paths=[path for path in container.config.record if container.may_list(path)],
-        by="watches" if container.config.observer is None else "transactions",
-        server=(recorder.listening(container.name) if container.may_see_all() else "") or None,
-        problems=recorder.trouble(container.name) if container.may_see_all() else [],
+        paths=[path for path in cluster.config.record if cluster.may_list(path)],
+        by="watches" if cluster.config.observer is None else "transactions",
+        server=(recorder.listening(cluster.name) if cluster.may_see_all() else "") or None,
+        problems=recorder.trouble(cluster.name) if cluster.may_see_all() else [],
     )
-    shown = await read_changes(recorder, container, query, read_limit(asked))
+    shown = await read_changes(recorder, cluster, query, read_limit(asked))
     gaps = [ChangesGap.of(gap, **{"from": gap.since}, to=gap.until) for gap in shown.gaps]
     more = shown.changes[-1].change.id if shown.more else None
-    listed = [change_json(change) for change in shown.changes]
+    listed = [to_change_json(change) for change in shown.changes]
     return Changes(recording=recording, changes=listed, gaps=gaps, next=more)
 
 
-def change_json(shown: ShownChange) -> ChangeJson:
+def to_change_json(shown: ShownChange) -> ChangeJson:
     """Return a change as JSON."""
     change = shown.change
     return ChangeJson.of(
         change,
         session_id=change.session,
         ephemeral_owner=change.owner,
-        value=_value(change),
-        before=None if shown.before is None or shown.before.operation is Operation.DELETE else _value(shown.before),
+        value=_to_changed_value(change),
+        before=None
+        if shown.before is None or shown.before.operation is Operation.DELETE
+        else _to_changed_value(shown.before),
     )
 
 
-def _value(change: Change) -> ChangedValue | None:
+def _to_changed_value(change: Change) -> ChangedValue | None:
     if not change.has_value:
         return None
     data, encoding = for_json(change.value)

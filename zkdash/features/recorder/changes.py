@@ -15,7 +15,7 @@ from zkdash.zookeeper.protocol import UNSIGNED_64
 from zkdash.zookeeper.states import signed
 from zkdash.zookeeper.watches import ChangeKind, ZnodeChange
 
-KEPT_BYTES = 64 * 1024
+MAX_VALUE_BYTES = 64 * 1024
 """The maximum size of a recorded value. For longer values, only the beginning and a hash are stored."""
 
 
@@ -86,7 +86,7 @@ def row_of(change: Change) -> dict[str, Any]:
     return row
 
 
-def change_of(row: Row) -> Change:
+def change_from_row(row: Row) -> Change:
     """Return a row as a change."""
     sessions = {name: None if row[name] is None else row[name] & UNSIGNED_64 for name in ("session", "owner")}
     return of_row(Change, row, **sessions)
@@ -113,7 +113,7 @@ class ReadZnode:
 
     @property
     def known(self) -> KnownZnode:
-        return KnownZnode(self.stat.mzxid, self.stat.version, owner_of(self.stat))
+        return KnownZnode(self.stat.mzxid, self.stat.version, find_ephemeral_owner(self.stat))
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,62 +125,76 @@ class Step:
     now: ReadZnode | None = None
 
 
-def owner_of(stat: ZnodeStat) -> int | None:
+def find_ephemeral_owner(stat: ZnodeStat) -> int | None:
     """Return the session of an ephemeral znode (unsigned). Clients see 0 for all others, even those with a TTL."""
     return stat.ephemeralOwner & UNSIGNED_64 or None
 
 
-def steps_of(kinds: Iterable[ChangeKind], before: KnownZnode | None, now: ReadZnode | None) -> list[Step]:
+def derive_steps(kinds: Iterable[ChangeKind], before: KnownZnode | None, now: ReadZnode | None) -> list[Step]:
     """Return the operations on a znode, in order.
 
     `kinds` are the watch's messages since `before` was recorded (None: the znode didn't exist or was never seen), and
     `now` is the znode after them, None if it couldn't be read or has changed again.
     """
     steps: list[Step] = []
-    created, sets = False, 0
+    was_created = False
+    set_count = 0
     for kind in kinds:
         if kind is ChangeKind.CREATED:
-            created, sets = before is None, 0  # otherwise an earlier read already included the creation
+            was_created = before is None  # otherwise an earlier read already included the creation
+            set_count = 0
         elif kind is ChangeKind.CHANGED:
-            sets += 1
+            set_count += 1
         elif kind is ChangeKind.DELETED:
-            steps += [*_unread(created, sets), Step(Operation.DELETE)]
-            created, sets, before = False, 0, None
-    if not created and not sets:
+            steps += _steps_without_values(was_created, set_count)
+            steps.append(Step(Operation.DELETE))
+            was_created = False
+            set_count = 0
+            before = None
+
+    if not was_created and not set_count:
         return steps
     if now is None:
-        return [*steps, *_unread(created, sets)]
+        return steps + _steps_without_values(was_created, set_count)
+
     version = now.stat.version
-    if created:
-        if version == 0:
-            return [*steps, Step(Operation.CREATE, now=now)]
-        return [*steps, Step(Operation.CREATE), Step(Operation.SET, version, now)]
+    if was_created and version == 0:
+        return [*steps, Step(Operation.CREATE, now=now)]
+    if was_created:
+        return [*steps, Step(Operation.CREATE), Step(Operation.SET, writes=version, now=now)]
     if before is not None and before.zxid == now.stat.mzxid:
         return steps  # an earlier read already included this change
-    writes = version - before.version if before is not None and before.version is not None else sets
-    return [*steps, Step(Operation.SET, max(writes, 1), now)]
+
+    if before is not None and before.version is not None:
+        set_count = version - before.version
+    return [*steps, Step(Operation.SET, writes=max(set_count, 1), now=now)]
 
 
-def _unread(created: bool, sets: int) -> list[Step]:
+def _steps_without_values(was_created: bool, set_count: int) -> list[Step]:
     """Return the operations on a znode that couldn't be read in time."""
-    return [*([Step(Operation.CREATE)] if created else []), *([Step(Operation.SET, sets)] if sets else [])]
+    steps = []
+    if was_created:
+        steps.append(Step(Operation.CREATE))
+    if set_count:
+        steps.append(Step(Operation.SET, writes=set_count))
+    return steps
 
 
-def missed_steps(before: KnownZnode | None, now: ReadZnode, newest_zxid: int) -> list[Step]:
+def derive_missed_steps(before: KnownZnode | None, now: ReadZnode, newest_zxid: int) -> list[Step]:
     """Return the operations on a znode during a gap. `newest_zxid` is the newest recorded transaction."""
     stat = now.stat
     if before is None:
         if not newest_zxid or stat.czxid <= newest_zxid:
             return [Step(Operation.SEEN, now=now)]
-        return steps_of([ChangeKind.CREATED], None, now)
+        return derive_steps([ChangeKind.CREATED], None, now)
     if before.zxid == stat.mzxid:
         return []
     if before.zxid is not None and stat.czxid > before.zxid:
-        return [Step(Operation.DELETE), *steps_of([ChangeKind.CREATED], None, now)]
-    return steps_of([ChangeKind.CHANGED], before, now)
+        return [Step(Operation.DELETE), *derive_steps([ChangeKind.CREATED], None, now)]
+    return derive_steps([ChangeKind.CHANGED], before, now)
 
 
-def change_of_step(cluster: str, path: str, step: Step, at: int) -> Change:
+def step_to_change(cluster: str, path: str, step: Step, at: int) -> Change:
     """Return the change for a step that was seen at a time (UTC ms)."""
     known = KnownZnode() if step.now is None else step.now.known
     # Only its owner can have created an ephemeral znode. Others may have written to it later.
@@ -188,19 +202,22 @@ def change_of_step(cluster: str, path: str, step: Step, at: int) -> Change:
     return Change(cluster, path, step.operation, at, session=writer, writes=step.writes, **words(known))
 
 
-def missed_change(cluster: str, path: str, step: Step, since: int, at: int) -> Change:
+def missed_step_to_change(cluster: str, path: str, step: Step, since: int, at: int) -> Change:
     """Return the change for a step that was discovered at `at`, after a gap that began at `since` (UTC ms).
 
     The time comes from the znode's mtime, by a server's clock. If the znode wasn't read, only the range is known.
     """
-    change = change_of_step(cluster, path, step, at)
+    change = step_to_change(cluster, path, step, at)
     if step.now is None:
         return replace(change, since=since)
+
     changed_at = step.now.stat.mtime
-    return replace(change, at=min(changed_at if step.operation is Operation.SEEN else max(changed_at, since), at))
+    if step.operation is not Operation.SEEN:
+        changed_at = max(changed_at, since)
+    return replace(change, at=min(changed_at, at))
 
 
-def known_znodes(rows: Iterable[Row]) -> dict[str, KnownZnode]:
+def rows_to_known_znodes(rows: Iterable[Row]) -> dict[str, KnownZnode]:
     """Return the last recorded state of existing znodes, by path."""
     return {
         row["path"]: KnownZnode(
@@ -214,12 +231,12 @@ def known_znodes(rows: Iterable[Row]) -> dict[str, KnownZnode]:
 
 def columns_of(masked: bytes | None) -> dict[str, Any]:
     """Return a masked value as columns; a long one as its beginning and a hash."""
-    if masked is None or len(masked) <= KEPT_BYTES:
+    if masked is None or len(masked) <= MAX_VALUE_BYTES:
         return {"value": None if masked is None else bytes(masked), "size": len(masked or b"")}
-    return {"value": bytes(masked[:KEPT_BYTES]), "size": len(masked), "hash": hashlib.sha256(masked).hexdigest()}
+    return {"value": bytes(masked[:MAX_VALUE_BYTES]), "size": len(masked), "hash": hashlib.sha256(masked).hexdigest()}
 
 
-def last_of_children(changes: Iterable[ZnodeChange]) -> dict[str, str]:
+def find_last_changed_children(changes: Iterable[ZnodeChange]) -> dict[str, str]:
     """Return, by parent, the child that was created or deleted last: the parent's pzxid is that transaction.
 
     Parents are sorted by their latest such change, the newest last.

@@ -12,23 +12,23 @@ from zkdash.common.spans import MINUTE_MS
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.zookeeper import paths
 
-SETS_A_MINUTE = 30
+MAX_SETS_PER_MINUTE = 30
 """If a znode is written more often, only a sample is recorded every SAMPLE_S, with the number of writes."""
-CHILDREN_A_MINUTE = 100
+MAX_CHILDREN_PER_MINUTE = 100
 """If a znode gets more new children than this, the rest are only recorded if they still exist at the next sample."""
 SAMPLE_S = 10.0
-MOST_CHILDREN = 10_000
+MAX_NEW_CHILDREN = 10_000
 """The maximum number of new children recorded with a sample. Further ones are only counted."""
-HELD_BYTES = 8 * 1024 * 1024
+MAX_HELD_BYTES = 8 * 1024 * 1024
 """The maximum size of the data held in memory until the next sample."""
 T = TypeVar("T")
 
 
-class Flood:
-    """Detects names that occur more than `most` times in a minute."""
+class RateLimit:
+    """Detects names that occur more than `max_per_minute` times in a minute."""
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, max_per_minute: int) -> None:
+        self._max_per_minute = max_per_minute
         self._minute = 0
         self._counts: Counter[str] = Counter()
 
@@ -38,7 +38,7 @@ class Flood:
             self._minute = now // MINUTE_MS
             self._counts.clear()
         self._counts[name] += 1
-        return self._counts[name] <= self._most
+        return self._counts[name] <= self._max_per_minute
 
 
 class CountedChildren:
@@ -98,10 +98,10 @@ class FrequentChanges(Generic[T]):
         self.due_at = math.inf
         """When the sample is due (monotonic clock); infinite if nothing is held or counted."""
         self._size_of = size_of
-        self._sets: Flood = Flood(SETS_A_MINUTE) if before is None else before._sets
-        self._children: Flood = Flood(CHILDREN_A_MINUTE) if before is None else before._children
+        self._sets: RateLimit = RateLimit(MAX_SETS_PER_MINUTE) if before is None else before._sets
+        self._children: RateLimit = RateLimit(MAX_CHILDREN_PER_MINUTE) if before is None else before._children
 
-    def following(self) -> FrequentChanges[T]:
+    def start_next(self) -> FrequentChanges[T]:
         """Return an empty sample that continues the counts of this one."""
         return FrequentChanges(self._size_of, self)
 
@@ -111,7 +111,7 @@ class FrequentChanges(Generic[T]):
 
     def hold(self, path: str, item: T, now: int) -> None:
         """Hold an item back, replacing the one already held for this path."""
-        self._begin(now)
+        self._schedule_sample(now)
         self.size += self._size_of(item) - (self._size_of(self.held[path]) if path in self.held else 0)
         self.held[path] = item
 
@@ -120,11 +120,11 @@ class FrequentChanges(Generic[T]):
         parent = paths.parent(path) or "/"
         if self._children.passes(parent, now):
             return False
-        if len(self.new) < MOST_CHILDREN and self.size + self._size_of(item) <= HELD_BYTES:
+        if len(self.new) < MAX_NEW_CHILDREN and self.size + self._size_of(item) <= MAX_HELD_BYTES:
             self.new.add(path)
             self.hold(path, item, now)
         else:
-            self._begin(now)
+            self._schedule_sample(now)
             self.counted.create(parent)
         return True
 
@@ -138,7 +138,7 @@ class FrequentChanges(Generic[T]):
             return True
         return not known and self.counted.delete(parent)
 
-    def _begin(self, now: int) -> None:
+    def _schedule_sample(self, now: int) -> None:
         if self.due_at == math.inf:
             self.due_at = time.monotonic() + SAMPLE_S
             self.counted.since = now

@@ -20,9 +20,16 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from zkdash.common.log import get_logger
 from zkdash.features.recorder import queries
-from zkdash.features.recorder.changes import Change, KnownZnode, Operation, known_znodes
-from zkdash.features.recorder.frequent import HELD_BYTES, FrequentChanges
-from zkdash.features.recorder.subtree import RETRY_S, ChangeWithData, Recorder, deleted, masked_rows, read_since
+from zkdash.features.recorder.changes import Change, KnownZnode, Operation, rows_to_known_znodes
+from zkdash.features.recorder.frequent import MAX_HELD_BYTES, FrequentChanges
+from zkdash.features.recorder.subtree import (
+    RETRY_S,
+    ChangeWithData,
+    Recorder,
+    forget_deleted,
+    record_differences,
+    to_masked_rows,
+)
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import Row, storable
 from zkdash.store.schema import Connection
@@ -46,18 +53,20 @@ if TYPE_CHECKING:
 
 L = get_logger("zkdash.recorder.listening")  # its name in released versions
 T = TypeVar("T")
-FIRST_WAIT_S, LONGEST_WAIT_S = 0.25, 60.0
-"""The first and the longest delay before listening again. It doubles until a connection has lasted for LASTING_S."""
-LASTING_S = 60.0
+MIN_RECONNECT_DELAY_S = 0.25
+MAX_RECONNECT_DELAY_S = 60.0
+"""The first and the longest delay before listening again. It doubles until a connection is stable."""
+STABLE_CONNECTION_S = 60.0
 MOST_WAITING_BYTES = 32 * 1024 * 1024
 """If the queue grows beyond this, it's dropped, and the subtrees are read again."""
 TRANSACTION_BYTES = 500
 """The estimated size of a transaction without its values."""
-TOGETHER, TOGETHER_BYTES = 500, 4 * 1024 * 1024
+MAX_BATCH_CHANGES = 500
+MAX_BATCH_BYTES = 4 * 1024 * 1024
 """The maximum number of changes, and bytes of their values, that are masked and stored at once."""
 TOGETHER_S = 0.5
-"""A commit costs as much as 50 changes, so after one, changes are gathered for this long or up to TOGETHER_BYTES."""
-POSITION_S = 5.0
+"""A commit costs as much as 50 changes, so after one, changes are gathered for this long or until a batch is full."""
+POSITION_SAVE_INTERVAL_S = 5.0
 """How often the position is stored if nothing is recorded."""
 
 
@@ -72,25 +81,26 @@ class ListeningRecorder(Recorder):
     ) -> None:
         """`sessions` is called with the transactions that open and close sessions."""
         super().__init__(container, **shared)
-        self._sessions = sessions
+        self._on_sessions = sessions
         self._roots = container.config.record
-        self._silence = self._failure = self._limit = ""
-        self._heard: int | None = None
+        self._listen_error = self._record_error = self._read_error = ""
+        self._received_zxid: int | None = None
         """The last received transaction; None if the ensemble can no longer send what followed it."""
-        self._heard_at: int | None = None
-        self._waiting: deque[Transaction | Callable[[], Awaitable[object]]] = deque()
+        self._received_at: int | None = None
+        self._queue: deque[Transaction | Callable[[], Awaitable[object]]] = deque()
         """The queue of transactions to record and functions to run."""
-        self._waiting_bytes = 0
-        self._wake, self._much = asyncio.Event(), asyncio.Event()
+        self._queued_bytes = 0
+        self._wake = asyncio.Event()
+        self._batch_is_full = asyncio.Event()
         self._position = 0
         self._position_due = 0.0
-        self._sample: FrequentChanges[ChangeWithData] = FrequentChanges(_size)
-        self._held_from = 0
+        self._sample: FrequentChanges[ChangeWithData] = FrequentChanges(_measure_value)
+        self._first_held_zxid = 0
         """The first transaction in the sample; 0 if it's empty."""
 
     @property
     def trouble(self) -> str:  # type: ignore[override]  # it's computed from several attributes
-        return self._failure or self._silence or self._limit
+        return self._record_error or self._listen_error or self._read_error
 
     async def run(self) -> None:
         while True:
@@ -100,17 +110,17 @@ class ListeningRecorder(Recorder):
                     tasks.create_task(self._receive(), name="zkdash: listen to an ensemble")
                     tasks.create_task(self._record(), name="zkdash: record transactions")
             except Exception:
-                self._failure = "Changes can't be recorded because of an error in zkdash: its log has the details."
+                self._record_error = "Changes can't be recorded because of an error in zkdash: its log has the details."
                 L.exception("Transactions could not be recorded.", struct_data={"cluster": self._cluster})
             self.server = ""
             self.recorded()
             await asyncio.sleep(RETRY_S)
 
     async def miss(self) -> None:
-        if self._position and self._heard_at is not None:
+        if self._position and self._received_at is not None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S):
-                    await self._open_gaps(self._heard_at)
+                    await self._open_gaps(self._received_at)
 
     async def lost_connection(self) -> None:
         """Do nothing: transactions don't arrive through zkdash's session."""
@@ -119,89 +129,100 @@ class ListeningRecorder(Recorder):
         """Continue after the last transaction in the store."""
 
         async def load(connection: Connection) -> tuple[Row | None, list[Row]]:
-            rows = [row for root in self._roots for row in await queries.known(connection, self._cluster, root)]
-            return await queries.position(connection, self._cluster), rows
+            rows = [row for root in self._roots for row in await queries.find_existing(connection, self._cluster, root)]
+            return await queries.find_position(connection, self._cluster), rows
 
-        position, rows = await self._stored(load)
-        self._known = known_znodes(rows)
-        self._waiting.clear()
-        self._waiting_bytes = 0
-        self._sample, self._held_from = self._sample.following(), 0
-        self._heard, self._position = None, 0
+        position, rows = await self._run_in_store(load)
+        self._known = rows_to_known_znodes(rows)
+        self._queue.clear()
+        self._queued_bytes = 0
+        self._sample, self._first_held_zxid = self._sample.start_next(), 0
+        self._received_zxid, self._position = None, 0
         if position is not None and position["paths"] == " ".join(self._roots):
-            self._heard = self._position = position["zxid"]
-            self._heard_at = max(position["at"], self.last_alive or 0)
+            self._received_zxid = self._position = position["zxid"]
+            self._received_at = max(position["at"], self.last_alive or 0)
 
     # Receiving
 
     async def _receive(self) -> None:
-        wait_s = FIRST_WAIT_S
+        wait_s = MIN_RECONNECT_DELAY_S
         while True:
             began = time.monotonic()
             reason = ""
             try:
                 await self._listen()
             except TransactionsMissed:
-                self._heard = None
+                self._received_zxid = None
             except CannotListen as error:
                 reason = f"zkdash can't listen to the ensemble, and tries again: {error}."
-            if self.server and self._heard_at is not None:
-                self._do(partial(self._open_gaps, self._heard_at))
-            if self.server or reason != self._silence:
-                self.server, self._silence = "", reason
+
+            if self.server and self._received_at is not None:
+                self._enqueue_work(partial(self._open_gaps, self._received_at))
+            if self.server or reason != self._listen_error:
+                self.server, self._listen_error = "", reason
                 self.recorded()
-            if time.monotonic() - began > LASTING_S:
-                wait_s = FIRST_WAIT_S
+
+            if time.monotonic() - began > STABLE_CONNECTION_S:
+                wait_s = MIN_RECONNECT_DELAY_S
             await asyncio.sleep(wait_s * random.uniform(0.5, 1.0))  # noqa: S311 - no secret
-            wait_s = min(2 * wait_s, LONGEST_WAIT_S)
+            wait_s = min(2 * wait_s, MAX_RECONNECT_DELAY_S)
 
     async def _listen(self) -> None:
         """Listen to the first server that accepts the connection, usually the leader. Never returns."""
         members, addresses = await servers_of(self.container)
         last = await last_transaction(self.container)
-        after = self._heard if self._heard is not None and is_recent(self._heard, last) else last
-        begin = self._forget_gaps if after == self._heard else partial(self._read_all, after, self._heard_at)
+        after = (
+            self._received_zxid if self._received_zxid is not None and is_recent(self._received_zxid, last) else last
+        )
+        begin = (
+            self._forget_gaps
+            if after == self._received_zxid
+            else partial(self._reread_subtrees, after, self._received_at)
+        )
         reasons, config = [], self.container.config
         for address in addresses:
             try:
                 messages = listen(address, after, members, config.observer_tls, config.observer_sasl)
                 async with contextlib.aclosing(messages):
-                    async for heard in messages:
+                    async for received in messages:
                         if not self.server:
-                            self.server, self._silence = address.server, ""
-                            self._do(begin)
+                            self.server, self._listen_error = address.server, ""
+                            self._enqueue_work(begin)
                             self.recorded()
-                        self._take(heard)
+                        self._enqueue_transactions(received)
             except CannotListen as error:
                 reasons.append(str(error))
                 if self.server:
                     break
         raise CannotListen("; ".join(reasons))
 
-    def _take(self, heard: NewTransactions) -> None:
-        if sessions := [each for each in heard.transactions if (each.timeout, each.closed_by) != (None, None)]:
-            self._sessions(sessions)
-        for transaction in heard.transactions:
-            recorded = self._within(transaction)
+    def _enqueue_transactions(self, received: NewTransactions) -> None:
+        session_transactions = list(filter(_opens_or_closes_session, received.transactions))
+        if session_transactions:
+            self._on_sessions(session_transactions)
+
+        for transaction in received.transactions:
+            recorded = self._filter_writes(transaction)
             if recorded.writes is None or recorded.writes:
-                self._waiting.append(recorded)
-                self._waiting_bytes += TRANSACTION_BYTES + recorded.size
-        self._heard, self._heard_at = heard.zxid, self.now()
-        if self._waiting_bytes > MOST_WAITING_BYTES:
-            since = next((item.at for item in self._waiting if isinstance(item, Transaction)), self._heard_at)
-            self._waiting.clear()
-            self._waiting_bytes = 0
-            self._do(partial(self._read_all, heard.zxid, min(since, self._heard_at)))
-        self._wake.set()
-        if self._waiting_bytes > TOGETHER_BYTES:
-            self._much.set()
+                self._queue.append(recorded)
+                self._queued_bytes += TRANSACTION_BYTES + recorded.size
+        self._received_zxid, self._received_at = received.zxid, self.now()
 
-    def _do(self, work: Callable[[], Awaitable[object]]) -> None:
+        if self._queued_bytes > MOST_WAITING_BYTES:
+            since = next((item.at for item in self._queue if isinstance(item, Transaction)), self._received_at)
+            self._queue.clear()
+            self._queued_bytes = 0
+            self._enqueue_work(partial(self._reread_subtrees, received.zxid, min(since, self._received_at)))
+        self._wake.set()
+        if self._queued_bytes > MAX_BATCH_BYTES:
+            self._batch_is_full.set()
+
+    def _enqueue_work(self, work: Callable[[], Awaitable[object]]) -> None:
         """Queue work to run after everything received so far is recorded."""
-        self._waiting.append(work)
+        self._queue.append(work)
         self._wake.set()
 
-    def _within(self, transaction: Transaction) -> Transaction:
+    def _filter_writes(self, transaction: Transaction) -> Transaction:
         """Return a transaction with only the writes to recorded subtrees.
 
         Their paths become relative to the cluster's path.
@@ -224,88 +245,115 @@ class ListeningRecorder(Recorder):
                 async with asyncio.timeout(max(self._sample.due_at - time.monotonic(), 0.0)):
                     await self._wake.wait()
             self._wake.clear()
-            self._much.clear()
+            self._batch_is_full.clear()
+
             changes: list[ChangeWithData] = []
             size, last = 0, None
-            while self._waiting:
-                item = self._waiting.popleft()
+            while self._queue:
+                item = self._queue.popleft()
                 if isinstance(item, Transaction):
-                    self._waiting_bytes -= TRANSACTION_BYTES + item.size
+                    self._queued_bytes -= TRANSACTION_BYTES + item.size
                     size += item.size
-                    changes += self._changes_of(item)
+                    changes += self._apply_transaction(item)
                     last = item.zxid
-                    if len(changes) < TOGETHER and size < TOGETHER_BYTES:
+                    if len(changes) < MAX_BATCH_CHANGES and size < MAX_BATCH_BYTES:
                         continue
                     await self._save(changes, last)
                 else:
-                    await self._save([*changes, *self._samples()], last)
+                    await self._save([*changes, *self._take_sample()], last)
                     await item()
                 changes, size = [], 0
-            if self._sample.due_at <= time.monotonic() or self._sample.size > HELD_BYTES:
-                changes += self._samples()
+
+            if self._sample.due_at <= time.monotonic() or self._sample.size > MAX_HELD_BYTES:
+                changes += self._take_sample()
             # The queue is empty, so this records everything that was received.
-            await self._save(changes, self._heard)
+            await self._save(changes, self._received_zxid)
             if changes:  # otherwise record the next change at once, while its client is still connected
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(TOGETHER_S):
-                        await self._much.wait()
+                        await self._batch_is_full.wait()
 
-    def _changes_of(self, transaction: Transaction) -> Iterator[ChangeWithData]:
+    def _apply_transaction(self, transaction: Transaction) -> Iterator[ChangeWithData]:
         writes = transaction.writes
         if writes is None:
             owned = [path for path, known in self._known.items() if known.owner == transaction.session]
             writes = tuple(ZnodeWrite(WriteKind.DELETE, path, ephemeral=True) for path in owned)
+
         # A transaction may repeat an operation on a znode: record that as one change.
         counted: dict[tuple[str, WriteKind], tuple[ZnodeWrite, int]] = {}
         for write in writes:
             _, number = counted.pop((write.path, write.kind), (write, 0))
             counted[write.path, write.kind] = write, number + 1
         for write, number in counted.values():
-            yield from self._changes_by(write, number, transaction)
+            yield from self._apply_write(write, number, transaction)
 
-    def _changes_by(self, write: ZnodeWrite, number: int, transaction: Transaction) -> Iterator[ChangeWithData]:
-        now, path = self.now(), write.path
-        before = self._known.get(path)
-        owner = transaction.session if write.ephemeral else None if before is None else before.owner
-        change = Change(
-            self._cluster,
-            path,
-            Operation(write.kind),
-            min(transaction.at, now),
+    def _apply_write(self, write: ZnodeWrite, repeats: int, transaction: Transaction) -> Iterator[ChangeWithData]:
+        """Update the known znodes, and yield the changes to store now. Frequent ones are held for the next sample."""
+        now = self.now()
+        change = self._to_change(write, repeats, transaction, now)
+        if write.kind is WriteKind.DELETE:
+            yield from self._apply_deletion(change)
+            return
+
+        path = write.path
+        znode = KnownZnode(transaction.zxid, write.version, change.owner)
+        if write.kind is WriteKind.CREATE and self._sample.create(path, (change, write), now):
+            self._first_held_zxid = self._first_held_zxid or transaction.zxid
+            if path in self._sample.new:
+                self._known[path] = znode
+            return
+
+        if write.kind is not WriteKind.ACL:
+            self._known[path] = znode
+        if write.kind is WriteKind.SET and self._sample.is_frequent(path, now):
+            self._first_held_zxid = self._first_held_zxid or transaction.zxid
+            self._sample.hold(path, (self._merge_with_held(change), write), now)
+        else:
+            yield change, write
+
+    def _to_change(self, write: ZnodeWrite, repeats: int, transaction: Transaction, now: int) -> Change:
+        before = self._known.get(write.path)
+        owner = None if before is None else before.owner
+        if write.ephemeral:
+            owner = transaction.session
+
+        ended_with_session = write.kind is WriteKind.DELETE and write.ephemeral
+        return Change(
+            cluster=self._cluster,
+            path=write.path,
+            operation=Operation(write.kind),
+            at=min(transaction.at, now),
             zxid=transaction.zxid,
             version=write.version,
-            writes=0 if write.kind is WriteKind.DELETE and write.ephemeral else number,
+            writes=0 if ended_with_session else repeats,
             session=transaction.session,
             owner=owner,
         )
-        if write.kind is WriteKind.DELETE:
-            self._known.pop(path, None)
-            if path not in self._sample.new and (path in self._sample.held or path in self._sample.counted):
-                yield from self._samples()
-            if not self._sample.delete(path, known=before is not None):
-                yield change, None
-            return
-        if write.kind is WriteKind.CREATE and self._sample.create(path, (change, write), now):
-            self._held_from = self._held_from or transaction.zxid
-            if path in self._sample.new:
-                self._known[path] = KnownZnode(transaction.zxid, write.version, owner)
-            return
-        if write.kind is not WriteKind.ACL:
-            self._known[path] = KnownZnode(transaction.zxid, write.version, owner)
-        if write.kind is WriteKind.SET and self._sample.is_frequent(path, now):
-            self._held_from = self._held_from or transaction.zxid
-            if path in self._sample.held:
-                earlier, _ = self._sample.held[path]
-                change = replace(change, writes=number + earlier.writes)
-                if path in self._sample.new:
-                    change = replace(change, operation=Operation.CREATE, since=earlier.since or earlier.at)
-            self._sample.hold(path, (change, write), now)
-            return
-        yield change, write
 
-    def _samples(self) -> list[ChangeWithData]:
+    def _apply_deletion(self, change: Change) -> Iterator[ChangeWithData]:
+        path = change.path
+        was_known = self._known.pop(path, None) is not None
+
+        has_held_changes = path in self._sample.held or path in self._sample.counted
+        if has_held_changes and path not in self._sample.new:
+            yield from self._take_sample()  # they happened before the deletion
+        if not self._sample.delete(path, known=was_known):
+            yield change, None
+
+    def _merge_with_held(self, change: Change) -> Change:
+        """Return a change that also stands for the one that is held for its znode, if there is one."""
+        if change.path not in self._sample.held:
+            return change
+
+        earlier, _ = self._sample.held[change.path]
+        change = replace(change, writes=change.writes + earlier.writes)
+        if change.path in self._sample.new:
+            return replace(change, operation=Operation.CREATE, since=earlier.since or earlier.at)
+        return change
+
+    def _take_sample(self) -> list[ChangeWithData]:
         """Return the held changes: frequent writes, new children that still exist, and the counts of other children."""
-        sample, self._sample, self._held_from = self._sample, self._sample.following(), 0
+        sample, self._sample, self._first_held_zxid = self._sample, self._sample.start_next(), 0
         counted = sample.counted.changes(self._cluster, self.now())
         return [*sample.held.values(), *((change, None) for change in counted)]
 
@@ -313,14 +361,15 @@ class ListeningRecorder(Recorder):
         """Store changes, and the transaction up to which everything is recorded. Waits until the store accepts them."""
         if zxid is not None and self._position:
             # Don't move past held changes: after a crash, they must be received again.
-            position = min(zxid, self._held_from - 1) if self._held_from else zxid
+            position = min(zxid, self._first_held_zxid - 1) if self._first_held_zxid else zxid
         else:
             position = self._position
         idle = position == self._position or time.monotonic() < self._position_due
         if not changes and idle:
             return
+
         clients = await self.writers.clients({change.session for change, _ in changes if change.session is not None})
-        rows = await masked_rows(changes, self.rules())
+        rows = await to_masked_rows(changes, self.rules())
         for row, (change, _) in zip(rows, changes, strict=True):
             row["client"] = storable(clients.get(change.session or 0, ""))
         await self._write(rows, position)
@@ -334,38 +383,38 @@ class ListeningRecorder(Recorder):
             if position:
                 await self._set_position(connection, position)
 
-        await self._stored(write)
-        self._position, self._position_due = position, time.monotonic() + POSITION_S
+        await self._run_in_store(write)
+        self._position, self._position_due = position, time.monotonic() + POSITION_SAVE_INTERVAL_S
 
     async def _set_position(self, connection: Connection, zxid: int) -> None:
         await queries.set_position(connection, self._cluster, " ".join(self._roots), zxid, self.now())
 
-    async def _stored(self, work: Callable[[Connection], Awaitable[T]]) -> T:
+    async def _run_in_store(self, work: Callable[[Connection], Awaitable[T]]) -> T:
         """Run `work` in a transaction, retry until the store accepts it, and return its result."""
         while True:
             try:
                 async with self.store.begin_recording() as connection:
                     done = await work(connection)
             except StoreUnavailable as error:
-                self._failure = f"Changes can't be stored: {error}."
+                self._record_error = f"Changes can't be stored: {error}."
                 self.recorded()
                 await asyncio.sleep(RETRY_S)
             else:
-                self._failure = ""
+                self._record_error = ""
                 return done
 
     # Gaps
 
     async def _open_gaps(self, since: int | None) -> None:
         """Open a gap from a time (UTC ms) on for each subtree, unless one is open."""
-        await self._stored(partial(self._begin_gaps, since))
+        await self._run_in_store(partial(self._insert_gaps, since))
         self.recorded()
 
-    async def _begin_gaps(self, since: int | None, connection: Connection) -> dict[str, int]:
+    async def _insert_gaps(self, since: int | None, connection: Connection) -> dict[str, int]:
         """Open gaps, and return the start of each subtree's gap (UTC ms); 0 if it has never been recorded."""
         starts = {}
         for root in self._roots:
-            last = await queries.last_gap(connection, self._cluster, root)
+            last = await queries.find_last_gap(connection, self._cluster, root)
             starts[root] = 0 if last is None else since or max(last["until"] or 0, self.last_alive or 0)
             if last is not None and last["until"] is None and (last["since"] or not since):
                 starts[root] = last["since"]
@@ -380,10 +429,10 @@ class ListeningRecorder(Recorder):
             for root in self._roots:
                 await queries.forget_gap(connection, self._cluster, root)
 
-        await self._stored(forget)
+        await self._run_in_store(forget)
         self.recorded()
 
-    async def _read_all(self, zxid: int, since: int | None) -> None:
+    async def _reread_subtrees(self, zxid: int, since: int | None) -> None:
         """Read the subtrees and record what has changed since a time (UTC ms).
 
         Changes after the transaction `zxid` are ignored, because they will be received.
@@ -391,47 +440,54 @@ class ListeningRecorder(Recorder):
 
         async def begin(connection: Connection) -> tuple[dict[str, int], int]:
             await queries.forget_position(connection, self._cluster)
-            newest = await queries.newest_zxid(connection, self._cluster)
-            return await self._begin_gaps(since, connection), newest
+            newest = await queries.find_newest_zxid(connection, self._cluster)
+            return await self._insert_gaps(since, connection), newest
 
         async def end(connection: Connection) -> None:
             for root in self._roots:
-                await queries.close_gaps(connection, self._cluster, root, self.now(), whole=not self._limit)
+                await queries.close_gaps(connection, self._cluster, root, self.now(), whole=not self._read_error)
             await self._set_position(connection, zxid)
 
-        gaps, newest = await self._stored(begin)
+        gaps, newest = await self._run_in_store(begin)
         self._position = 0
         while True:
             try:
                 await last_transaction(self.container)  # sync: reads must not be older than received transactions
-                self._limit = ""
+                self._read_error = ""
                 for root, gap in gaps.items():
-                    await self._read(root, zxid, gap, newest if gap else 0)
+                    await self._reread_subtree(root, zxid, gap, newest if gap else 0)
                 break
             except (ClusterUnavailable, CrawlStopped, CannotListen):
                 await asyncio.sleep(RETRY_S)
-        await self._stored(end)
+        await self._run_in_store(end)
         self._position = zxid
         self.recorded()
 
-    async def _read(self, root: str, zxid: int, since: int, newest: int) -> None:
+    async def _reread_subtree(self, root: str, zxid: int, since: int, newest: int) -> None:
         """Record what has changed in a subtree. `newest` is the newest transaction recorded before the gap."""
         known = self._known
-        left, limit = await read_since(self.container, root, known, newest, since, self.now, self._save, until=zxid)
-        self._limit = limit or self._limit
-        await self._caught_up()
-        writes = (write for item in self._waiting if isinstance(item, Transaction) for write in item.writes or ())
+        unseen, limit = await record_differences(
+            self.container, root, known, newest, since, self.now, self._save, until=zxid
+        )
+        self._read_error = limit or self._read_error
+        await self._wait_until_caught_up()
+        writes = (write for item in self._queue if isinstance(item, Transaction) for write in item.writes or ())
         reported = {write.path for write in writes if write.kind is WriteKind.DELETE}
-        await self._save(deleted(self._cluster, known, left - reported, since, self.now()))
+        await self._save(forget_deleted(self._cluster, known, unseen - reported, since, self.now()))
 
-    async def _caught_up(self) -> None:
+    async def _wait_until_caught_up(self) -> None:
         """Wait until every transaction committed so far is received, or the connection is lost."""
         last = await last_transaction(self.container)
-        while self.server and self._heard is not None and self._heard < last:
+        while self.server and self._received_zxid is not None and self._received_zxid < last:
             self._wake.clear()
             await self._wake.wait()
 
 
-def _size(change: ChangeWithData) -> int:
+def _opens_or_closes_session(transaction: Transaction) -> bool:
+    return transaction.timeout is not None or transaction.closed_by is not None
+
+
+def _measure_value(change: ChangeWithData) -> int:
     """Return the size of a change's value in bytes."""
-    return 0 if change[1] is None else len(change[1].value or b"")
+    _, znode = change
+    return 0 if znode is None else len(znode.value or b"")

@@ -36,14 +36,14 @@ FIELDS = ("path", "only", "client", "operation", "from", "to", "before")
 FILTERS = (Operation.CREATE, Operation.SET, Operation.DELETE, Operation.ACL)
 """The operations that the list can be filtered by."""
 RECORDER: web.AppKey[RecorderService] = web.AppKey("recorder")
-PAGE = 50
-READ_AT_ONCE = 200
-MOST_READ = 5_000
+PAGE_SIZE = 50
+READ_BATCH_SIZE = 200
+MAX_READ_CHANGES = 5_000
 """The maximum number of changes to read while looking for ones that the user may see."""
-MAX_CHARS = 200
-ABOUT_MS = 5_000
+MAX_CLIENT_CHARS = 200
+SAME_GAP_TOLERANCE_MS = 5_000
 """Gaps are shown as one if their starts and their ends differ by less than this."""
-HIDDEN = MARK.encode()
+MASK_BYTES = MARK.encode()
 ADDRESS = re.compile(
     r"\d{1,3}(\.\d{0,3}){0,3}(:\d*)?|\[?[0-9A-Fa-f]{0,4}:[0-9A-Fa-f:.]*(%[\w.-]*)?(\](:\d*)?)?", re.ASCII
 )
@@ -104,29 +104,34 @@ def read_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[ChangesQ
         path = paths.from_text(query.get("path", "/").strip())
     except InvalidPath as error:
         problems["path"] = str(error)
+
     client = query.get("client", "").strip()
-    if client and (len(client) > MAX_CHARS or not (ADDRESS.fullmatch(client) or SESSION.fullmatch(client))):
-        problems["client"], client = (
+    if client and (len(client) > MAX_CLIENT_CHARS or not (ADDRESS.fullmatch(client) or SESSION.fullmatch(client))):
+        problems["client"] = (
             "Changes can be filtered by a client's address such as 10.0.0.7, by its beginning, or by a session id such "
-            "as 0x300028ef9d20000.",
-            "",
+            "as 0x300028ef9d20000."
         )
+        client = ""
+
     asked = {operation for text in query.getall("operation", []) for operation in text.split(",") if operation}
     if unknown := asked - set(FILTERS):
         problems["operation"] = f"There is no operation {min(unknown)!r}. Allowed: {', '.join(FILTERS)}."
+
     start, end = (moment(query.get(key, ""), key, problems) for key in ("from", "to"))
     if start is not None and end is not None and end <= start:
         problems["to"] = "The end must be after the beginning."
-    return ChangesQuery(
-        cluster,
-        path,
-        query.get("only", "") == "1",
-        client,
-        tuple(operation for operation in FILTERS if operation in asked),
-        start,
-        end,
-        event_number(query.get("before", ""), "before", problems),
-    ), problems
+
+    filters = ChangesQuery(
+        cluster=cluster,
+        path=path,
+        only=query.get("only", "") == "1",
+        client=client,
+        operations=tuple(operation for operation in FILTERS if operation in asked),
+        start=start,
+        end=end,
+        before=event_number(query.get("before", ""), "before", problems),
+    )
+    return filters, problems
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +149,7 @@ class ShownChange:
         """Whether the data before is known completely, without masked parts, or other znodes were deleted with it."""
         if self.change.operation is Operation.DELETE:
             return True
-        return self.before is not None and self.before.is_whole and HIDDEN not in (self.before.value or b"")
+        return self.before is not None and self.before.is_whole and MASK_BYTES not in (self.before.value or b"")
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,61 +180,93 @@ class ChangeList:
 
 
 async def read_changes(
-    recorder: RecorderService, cluster: ClusterReader, query: ChangesQuery, limit: int = PAGE
+    recorder: RecorderService, cluster: ClusterReader, query: ChangesQuery, limit: int = PAGE_SIZE
 ) -> ChangeList:
     """Read the changes that match the query and that the user may see. Raises StoreUnavailable."""
-    clients = cluster.may_see_clients()
-    changes: list[Change] = []
-    before, read = query.before, 0
-    while len(changes) <= limit and read < MOST_READ:
-        some = await recorder.find(
+    may_see_clients = cluster.may_see_clients()
+    changes = await _find_visible_changes(recorder, cluster, query, limit)
+    has_more = len(changes) > limit
+    changes = changes[:limit]
+
+    previous_by_id = await recorder.previous(changes)
+    visible = []
+    for change in changes:
+        redacted = await _redact(cluster, change, may_see_clients)
+        previous = previous_by_id.get(change.id)
+        if previous is not None:
+            previous = await _redact(cluster, previous, may_see_clients)
+        visible.append(ShownChange(redacted, previous))
+
+    since, until = _find_listed_period(query, changes, has_more)
+    gaps = await recorder.gaps(cluster.name, since, until + 1)
+    gaps = [gap for gap in gaps if _subtrees_overlap(gap.path, query.path) and cluster.may_list(gap.path)]
+    return ChangeList(items=tuple(merge_with_gaps(visible, gaps)), more=has_more, clients=may_see_clients)
+
+
+async def _find_visible_changes(
+    recorder: RecorderService, cluster: ClusterReader, query: ChangesQuery, limit: int
+) -> list[Change]:
+    """Return the newest matching changes that the user may see: more than `limit` if there is a further page."""
+    may_see_clients = cluster.may_see_clients()
+    visible: list[Change] = []
+    before_id = query.before
+    read_count = 0
+    while len(visible) <= limit and read_count < MAX_READ_CHANGES:
+        batch = await recorder.find(
             cluster.name,
             path=query.path,
             alone=query.only,
-            client=query.client if clients and query.session is None else "",
-            session=query.session if clients else None,
+            client=query.client if may_see_clients and query.session is None else "",
+            session=query.session if may_see_clients else None,
             operations=query.operations or (() if query.only else CHANGES),
             since=query.start,
             until=query.end,
-            before=before,
-            limit=max(limit + 1, READ_AT_ONCE) if not clients else limit + 1,
+            before=before_id,
+            limit=limit + 1 if may_see_clients else max(limit + 1, READ_BATCH_SIZE),
         )
-        read += len(some)
-        changes += [change for change in some if _shows(cluster, change)]
-        if clients or not some:
+        read_count += len(batch)
+        visible += [change for change in batch if _is_visible(cluster, change)]
+        if may_see_clients or not batch:
             break
-        before = some[-1].id
-    more, changes = len(changes) > limit, changes[:limit]
-    previous = await recorder.previous(changes)
-    shown = []
-    for change in changes:
-        seen, earlier = await _seen(cluster, change, clients), previous.get(change.id)
-        shown.append(ShownChange(seen, None if earlier is None else await _seen(cluster, earlier, clients)))
-    since = query.start if query.start is not None else changes[-1].at if more else 0
-    until = changes[0].at if query.before is not None and changes else query.end if query.end is not None else now_ms()
-    gaps = await recorder.gaps(cluster.name, since, until + 1)
-    gaps = [
-        gap
-        for gap in gaps
-        if (paths.is_within(gap.path, query.path) or paths.is_within(query.path, gap.path))
-        and cluster.may_list(gap.path)
-    ]
-    return ChangeList(tuple(with_gaps(shown, gaps)), more, clients)
+        before_id = batch[-1].id
+    return visible
 
 
-def _shows(cluster: ClusterReader, change: Change) -> bool:
+def _find_listed_period(query: ChangesQuery, changes: Sequence[Change], has_more: bool) -> tuple[int, int]:
+    """Return the start and the end (UTC ms) of the period that a page of changes covers."""
+    if query.start is not None:
+        since = query.start
+    elif has_more:
+        since = changes[-1].at
+    else:
+        since = 0
+
+    if query.before is not None and changes:
+        until = changes[0].at
+    elif query.end is not None:
+        until = query.end
+    else:
+        until = now_ms()
+    return since, until
+
+
+def _subtrees_overlap(path: str, other: str) -> bool:
+    return paths.is_within(path, other) or paths.is_within(other, path)
+
+
+def _is_visible(cluster: ClusterReader, change: Change) -> bool:
     """Return whether the user may see a change. Child counts are hidden if they would reveal hidden znodes."""
     counts_hidden = change.operation is Operation.CHILDREN and cluster.hides_a_child(change.path)
     return cluster.may_see(change.path) and not counts_hidden
 
 
-async def _seen(cluster: ClusterReader, change: Change, clients: bool) -> Change:
+async def _redact(cluster: ClusterReader, change: Change, clients: bool) -> Change:
     """Mask a change's value by the current rules, not those when it was recorded. Hide its client unless `clients`."""
     change = replace(change, value=await cluster.mask(change.path, change.value))
     return change if clients else replace(change, client="", session=None, owner=None)
 
 
-def with_gaps(changes: Sequence[ShownChange], gaps: Sequence[Gap]) -> list[ShownChange | Gap]:
+def merge_with_gaps(changes: Sequence[ShownChange], gaps: Sequence[Gap]) -> list[ShownChange | Gap]:
     """Merge changes and gaps, newest first. Changes discovered at the end of a gap are listed below it."""
     merged: list[ShownChange | Gap] = []
     left = sorted(gaps, key=lambda gap: (gap.until is None, gap.until or 0, gap.since))
@@ -240,32 +277,32 @@ def with_gaps(changes: Sequence[ShownChange], gaps: Sequence[Gap]) -> list[Shown
     return [*merged, *reversed(left)]
 
 
-def _together(items: Iterable[ShownChange | Gap]) -> list[ShownChange | list[Gap]]:
+def _group_gaps(items: Iterable[ShownChange | Gap]) -> list[ShownChange | list[Gap]]:
     """Combine simultaneous gaps in several subtrees, because one lost connection causes them all."""
     combined: list[ShownChange | list[Gap]] = []
     for item in items:
         last = combined[-1] if combined else None
         if isinstance(item, ShownChange):
             combined.append(item)
-        elif isinstance(last, list) and _about_the_same(item, last[-1]):
+        elif isinstance(last, list) and _are_simultaneous(item, last[-1]):
             last.append(item)
         else:
             combined.append([item])
     return combined
 
 
-def _about_the_same(gap: Gap, other: Gap) -> bool:
+def _are_simultaneous(gap: Gap, other: Gap) -> bool:
     if gap.until is None or other.until is None:
-        return gap.until is other.until and abs(gap.since - other.since) < ABOUT_MS
-    return abs(gap.since - other.since) < ABOUT_MS and abs(gap.until - other.until) < ABOUT_MS
+        return gap.until is other.until and abs(gap.since - other.since) < SAME_GAP_TOLERANCE_MS
+    return abs(gap.since - other.since) < SAME_GAP_TOLERANCE_MS and abs(gap.until - other.until) < SAME_GAP_TOLERANCE_MS
 
 
 def may_be_masked(change: Change) -> bool:
     """Return whether the value has masked parts, or was truncated and may have had some."""
-    return bool(change.hash) or HIDDEN in (change.value or b"")
+    return bool(change.hash) or MASK_BYTES in (change.value or b"")
 
 
-def explained(shown: ShownChange) -> ShownChange:
+def explain_change(shown: ShownChange) -> ShownChange:
     """Add the difference from the previous value, or a note that says why there is none."""
     change, before = shown.change, shown.before
     if before is not None and not before.has_value:
@@ -276,23 +313,23 @@ def explained(shown: ShownChange) -> ShownChange:
     if change.operation is Operation.DELETE:
         if before is None:
             return replace(shown, note="Its last value isn't known.")
-        return _compared(shown, before.value, b"", before)
+        return _add_difference(shown, before.value, b"", before)
     if not change.has_value:
         return replace(shown, note="Its value isn't known: it had changed again before zkdash could read it.")
     if before is not None and change.operation in (Operation.SET, Operation.ACL):
-        return _compared(shown, before.value, change.value, change)
-    compared = _compared(shown, b"", change.value, change)
+        return _add_difference(shown, before.value, change.value, change)
+    compared = _add_difference(shown, b"", change.value, change)
     if change.operation is Operation.SET:
         return replace(compared, note="The value before isn't known. This is the new one.")
     return compared
 
 
-def _compared(shown: ShownChange, before: bytes | None, after: bytes | None, longer: Change) -> ShownChange:
+def _add_difference(shown: ShownChange, before: bytes | None, after: bytes | None, longer: Change) -> ShownChange:
     compared = difference(*(data_view.as_text(value, None) if value else "" for value in (before, after)))
     note = "Only the beginning of the value was kept." if longer.hash else ""
     if all(line.sign == " " for line in compared.lines):
         compared = replace(compared, lines=())
-        masked = may_be_masked(longer) or HIDDEN in (before or b"")
+        masked = may_be_masked(longer) or MASK_BYTES in (before or b"")
         same = (
             "The visible data hasn't changed. Masked values may have." if masked else "The same data was written again."
         )
@@ -300,41 +337,40 @@ def _compared(shown: ShownChange, before: bytes | None, after: bytes | None, lon
     return replace(shown, difference=compared, note=note)
 
 
-async def draw(app: web.Application, cluster: ClusterReader, query: ChangesQuery) -> Markup:
+async def render_list(app: web.Application, cluster: ClusterReader, query: ChangesQuery) -> Markup:
     """Render the list. Raises StoreUnavailable."""
     recorder = app[RECORDER]
     listed = await read_changes(recorder, cluster, query)
     shows_all = listed.clients and query == ChangesQuery(cluster.name)
     writers = await recorder.top_writers(cluster.name) if shows_all else []
-    return await asyncio.to_thread(_draw, listed, writers, cluster, query, app)
+    return await asyncio.to_thread(_render_list, listed, writers, cluster, query, app)
 
 
-def _draw(
+def _render_list(
     listed: ChangeList, writers: list[Writer], cluster: ClusterReader, query: ChangesQuery, app: web.Application
 ) -> Markup:
     dashboard, recorder = app[ZKDASH], app[RECORDER]
     troubles = recorder.trouble(cluster.name)
     recorded = [path for path in cluster.config.record if cluster.may_list(path)]
     status = dashboard.ensemble.latest(cluster.name)
-    several = len(cluster.config.servers) > 1 or (status is not None and status.verdict.servers > 1)
+    has_several_servers = len(cluster.config.servers) > 1 or (status is not None and status.verdict.servers > 1)
     servers, base = cluster.connection_string, cluster.config.path
 
-    def shown(item: ShownChange) -> ShownChange:
-        return replace(explained(item), commands=change_commands(item.change, item.before, servers, base))
+    def add_details(item: ShownChange) -> ShownChange:
+        return replace(explain_change(item), commands=change_commands(item.change, item.before, servers, base))
 
     return fragment(
         "recorder/_list.html",
         cluster=cluster,
         query=query,
-        items=[shown(item) if isinstance(item, ShownChange) else item for item in _together(listed.items)],
+        items=[add_details(item) if isinstance(item, ShownChange) else item for item in _group_gaps(listed.items)],
         listed=listed,
-        may_listen=several and cluster.config.observer is None,
+        may_listen=has_several_servers and cluster.config.observer is None,
         recorded=recorded,
-        is_recorded=query.path == "/"
-        or any(paths.is_within(query.path, root) or paths.is_within(root, query.path) for root in recorded),
+        is_recorded=query.path == "/" or any(_subtrees_overlap(query.path, root) for root in recorded),
         writers=writers,
         application_at=lambda path: application_at(dashboard.apps.latest(cluster.name), path),
-        names=client_names(app, cluster, listed) if listed.clients else {},
+        names=find_client_names(app, cluster, listed) if listed.clients else {},
         troubles=troubles if listed.clients else [],
         updates=query.includes_now and not troubles and all(gap.until is not None for gap in listed.gaps),
         listening=recorder.listening(cluster.name) if listed.clients else "",
@@ -342,7 +378,7 @@ def _draw(
     )
 
 
-def client_names(app: web.Application, cluster: ClusterReader, listed: ChangeList) -> dict[int, tuple[str, ...]]:
+def find_client_names(app: web.Application, cluster: ClusterReader, listed: ChangeList) -> dict[int, tuple[str, ...]]:
     """Return the clients' names in the cluster's applications, by session: {7: ("Kafka broker 3",)}.
 
     The names come from their ephemeral znodes, including deleted ones in this list.
@@ -352,8 +388,8 @@ def client_names(app: web.Application, cluster: ClusterReader, listed: ChangeLis
     for change in changes:
         if change.owner:
             owned.setdefault(change.owner, []).append(change.path)
-    known = app[ZKDASH].apps.latest(cluster.name)
-    return {session: holders_in(known, held) for session, held in owned.items()}
+    applications = app[ZKDASH].apps.latest(cluster.name)
+    return {session: holders_in(applications, owned_paths) for session, owned_paths in owned.items()}
 
 
 async def index(request: web.Request) -> web.Response:
@@ -371,7 +407,7 @@ async def index(request: web.Request) -> web.Response:
         operations=FILTERS,
         typed={key: request.query.get(key, "") for key in ("from", "to", "path", "client")},
         clients=cluster.may_see_clients(),
-        changes="" if problems else await draw(request.app, cluster, query),
+        changes="" if problems else await render_list(request.app, cluster, query),
         filtered=bool(query.client or query.operations or query.start or query.end or query.path != "/"),
     )
 

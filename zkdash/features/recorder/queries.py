@@ -15,7 +15,7 @@ from zkdash.store.schema import Connection, recorder_gaps, recorder_positions, z
 
 ROW_BYTES = 250
 """The estimated size of a row without its value, including its share of the indexes."""
-_TOGETHER = 500
+_MAX_PATHS_PER_QUERY = 500
 _c, _gap = znode_changes.c, recorder_gaps.c
 _OF_ACL = _c.operation == "acl"
 """Changes of a znode's ACL. Their value is the ACL, and they don't describe the znode's data."""
@@ -42,7 +42,7 @@ async def _without_repeated_deletions(
     gone, known = set(), set()
     for cluster in {cluster for cluster, _ in deleted}:
         names = [path for of, path in deleted if of == cluster]
-        last = await latest(connection, cluster, names)
+        last = await find_last_changes(connection, cluster, names)
         gone |= {(cluster, row["path"]) for row in last if row["operation"] == "delete"}
         zxids = {row["zxid"] for row in rows if (cluster, row["path"]) in gone} - {None}
         there = select(_c.path, _c.zxid).where(_c.cluster == cluster, _c.zxid.in_(zxids))
@@ -58,14 +58,14 @@ async def _without_repeated_deletions(
     return new
 
 
-def _below(path: str) -> ColumnElement[bool]:
+def _is_within(path: str) -> ColumnElement[bool]:
     """Return a condition that matches a znode and its subtree. It doesn't use LIKE, which ignores case in SQLite."""
     if path == "/":
         return _c.path != ""
     return (_c.path == path) | (func.substr(_c.path, 1, len(path) + 1) == f"{path}/")
 
 
-async def latest(
+async def find_last_changes(
     connection: Connection,
     cluster: str,
     paths: Collection[str] | None = None,
@@ -75,11 +75,11 @@ async def latest(
 ) -> list[Row]:
     """Return the last data change of each znode, optionally as of a time (UTC ms), sorted by path."""
     rows: list[Row] = []
-    wanted = list(paths or ())
-    for start in range(0, max(len(wanted), 1), _TOGETHER):
-        last = select(func.max(_c.id)).where(_c.cluster == cluster, _below(below), _OF_DATA).group_by(_c.path)
+    path_list = list(paths or ())
+    for start in range(0, max(len(path_list), 1), _MAX_PATHS_PER_QUERY):
+        last = select(func.max(_c.id)).where(_c.cluster == cluster, _is_within(below), _OF_DATA).group_by(_c.path)
         if paths is not None:
-            last = last.where(_c.path.in_(wanted[start : start + _TOGETHER]))
+            last = last.where(_c.path.in_(path_list[start : start + _MAX_PATHS_PER_QUERY]))
         if at is not None:
             last = last.where(_c.at <= at)
         query = select(znode_changes).where(_c.id.in_(last)).order_by(_c.path)
@@ -87,35 +87,35 @@ async def latest(
     return rows
 
 
-async def counted(connection: Connection, cluster: str, path: str, at: int) -> list[str]:
+async def find_counted_parents(connection: Connection, cluster: str, path: str, at: int) -> list[str]:
     """Return the znodes whose children, as of `at` (UTC ms), were only counted and not recorded individually.
 
     This covers the subtree of `path` and its parent. The children are known again once their parent was deleted, or was
     read again after a gap.
     """
     later = znode_changes.alias("later")
-    of_same = (later.c.cluster == _c.cluster, later.c.path == _c.path, later.c.id > _c.id)
-    deleted = select(later.c.id).where(*of_same, later.c.operation == "delete", later.c.at <= at)
+    same_znode = (later.c.cluster == _c.cluster, later.c.path == _c.path, later.c.id > _c.id)
+    deleted = select(later.c.id).where(*same_znode, later.c.operation == "delete", later.c.at <= at)
     over = (_gap.path == "/") | (func.substr(_c.path + "/", 1, func.length(_gap.path) + 1) == _gap.path + "/")
     read = select(_gap.id).where(_gap.cluster == _c.cluster, over, _gap.until >= _c.at, _gap.until <= at)
     left = _c.since.is_(None) & (_c.at <= at) & ~deleted.exists() & ~read.exists()
     short_lived = (_c.since <= at) & (_c.at > at)
-    here = _below(path) | (_c.path == (path.rpartition("/")[0] or "/"))
+    here = _is_within(path) | (_c.path == (path.rpartition("/")[0] or "/"))
     query = select(_c.path).distinct().where(_c.cluster == cluster, _c.operation == "children", here)
     return list((await connection.execute(query.where(left | short_lived).order_by(_c.path))).scalars())
 
 
-async def known(connection: Connection, cluster: str, below: str) -> list[Row]:
+async def find_existing(connection: Connection, cluster: str, below: str) -> list[Row]:
     """Return the last data change of each znode that exists, without its value."""
-    last = select(func.max(_c.id)).where(_c.cluster == cluster, _below(below), _OF_DATA).group_by(_c.path)
+    last = select(func.max(_c.id)).where(_c.cluster == cluster, _is_within(below), _OF_DATA).group_by(_c.path)
     columns = (_c.path, _c.zxid, _c.version, _c.owner, _c.size)
     query = select(*columns).where(_c.id.in_(last), _c.operation != "delete")
     return await fetch(connection, query)
 
 
-async def newest_zxid(connection: Connection, cluster: str, below: str = "/") -> int:
+async def find_newest_zxid(connection: Connection, cluster: str, below: str = "/") -> int:
     """Return the highest recorded zxid in a subtree, or 0 if nothing was recorded."""
-    return await connection.scalar(select(func.max(_c.zxid)).where(_c.cluster == cluster, _below(below))) or 0
+    return await connection.scalar(select(func.max(_c.zxid)).where(_c.cluster == cluster, _is_within(below))) or 0
 
 
 class ChangeFilter(TypedDict, total=False):
@@ -136,23 +136,23 @@ class ChangeFilter(TypedDict, total=False):
     limit: int
 
 
-async def find(connection: Connection, cluster: str, **wanted: Unpack[ChangeFilter]) -> list[Row]:
+async def find(connection: Connection, cluster: str, **filters: Unpack[ChangeFilter]) -> list[Row]:
     """Return the changes of a cluster's znodes that match the filter."""
-    path = wanted.get("path", "/")
+    path = filters.get("path", "/")
     conditions = given(
-        (wanted.get("client") or None, lambda client: func.substr(_c.client, 1, len(client)) == client),
-        (wanted.get("session"), lambda session: _c.session == session),
-        (wanted.get("operations") or None, _c.operation.in_),
-        (wanted.get("since"), lambda since: _c.at >= since),
-        (wanted.get("until"), lambda until: _c.at < until),
-        (wanted.get("before"), lambda before: _c.id < before),
+        (filters.get("client") or None, lambda client: func.substr(_c.client, 1, len(client)) == client),
+        (filters.get("session"), lambda session: _c.session == session),
+        (filters.get("operations") or None, _c.operation.in_),
+        (filters.get("since"), lambda since: _c.at >= since),
+        (filters.get("until"), lambda until: _c.at < until),
+        (filters.get("before"), lambda before: _c.id < before),
     )
-    here = _c.path == path if wanted.get("alone") else _below(path)
+    here = _c.path == path if filters.get("alone") else _is_within(path)
     query = select(znode_changes).where(_c.cluster == cluster, here, *conditions)
-    return await fetch(connection, query.order_by(_c.id.desc()).limit(wanted.get("limit", 100)))
+    return await fetch(connection, query.order_by(_c.id.desc()).limit(filters.get("limit", 100)))
 
 
-async def writes(connection: Connection, cluster: str, since: int, most: int) -> list[tuple[str, str, str, int]]:
+async def count_writes(connection: Connection, cluster: str, since: int, most: int) -> list[tuple[str, str, str, int]]:
     """Return (client, path, operation, number of writes) since a time (UTC ms), from the last `most` changes."""
     last = select(znode_changes).where(_c.cluster == cluster).order_by(_c.id.desc()).limit(most).subquery().c
     total = func.sum(last.writes)
@@ -161,7 +161,7 @@ async def writes(connection: Connection, cluster: str, since: int, most: int) ->
     return [(client, path, operation, int(number)) for client, path, operation, number in rows]
 
 
-async def previous(connection: Connection, ids: Collection[int]) -> dict[int, Row]:
+async def find_previous(connection: Connection, ids: Collection[int]) -> dict[int, Row]:
     """Return {id: previous change of the same znode}: the previous ACL change for an ACL change, else the previous data
     change.
     """
@@ -178,7 +178,7 @@ async def previous(connection: Connection, ids: Collection[int]) -> dict[int, Ro
     return {id: by_id[before] for id, before in pairs.items() if before in by_id}
 
 
-async def weigh(connection: Connection) -> int:
+async def estimate_size(connection: Connection) -> int:
     """Return the estimated total size of all recorded changes, in bytes."""
     query = select(func.count(), func.coalesce(func.sum(func.length(_c.value)), 0)).select_from(znode_changes)
     count, size = (await connection.execute(query)).one()
@@ -195,17 +195,19 @@ async def prune(connection: Connection, before: int, limit: int) -> int:
     left = (_c.operation == "children") & _c.since.is_(None)  # such children may still exist
     left_again = (newer.c.operation == "delete") | ((newer.c.operation == "children") & newer.c.since.is_(None))
     of_kind = ((newer.c.operation == "acl") == _OF_ACL) & (newer.c.operation != "children")
-    of_same = (
-        *(newer.c.cluster == _c.cluster, newer.c.path == _c.path, newer.c.id > _c.id),
+    same_znode = (
+        newer.c.cluster == _c.cluster,
+        newer.c.path == _c.path,
+        newer.c.id > _c.id,
         (left & left_again) | ((_c.operation != "children") & of_kind),
     )
-    superseded = select(newer.c.id).where(*of_same, newer.c.at < before).exists()
+    superseded = select(newer.c.id).where(*same_znode, newer.c.at < before).exists()
     short_lived = (_c.operation == "children") & _c.since.is_not(None)
     old = select(_c.id).where(_c.at < before, superseded | short_lived | _c.operation.in_(("delete", "acl")))
     ids = list((await connection.execute(old.order_by(_c.id).limit(limit))).scalars())
     if not ids:
         return 0
-    next_at = select(func.min(newer.c.at)).where(*of_same).scalar_subquery()
+    next_at = select(func.min(newer.c.at)).where(*same_znode).scalar_subquery()
     known_since = select(_c.cluster, func.max(func.coalesce(next_at, _c.at))).where(_c.id.in_(ids)).group_by(_c.cluster)
     for cluster, at in (await connection.execute(known_since)).all():
         beginnings = (_gap.cluster == cluster, _gap.since == 0, _gap.until < at)
@@ -238,7 +240,7 @@ async def close_gaps(connection: Connection, cluster: str, path: str, until: int
     await connection.execute(update(recorder_gaps).where(*here).values(until=until))
 
 
-async def last_gap(connection: Connection, cluster: str, path: str) -> Row | None:
+async def find_last_gap(connection: Connection, cluster: str, path: str) -> Row | None:
     """Return the last gap of a recorded subtree; None if it has never been recorded."""
     query = select(recorder_gaps).where(_gap.cluster == cluster, _gap.path == path).order_by(_gap.id.desc()).limit(1)
     return await fetch_one(connection, query)
@@ -265,7 +267,7 @@ async def prune_gaps(connection: Connection, before: int, limit: int) -> int:
 # Positions of recorders that listen to an ensemble
 
 
-async def position(connection: Connection, cluster: str) -> Row | None:
+async def find_position(connection: Connection, cluster: str) -> Row | None:
     """Return the last transaction that was recorded by listening to the ensemble.
 
     None if the cluster was never recorded that way, or has been recorded with watches since.

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from zkdash.common.clock import iso, now_ms
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.features.recorder.pages import RECORDER, ShownChange, explained, may_be_masked
+from zkdash.features.recorder.pages import RECORDER, ShownChange, explain_change, may_be_masked
 from zkdash.features.recorder.restore import Restorable, Since, compare, only_counted, python_script, shell_script
 from zkdash.features.recorder.service import RecorderService
 from zkdash.web.core.query import Query
@@ -19,7 +19,7 @@ from zkdash.web.core.visibility import cluster_of
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 
-SHOWN = 100
+MAX_LISTED_DIFFERENCES = 100
 """The maximum number of differing znodes in the list. The scripts include all of them."""
 
 
@@ -28,7 +28,8 @@ async def show(request: web.Request) -> web.Response:
     query = Query(request, ("path", "at", "before"))
     cluster, recorder = cluster_of(request), request.app[RECORDER]
     path = paths.from_text(query.text("path", "/"))
-    at = await asked_time(recorder, cluster, query, path)
+    at = await read_requested_time(recorder, cluster, query, path)
+
     differences: list[Restorable] = []
     masked: list[str] = []
     counted: list[str] = []
@@ -42,12 +43,20 @@ async def show(request: web.Request) -> web.Response:
             then, now = await asyncio.gather(*(read(recorder, cluster, path, moment) for moment in (at, now_ms())))
             counted = await read_counted(recorder, cluster, path, at, then)
             differences = await asyncio.to_thread(compare, then, now)
-            masked = masked_differences(then, now, {difference.path for difference in differences})
-    wanted = [difference for difference in differences if difference.since is not Since.CREATED]
-    restorable = sum(not difference.obstacle for difference in wanted)
-    place = cluster.connection_string, cluster.config.path
-    shown = await asyncio.to_thread(
-        lambda: [(difference, explained(_as_change(difference))) for difference in differences[:SHOWN]]
+            masked = find_masked_differences(then, now, {difference.path for difference in differences})
+
+    to_restore = [difference for difference in differences if difference.since is not Since.CREATED]
+    restorable = sum(not difference.obstacle for difference in to_restore)
+    scripts = []
+    if restorable:
+        servers, base = cluster.connection_string, cluster.config.path
+        scripts.append(("zkCli.sh", shell_script(to_restore, servers, base)))
+        scripts.append(("Python with kazoo", python_script(to_restore, servers, base)))
+
+    rows = await asyncio.to_thread(
+        lambda: [
+            (difference, explain_change(_to_change(difference))) for difference in differences[:MAX_LISTED_DIFFERENCES]
+        ]
     )
     return render(
         request,
@@ -59,18 +68,16 @@ async def show(request: web.Request) -> web.Response:
         why_unknown=unknown,
         deletion=deletion,
         incomplete=only_counted(counted) if counted else "",
-        rows=shown,
+        rows=rows,
         total=len(differences),
         masked=masked,
         restorable=restorable,
-        without_data=[difference for difference in wanted if difference.without_data],
-        scripts=[("zkCli.sh", shell_script(wanted, *place)), ("Python with kazoo", python_script(wanted, *place))]
-        if restorable
-        else [],
+        without_data=[difference for difference in to_restore if difference.without_data],
+        scripts=scripts,
     )
 
 
-async def asked_time(recorder: RecorderService, cluster: ClusterReader, query: Query, path: str) -> int | None:
+async def read_requested_time(recorder: RecorderService, cluster: ClusterReader, query: Query, path: str) -> int | None:
     """Return the time (UTC ms) in the parameter `at`, or just before the recursive deletion that ended at `before`."""
     at, before = query.time("at"), query.time("before")
     if at is not None and before is not None:
@@ -88,7 +95,7 @@ async def read(recorder: RecorderService, cluster: ClusterReader, path: str, at:
     return [replace(znode, value=value) for znode, value in zip(znodes, values, strict=True)]
 
 
-def masked_differences(then: Iterable[Change], now: Iterable[Change], different: Collection[str]) -> list[str]:
+def find_masked_differences(then: Iterable[Change], now: Iterable[Change], different: Collection[str]) -> list[str]:
     """Return znodes that were written again and look the same, but whose masked data may have changed.
 
     `then` and `now` have the last change of each path. Paths in `different` are left out.
@@ -114,7 +121,7 @@ async def read_counted(
     return [parent for parent in parents if cluster.may_see(parent)]
 
 
-def _as_change(item: Restorable) -> ShownChange:
+def _to_change(item: Restorable) -> ShownChange:
     """Convert a difference into a change, so that it can be displayed like one."""
     if item.now is None and item.then is not None:
         return ShownChange(replace(item.then, operation=Operation.DELETE), item.then)

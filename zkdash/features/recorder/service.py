@@ -16,7 +16,7 @@ from zkdash.common.spans import DAY_MS
 from zkdash.common.tasks import Work, add_task, cancel
 from zkdash.config import Config
 from zkdash.features.recorder import queries
-from zkdash.features.recorder.changes import Change, Operation, change_of
+from zkdash.features.recorder.changes import Change, Operation, change_from_row
 from zkdash.features.recorder.listening import ListeningRecorder
 from zkdash.features.recorder.queries import ChangeFilter
 from zkdash.features.recorder.subtree import Recorder, SubtreeRecorder
@@ -39,13 +39,13 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
 L = get_logger("zkdash.recorder.service")  # its name in released versions
-TIDY_S = 600.0
+RETENTION_INTERVAL_S = 600.0
 """How often the size of the recorded changes is checked."""
-SHRINK_TO = 0.9
-WRITERS_MS = 300_000
-WRITERS_CHANGES = 20_000
-WRITERS = 5
-STOP_S = 1.0
+SHRINK_TO_SHARE = 0.9
+TOP_WRITERS_PERIOD_MS = 300_000
+TOP_WRITERS_MAX_CHANGES = 20_000
+MAX_TOP_WRITERS = 5
+STOP_TIMEOUT_S = 1.0
 PAUSE_MS = 60_000
 """Deletions that follow each other within this time count as one recursive deletion: watches report them in batches."""
 WRITTEN_PAUSE_MS = 10_000
@@ -90,28 +90,33 @@ class RecordedChanges:
 
     async def at(self, cluster: str, path: str, at: int) -> list[Change]:
         """Return the last change of each znode of a subtree before a time (UTC ms), deletions included."""
-        rows = await self._store.read(queries.latest, cluster, below=path, at=at)
-        return [change_of(row) for row in rows]
+        rows = await self._store.read(queries.find_last_changes, cluster, below=path, at=at)
+        return [change_from_row(row) for row in rows]
 
     async def counted_at(self, cluster: str, path: str, at: int, recorded: Collection[Change]) -> list[str]:
         """Return the znodes whose children weren't all recorded at a time (UTC ms).
 
         `recorded` are the recorded znodes of the subtree. If `path` itself isn't among them, it may be such a child.
         """
-        parents = await self._store.read(queries.counted, cluster, path, at)
+        parents = await self._store.read(queries.find_counted_parents, cluster, path, at)
         is_known = any(change.path == path for change in recorded)
         return [parent for parent in parents if paths.is_within(parent, path) or not is_known]
 
     async def last_deletion(
-        self, cluster: str, path: str, at: int, sees: Callable[[str], bool] = lambda _: True
+        self, cluster: str, path: str, at: int, may_see: Callable[[str], bool] = lambda _: True
     ) -> RecursiveDeletion | None:
         """Return the recursive deletion in a subtree that ended at a time (UTC ms) or up to PAUSE_MS before.
 
         ZooKeeper has no recursive delete: clients delete each znode separately, children first. So this goes back
-        through the deletions until it finds a pause or a created znode. Ephemeral znodes and those that `sees`
+        through the deletions until it finds a pause or a created znode. Ephemeral znodes and those that `may_see`
         rejects don't count, nor do deletions by another client if both are known.
         """
-        znodes, start, session, last, written = 0, at, None, None, False
+        znodes = 0
+        start = at
+        session = None
+        last_id = None
+        written_between = False
+
         async with self._store.connect() as connection:
             while rows := await queries.find(
                 connection,
@@ -119,34 +124,39 @@ class RecordedChanges:
                 path=path,
                 operations=(Operation.CREATE, Operation.SET, Operation.DELETE),
                 until=at + 1,
-                before=last,
+                before=last_id,
                 limit=BATCH,
             ):
-                last = rows[-1]["id"]
+                last_id = rows[-1]["id"]
                 for row in rows:
-                    if start - row["at"] > (WRITTEN_PAUSE_MS if written else PAUSE_MS):
+                    if start - row["at"] > (WRITTEN_PAUSE_MS if written_between else PAUSE_MS):
                         return RecursiveDeletion(znodes, start - 1) if znodes else None
-                    if row["owner"] is not None or not sees(row["path"]):
+                    if row["owner"] is not None or not may_see(row["path"]):
                         continue
                     if row["operation"] != Operation.DELETE:
                         if znodes and row["operation"] == Operation.CREATE:
                             return RecursiveDeletion(znodes, start - 1)
-                        written = znodes > 0
+                        written_between = znodes > 0
                     elif session is None or row["session"] in (None, session):
-                        znodes, start, written = znodes + 1, min(start, row["since"] or row["at"]), False
+                        znodes += 1
+                        start = min(start, row["since"] or row["at"])
+                        written_between = False
                         session = row["session"] if session is None else session
         return RecursiveDeletion(znodes, start - 1) if znodes else None
 
-    async def unknown_at(self, cluster: str, path: str, at: int, passes: Callable[[str], bool] = lambda _: True) -> str:
+    async def unknown_at(
+        self, cluster: str, path: str, at: int, may_list: Callable[[str], bool] = lambda _: True
+    ) -> str:
         """Return the reason if the state of a subtree at a time (UTC ms) is unknown; "" if it's known.
 
-        Recorded subtrees that `passes` rejects count as not recorded.
+        Recorded subtrees that `may_list` rejects count as not recorded.
         """
         gaps = [*await self._unstored_gaps(cluster), *await self._stored_gaps(cluster, 0, now_ms())]
-        over = [gap for gap in gaps if paths.is_within(path, gap.path) and passes(gap.path)]
-        if not over:
+        covering_gaps = [gap for gap in gaps if paths.is_within(path, gap.path) and may_list(gap.path)]
+        if not covering_gaps:
             return f"{path} isn't recorded: name it in the option record."
-        for gap in over:
+
+        for gap in covering_gaps:
             if gap.since <= at and (gap.until is None or at < gap.until):
                 if gap.since and gap.until is not None:
                     return f"zkdash didn't watch {path} from {iso(gap.since)} to {iso(gap.until)}."
@@ -178,7 +188,7 @@ class RecorderService(Service, RecordedChanges):
         self._events = events
         self._running: dict[str, RecordedCluster] = {}
         self._ending: set[asyncio.Task[None]] = set()
-        self._logged: dict[str, str] = {}
+        self._logged_problems: dict[str, str] = {}
         """The last logged problem of each cluster; "" for none."""
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -188,7 +198,7 @@ class RecorderService(Service, RecordedChanges):
         yield CLUSTER_LOST.subscriber(self._bus, self._on_lost)
 
     def background(self) -> Iterable[Work]:
-        return (self._tidy,)
+        return (self._apply_retention_regularly,)
 
     async def start(self) -> None:
         """Start recording the watched clusters, and others as soon as they are watched."""
@@ -199,20 +209,20 @@ class RecorderService(Service, RecordedChanges):
         """Stop recording, and open a gap for each subtree."""
         await super().stop()
         for name in list(self._running):
-            self._end(name)
+            self._stop_recorders(name)
         if self._ending:
-            await asyncio.wait(self._ending, timeout=STOP_S)
+            await asyncio.wait(self._ending, timeout=STOP_TIMEOUT_S)
 
     def _on_clusters(self, _message: str) -> None:
         watched = {cluster.name: cluster for cluster in self._clusters}
         for name, running in list(self._running.items()):
             if watched.get(name) is not running.container:
-                self._end(name)
+                self._stop_recorders(name)
         for name, container in watched.items():
             if (container.config.record or container.config.observer is not None) and name not in self._running:
-                self._running[name] = self._begin(container)
+                self._running[name] = self._start_recorders(container)
 
-    def _begin(self, container: ClusterContainer) -> RecordedCluster:
+    def _start_recorders(self, container: ClusterContainer) -> RecordedCluster:
         writers = Writers(container)
         shared: dict[str, Any] = {
             "store": self._store,
@@ -235,7 +245,7 @@ class RecorderService(Service, RecordedChanges):
     def _publish_sessions(self, cluster: str, transactions: Sequence[Transaction]) -> None:
         self._bus.publish(SESSIONS_HEARD, cluster, transactions)
 
-    def _end(self, name: str) -> None:
+    def _stop_recorders(self, name: str) -> None:
         running = self._running.pop(name)
 
         async def end() -> None:
@@ -257,8 +267,11 @@ class RecorderService(Service, RecordedChanges):
         for name in filter(self.listening, self._running):
             self._publish_sessions(name, ())
 
-        before, self._logged = self._logged, {name: " ".join(self.trouble(name)) for name in self._running}
-        for name, why in self._logged.items():
+        before, self._logged_problems = (
+            self._logged_problems,
+            {name: " ".join(self.trouble(name)) for name in self._running},
+        )
+        for name, why in self._logged_problems.items():
             if why == before.get(name, ""):
                 continue
             if why:
@@ -285,34 +298,39 @@ class RecorderService(Service, RecordedChanges):
     def owned(self, cluster: str, sessions: Collection[int]) -> dict[int, list[str]]:
         """Return the existing recorded ephemeral znodes of these sessions, by session (unsigned). Thread-safe."""
         running = self._running.get(cluster)
-        owned: dict[int, list[str]] = {}
-        for recorder in running.recorders if running is not None and sessions else ():
+        if running is None or not sessions:
+            return {}
+
+        paths_by_session: dict[int, list[str]] = {}
+        for recorder in running.recorders:
             for path, znode in list(recorder.known.items()):
                 if znode.owner is not None and znode.owner in sessions:
-                    owned.setdefault(znode.owner, []).append(path)
-        return owned
+                    paths_by_session.setdefault(znode.owner, []).append(path)
+        return paths_by_session
 
     def missing_writers(self, cluster: str) -> tuple[MissingAnswer, ...]:
         """Return the servers that didn't list their connections, so that writers may be unknown."""
         running = self._running.get(cluster)
         return () if running is None else running.writers.gaps
 
-    async def find(self, cluster: str, **wanted: Unpack[ChangeFilter]) -> list[Change]:
+    async def find(self, cluster: str, **filters: Unpack[ChangeFilter]) -> list[Change]:
         """Return changes, newest first. `session` may be unsigned."""
-        wanted["session"] = signed(wanted.get("session"))
-        return [change_of(row) for row in await self._store.read(queries.find, cluster, **wanted)]
+        filters["session"] = signed(filters.get("session"))
+        return [change_from_row(row) for row in await self._store.read(queries.find, cluster, **filters)]
 
     async def top_writers(self, cluster: str) -> list[Writer]:
-        """Return the clients with the most recorded writes in the last WRITERS_MS."""
-        writes = await self._store.read(queries.writes, cluster, now_ms() - WRITERS_MS, WRITERS_CHANGES)
-        return top_writers(writes, WRITERS)
+        """Return the clients with the most recorded writes in the last TOP_WRITERS_PERIOD_MS."""
+        writes = await self._store.read(
+            queries.count_writes, cluster, now_ms() - TOP_WRITERS_PERIOD_MS, TOP_WRITERS_MAX_CHANGES
+        )
+        return top_writers(writes, MAX_TOP_WRITERS)
 
     async def previous(self, changes: Collection[Change]) -> dict[int, Change]:
         """Return the change that preceded each of these changes to the same znode, keyed by the later change's id."""
         if not changes:
             return {}
-        rows = await self._store.read(queries.previous, [change.id for change in changes])
-        return {id: change_of(row) for id, row in rows.items()}
+        rows = await self._store.read(queries.find_previous, [change.id for change in changes])
+        return {id: change_from_row(row) for id, row in rows.items()}
 
     async def gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
         """Return the gaps in which changes may have been missed, newest first."""
@@ -324,14 +342,14 @@ class RecorderService(Service, RecordedChanges):
         running = self._running.get(cluster)
         if running is None:
             return []
-        hears = running.container.config.observer is None or self.listening(cluster)
+        is_receiving = running.container.config.observer is None or self.listening(cluster)
         stored = await self._stored_gaps(cluster, 0, now_ms())
         gaps = []
         for root in running.container.config.record:
             ends = [gap.until for gap in stored if gap.path == root]
             if not ends:
                 gaps.append(Gap(root, 0, None))
-            elif not hears and None not in ends:
+            elif not is_receiving and None not in ends:
                 gaps.append(Gap(root, max(self._events.last_alive or 0, *(end or 0 for end in ends)), None))
         return gaps
 
@@ -342,19 +360,19 @@ class RecorderService(Service, RecordedChanges):
         config = self._config().store
         before = now_ms() - config.record_days * DAY_MS
         await prune(self._store, before, queries.prune, queries.prune_gaps)
-        size = await self._store.read(queries.weigh)
+        size = await self._store.read(queries.estimate_size)
         if size <= config.record_bytes:
             return
-        while size > config.record_bytes * SHRINK_TO:
+        while size > config.record_bytes * SHRINK_TO_SHARE:
             async with self._store.begin() as connection:
                 pruned = await queries.prune(connection, now_ms(), BATCH)
                 if not pruned and not await queries.forget_values(connection, BATCH):
                     return
-                size = await queries.weigh(connection)
+                size = await queries.estimate_size(connection)
 
-    async def _tidy(self) -> None:
+    async def _apply_retention_regularly(self) -> None:
         while True:
-            await asyncio.sleep(TIDY_S)
+            await asyncio.sleep(RETENTION_INTERVAL_S)
             try:
                 await self.tidy()
             except StoreUnavailable as error:

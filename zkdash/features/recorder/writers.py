@@ -17,11 +17,11 @@ from zkdash.zookeeper.admin.answers import ClientConnection, connections
 from zkdash.zookeeper.admin.commands import LOOP_BYTES
 from zkdash.zookeeper.container import ClusterContainer
 
-REST_SHARE = 10.0
+PAUSE_FACTOR = 10.0
 """After the servers have listed their connections, the next request waits this many times as long as that took."""
-MAX_REST_S = 1.0
+MAX_PAUSE_S = 1.0
 """The longest such wait, so that a slow server doesn't hide the writers that the others know."""
-CLIENTS_S = 60.0
+CLIENT_ADDRESS_TTL_S = 60.0
 """How long a session's client address is reused. Later, the session may have moved to another connection."""
 WRITES = frozenset({"CREA", "CREATE2", "DELE", "SETD", "MULT"})
 """ZooKeeper's names for requests that change znodes. After a read, a server reports an earlier transaction."""
@@ -38,8 +38,8 @@ class Writers:
     def __init__(self, container: ClusterContainer) -> None:
         self._reader = ClusterReader(container, EVERYTHING, None)
         self._holders = Holders(keep_s=0.0)  # answers from before the change are useless
-        self._rests_until = 0.0
-        self._listed: list[ClientConnection] = []
+        self._paused_until = 0.0
+        self._last_writers: list[ClientConnection] = []
         """Connections whose last request was a write."""
         self._clients: dict[int, str] = {}
         self._clients_before: dict[int, str] = {}
@@ -50,28 +50,28 @@ class Writers:
         """Return the connections that made these transactions, as far as the servers still know. Never raises."""
         if not zxids:
             return {}
-        listed = [connection for connection in await self._ask() if connection.last_operation in WRITES]
+        listed = [connection for connection in await self._list_connections() if connection.last_operation in WRITES]
         # A busy client's last transaction is often newer than these, so keep the list for the next call.
-        before, self._listed = self._listed, listed or self._listed
-        return writers_in([*before, *listed], zxids)
+        before, self._last_writers = self._last_writers, listed or self._last_writers
+        return match_writers([*before, *listed], zxids)
 
     async def clients(self, sessions: Collection[int]) -> Mapping[int, str]:
         """Return the client addresses of these sessions, as far as they are known. Never raises."""
         if sessions and (time.monotonic() > self._clients_until or not self._clients.keys() >= set(sessions)):
-            await self._ask()
+            await self._list_connections()
         known = {**self._clients_before, **self._clients}  # a session that was closed is no longer listed
         return {session: known[session] for session in sessions if session in known}
 
-    async def _ask(self) -> list[ClientConnection]:
+    async def _list_connections(self) -> list[ClientConnection]:
         """Return the servers' lists of connections; nothing if they were asked only a moment ago."""
         began = time.monotonic()
-        if began < self._rests_until:
+        if began < self._paused_until:
             return []
         members = await self._holders.members(self._reader)
         answers = await self._holders.everywhere(self._reader, members, Command.CONS)
         self.gaps = gaps_of(members, answers)
         took_s = time.monotonic() - began
-        self._rests_until = began + took_s + min(REST_SHARE * took_s, MAX_REST_S)
+        self._paused_until = began + took_s + min(PAUSE_FACTOR * took_s, MAX_PAUSE_S)
 
         listed: list[ClientConnection] = []
         for answer in answers:
@@ -79,24 +79,24 @@ class Writers:
                 listed += await _parse_connections(answer)
         if listed:
             self._clients_before, self._clients = self._clients, {link.session: link.client for link in listed}
-            self._clients_until = time.monotonic() + CLIENTS_S
+            self._clients_until = time.monotonic() + CLIENT_ADDRESS_TTL_S
         return listed
 
     async def stop(self) -> None:
         await self._holders.stop()
 
 
-def writers_in(listed: Iterable[ClientConnection], zxids: Collection[int]) -> dict[int, ClientConnection]:
+def match_writers(listed: Iterable[ClientConnection], zxids: Collection[int]) -> dict[int, ClientConnection]:
     """Return the connections whose last write was one of these transactions, by transaction."""
     writers: dict[int, ClientConnection] = {}
-    several = set()
+    ambiguous_zxids = set()
     for connection in listed:
         zxid = connection.last_zxid
         if zxid is not None and zxid in zxids:
             if zxid in writers and writers[zxid].session != connection.session:
-                several.add(zxid)
+                ambiguous_zxids.add(zxid)
             writers[zxid] = connection
-    return {zxid: connection for zxid, connection in writers.items() if zxid not in several}
+    return {zxid: connection for zxid, connection in writers.items() if zxid not in ambiguous_zxids}
 
 
 @dataclass(frozen=True, slots=True)

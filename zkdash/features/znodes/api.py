@@ -12,8 +12,8 @@ from kazoo.protocol.states import ZnodeStat
 from zkdash.common.clock import iso
 from zkdash.features.recorder.pages import RECORDER
 from zkdash.features.recorder.restore import only_counted, past_znodes
-from zkdash.features.recorder.restore_page import asked_time, read_counted
 from zkdash.features.recorder.restore_page import read as read_recorded
+from zkdash.features.recorder.restore_page import read_counted, read_requested_time
 from zkdash.features.znodes.pages import LISTER
 from zkdash.features.znodes.view import parse_children_query
 from zkdash.web.api import (
@@ -313,7 +313,7 @@ async def export_subtree(request: web.Request) -> web.StreamResponse:
         await unmask(request, request.match_info["name"], path, "unmask-export")
 
     cluster = cluster_of(request, unmask=unmasked)
-    at = await asked_time(request.app[RECORDER], cluster, query, path)
+    at = await read_requested_time(request.app[RECORDER], cluster, query, path)
     options = ExportOptions(
         cluster=cluster.name,
         path=path,

@@ -102,14 +102,14 @@ class ChildrenLister(Service):
             return ChildrenPage(page)
         names, stat = await self.reader.names(cluster, path, known)
         try:
-            wanted = await _filtered(names, choice)
+            wanted = await _filter_names(names, choice)
         except BadPattern as error:
             listed = ChildrenPage(page_at((), 0), trouble=str(error))
         else:
-            listed = await self._ordered(cluster, path, choice, wanted, _version(stat), limit)
+            listed = await self._sort_children(cluster, path, choice, wanted, _to_version(stat), limit)
         return replace(listed, page=replace(listed.page, total=len(names)))
 
-    async def _ordered(
+    async def _sort_children(
         self,
         cluster: ClusterReader,
         path: str,
@@ -139,7 +139,7 @@ class ChildrenLister(Service):
         return ChildrenPage(page_at(in_order.names, choice.skip, limit), sorted_at=in_order.at)
 
 
-async def _filtered(names: tuple[str, ...], choice: ChildrenQuery) -> tuple[str, ...]:
+async def _filter_names(names: tuple[str, ...], choice: ChildrenQuery) -> tuple[str, ...]:
     """Return the names that match the filter. Raises BadPattern."""
     if not choice.filter:
         return names
@@ -279,19 +279,19 @@ class ChildrenReader:
             if stat is None:
                 raise NoNodeError
             unsorted = self._unsorted.get(key)
-            if unsorted is not None and unsorted.version == _version(stat):
+            if unsorted is not None and unsorted.version == _to_version(stat):
                 return unsorted, stat
-            if (kept := self.cache.get(key, _version(stat))) is not None:
+            if (kept := self.cache.get(key, _to_version(stat))) is not None:
                 return kept, stat
         names, stat = await cluster.children(path)
         if len(names) > MANY:
             if (before := self._unsorted.pop(key, None)) is not None:
                 before.let_go()
-            self._unsorted[key] = Unsorted(names, _version(stat), partial(self._keep, key))
+            self._unsorted[key] = Unsorted(names, _to_version(stat), partial(self._keep, key))
             return self._unsorted[key], stat
         in_order = tuple(sorted(names))
         if len(in_order) > PAGE_SIZE:
-            self.cache.put(key, _version(stat), in_order)
+            self.cache.put(key, _to_version(stat), in_order)
         return in_order, stat
 
     def _keep(self, key: Hashable, unsorted: Unsorted, names: tuple[str, ...]) -> None:
@@ -306,14 +306,14 @@ class ChildrenReader:
         within MAX_LEVELS and MAX_ROWS. Raises the same as `names`.
         """
         way = (*paths.ancestors(path), path)[-MAX_LEVELS - 1 :]
-        above = (self._branch(cluster, up, paths.last_name(down)) for up, down in itertools.pairwise(way))
-        return _lowest(await asyncio.gather(*above, self._last_branch(cluster, path, after)))
+        above = (self._read_level(cluster, up, paths.last_name(down)) for up, down in itertools.pairwise(way))
+        return _select_lowest_levels(await asyncio.gather(*above, self._read_last_level(cluster, path, after)))
 
-    async def _last_branch(self, cluster: ClusterReader, path: str, after: str) -> TreeLevel:
+    async def _read_last_level(self, cluster: ClusterReader, path: str, after: str) -> TreeLevel:
         page, _ = await self.page(cluster, path, after)
         return TreeLevel(path, page)
 
-    async def _branch(self, cluster: ClusterReader, path: str, child: str) -> TreeLevel:
+    async def _read_level(self, cluster: ClusterReader, path: str, child: str) -> TreeLevel:
         try:
             names, _ = await self.names(cluster, path)
         except NoAuthError:
@@ -333,11 +333,11 @@ class ChildrenReader:
         return above[there] if above else "/"
 
 
-def _lowest(branches: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
+def _select_lowest_levels(branches: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
     """Return the level of the znode itself, and as many above it as MAX_ROWS allows."""
     rows = list(itertools.accumulate(len(branch.page.names) for branch in reversed(branches)))
     return tuple(branches[-max(1, sum(count <= MAX_ROWS for count in rows)) :])
 
 
-def _version(stat: ZnodeStat) -> Version:
+def _to_version(stat: ZnodeStat) -> Version:
     return Version(stat.pzxid, stat.cversion)

@@ -68,16 +68,16 @@ def search_commands(search: Search, clusters: Sequence[str]) -> tuple[ShellComma
     zkCli.sh can only search names. Neither command searches compressed data.
     """
     listing = f'zkCli.sh -server "$servers" ls -R {shlex.quote(search.root)}'
-    if pattern := _grep(search):
+    if pattern := _to_grep_expression(search):
         listing += f" | grep -E{'' if search.case else 'i'} {shlex.quote(pattern)}"
     does = "Find the names" if pattern else "List all names"
     return (
         *pasteable(ShellCommand(f"{does} with zkCli.sh", f"for servers in {shlex.join(clusters)}; do {listing}; done")),
-        ShellCommand("Search with Python", _script(search, clusters)),
+        ShellCommand("Search with Python", _write_script(search, clusters)),
     )
 
 
-def _grep(search: Search) -> str:
+def _to_grep_expression(search: Search) -> str:
     """Return the extended regular expression for paths whose name matches; "" if grep can't express it."""
     if not search.name or search.name_as is MatchMode.REGEX:
         return ""
@@ -89,22 +89,22 @@ def _grep(search: Search) -> str:
     return "/" + SPECIAL.sub(r"\\\g<0>", search.name).replace(r"\*", "[^/]*").replace(r"\?", "[^/]") + "$"
 
 
-def _script(search: Search, clusters: Sequence[str]) -> str:
+def _write_script(search: Search, clusters: Sequence[str]) -> str:
     """Return a Python script that prints the servers and the path of each match."""
-    conditions = " and ".join(_conditions(search)) or "True"
+    conditions = " and ".join(_write_conditions(search)) or "True"
     imports = "".join(f"import {name}\n" for name in ("fnmatch", "re", "time") if f"{name}." in conditions)
     script = Template(Path(__file__).with_name("search_script.txt").read_text(encoding="ascii"))
     values = {"condition": conditions, "clusters": repr(list(clusters)), "root": repr(search.root)}
     return imports + script.substitute(values).rstrip()
 
 
-def _conditions(search: Search) -> Iterator[str]:
+def _write_conditions(search: Search) -> Iterator[str]:
     """Yield the conditions that a znode must meet, as Python expressions."""
     if search.name:
         subject = "path" if "/" in search.name and search.name_as is not MatchMode.GLOB else "name"
-        yield _matches(search.name, search.name_as, subject, case=search.case)
+        yield _write_match_condition(search.name, search.name_as, subject, case=search.case)
     if search.data:
-        yield _matches(search.data, search.data_as, "data.decode(errors='replace')", case=search.case)
+        yield _write_match_condition(search.data, search.data_as, "data.decode(errors='replace')", case=search.case)
     if search.owner is not None:
         yield f"stat.ephemeralOwner & {UNSIGNED_64:#x} == {search.owner:#x}"
     changed = "stat.ctime" if search.age is Age.CREATED else "stat.mtime"
@@ -118,7 +118,7 @@ def _conditions(search: Search) -> Iterator[str]:
         yield f"len(data) < {search.smaller}"
 
 
-def _matches(text: str, how: MatchMode, subject: str, *, case: bool) -> str:
+def _write_match_condition(text: str, how: MatchMode, subject: str, *, case: bool) -> str:
     if how is MatchMode.REGEX:
         return f"re.search({text!r}, {subject}{'' if case else ', re.IGNORECASE'})"
     if not case:

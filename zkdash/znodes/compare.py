@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import enum
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
+from kazoo.security import ACL
 
 from zkdash.common.paths import is_within, relative
 from zkdash.common.worker import Failed, Unavailable, run_limited_async
@@ -25,7 +26,7 @@ from zkdash.zookeeper import ClusterUnavailable, ReplyTooLarge
 from zkdash.zookeeper.crawl import CrawlProgress
 from zkdash.zookeeper.states import State
 
-NAMES_SAMPLED = 1000
+MAX_SAMPLED_NAMES = 1000
 """How many names of children are looked at to find out whether a parent has sequential ones."""
 
 
@@ -70,13 +71,18 @@ class CompareSide(ReadSubtree):
 
     def count(self, before: CompareSide) -> None:
         """Set the counts to those of earlier walks (`before`) plus those of the current one."""
-        if self.walk is not None:
-            self.seen, self.denied = before.seen + self.walk.seen, before.denied + self.walk.denied
-            self.too_large, self.gone = before.too_large + self.walk.too_large, before.gone + self.walk.gone
+        if self.walk is None:
+            return
+        self.seen = before.seen + self.walk.seen
+        self.denied = before.denied + self.walk.denied
+        self.too_large = before.too_large + self.walk.too_large
+        self.gone = before.gone + self.walk.gone
 
     def absolute(self, relative: str) -> str:
         """Convert a path relative to the root to a path in the cluster."""
-        return relative if self.root == "/" else self.root + ("" if relative == "/" else relative)
+        if self.root == "/":
+            return relative
+        return self.root if relative == "/" else self.root + relative
 
 
 @dataclass(slots=True)
@@ -100,26 +106,36 @@ async def merge(
     """Merge two walks by path. Yields (relative path, left znode, right znode), with None for a missing znode."""
     left_znode, right_znode = await asyncio.gather(anext(lefts, None), anext(rights, None))
     while left_znode is not None or right_znode is not None:
-        at = relative(left_znode.path, left.root) if left_znode is not None else None
-        to = relative(right_znode.path, right.root) if right_znode is not None else None
-        if at is not None and (to is None or _key(at) < _key(to)):
-            yield at, left_znode, None
+        left_path = None if left_znode is None else relative(left_znode.path, left.root)
+        right_path = None if right_znode is None else relative(right_znode.path, right.root)
+
+        if left_path is not None and _comes_first(left_path, right_path):
+            yield left_path, left_znode, None
             left_znode = await anext(lefts, None)
-        elif to is not None and (at is None or _key(to) < _key(at)):
-            yield to, None, right_znode
+        elif right_path is not None and _comes_first(right_path, left_path):
+            yield right_path, None, right_znode
             right_znode = await anext(rights, None)
         else:
-            yield at or to or "/", left_znode, right_znode
+            yield left_path or right_path or "/", left_znode, right_znode
             left_znode, right_znode = await asyncio.gather(anext(lefts, None), anext(rights, None))
 
 
-def _key(path: str) -> list[str]:
+def _comes_first(path: str, other: str | None) -> bool:
+    """Return whether a walk reaches `path` before `other`, which is None if its walk has ended."""
+    return other is None or _to_walk_order(path) < _to_walk_order(other)
+
+
+def _to_walk_order(path: str) -> list[str]:
     """Return the key that sorts paths in the order of a walk."""
     return [name for name in path.split("/") if name]
 
 
-def _type_of(znode_stat: ZnodeStat) -> str:
+def _describe_type(znode_stat: ZnodeStat) -> str:
     return "ephemeral" if is_ephemeral(znode_stat.ephemeralOwner) else "persistent"
+
+
+def _to_sentences(acls: Iterable[ACL]) -> list[str]:
+    return sorted(entry.sentence for entry in stat.describe_acl(acls))
 
 
 async def _has_sequential_child(cluster: ClusterReader, path: str) -> bool:
@@ -128,7 +144,7 @@ async def _has_sequential_child(cluster: ClusterReader, path: str) -> bool:
         names, _ = await cluster.children(path)
     except (NoNodeError, NoAuthError, ReplyTooLarge):
         return True
-    return any(SEQUENTIAL.search(name) for name in names[:NAMES_SAMPLED])
+    return any(SEQUENTIAL.search(name) for name in names[:MAX_SAMPLED_NAMES])
 
 
 class CompareJob(Job):
@@ -136,18 +152,18 @@ class CompareJob(Job):
 
     def __init__(self, left: tuple[ClusterReader, str], right: tuple[ClusterReader, str], rules: IgnoreRules) -> None:
         super().__init__()
-        self._of = (left, right)
+        self._subtrees = (left, right)
         self._rules = rules
         self._ignored = [of_names(pattern, MatchMode.GLOB, case=True) for pattern in rules.paths]
-        self._begin()
+        self._clear_results()
 
-    def _begin(self) -> None:
-        self.left, self.right = (CompareSide(*side) for side in self._of)
+    def _clear_results(self) -> None:
+        self.left, self.right = (CompareSide(*side) for side in self._subtrees)
         self.counts = Counts()
         self.records = ResultFile()
-        self._last = ""
+        self._last_path = ""
         self._group: dict[str, Any] | None = None
-        self._skipped = ""
+        self._skipped_subtree = ""
         self._disconnected = False
 
     @property
@@ -161,27 +177,29 @@ class CompareJob(Job):
 
     def reset(self) -> None:
         self.records.close()
-        self._begin()
+        self._clear_results()
 
     def close(self) -> None:
         self.records.close()
 
     async def work(self) -> None:
-        began, before = time.monotonic(), self.left.elapsed_s
+        began = time.monotonic()
+        earlier_s = self.left.elapsed_s
         try:
-            lefts, rights = (self._nodes(side) for side in self.parts)
+            lefts, rights = (self._walk_side(side) for side in self.parts)
             async for path, left, right in merge(lefts, rights, self.left, self.right):
-                await self._see(path, left, right)
-                self._last = path
-                self.left.elapsed_s = self.right.elapsed_s = before + time.monotonic() - began
+                await self._compare_znodes(path, left, right)
+                self._last_path = path
+                self.left.elapsed_s = self.right.elapsed_s = earlier_s + time.monotonic() - began
             self.phase = Phase.DONE
         except Exception as error:
             self.phase = Phase.FAILED
             self.trouble = in_words(error)
             self._disconnected = isinstance(error, ClusterUnavailable)
-            if not self._last:
+            if not self._last_path:
                 self.left, self.right = (
-                    CompareSide(*one, trouble=side.trouble) for one, side in zip(self._of, self.parts, strict=True)
+                    CompareSide(*subtree, trouble=side.trouble)
+                    for subtree, side in zip(self._subtrees, self.parts, strict=True)
                 )
         finally:
             self._end_group()
@@ -190,9 +208,9 @@ class CompareJob(Job):
                     side.phase = self.phase if self.phase.ended else Phase.STOPPED
         self.increase()
 
-    async def _nodes(self, side: CompareSide) -> AsyncIterator[WalkedZnode]:
+    async def _walk_side(self, side: CompareSide) -> AsyncIterator[WalkedZnode]:
         reads = side.cluster.bulk()
-        after = side.absolute(self._last) if self._last else ""
+        after = side.absolute(self._last_path) if self._last_path else ""
         before = replace(side)
         side.phase, side.trouble = Phase.RUNNING, ""
         side.waits = side.cluster.is_crawled
@@ -217,34 +235,34 @@ class CompareJob(Job):
             side.trouble = f"{side.root} doesn't exist." if isinstance(error, NoNodeError) else in_words(error)
             raise
 
-    async def _see(self, path: str, left: WalkedZnode | None, right: WalkedZnode | None) -> None:
+    async def _compare_znodes(self, path: str, left: WalkedZnode | None, right: WalkedZnode | None) -> None:
         """Compare the two znodes at a path, and record any difference."""
-        if self._skipped and is_within(path, self._skipped):
+        if self._skipped_subtree and is_within(path, self._skipped_subtree):
             return
         if self._is_ignored(path, left, right):
             self.counts.ignored += 1
-            self._skipped = path
+            self._skipped_subtree = path
             return
         if left is None or right is None:
-            self._one_side(path, DifferenceKind.ADDED if left is None else DifferenceKind.REMOVED)
+            self._add_one_sided(path, DifferenceKind.ADDED if left is None else DifferenceKind.REMOVED)
             return
         if left.trouble or right.trouble:
-            self._unreadable(path, left, right)
-        elif changes := await self._changes(left, right):
+            self._add_unreadable(path, left, right)
+        elif changes := await self._find_changes(left, right):
             self.counts.changed += 1
-            self._add({"path": path, "what": DifferenceKind.CHANGED, **changes})
+            self._add_record({"path": path, "what": DifferenceKind.CHANGED, **changes})
         else:
             self.counts.same += 1
 
     def _is_ignored(self, path: str, left: WalkedZnode | None, right: WalkedZnode | None) -> bool:
-        if any(fits(path) for fits in self._ignored):
+        if any(matches(path) for matches in self._ignored):
             return True
         if self._rules.ephemerals:
             return False
         stats = [node.stat for node in (left, right) if node is not None]
         return any(stat is not None and is_ephemeral(stat.ephemeralOwner) for stat in stats)
 
-    def _one_side(self, path: str, what: DifferenceKind) -> None:
+    def _add_one_sided(self, path: str, what: DifferenceKind) -> None:
         self.counts.added += what is DifferenceKind.ADDED
         self.counts.removed += what is DifferenceKind.REMOVED
         group = self._group
@@ -254,38 +272,43 @@ class CompareJob(Job):
         self._end_group()
         self._group = {"path": path, "what": what, "below": 0}
 
-    def _unreadable(self, path: str, left: WalkedZnode, right: WalkedZnode) -> None:
+    def _add_unreadable(self, path: str, left: WalkedZnode, right: WalkedZnode) -> None:
         self.counts.unreadable += 1
         sides = [name for name, node in (("left", left), ("right", right)) if node.trouble]
         why = left.trouble or right.trouble
-        self._add({"path": path, "what": DifferenceKind.UNREADABLE, "sides": sides, "why": why})
+        self._add_record({"path": path, "what": DifferenceKind.UNREADABLE, "sides": sides, "why": why})
         if DENIED in (left.trouble, right.trouble):
-            self._skipped = path  # its subtree is unknown on at least one side
+            self._skipped_subtree = path  # its subtree is unknown on at least one side
 
-    async def _changes(self, left: WalkedZnode, right: WalkedZnode) -> dict[str, Any]:
+    async def _find_changes(self, left: WalkedZnode, right: WalkedZnode) -> dict[str, Any]:
         changes: dict[str, Any] = {}
         if left.value != right.value:
-            try:
-                difference = await run_limited_async(diff, left.value, right.value, self._rules.fields)
-            except Unavailable:
-                difference = Diff("large", note="zkdash couldn't compare the lines just now. Compare again.")
-            except Failed:
-                difference = Diff("large", note="Too complex to compare line by line.")
+            difference = await self._diff_values(left.value, right.value)
             if difference is not None:
                 changes["data"] = {"kind": difference.kind, "lines": list(difference.lines), "note": difference.note}
+
         if self._rules.acl and left.acls is not None and right.acls is not None:
-            lists = [sorted(entry.sentence for entry in stat.describe_acl(acls)) for acls in (left.acls, right.acls)]
-            if sorted(map(repr, left.acls)) != sorted(map(repr, right.acls)):
-                changes["acl"] = {"left": lists[0], "right": lists[1]}
+            is_same_acl = sorted(map(repr, left.acls)) == sorted(map(repr, right.acls))
+            if not is_same_acl:
+                changes["acl"] = {"left": _to_sentences(left.acls), "right": _to_sentences(right.acls)}
+
         if left.stat is None or right.stat is None:
             return changes
+        if _describe_type(left.stat) != _describe_type(right.stat):
+            changes["type"] = {"left": _describe_type(left.stat), "right": _describe_type(right.stat)}
 
-        if _type_of(left.stat) != _type_of(right.stat):
-            changes["type"] = {"left": _type_of(left.stat), "right": _type_of(right.stat)}
         numbers = {"left": next_sequence_number(left.stat), "right": next_sequence_number(right.stat)}
         if numbers["left"] != numbers["right"] and await self._sequence_matters(left, right):
             changes["sequence"] = numbers
         return changes
+
+    async def _diff_values(self, left: bytes | None, right: bytes | None) -> Diff | None:
+        try:
+            return await run_limited_async(diff, left, right, self._rules.fields)
+        except Unavailable:
+            return Diff("large", note="zkdash couldn't compare the lines just now. Compare again.")
+        except Failed:
+            return Diff("large", note="Too complex to compare line by line.")
 
     async def _sequence_matters(self, left: WalkedZnode, right: WalkedZnode) -> bool:
         """Return whether clients may rely on a parent's next number. All parents have one, but most don't use it.
@@ -301,7 +324,7 @@ class CompareJob(Job):
                 return True
         return all(znode.stat is not None and not znode.stat.numChildren for znode in (left, right))
 
-    def _add(self, record: dict[str, Any]) -> None:
+    def _add_record(self, record: dict[str, Any]) -> None:
         self._end_group()
         self.records.add(record)
 

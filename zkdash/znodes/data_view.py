@@ -7,9 +7,10 @@ import base64
 import enum
 import re
 from bisect import bisect_right
+from collections import deque
 from dataclasses import dataclass, replace
-from itertools import islice, pairwise
-from typing import Literal
+from itertools import islice
+from typing import Literal, NamedTuple
 
 from zkdash.common.invisible import UNSEEN, pieces
 from zkdash.common.worker import Failed, Unavailable, run_limited, run_limited_async
@@ -31,17 +32,17 @@ from zkdash.znodes.formats.text import CHARSETS, depends_on_charset, is_plain
 PAGE_CHARS = 256 * 1024
 PAGE_LINES = 2_000
 PAGE_BYTES = PAGE_LINES * ROW_BYTES
-FOUND_MAX = 10_000
-STYLED_MAX = 5_000
+MAX_HITS = 10_000
+MAX_STYLED_PIECES = 5_000
 """The maximum number of styled pieces on a page. Beyond that, invisible characters are still shown, but not styled."""
-HEX_WANTED = re.compile(r"0x((?:[0-9a-f]{2}\s*)+)", re.IGNORECASE)
+HEX_SEARCH = re.compile(r"0x((?:[0-9a-f]{2}\s*)+)", re.IGNORECASE)
 OFFSET_CHARS = 8
 UNMARKED, MARKED, HIT, CURRENT = "", "unseen", "found", "found found--current"
 QUICK_BYTES = 16 * 1024
 """Plain ASCII of less than this size is prepared at once, and all other data in a process with limits."""
 UNDECODED = "Decoding it takes too much time or memory, so it's shown as stored."
 NOT_DECODED_NOW = "zkdash couldn't decode it just now, so it's shown as stored. Reload the page to try again."
-COPIED_BYTES = 1024 * 1024
+MAX_COPIED_BYTES = 1024 * 1024
 View = enum.StrEnum("View", {view.upper(): view for view in (*(format.view for format in FORMATS), STORED)})  # type: ignore[misc] # made from the registry
 View.__doc__ = "How data is read, as the URL spells it."
 
@@ -128,39 +129,57 @@ class TextPosition:
     hit: int = 0
 
 
-def sheet(body: Lines | Dump, place: TextPosition = TextPosition()) -> TextPage:
+class _Highlight(NamedTuple):
+    """The position of a match in a page or a line, in characters, and its style."""
+
+    start: int
+    end: int
+    style: str
+
+
+def sheet(body: Lines | Dump, position: TextPosition = TextPosition()) -> TextPage:
     """Return the page that contains the position."""
-    return _text_sheet(body.text, place) if isinstance(body, Lines) else _dump_sheet(body, place)
+    return _find_text_page(body.text, position) if isinstance(body, Lines) else _find_dump_page(body, position)
 
 
-def _text_sheet(text: str, place: TextPosition) -> TextPage:
-    hits, more = _hits(fold(text), fold(place.find)) if place.find else ([], False)
-    starts = _page_starts(text)
-    number = min(max(place.hit, 1), len(hits))
-    offset = place.offset
-    if hits and not (place.offset or place.line):
-        offset = hits[number - 1]
-    elif place.line > 1:
-        offset = len(text) - len(text.split("\n", place.line - 1)[-1])
-    page = bisect_right(starts, offset) - 1
-    start = starts[page]
-    end = starts[page + 1] if page + 1 < len(starts) else len(text)
-    first = text.count("\n", 0, start) + 1
-    bounds = [(hit - start, hit - start + len(place.find), HIT) for hit in hits if start - len(place.find) < hit < end]
-    if hits and start <= hits[number - 1] < end:
-        at = hits[number - 1] - start
-        bounds = [(low, high, CURRENT if low == at else look) for low, high, look in bounds]
-    lines = _lines(text[start:end], first, start == 0 or text[start - 1] == "\n", bounds)
-    anchor = f"L{text.count(chr(10), 0, hits[number - 1]) + 1}" if hits else ""
+def _find_text_page(text: str, position: TextPosition) -> TextPage:
+    hits, has_more_hits = _find_hits(fold(text), fold(position.find)) if position.find else ([], False)
+    hit_number = min(max(position.hit, 1), len(hits))
+    current_hit = hits[hit_number - 1] if hits else None
+
+    offset = position.offset
+    if current_hit is not None and not (position.offset or position.line):
+        offset = current_hit
+    elif position.line > 1:
+        from_line_on = text.split("\n", position.line - 1)[-1]
+        offset = len(text) - len(from_line_on)
+
+    page_starts = _find_page_starts(text)
+    page_index = bisect_right(page_starts, offset) - 1
+    start = page_starts[page_index]
+    end = page_starts[page_index + 1] if page_index + 1 < len(page_starts) else len(text)
+
+    highlights = []
+    for hit in hits:
+        hit_end = hit + len(position.find)
+        if hit_end > start and hit < end:
+            style = CURRENT if hit == current_hit and hit >= start else HIT
+            highlights.append(_Highlight(hit - start, hit_end - start, style))
+
+    first_line = text.count("\n", 0, start) + 1
+    begins_a_line = start == 0 or text[start - 1] == "\n"
+    lines = _to_lines(text[start:end], highlights, first_line=first_line, begins_a_line=begins_a_line)
+    hit_line = None if current_hit is None else text.count("\n", 0, current_hit) + 1
+    anchor = "" if hit_line is None else f"L{hit_line}"
     return TextPage(
         lines=lines,
         unit="line",
-        first=first,
-        last=first + len(lines) - 1,
+        first=first_line,
+        last=first_line + len(lines) - 1,
         total=text.count("\n") + (not text.endswith("\n")),
-        previous=starts[page - 1] if page else None,
+        previous=page_starts[page_index - 1] if page_index else None,
         next=end if end < len(text) else None,
-        matches=TextMatches(place.find, len(hits), more, number, anchor) if place.find else None,
+        matches=TextMatches(position.find, len(hits), has_more_hits, hit_number, anchor) if position.find else None,
     )
 
 
@@ -170,13 +189,13 @@ def fold(text: str) -> str:
     return lower if len(lower) == len(text) else text
 
 
-def _hits(text: str, wanted: str) -> tuple[list[int], bool]:
-    """Return the starts of at most FOUND_MAX matches without overlaps, and whether there are more."""
-    hits = [match.start() for match in islice(re.finditer(re.escape(wanted), text), FOUND_MAX + 1)]
-    return hits[:FOUND_MAX], len(hits) > FOUND_MAX
+def _find_hits(text: str, needle: str) -> tuple[list[int], bool]:
+    """Return the starts of at most MAX_HITS matches without overlaps, and whether there are more."""
+    hits = [match.start() for match in islice(re.finditer(re.escape(needle), text), MAX_HITS + 1)]
+    return hits[:MAX_HITS], len(hits) > MAX_HITS
 
 
-def _page_starts(text: str) -> list[int]:
+def _find_page_starts(text: str) -> list[int]:
     starts = [0]
     at = 0
     while at < len(text):
@@ -194,41 +213,56 @@ def _page_starts(text: str) -> list[int]:
     return starts
 
 
-def _lines(text: str, first: int, begins: bool, bounds: list[tuple[int, int, str]]) -> tuple[TextLine, ...]:
+def _to_lines(text: str, highlights: list[_Highlight], *, first_line: int, begins_a_line: bool) -> tuple[TextLine, ...]:
     texts = text.split("\n")
     if len(texts) > 1 and not texts[-1]:
         texts.pop()
-    plain = not UNSEEN.search(text)
-    left = STYLED_MAX
+
+    has_invisible = bool(UNSEEN.search(text))
+    style_budget = MAX_STYLED_PIECES
+    pending = deque(highlights)
     lines = []
-    at = hit = 0
-    for number, line in enumerate(texts, first):
-        end = at + len(line)
-        inside = []
-        while hit < len(bounds) and bounds[hit][0] < end:
-            inside.append((max(bounds[hit][0], at) - at, min(bounds[hit][1], end) - at, bounds[hit][2]))
-            hit += 1
-        if plain and not inside:
-            spans: tuple[Span, ...] = (Span(line),)
+    start = 0
+    for number, line in enumerate(texts, first_line):
+        end = start + len(line)
+        in_line = []
+        while pending and pending[0].start < end:
+            highlight = pending.popleft()
+            in_line.append(
+                _Highlight(max(highlight.start, start) - start, min(highlight.end, end) - start, highlight.style)
+            )
+
+        if has_invisible or in_line:
+            spans = _to_spans(line, in_line, style_budget)
+            style_budget = max(0, style_budget - len(spans))
         else:
-            spans = _spans(line, inside, left)
-            left = max(0, left - len(spans))
-        lines.append(TextLine(f"L{number}", str(number) if begins or number > first else "", spans))
-        at = end + 1
+            spans = (Span(line),)
+
+        is_continued = number == first_line and not begins_a_line
+        lines.append(TextLine(anchor=f"L{number}", label="" if is_continued else str(number), spans=spans))
+        start = end + 1
     return tuple(lines)
 
 
-def _spans(line: str, bounds: list[tuple[int, int, str]], left: int) -> tuple[Span, ...]:
-    """Split a line at the matches and make invisible characters visible. Up to `left` pieces of these are styled."""
-    cuts = [(0, 0, UNMARKED), *bounds, (len(line), len(line), UNMARKED)]
+def _to_spans(line: str, highlights: list[_Highlight], style_budget: int) -> tuple[Span, ...]:
+    """Split a line at the matches and make invisible characters visible. Up to `style_budget` of these are styled."""
+    end_of_line = _Highlight(len(line), len(line), UNMARKED)
     spans: list[Span] = []
-    for (_, low, _), (high, end, look) in pairwise(cuts):
-        shown, covered = pieces(line[low:high], max(left - len(spans), 0))
-        spans += [Span(piece.text, MARKED if piece.marked else UNMARKED) for piece in shown]
-        for text, text_look in ((line[low + covered : high], UNMARKED), (line[high:end], look)):
-            if text:
-                spans.append(Span(text.translate(_Visible()) if UNSEEN.search(text) else text, text_look))
+    offset = 0
+    for highlight in (*highlights, end_of_line):
+        styled_pieces, styled_chars = pieces(line[offset : highlight.start], max(style_budget - len(spans), 0))
+        spans += [Span(piece.text, MARKED if piece.marked else UNMARKED) for piece in styled_pieces]
+
+        if unstyled := line[offset + styled_chars : highlight.start]:
+            spans.append(Span(_make_visible(unstyled)))
+        if match := line[highlight.start : highlight.end]:
+            spans.append(Span(_make_visible(match), highlight.style))
+        offset = highlight.end
     return tuple(spans)
+
+
+def _make_visible(text: str) -> str:
+    return text.translate(_Visible()) if UNSEEN.search(text) else text
 
 
 class _Visible(dict[int, str]):
@@ -239,24 +273,32 @@ class _Visible(dict[int, str]):
         return shown
 
 
-def _dump_sheet(dump: Dump, place: TextPosition) -> TextPage:
+def _find_dump_page(dump: Dump, position: TextPosition) -> TextPage:
     data = dump.data
-    match = HEX_WANTED.fullmatch(place.find.strip())
-    wanted = bytes.fromhex(match[1]) if match else place.find.encode(errors="replace").lower()
-    latin = (data if match else data.lower()).decode("latin-1") if place.find else ""
-    hits, more = _hits(latin, wanted.decode("latin-1")) if place.find else ([], False)
-    number = min(max(place.hit, 1), len(hits))
-    offset = (max(place.line, 1) - 1) * ROW_BYTES or place.offset or (hits[number - 1] if hits else 0)
+    match = HEX_SEARCH.fullmatch(position.find.strip())
+    needle = bytes.fromhex(match[1]) if match else position.find.encode(errors="replace").lower()
+    latin = (data if match else data.lower()).decode("latin-1") if position.find else ""
+    hits, more = _find_hits(latin, needle.decode("latin-1")) if position.find else ([], False)
+    number = min(max(position.hit, 1), len(hits))
+
+    if position.line > 1:
+        offset = (position.line - 1) * ROW_BYTES
+    elif hits and not position.offset:
+        offset = hits[number - 1]
+    else:
+        offset = position.offset
     start = min(offset, max(len(data) - 1, 0)) // PAGE_BYTES * PAGE_BYTES
     end = min(start + PAGE_BYTES, len(data))
-    looks: dict[int, str] = {}
+
+    style_by_row: dict[int, str] = {}
     for count, hit in enumerate(hits, 1):
-        for row in range(hit // ROW_BYTES, (hit + len(wanted) - 1) // ROW_BYTES + 1):
-            looks[row] = CURRENT if count == number else looks.get(row, HIT)
+        for row in range(hit // ROW_BYTES, (hit + len(needle) - 1) // ROW_BYTES + 1):
+            style_by_row[row] = CURRENT if count == number else style_by_row.get(row, HIT)
+
     anchor = f"L{hits[number - 1] // ROW_BYTES + 1}" if hits else ""
     lines = []
     for row, text in enumerate(dump.rows(start, end), start // ROW_BYTES):
-        spans = (Span(text[OFFSET_CHARS + 2 :], looks.get(row, UNMARKED)),)
+        spans = (Span(text[OFFSET_CHARS + 2 :], style_by_row.get(row, UNMARKED)),)
         lines.append(TextLine(f"L{row + 1}", text[:OFFSET_CHARS], spans))
     return TextPage(
         lines=tuple(lines),
@@ -266,7 +308,7 @@ def _dump_sheet(dump: Dump, place: TextPosition) -> TextPage:
         total=len(data),
         previous=start - PAGE_BYTES if start else None,
         next=end if end < len(data) else None,
-        matches=TextMatches(place.find, len(hits), more, number, anchor) if place.find else None,
+        matches=TextMatches(position.find, len(hits), more, number, anchor) if position.find else None,
     )
 
 
@@ -294,12 +336,12 @@ class DataView:
         return (("auto", "Automatic"), *((value, words) for value, (_, words) in CHARSETS.items()))
 
 
-async def show_async(data: bytes | None, view: str | None, place: TextPosition, charset: str = "") -> DataView:
+async def show_async(data: bytes | None, view: str | None, position: TextPosition, charset: str = "") -> DataView:
     """Like `show`, but in a process with limits if it may take long. Data that exceeds them is shown as a
     hex dump.
     """
     if data is None or _is_quick(data):
-        return show(data, view, place, charset)
+        return show(data, view, position, charset)
 
     try:
         shown, content = await run_limited_async(_decoded, data, view, charset)
@@ -307,41 +349,41 @@ async def show_async(data: bytes | None, view: str | None, place: TextPosition, 
         only = Representation(HEX.view, HEX.title, HEX.noun, Guess(Confidence.CERTAIN))
         shown = DataView(HEX.noun, len(data), readings=(only,), view=HEX.view)
         content = Dump(data, NOT_DECODED_NOW if isinstance(error, Unavailable) else UNDECODED)
-    return await asyncio.to_thread(_at, place, shown, content)
+    return await asyncio.to_thread(_add_body, position, shown, content)
 
 
 def _is_quick(data: bytes) -> bool:
     return len(data) < QUICK_BYTES and data.isascii() and is_plain(data)
 
 
-def show(data: bytes | None, view: str | None, place: TextPosition, charset: str = "") -> DataView:
-    """Render the part of the data at `place` in the requested view, or in the best one if that isn't available."""
+def show(data: bytes | None, view: str | None, position: TextPosition, charset: str = "") -> DataView:
+    """Render the part of the data at `position` in the requested view, or in the best one if that isn't available."""
     if not data:
         return DataView("no value" if data is None else "empty value", 0)
-    return _at(place, *_decoded(data, view, charset))
+    return _add_body(position, *_decoded(data, view, charset))
 
 
-def _at(place: TextPosition, shown: DataView, content: Body) -> DataView:
+def _add_body(position: TextPosition, shown: DataView, content: Body) -> DataView:
     note = " ".join(filter(None, (shown.note, content.note)))
     if isinstance(content, Facts):
         return replace(shown, note=note, facts=content)
-    return replace(shown, note=note, sheet=sheet(content, place))
+    return replace(shown, note=note, sheet=sheet(content, position))
 
 
 def _decoded(data: bytes, view: str | None, charset: str) -> tuple[DataView, Body]:
     """Return the data in a view, still without a page of it."""
-    recognised = detect(data, charset)
-    chosen = _chosen(recognised, view)
+    detected = detect(data, charset)
+    chosen = _choose_view(detected, view)
     shown = DataView(
-        kind=recognised.chain,
+        kind=detected.chain,
         size=len(data),
-        opened=recognised.opened,
-        readings=recognised.readings,
-        has_charset=depends_on_charset(recognised.content.data),
+        opened=detected.opened,
+        readings=detected.readings,
+        has_charset=depends_on_charset(detected.content.data),
         view=chosen,
-        note=recognised.note,
+        note=detected.note,
     )
-    return shown, body(recognised, chosen)
+    return shown, body(detected, chosen)
 
 
 def as_text(data: bytes, view: str | None, charset: str = "") -> str:
@@ -352,16 +394,16 @@ def as_text(data: bytes, view: str | None, charset: str = "") -> str:
     try:
         return _as_text(data, view, charset) if _is_quick(data) else run_limited(_as_text, data, view, charset)
     except Failed:
-        return "\n".join(Dump(data).rows(0, COPIED_BYTES))
+        return "\n".join(Dump(data).rows(0, MAX_COPIED_BYTES))
 
 
 def _as_text(data: bytes, view: str | None, charset: str) -> str:
-    recognised = detect(data, charset)
-    content: Body = body(recognised, _chosen(recognised, view))
+    detected = detect(data, charset)
+    content: Body = body(detected, _choose_view(detected, view))
     if isinstance(content, Facts):
         return "".join(f"{row.label}: {row.value}\n" for row in content.rows)
     if isinstance(content, Dump):
-        return "\n".join(content.rows(0, COPIED_BYTES))
+        return "\n".join(content.rows(0, MAX_COPIED_BYTES))
     return content.text
 
 
@@ -373,9 +415,9 @@ def opened(data: bytes) -> bytes:
         return data
 
 
-def _chosen(recognised: DetectedData, view: str | None) -> str:
+def _choose_view(detected: DetectedData, view: str | None) -> str:
     """Return the requested view, or the best one if it's unavailable. "text" matches any view with unchanged text."""
-    for reading in recognised.readings:
+    for reading in detected.readings:
         if reading.view == view or (view == "text" and reading.guess.verbatim):
             return reading.view
-    return recognised.best.view
+    return detected.best.view

@@ -34,17 +34,17 @@ MAX_ZIPPED = 200_000
 
 
 async def export(
-    reads: BulkReads, wanted: ExportOptions, walk: TreeWalk | None = None, wait_s: float = 0.0
+    reads: BulkReads, options: ExportOptions, walk: TreeWalk | None = None, wait_s: float = 0.0
 ) -> AsyncGenerator[bytes, None]:
     """Yield the file in pieces, reading on demand. Raises the same as TreeWalk.batches; the file is then incomplete.
 
     If the connection to the cluster is lost, the export waits up to `wait_s` for it to return, and continues.
     """
-    writer = WRITERS[wanted.format](wanted)
-    walk = walk or TreeWalk(reads, wanted.path, data=True, acls=wanted.acl)
+    writer = WRITERS[options.format](options)
+    walk = walk or TreeWalk(reads, options.path, data=True, acls=options.acl)
     begun = False
     try:
-        async for batch in _batches(reads, walk, wait_s):
+        async for batch in _read_batches(reads, walk, wait_s):
             if not begun:
                 begun = True
                 yield writer.begin()
@@ -56,10 +56,10 @@ async def export(
 
 
 async def export_known(
-    znodes: Sequence[WalkedZnode], wanted: ExportOptions, children_of: Sequence[str] = ()
+    znodes: Sequence[WalkedZnode], options: ExportOptions, children_of: Sequence[str] = ()
 ) -> AsyncGenerator[bytes, None]:
     """Yield the file for znodes that have already been read, in pieces. Some children of `children_of` are missing."""
-    writer = WRITERS[wanted.format](wanted)
+    writer = WRITERS[options.format](options)
     try:
         yield writer.begin()
         yield await asyncio.to_thread(writer.nodes, znodes)
@@ -68,7 +68,7 @@ async def export_known(
         writer.close()
 
 
-async def _batches(reads: BulkReads, walk: TreeWalk, wait_s: float) -> AsyncIterator[list[WalkedZnode]]:
+async def _read_batches(reads: BulkReads, walk: TreeWalk, wait_s: float) -> AsyncIterator[list[WalkedZnode]]:
     while True:
         try:
             async for batch in walk.batches():
@@ -83,16 +83,16 @@ async def _batches(reads: BulkReads, walk: TreeWalk, wait_s: float) -> AsyncIter
 class JsonWriter:
     """One JSON object with a line for each znode."""
 
-    def __init__(self, wanted: ExportOptions) -> None:
-        self._wanted = wanted
+    def __init__(self, options: ExportOptions) -> None:
+        self._options = options
         self._first = True
 
     def begin(self) -> bytes:
-        head = orjson.dumps({"cluster": self._wanted.cluster, "path": self._wanted.path})
+        head = orjson.dumps({"cluster": self._options.cluster, "path": self._options.path})
         return head[:-1] + b',"znodes":[\n'
 
     def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
-        lines = b",\n".join([orjson.dumps(record(node, self._wanted)) for node in batch])
+        lines = b",\n".join([orjson.dumps(record(node, self._options)) for node in batch])
         lines, self._first = (lines if self._first else b",\n" + lines), False
         return lines
 
@@ -103,27 +103,27 @@ class JsonWriter:
         """Do nothing."""
 
 
-def _text(dumper: Any, text: str) -> Any:
+def _represent_text(dumper: Any, text: str) -> Any:
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style="|" if "\n" in text else None)
 
 
 class YamlWriter:
     """One YAML document with a list of znodes."""
 
-    def __init__(self, wanted: ExportOptions) -> None:
+    def __init__(self, options: ExportOptions) -> None:
         import yaml  # slow to import, and only needed here
 
         class Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[misc]  # not always built
             """Writes YAML with readable multi-line strings."""
 
-        Dumper.add_representer(str, _text)
-        self._wanted, self._write = wanted, partial(yaml.dump, Dumper=Dumper)
+        Dumper.add_representer(str, _represent_text)
+        self._options, self._write = options, partial(yaml.dump, Dumper=Dumper)
 
     def begin(self) -> bytes:
-        return self._dump({"cluster": self._wanted.cluster, "path": self._wanted.path}) + b"znodes:\n"
+        return self._dump({"cluster": self._options.cluster, "path": self._options.path}) + b"znodes:\n"
 
     def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
-        return self._dump([record(node, self._wanted) for node in batch]) if batch else b""
+        return self._dump([record(node, self._options) for node in batch]) if batch else b""
 
     def end(self, missing: Mapping[str, object]) -> bytes:
         return self._dump({"missing": missing})
@@ -139,8 +139,8 @@ class YamlWriter:
 class ZipWriter:
     """A zip with a file for each value that isn't empty, and `znodes.jsonl` with everything else."""
 
-    def __init__(self, wanted: ExportOptions) -> None:
-        self._wanted = wanted
+    def __init__(self, options: ExportOptions) -> None:
+        self._options = options
         self._sink = _Sink()
         self._zip = zipfile.ZipFile(self._sink, "w", zipfile.ZIP_DEFLATED)
         self._index = ResultFile()
@@ -150,10 +150,10 @@ class ZipWriter:
 
     def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
         for node in batch:
-            about = record(node, self._wanted)
+            about = record(node, self._options)
             if node.value:
                 name = file_name(node)
-                info = zipfile.ZipInfo(name, _date(node))
+                info = zipfile.ZipInfo(name, _to_zip_date(node))
                 info.compress_type = zipfile.ZIP_DEFLATED
                 info.external_attr = 0o600 << 16
                 self._zip.writestr(info, node.value)
@@ -196,18 +196,18 @@ def file_name(node: WalkedZnode) -> str:
     """Return the name in a zip file: the path, in which characters that some systems don't allow are %-encoded. If the
     znode has children, `/%data` is appended.
     """
-    names = [_safe(name) for name in node.path.split("/") if name]
+    names = [_escape_name(name) for name in node.path.split("/") if name]
     if node.path == "/" or (node.stat is not None and node.stat.numChildren):
         names.append("%data")
     return "/".join(names)
 
 
-def _safe(name: str) -> str:
+def _escape_name(name: str) -> str:
     quoted = quote(name, safe=IN_FILE_NAMES)
     return quoted if quoted[-1] not in ". " else f"{quoted[:-1]}%{ord(quoted[-1]):02X}"
 
 
-def _date(node: WalkedZnode) -> tuple[int, int, int, int, int, int]:
+def _to_zip_date(node: WalkedZnode) -> tuple[int, int, int, int, int, int]:
     at = time.gmtime(max(0, node.stat.mtime // 1000)) if node.stat is not None else None
     return at[:6] if at is not None and 1980 <= at.tm_year < 2108 else EARLIEST
 
@@ -245,7 +245,7 @@ class ExportOptions:
         return f"{name.strip('_')[:80]}.{self.format}"
 
 
-def record(node: WalkedZnode, wanted: ExportOptions) -> dict[str, Any]:
+def record(node: WalkedZnode, options: ExportOptions) -> dict[str, Any]:
     """Return the exported record of a znode, without password hashes in ACLs."""
     fields: dict[str, Any] = {"path": node.path}
     if node.trouble:
@@ -255,9 +255,9 @@ def record(node: WalkedZnode, wanted: ExportOptions) -> dict[str, Any]:
         fields["encoding"] = encoding
     if hidden := masked_by(node.value):
         fields["masked"] = len(hidden)
-    if wanted.acl and node.acls is not None:
+    if options.acl and node.acls is not None:
         entries = stat.describe_acl(node.acls)
         fields["acl"] = [{"scheme": entry.scheme, "id": entry.id, "may": list(entry.may)} for entry in entries]
-    if wanted.stat and node.stat is not None:
+    if options.stat and node.stat is not None:
         fields["stat"] = node.stat._asdict() | {"ephemeralOwner": hex_id(node.stat.ephemeralOwner)}
     return fields

@@ -70,7 +70,14 @@ class Holders(Service):
         )
         gaps = gaps_of(members, [*connections, *dump])
         return await asyncio.to_thread(
-            holder_report, path, cluster.config.path, kind, session, _answers(connections), _answers(dump), gaps
+            holder_report,
+            path,
+            cluster.config.path,
+            kind,
+            session,
+            _select_answers(connections),
+            _select_answers(dump),
+            gaps,
         )
 
     async def watching(self, cluster: ClusterReader, path: str) -> WatcherReport:
@@ -82,7 +89,9 @@ class Holders(Service):
         )
         gaps = gaps_of(members, [*watches, *cons])
         real = paths.server_path(cluster.config.path, path)
-        return await asyncio.to_thread(watcher_report, path, real, there, _answers(watches), _answers(cons), gaps)
+        return await asyncio.to_thread(
+            watcher_report, path, real, there, _select_answers(watches), _select_answers(cons), gaps
+        )
 
     async def members(self, cluster: ClusterReader) -> Members:
         """Return the servers to query."""
@@ -131,7 +140,7 @@ def gaps_of(members: Members, replies: Iterable[CommandAnswer | CommandFailure])
     return (*unknown, *refused)
 
 
-def _answers(replies: Iterable[CommandAnswer | CommandFailure]) -> list[CommandAnswer]:
+def _select_answers(replies: Iterable[CommandAnswer | CommandFailure]) -> list[CommandAnswer]:
     return [reply for reply in replies if isinstance(reply, CommandAnswer)]
 
 
@@ -267,7 +276,7 @@ def holder_report(
         heard=tuple(answer.server for answer in connections),
         one_port=any(answer.way is Transport.WORD for answer in connections),
         gaps=gaps,
-        at=_oldest([*connections, *dumps]),
+        at=_find_oldest_time([*connections, *dumps]),
     )
 
 
@@ -295,9 +304,9 @@ def watcher_report(
         total=len(watching),
         heard=tuple(answer.server for answer in watches),
         gaps=gaps,
-        at=_oldest(watches),
+        at=_find_oldest_time(watches),
     )
 
 
-def _oldest(replies: Sequence[CommandAnswer]) -> int | None:
+def _find_oldest_time(replies: Sequence[CommandAnswer]) -> int | None:
     return min((answer.at for answer in replies), default=None)

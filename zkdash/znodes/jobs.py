@@ -165,7 +165,7 @@ class Jobs:
     def join(self, key: Hashable, job: Job) -> None:
         """Add a viewer."""
         job.viewers += 1
-        self._stop_waiting(job)
+        self._cancel_timer(job)
 
     def leave(self, key: Hashable, job: Job) -> None:
         """Remove a viewer."""
@@ -215,10 +215,10 @@ class Jobs:
         await asyncio.gather(*self._ending, return_exceptions=True)
 
     def _wait(self, key: Hashable, job: Job) -> None:
-        self._stop_waiting(job)
+        self._cancel_timer(job)
         job.timer = asyncio.get_running_loop().call_later(self._grace_s, self._on_unseen, key, job)
 
-    def _stop_waiting(self, job: Job) -> None:
+    def _cancel_timer(self, job: Job) -> None:
         if job.timer is not None:
             job.timer.cancel()
             job.timer = None
@@ -233,7 +233,7 @@ class Jobs:
 
     def _forget(self, key: Hashable) -> None:
         job = self._jobs.pop(key)
-        self._stop_waiting(job)
+        self._cancel_timer(job)
         add_task(self._ending, _close(job))
 
 
@@ -328,7 +328,7 @@ class CrawlJob(Job):
     async def work(self) -> None:
         open_parts = [part for part in self.parts if part.phase is not Phase.DONE]
         try:
-            await asyncio.gather(*(self._work(part) for part in open_parts))
+            await asyncio.gather(*(self._crawl_part(part) for part in open_parts))
         finally:
             for part in open_parts:
                 if not part.phase.ended:
@@ -337,7 +337,7 @@ class CrawlJob(Job):
         self.phase = Phase.FAILED if failed else Phase.DONE
         self.trouble = "; ".join(f"{part.name}: {part.trouble}" for part in failed)
 
-    async def _work(self, part: Part) -> None:
+    async def _crawl_part(self, part: Part) -> None:
         part.before, part.now, part.trouble, part.disconnected = part.progress, NOTHING, "", False
         part.waits = part.cluster.is_crawled
         part.phase = Phase.WAITING if part.waits else Phase.RUNNING

@@ -41,7 +41,7 @@ def of_names(text: str, how: MatchMode, *, case: bool = False) -> Callable[[str]
 
     A glob must match the whole name and supports * ? [a-z] [!a-z]. Raises BadPattern.
     """
-    _check(text)
+    _check_length(text)
     if how is MatchMode.TEXT:
         if case:
             return lambda name: text in name
@@ -64,28 +64,28 @@ def of_data(text: str, how: MatchMode, *, case: bool = False) -> Callable[[bytes
 
     Expressions match characters in UTF-8, and bytes in other data.
     """
-    _check(text)
+    _check_length(text)
     if how is MatchMode.GLOB:
         raise BadPattern("Patterns with * and ? only work for names. Search data by text or by regular expression.")
     if how is MatchMode.TEXT and case:
-        wanted = text.encode()
+        needle = text.encode()
 
         def find(value: bytes) -> tuple[int, int] | None:
-            at = value.find(wanted)
-            return None if at < 0 else (at, at + len(wanted))
+            at = value.find(needle)
+            return None if at < 0 else (at, at + len(needle))
 
         return find
     source = re2.escape(text) if how is MatchMode.TEXT else text
-    characters = _compile(source, case=case).search
-    octets = _compile(source.encode(), case=case).search
+    search_text = _compile(source, case=case).search
+    search_bytes = _compile(source.encode(), case=case).search
 
     def search(value: bytes) -> tuple[int, int] | None:
         if not value.isascii():
             with contextlib.suppress(UnicodeDecodeError):
                 decoded = value.decode()
-                match = characters(decoded)
+                match = search_text(decoded)
                 return match and (len(decoded[: match.start()].encode()), len(decoded[: match.end()].encode()))
-        match = octets(value)
+        match = search_bytes(value)
         return match and (match.start(), match.end())
 
     return search
@@ -96,7 +96,7 @@ def glob_to_regex(text: str) -> str:
     return f"(?s)\\A{glob_body(text, {'*': '.*', '?': '.'})}\\z"
 
 
-def _check(text: str) -> None:
+def _check_length(text: str) -> None:
     if len(text) > MAX_CHARS:
         raise BadPattern(f"It has {len(text):,} characters; at most {MAX_CHARS:,} are allowed.")
 
@@ -105,7 +105,7 @@ def _compile(source: str | bytes, *, case: bool) -> Any:  # re2 has no types
     try:
         return compile_re2(source, max_mem=MAX_MEMORY_BYTES, case_sensitive=case)
     except re2.error as error:
-        raise BadPattern(_in_words(error)) from None
+        raise BadPattern(_describe_error(error)) from None
     except UnicodeEncodeError:
         raise BadPattern("It isn't valid unicode.") from None
 
@@ -121,7 +121,7 @@ def compile_re2(source: str | bytes, **options: object) -> Any:  # re2 has no ty
     return re2.compile(source, settings)
 
 
-def _in_words(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     reason = error.args[0] if error.args else ""
     text = reason.decode(errors="replace") if isinstance(reason, bytes) else f"{reason}"
     kind, _, what = text.partition(": ")
@@ -138,15 +138,15 @@ def _in_words(error: Exception) -> str:
 
 def duration_ms(text: str) -> int:
     """Parse "90 s", "15min", "2h", "7 d" or "1.5h" to milliseconds. Raises ValueError with the allowed forms."""
-    return _amount(text, UNITS_MS, "a number followed by ms, s, min, h, d or w, such as 2h")
+    return _parse_amount(text, UNITS_MS, "a number followed by ms, s, min, h, d or w, such as 2h")
 
 
 def size_bytes(text: str) -> int:
     """Parse "1000", "10k" or "1.5 MiB" to bytes. Raises ValueError with the allowed forms."""
-    return _amount(text, UNITS_BYTES, "a number of bytes, optionally followed by k or M, such as 10k")
+    return _parse_amount(text, UNITS_BYTES, "a number of bytes, optionally followed by k or M, such as 10k")
 
 
-def _amount(text: str, units: dict[str, int], allowed: str) -> int:
+def _parse_amount(text: str, units: dict[str, int], allowed: str) -> int:
     match = AMOUNT.fullmatch(text)
     unit = units.get(match[2].lower()) if match else None
     if match is None or unit is None:

@@ -49,19 +49,17 @@ class Quota:
 
 def quota_of(path: str, limits: bytes, stats: bytes) -> Quota | None:
     """Parse the two znodes of a quota. Returns None if it has no limits."""
-    set_, used = _fields(limits), _fields(stats)
-    kinds = (
-        ("znodes", "count", False, "count"),
-        ("znodes", "countHardLimit", True, "count"),
-        ("bytes", "bytes", False, "bytes"),
-        ("bytes", "byteHardLimit", True, "bytes"),
-    )
-    bounds = tuple(
-        Limit(what, used[counter], set_[name], hard)
-        for what, name, hard, counter in kinds
-        if set_.get(name, -1) >= 0 and used.get(counter, -1) >= 0
-    )
-    return Quota(path, bounds) if bounds else None
+    allowed = _parse_fields(limits)
+    used = _parse_fields(stats)
+
+    found = []
+    for what, counter, hard_limit in (("znodes", "count", "countHardLimit"), ("bytes", "bytes", "byteHardLimit")):
+        if used.get(counter, -1) < 0:
+            continue
+        for name in (counter, hard_limit):  # the soft limit has the counter's name
+            if allowed.get(name, -1) >= 0:
+                found.append(Limit(what=what, used=used[counter], allowed=allowed[name], hard=name == hard_limit))
+    return Quota(path, tuple(found)) if found else None
 
 
 async def read_quotas(cluster: ClusterReader, path: str) -> tuple[Quota, ...] | None:
@@ -72,15 +70,24 @@ async def read_quotas(cluster: ClusterReader, path: str) -> tuple[Quota, ...] | 
     """
     if cluster.config.path != "/":
         return None
-    above = [one for one in (*paths.ancestors(path), path) if cluster.may_see_all(one)]
-    asked = [f"{ROOT}{'' if one == '/' else one}/zookeeper_{what}" for one in above for what in ("limits", "stats")]
-    answers = await BulkReads(cluster._cluster).data(asked)
+
+    subtrees = [subtree for subtree in (*paths.ancestors(path), path) if cluster.may_see_all(subtree)]
+    quota_paths = []
+    for subtree in subtrees:
+        folder = ROOT if subtree == "/" else ROOT + subtree
+        quota_paths += [f"{folder}/zookeeper_limits", f"{folder}/zookeeper_stats"]
+    answers = await BulkReads(cluster._cluster).data(quota_paths)
     values = [b"" if isinstance(answer, Exception) else answer[0] or b"" for answer in answers]
-    found = [quota_of(path, values[2 * at], values[2 * at + 1]) for at, path in enumerate(above)]
-    return tuple(_shown(cluster, quota) for quota in found if quota is not None)
+
+    quotas = []
+    for subtree, limits, stats in zip(subtrees, values[::2], values[1::2], strict=True):
+        quota = quota_of(subtree, limits, stats)
+        if quota is not None:
+            quotas.append(_round_if_masked(cluster, quota))
+    return tuple(quotas)
 
 
-def _shown(cluster: ClusterReader, quota: Quota) -> Quota:
+def _round_if_masked(cluster: ClusterReader, quota: Quota) -> Quota:
     if not cluster.masks(quota.path):
         return quota
     return replace(
@@ -88,5 +95,5 @@ def _shown(cluster: ClusterReader, quota: Quota) -> Quota:
     )
 
 
-def _fields(value: bytes) -> dict[str, int]:
+def _parse_fields(value: bytes) -> dict[str, int]:
     return {name: int(number) for name, number in FIELD.findall(value[:1000].decode(errors="replace"))}

@@ -79,7 +79,7 @@ class _FieldReader:
     typed: Mapping[str, str]
     problems: dict[str, str] = field(default_factory=dict)
 
-    def value(self, name: str, read: Callable[[str], Any], allowed: str) -> Any:
+    def parse(self, name: str, read: Callable[[str], Any], allowed: str) -> Any:
         text = self.typed.get(name, "").strip()
         if not text:
             return None
@@ -89,7 +89,7 @@ class _FieldReader:
             self.problems[name] = f"{LABELS[name]}: “{text[:60]}” isn't allowed. Write {allowed or error}."
             return None
 
-    def pattern(self, name: str, how: MatchMode, make: Callable[..., object]) -> None:
+    def check_pattern(self, name: str, how: MatchMode, make: Callable[..., object]) -> None:
         try:
             make(self.typed.get(name, ""), how)
         except BadPattern as error:
@@ -108,25 +108,25 @@ def parse_search(typed: Mapping[str, str]) -> ParsedSearch:
     kinds = ", ".join(MatchMode)
     search = Search(
         name=typed.get("name", ""),
-        name_as=reader.value("name_as", MatchMode, kinds) or MatchMode.TEXT,
+        name_as=reader.parse("name_as", MatchMode, kinds) or MatchMode.TEXT,
         data=typed.get("data", ""),
-        data_as=reader.value("data_as", MatchMode, kinds) or MatchMode.TEXT,
+        data_as=reader.parse("data_as", MatchMode, kinds) or MatchMode.TEXT,
         case=typed.get("case", "") == "1",
-        owner=reader.value("owner", _session, "a session ID such as 0x1000a2b3c4d0000"),
-        newer=reader.value("newer", patterns.duration_ms, ""),
-        older=reader.value("older", patterns.duration_ms, ""),
-        age=reader.value("age", Age, ", ".join(Age)) or Age.MODIFIED,
-        larger=reader.value("larger", patterns.size_bytes, ""),
-        smaller=reader.value("smaller", patterns.size_bytes, ""),
+        owner=reader.parse("owner", _parse_session, "a session ID such as 0x1000a2b3c4d0000"),
+        newer=reader.parse("newer", patterns.duration_ms, ""),
+        older=reader.parse("older", patterns.duration_ms, ""),
+        age=reader.parse("age", Age, ", ".join(Age)) or Age.MODIFIED,
+        larger=reader.parse("larger", patterns.size_bytes, ""),
+        smaller=reader.parse("smaller", patterns.size_bytes, ""),
     )
     try:
         search = replace(search, root=paths.from_text(typed.get("root", "").strip() or "/"))
     except InvalidPath as error:
         reader.problems["root"] = f"{LABELS['root']}: {error}"
     if search.name:
-        reader.pattern("name", search.name_as, of_names)
+        reader.check_pattern("name", search.name_as, of_names)
     if search.data:
-        reader.pattern("data", search.data_as, of_data)
+        reader.check_pattern("data", search.data_as, of_data)
     return ParsedSearch(search, typed, reader.problems)
 
 
@@ -136,53 +136,60 @@ class Matcher:
     def __init__(self, search: Search, now_ms: int) -> None:
         self._search = search
         self._whole_path = search.name_as is not MatchMode.GLOB and "/" in search.name
-        self._name = of_names(search.name, search.name_as, case=search.case) if search.name else None
-        self._data = of_data(search.data, search.data_as, case=search.case) if search.data else None
+        self._matches_name = of_names(search.name, search.name_as, case=search.case) if search.name else None
+        self._find_in_data = of_data(search.data, search.data_as, case=search.case) if search.data else None
         self._since = now_ms - search.newer if search.newer is not None else None
         self._until = now_ms - search.older if search.older is not None else None
 
-    def names(self, listed: list[str]) -> list[int]:
+    def names(self, znode_paths: list[str]) -> list[int]:
         """Return the indexes of the paths whose name matches. Text with a slash is matched against the whole path."""
-        if self._name is None:
-            return list(range(len(listed)))
-        names = listed if self._whole_path else [path.rpartition("/")[2] for path in listed]
-        return [index for index, name in enumerate(names) if self._name(name)]
+        if self._matches_name is None:
+            return list(range(len(znode_paths)))
+        names = znode_paths if self._whole_path else [path.rpartition("/")[2] for path in znode_paths]
+        return [index for index, name in enumerate(names) if self._matches_name(name)]
 
     def rest(self, value: bytes | None, stat: ZnodeStat) -> dict[str, Any] | None:
         """Match a znode's data and stat, without decompressing. Returns the details of the match, or None."""
-        facts = self.stat(stat)
-        if facts is None or self._data is None:
-            return facts
-        span = self._data(value) if value else None
-        return None if value is None or span is None else facts | {"excerpt": excerpt(value, *span)}
+        details = self.stat(stat)
+        if details is None or self._find_in_data is None:
+            return details
+        span = self._find_in_data(value) if value else None
+        return None if value is None or span is None else details | {"excerpt": excerpt(value, *span)}
 
     def may_be_inside(self, value: bytes | None, stat: ZnodeStat) -> bool:
         """Return whether the value may contain a match in compressed data, so that `inside` is worth calling."""
-        return bool(self._data is not None and value and may_be_packed(value) and self.stat(stat) is not None)
+        return bool(self._find_in_data is not None and value and may_be_packed(value) and self.stat(stat) is not None)
 
     def inside(self, value: bytes, stat: ZnodeStat) -> tuple[dict[str, Any] | None, int]:
         """Like `rest`, but for decompressed data (within the usual limits). Also returns how many bytes were
         decompressed. This may take about 10 ms. Raises Failed.
         """
-        facts = self.stat(stat)
+        details = self.stat(stat)
         opened, content, _ = run_limited(open_packings, value)
         size = sum(step.size for step in opened)
-        span = self._data(content) if opened and self._data is not None else None
-        if facts is None or span is None:
+        span = self._find_in_data(content) if opened and self._find_in_data is not None else None
+        if details is None or span is None:
             return None, size
-        return facts | {"excerpt": excerpt(content, *span), "packed": [step.name for step in opened]}, size
+        return details | {"excerpt": excerpt(content, *span), "packed": [step.name for step in opened]}, size
 
     def stat(self, stat: ZnodeStat) -> dict[str, Any] | None:
         """Return the details of a match that come from the stat; None if the stat doesn't match."""
         search = self._search
         if search.owner is not None and stat.ephemeralOwner & UNSIGNED_64 != search.owner:
             return None
-        at = stat.ctime if search.age is Age.CREATED else stat.mtime
-        if (self._since is not None and at < self._since) or (self._until is not None and at > self._until):
+
+        timestamp = stat.ctime if search.age is Age.CREATED else stat.mtime
+        if self._since is not None and timestamp < self._since:
             return None
-        size, larger, smaller = stat.dataLength, search.larger, search.smaller
-        if (larger is not None and size <= larger) or (smaller is not None and size >= smaller):
+        if self._until is not None and timestamp > self._until:
             return None
+
+        size = stat.dataLength
+        if search.larger is not None and size <= search.larger:
+            return None
+        if search.smaller is not None and size >= search.smaller:
+            return None
+
         return {
             "size": size,
             "created": stat.ctime,
@@ -196,17 +203,17 @@ def excerpt(value: bytes, start: int, end: int) -> dict[str, str]:
     end = min(end, start + 4 * AROUND_BYTES)
     before, behind = max(0, start - AROUND_BYTES), end + AROUND_BYTES
     return {
-        "before": ("…" if before else "") + _text(value[before:start]),
-        "match": _text(value[start:end]),
-        "behind": _text(value[end:behind]) + ("…" if behind < len(value) else ""),
+        "before": ("…" if before else "") + _decode(value[before:start]),
+        "match": _decode(value[start:end]),
+        "behind": _decode(value[end:behind]) + ("…" if behind < len(value) else ""),
     }
 
 
-def _text(part: bytes) -> str:
+def _decode(part: bytes) -> str:
     return part.decode(errors="backslashreplace")
 
 
-def _session(text: str) -> int:
+def _parse_session(text: str) -> int:
     number = int(text, 16 if text.lower().startswith("0x") else 10)
     if not 0 < abs(number) <= UNSIGNED_64:
         raise ValueError
@@ -237,13 +244,13 @@ class SearchJob(CrawlJob):
             hit: dict[str, Any] = {"cluster": part.name, "path": path, "children": batch.children[index]}
             if self.search.needs_data:
                 value, stat = batch.data[index], batch.stats[index]
-                facts = matcher.rest(value, stat)
-                if facts is None:
+                details = matcher.rest(value, stat)
+                if details is None:
                     if value and matcher.may_be_inside(value, stat):
                         part.packed.append((hit, value, stat))
                     continue
-                hit |= facts
-            self._add(part, hit)
+                hit |= details
+            self._add_hit(part, hit)
         await self.catch_up(part)
 
     async def catch_up(self, part: Part) -> None:
@@ -254,16 +261,16 @@ class SearchJob(CrawlJob):
                 return
             hit, value, stat = part.packed[0]
             try:
-                facts, size = await asyncio.to_thread(self._matcher.inside, value, stat)
+                details, size = await asyncio.to_thread(self._matcher.inside, value, stat)
             except Failed:
-                facts, size = None, 0
+                details, size = None, 0
                 part.unopened += 1  # it may contain a match
             del part.packed[0]
             self.opened_bytes += size
-            if facts is not None:
-                self._add(part, hit | facts)
+            if details is not None:
+                self._add_hit(part, hit | details)
 
-    def _add(self, part: Part, hit: dict[str, Any]) -> None:
+    def _add_hit(self, part: Part, hit: dict[str, Any]) -> None:
         self.hits.add(hit)
         part.hits += 1
 

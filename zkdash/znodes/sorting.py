@@ -13,7 +13,6 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
 from typing import Any, TypeVar
 
 from zkdash.common.clock import now_ms
@@ -26,10 +25,10 @@ T = TypeVar("T")
 PART = 10_000
 SAMPLES = 100
 """How many samples of each part are used to determine where to split."""
-SORTED_FOR_S = 30.0
+SORTED_TTL_S = 30.0
 AT_ONCE_S = 1.0
 """How long a page waits for sorting to finish before it shows the progress instead."""
-UNASKED_S = 10.0
+ABANDON_AFTER_S = 10.0
 """Sorting stops if nobody has asked for its progress for this long."""
 Done = Callable[["Unsorted", tuple[str, ...]], None]
 LATER_S = 0.2
@@ -44,15 +43,17 @@ def in_order(items: Sequence[T], key: Callable[[T], Any] | None = None) -> list[
     """
     if len(items) <= PART:
         return sorted(items, key=key)  # type: ignore[type-var,arg-type]  # like sorted, raises if not comparable
-    of: Callable[[T], Any] = key if key is not None else lambda item: item
-    parts = [sorted(items[start : start + PART], key=of) for start in range(0, len(items), PART)]
-    samples = sorted(of(part[at]) for part in parts for at in range(0, len(part), PART // SAMPLES))
+
+    sort_key: Callable[[T], Any] = key if key is not None else lambda item: item
+    parts = [sorted(items[start : start + PART], key=sort_key) for start in range(0, len(items), PART)]
+    samples = sorted(sort_key(part[at]) for part in parts for at in range(0, len(part), PART // SAMPLES))
     pivots = samples[SAMPLES::SAMPLES]
     cuts = [[0, *(bisect_left(part, pivot, key=key) for pivot in pivots), len(part)] for part in parts]
+
     ordered: list[T] = []
-    for index, _ in enumerate(pairwise([None, *pivots, None])):
+    for index in range(len(pivots) + 1):
         bucket = [item for part, cut in zip(parts, cuts, strict=True) for item in part[cut[index] : cut[index + 1]]]
-        bucket.sort(key=of) if key is not None else bucket.sort()
+        bucket.sort(key=key)
         ordered += bucket
     return ordered
 
@@ -86,20 +87,25 @@ class Sorting:
 
     async def run(self) -> Sorted | None:
         """Return the sorted names, or None if nobody is waiting for them any more. Raises ClusterUnavailable."""
-        many, measure = self.cluster.bulk(), KEYS[self.sort.column]
-        sign, began, keys = -1 if self.sort.down else 1, now_ms(), array("q")
-        while self.done < len(self.names):
-            if time.monotonic() - self.asked_at > UNASKED_S:
-                return None
-            some = self.names[self.done : self.done + many.size]
-            results = await many.data([paths.join(self.path, name) for name in some])
-            keys.extend(sign * (-1 if isinstance(result, Exception) else measure(result[1])) for result in results)
-            self.done += len(some)
-        return Sorted(await asyncio.to_thread(self._in_order, keys), began)
+        reads = self.cluster.bulk()
+        measure = KEYS[self.sort.column]
+        sign = -1 if self.sort.down else 1
+        began = now_ms()
 
-    def _in_order(self, keys: array[int]) -> tuple[str, ...]:
+        keys = array("q")
+        while self.done < len(self.names):
+            if time.monotonic() - self.asked_at > ABANDON_AFTER_S:
+                return None
+            batch = self.names[self.done : self.done + reads.size]
+            results = await reads.data([paths.join(self.path, name) for name in batch])
+            keys.extend(sign * (-1 if isinstance(result, Exception) else measure(result[1])) for result in results)
+            self.done += len(batch)
+        return Sorted(await asyncio.to_thread(self._sort_names, keys), began)
+
+    def _sort_names(self, keys: array[int]) -> tuple[str, ...]:
         """Sort the names by their keys, and by name if the keys are equal."""
-        order, names = in_order(range(len(keys)), keys.__getitem__), list[str]()
+        order = in_order(range(len(keys)), keys.__getitem__)
+        names: list[str] = []
         for start in range(0, len(order), PART):
             names += map(self.names.__getitem__, order[start : start + PART])
         return tuple(names)
@@ -109,8 +115,8 @@ class Sorter:
     """Sorts children, caches the results for a short time, and runs identical requests only once."""
 
     def __init__(self) -> None:
-        self._kept = ListingCache(keep_s=SORTED_FOR_S)
-        self._at: dict[Hashable, int] = {}
+        self._cache = ListingCache(keep_s=SORTED_TTL_S)
+        self._read_at_by_key: dict[Hashable, int] = {}
         self._running: dict[Hashable, tuple[Sorting, asyncio.Task[Sorted | None]]] = {}
 
     async def stop(self) -> None:
@@ -122,11 +128,11 @@ class Sorter:
 
         Raises ClusterUnavailable.
         """
-        kept = self._kept.get(key, version)
+        kept = self._cache.get(key, version)
         if kept is not None:
-            return Sorted(kept, self._at[key])
+            return Sorted(kept, self._read_at_by_key[key])
         if key not in self._running:
-            task = asyncio.create_task(self._work(key, version, sorting))
+            task = asyncio.create_task(self._sort_and_cache(key, version, sorting))
             self._running[key] = sorting, task
         running, task = self._running[key]
         running.asked_at = time.monotonic()
@@ -134,12 +140,14 @@ class Sorter:
         done = task.result() if task.done() and not task.cancelled() else None
         return done if done is not None else SortingProgress(running.done, len(running.names))
 
-    async def _work(self, key: Hashable, version: Version, sorting: Sorting) -> Sorted | None:
+    async def _sort_and_cache(self, key: Hashable, version: Version, sorting: Sorting) -> Sorted | None:
         try:
             done = await sorting.run()
             if done is not None:
-                self._kept.put(key, version, done.names)
-                self._at = {kept: at for kept, at in self._at.items() if kept in self._kept} | {key: done.at}
+                self._cache.put(key, version, done.names)
+                self._read_at_by_key = {
+                    kept: at for kept, at in self._read_at_by_key.items() if kept in self._cache
+                } | {key: done.at}
             return done
         finally:
             del self._running[key]
@@ -156,7 +164,7 @@ class Unsorted:
         self._names = names
         self._done = done
         self._task: asyncio.Task[tuple[str, ...]] | None = None
-        self._timer = asyncio.get_running_loop().call_later(LATER_S, self._begin)
+        self._timer = asyncio.get_running_loop().call_later(LATER_S, self._start_sorting)
 
     async def first(self, limit: int) -> Page:
         """Return the first page without sorting the rest."""
@@ -168,7 +176,7 @@ class Unsorted:
 
     async def in_order(self) -> tuple[str, ...]:
         """Return all names, sorted."""
-        return await asyncio.shield(self._begin())
+        return await asyncio.shield(self._start_sorting())
 
     def let_go(self) -> None:
         """Cancel sorting if it hasn't started yet."""
@@ -180,7 +188,7 @@ class Unsorted:
         if self._task is not None:
             await cancel(self._task)
 
-    def _begin(self) -> asyncio.Task[tuple[str, ...]]:
+    def _start_sorting(self) -> asyncio.Task[tuple[str, ...]]:
         self._timer.cancel()
         if self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._sort())

@@ -45,15 +45,17 @@ class AclEntry:
 
 def describe_acl(acls: Iterable[ACL]) -> tuple[AclEntry, ...]:
     """Describe an ACL in words, in its stored order. Password hashes of the digest scheme are left out."""
-    return tuple(_entry(acl.id.scheme, acl.id.id, acl.perms) for acl in acls)
+    return tuple(_describe_entry(acl.id.scheme, acl.id.id, acl.perms) for acl in acls)
 
 
-def _entry(scheme: str, identity: str, permissions: int) -> AclEntry:
-    identity = _without_secret(scheme, identity)
-    return AclEntry(who=_who(scheme, identity), may=_may(permissions), scheme=scheme, id=identity)
+def _describe_entry(scheme: str, identity: str, permissions: int) -> AclEntry:
+    identity = _remove_secret(scheme, identity)
+    return AclEntry(
+        who=_describe_identity(scheme, identity), may=_describe_permissions(permissions), scheme=scheme, id=identity
+    )
 
 
-def _without_secret(scheme: str, identity: str) -> str:
+def _remove_secret(scheme: str, identity: str) -> str:
     """Remove the hash from a digest id, "user:base64(sha1(user:password))", because it allows guessing the password
     offline.
     """
@@ -63,7 +65,7 @@ def _without_secret(scheme: str, identity: str) -> str:
     return f"{user}:({HIDDEN})" if colon else f"({HIDDEN})"
 
 
-def _who(scheme: str, identity: str) -> str:
+def _describe_identity(scheme: str, identity: str) -> str:
     match scheme:
         case "world" if identity == "anyone":
             return "Anyone"
@@ -82,7 +84,7 @@ def _who(scheme: str, identity: str) -> str:
             return f"“{identity}” by the scheme “{scheme}”"
 
 
-def _may(permissions: int) -> tuple[str, ...]:
+def _describe_permissions(permissions: int) -> tuple[str, ...]:
     words = [word for bit, word in PERMISSIONS if permissions & bit]
     unknown = permissions & ~ALL
     if unknown:
@@ -112,7 +114,10 @@ class ZnodeSummary:
     @property
     def marks(self) -> tuple[str, ...]:
         """The properties that are shown as icons."""
-        return (*((self.kind,) if self.kind else ()), *(("sequential",) if self.sequential else ()))
+        marks = [self.kind] if self.kind else []
+        if self.sequential:
+            marks.append("sequential")
+        return tuple(marks)
 
     @property
     def words(self) -> str:

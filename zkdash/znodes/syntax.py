@@ -43,14 +43,14 @@ async def with_colours(shown: DataView) -> DataView:
         lines = coloured(lines, lexer)
     else:
         try:
-            lines = await asyncio.to_thread(_coloured_within_limits, lines, lexer)
+            lines = await asyncio.to_thread(_colour_within_limits, lines, lexer)
         except Unavailable:
             return shown
     return replace(shown, sheet=replace(shown.sheet, lines=lines))
 
 
 @lru_cache(16)
-def _coloured_within_limits(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
+def _colour_within_limits(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
     """Colour the lines in a limited process. Cached, because an open page is rendered every few seconds."""
     try:
         return run_limited(coloured, lines, lexer)
@@ -63,7 +63,7 @@ def _coloured_within_limits(lines: tuple[TextLine, ...], lexer: str) -> tuple[Te
 def coloured(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
     """Return the lines with colours. Matches and invisible characters keep their own look."""
     text = "".join("".join(span.text for span in line.spans) + "\n" for line in lines)
-    looks = _look_of_each_character(text, lexer)
+    looks = _find_character_styles(text, lexer)
 
     coloured_lines = []
     start = 0
@@ -71,7 +71,7 @@ def coloured(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
         spans: list[Span] = []
         for span in line.spans:
             end = start + len(span.text)
-            spans += _split(span.text, looks[start:end]) if span.look == UNMARKED else [span]
+            spans += _split_by_style(span.text, looks[start:end]) if span.look == UNMARKED else [span]
             start = end
         coloured_lines.append(replace(line, spans=tuple(spans)))
         start += len("\n")
@@ -79,21 +79,21 @@ def coloured(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
     return lines if too_many else tuple(coloured_lines)
 
 
-def _look_of_each_character(text: str, lexer: str) -> list[str]:
+def _find_character_styles(text: str, lexer: str) -> list[str]:
     from pygments.lexers import get_lexer_by_name  # not needed until somebody looks at data
 
     looks = [UNMARKED] * len(text)
     for start, token_type, token in get_lexer_by_name(lexer).get_tokens_unprocessed(text):
-        looks[start : start + len(token)] = [_look_of(token_type)] * len(token)
+        looks[start : start + len(token)] = [_find_token_style(token_type)] * len(token)
     return looks
 
 
 @lru_cache(256)
-def _look_of(token_type: object) -> str:
+def _find_token_style(token_type: object) -> str:
     return next((look for prefix, look in LOOKS if str(token_type).startswith(prefix)), UNMARKED)
 
 
-def _split(text: str, looks: Sequence[str]) -> list[Span]:
+def _split_by_style(text: str, looks: Sequence[str]) -> list[Span]:
     spans = []
     start = 0
     for look, same in groupby(looks):

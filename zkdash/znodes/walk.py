@@ -95,12 +95,12 @@ class TreeWalk:
         if top.node.trouble == DENIED:
             raise NoAuthError
         while stack:
-            while batch := self._hand_out(stack):
+            while batch := self._take_ready(stack):
                 yield batch
             if stack:
-                await self._read(list(self._wanted(stack[-1], stack)))
+                await self._read(list(self._find_next_to_read(stack[-1], stack)))
 
-    def _hand_out(self, stack: list[_Entry]) -> list[WalkedZnode]:
+    def _take_ready(self, stack: list[_Entry]) -> list[WalkedZnode]:
         """Return the next znodes that are ready, up to BATCH_BYTES. `stack` leads to the znode after them."""
         out: list[WalkedZnode] = []
         size = 0
@@ -109,7 +109,7 @@ class TreeWalk:
             if here.ready:
                 here.ready = False
                 self._ahead_bytes -= len(here.node.value or b"")
-                if self._give(here, out):
+                if self._add_to_batch(here, out):
                     size += len(here.node.value or b"")
             if here.kids is None:
                 break
@@ -124,7 +124,7 @@ class TreeWalk:
                 stack.pop()
         return out
 
-    def _give(self, entry: _Entry, out: list[WalkedZnode]) -> bool:
+    def _add_to_batch(self, entry: _Entry, out: list[WalkedZnode]) -> bool:
         if entry.skip or entry.gone:
             return False
         self.seen += 1
@@ -136,24 +136,24 @@ class TreeWalk:
         out.append(entry.node)
         return True
 
-    def _wanted(self, here: _Entry, stack: Sequence[_Entry]) -> Iterator[_Entry]:
+    def _find_next_to_read(self, here: _Entry, stack: Sequence[_Entry]) -> Iterator[_Entry]:
         """Yield the next entries to read, in the order in which they are needed, and at most as many as one request can
         read.
         """
         left = max(1, min(self._reads.size, AHEAD - self._ahead)) if self._ahead_bytes < AHEAD_BYTES else 1
         for entry in reversed(stack):
-            for znode in self._below(entry):
+            for znode in self._find_next_below(entry):
                 yield znode
                 left -= 1
                 if left == 0:
                     return
 
-    def _below(self, entry: _Entry) -> Iterator[_Entry]:
+    def _find_next_below(self, entry: _Entry) -> Iterator[_Entry]:
         if entry.kids is None:
             yield entry
             return
         for znode in entry.ahead:
-            yield from self._below(znode)
+            yield from self._find_next_below(znode)
         while entry.at < len(entry.kids):
             name = entry.kids[entry.at]
             entry.at += 1
@@ -201,11 +201,11 @@ class TreeWalk:
             else:
                 few = len(answer) <= sorting.PART
                 names = sorted(answer) if few else await asyncio.to_thread(sorting.in_order, answer)
-                entry.kids = self._from(entry.node.path, names)
+                entry.kids = self._skip_passed(entry.node.path, names)
             if not self._data:
                 entry.ready = True
 
-    def _from(self, path: str, names: list[str]) -> list[str]:
+    def _skip_passed(self, path: str, names: list[str]) -> list[str]:
         """Return the names that the walk hasn't passed yet, without those before `after`."""
         if not self._after or not (path == self._root or self._is_before(path)) or path == self._after:
             return names

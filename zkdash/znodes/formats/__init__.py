@@ -1,7 +1,7 @@
 """Detect the format of data and render it.
 
 `registry.py` lists all formats and compressions in order of preference. A new one needs a line there and two pure
-functions: `look`, which recognises it, and `show`. Both respect `Limits`, because the data is untrusted.
+functions: `guess`, which recognises it, and `show`. Both respect `Limits`, because the data is untrusted.
 """
 
 from __future__ import annotations
@@ -174,14 +174,14 @@ Body = Lines | Facts | Dump
 class Format:
     """A format: `view` is its name in URLs, `title` its display name, and `noun` its name within a sentence.
 
-    `look` returns None if the content can't have this format; `show` only receives content that `look` accepted.
+    `guess` returns None if the content can't have this format; `show` only receives content that `guess` accepted.
     Neither raises exceptions, and both respect the limits. A `fallback` is ranked after all likely formats.
     """
 
     view: str
     title: str
     noun: str
-    look: Callable[[Content], Guess | None]
+    guess: Callable[[Content], Guess | None]
     show: Callable[[Content], Body]
     fallback: bool = False
 

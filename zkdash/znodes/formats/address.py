@@ -7,76 +7,81 @@ import re
 
 from zkdash.znodes.formats import Body, Confidence, Content, Fact, Facts, Format, Guess
 
-CHARS_MAX = 4096
-ENTRIES_MAX = 100
-PORT_MAX = 65_535
+MAX_CHARS = 4096
+MAX_ENTRIES = 100
+MAX_PORT = 65_535
 ADDRESS_TEXT = re.compile(r"(?:\[([0-9a-fA-F:.]{2,45})\]|([^\s:/\[\],]{1,253}))(?::(\d{1,5}))?", re.ASCII)
 HOST = re.compile(r"(?=.*[a-zA-Z])[a-zA-Z0-9_](?:[a-zA-Z0-9_.-]*[a-zA-Z0-9_])?")
 Address = tuple[str, int | None]
 
 
-def look(content: Content) -> Guess | None:
+def guess_address(content: Content) -> Guess | None:
     """Recognise IP addresses, with or without a port, and host names with a port. Binary addresses are only likely in
     private networks.
     """
     if content.text is not None and content.confidence is Confidence.CERTAIN:
-        return Guess(Confidence.LIKELY) if _addresses_in(content.text) else None
-    packed = _address_of(content.data)
+        return Guess(Confidence.LIKELY) if _parse_addresses(content.text) else None
+    packed = _unpack_address(content.data)
     if packed is None:
         return None
     ip = ipaddress.ip_address(packed[0])
-    near = ip.is_private and not ip.is_unspecified and not packed[0].startswith("0.")
-    return Guess(Confidence.LIKELY if near else Confidence.POSSIBLE, f"{len(content.data)} bytes")
+    is_private = ip.is_private and not ip.is_unspecified and not packed[0].startswith("0.")
+    return Guess(Confidence.LIKELY if is_private else Confidence.POSSIBLE, f"{len(content.data)} bytes")
 
 
-def show(content: Content) -> Body:
+def show_address(content: Content) -> Body:
     """Return host and port of each address, and the type of an IP address."""
-    packed = None if content.confidence is Confidence.CERTAIN else _address_of(content.data)
-    addresses = [packed] if packed else _addresses_in(content.text or "")
+    packed = None if content.confidence is Confidence.CERTAIN else _unpack_address(content.data)
+    addresses = [packed] if packed else _parse_addresses(content.text or "")
     rows = []
     for host, port in addresses:
-        rows.append(Fact("Host" if _ip(host) is None else "IP", host, _kind(host)))
+        rows.append(Fact("Host" if _parse_ip(host) is None else "IP", host, _describe_ip(host)))
         if port is not None:
             rows.append(Fact("Port", str(port)))
     return Facts(tuple(rows))
 
 
-def _addresses_in(text: str) -> list[Address]:
+def _parse_addresses(text: str) -> list[Address]:
     """Parse a comma-separated list of addresses. Returns an empty list if any entry is invalid."""
     text = text.strip()
-    if not text or len(text) > CHARS_MAX or text.count(",") >= ENTRIES_MAX:
+    if not text or len(text) > MAX_CHARS or text.count(",") >= MAX_ENTRIES:
         return []
-    if _ip(text) is not None:
+    if _parse_ip(text) is not None:
         return [(text, None)]
     addresses: list[Address] = []
     for entry in text.split(","):
         match = ADDRESS_TEXT.fullmatch(entry.strip())
         if match is None:
             return []
-        host, port = match[1] or match[2], int(match[3]) if match[3] else None
-        named = HOST.fullmatch(host) and port is not None and not match[1]
-        if (port is not None and not 0 < port <= PORT_MAX) or not (named or _ip(host)):
+        bracketed_host, plain_host, port_text = match.groups()
+        host = bracketed_host or plain_host
+        port = int(port_text) if port_text else None
+
+        if port is not None and not 0 < port <= MAX_PORT:
+            return []
+        is_name_with_port = plain_host and HOST.fullmatch(plain_host) and port is not None
+        if not is_name_with_port and _parse_ip(host) is None:
             return []
         addresses.append((host, port))
     return addresses
 
 
-def _address_of(data: bytes) -> Address | None:
+def _unpack_address(data: bytes) -> Address | None:
     if len(data) not in (6, 8):
         return None
     port = int.from_bytes(data[4:], "big")
-    return (str(ipaddress.IPv4Address(data[:4])), port) if 0 < port <= PORT_MAX else None
+    return (str(ipaddress.IPv4Address(data[:4])), port) if 0 < port <= MAX_PORT else None
 
 
-def _ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+def _parse_ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     try:
         return ipaddress.ip_address(text)
     except ValueError:
         return None
 
 
-def _kind(host: str) -> str:
-    ip = _ip(host)
+def _describe_ip(host: str) -> str:
+    ip = _parse_ip(host)
     if ip is None:
         return ""
     kinds = {
@@ -89,4 +94,4 @@ def _kind(host: str) -> str:
     return ", ".join([f"IPv{ip.version}", *(kind for kind, is_so in kinds.items() if is_so)][:2])
 
 
-ADDRESS = Format("address", "Address", "a network address", look, show)
+ADDRESS = Format("address", "Address", "a network address", guess_address, show_address)

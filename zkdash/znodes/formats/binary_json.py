@@ -47,22 +47,22 @@ def message_pack_as_json(data: bytes) -> str | None:
 
     Data that contains no text, or doesn't begin with an object or array, could be anything and is rejected.
     """
-    return _as_json(data, _message_pack)
+    return _to_json(data, _read_message_pack_head)
 
 
 def cbor_as_json(data: bytes) -> str | None:
     """Return JSON for CBOR, like `message_pack_as_json`."""
-    return _as_json(data, _cbor)
+    return _to_json(data, _read_cbor_head)
 
 
-def _as_json(data: bytes, read_head: ReadHead) -> str | None:
+def _to_json(data: bytes, read_head: ReadHead) -> str | None:
     if not data.startswith(BINARY_JSON):
         return None
     reader = _BinaryReader(data, read_head)
     lines, at = [], 0
     try:
         while at < len(data):
-            text, at = reader.value(at)
+            text, at = reader.read_value(at)
             if text[0] not in "{[":
                 return None
             lines.append(text)
@@ -75,22 +75,22 @@ class _BinaryReader:
     def __init__(self, data: bytes, read_head: ReadHead) -> None:
         self.has_text = False
         self._data, self._read_head = data, read_head
-        self._left = LIMITS.items
+        self._items_left = LIMITS.items
 
-    def value(self, at: int, depth: int = 0) -> tuple[str, int]:
+    def read_value(self, at: int, depth: int = 0) -> tuple[str, int]:
         """Return the value at `at` as JSON, and its end position. Raises NotReadable, struct.error and IndexError."""
-        self._left -= 1
+        self._items_left -= 1
         kind, value, at = self._read_head(self._data, at)
-        if self._left < 0 or depth > LIMITS.depth or kind == "end":
+        if self._items_left < 0 or depth > LIMITS.depth or kind == "end":
             raise NotReadable
         if kind == "tag":
-            return self.value(at, depth + 1)
+            return self.read_value(at, depth + 1)
         if kind == "literal":
             is_number = not isinstance(value, float) or math.isfinite(value)
             return json.dumps(value if is_number else str(value)), at
         if kind in ("array", "map"):
-            return self._container(kind, value, at, depth)
-        content, at = self._bytes(value, at)
+            return self._read_container(kind, value, at, depth)
+        content, at = self._read_bytes(value, at)
         try:
             text = content.decode()
         except UnicodeDecodeError:
@@ -100,24 +100,24 @@ class _BinaryReader:
         self.has_text = self.has_text or (len(text) > 1 and text.isprintable())
         return json.dumps(text, ensure_ascii=False), at
 
-    def _container(self, kind: Kind, size: int | None, at: int, depth: int) -> tuple[str, int]:
+    def _read_container(self, kind: Kind, size: int | None, at: int, depth: int) -> tuple[str, int]:
         parts: list[str] = []
         while len(parts) != size:
             if size is None and self._read_head(self._data, at).kind == "end":
                 at += 1
                 break
-            part, at = self.value(at, depth + 1)
+            part, at = self.read_value(at, depth + 1)
             if kind == "map":
                 if part[0] in "{[":
                     raise NotReadable  # as text inside text, nested keys would double in length with each level
                 name = part if part[0] == '"' else json.dumps(part)
-                part, at = self.value(at, depth + 1)
+                part, at = self.read_value(at, depth + 1)
                 part = f"{name}:{part}"
             parts.append(part)
         inside = ",".join(parts)
         return f"{{{inside}}}" if kind == "map" else f"[{inside}]", at
 
-    def _bytes(self, size: int | None, at: int) -> tuple[bytes, int]:
+    def _read_bytes(self, size: int | None, at: int) -> tuple[bytes, int]:
         if size is not None:
             if at + size > len(self._data):
                 raise NotReadable
@@ -129,11 +129,11 @@ class _BinaryReader:
                 return b"".join(chunks), at
             if kind not in ("bytes", "text") or size is None:
                 raise NotReadable
-            chunk, at = self._bytes(size, at)
+            chunk, at = self._read_bytes(size, at)
             chunks.append(chunk)
 
 
-def _number(letter: str, data: bytes, at: int) -> tuple[Any, int]:
+def _read_number(letter: str, data: bytes, at: int) -> tuple[Any, int]:
     """Return the big-endian number at `at`, and its end. `letter` is its `struct` format character."""
     return struct.unpack_from(">" + letter, data, at)[0], at + struct.calcsize(">" + letter)
 
@@ -149,7 +149,7 @@ _SIZED: dict[int, tuple[Kind, str]] = {
 """MessagePack codes that are followed by a number: the value itself, or its size."""
 
 
-def _message_pack(data: bytes, at: int) -> Head:
+def _read_message_pack_head(data: bytes, at: int) -> Head:
     code, at = data[at], at + 1
     if code < 0x80 or code >= 0xE0:
         return Head("literal", code if code < 0x80 else code - 0x100, at)
@@ -163,9 +163,9 @@ def _message_pack(data: bytes, at: int) -> Head:
         return Head("literal", _CONSTANTS[code], at)
     if code in _SIZED:
         kind, letter = _SIZED[code]
-        return Head(kind, *_number(letter, data, at))
+        return Head(kind, *_read_number(letter, data, at))
     if 0xC7 <= code <= 0xC9:  # an extension: its size, then its type
-        size, at = _number("BHI"[code - 0xC7], data, at)
+        size, at = _read_number("BHI"[code - 0xC7], data, at)
         return Head("bytes", size, at + 1)
     if 0xD4 <= code <= 0xD8:
         return Head("bytes", 1 << code - 0xD4, at + 1)
@@ -176,11 +176,14 @@ _KINDS: tuple[Kind, ...] = ("literal", "literal", "bytes", "text", "array", "map
 """The kinds of values, indexed by CBOR's major type."""
 
 
-def _cbor(data: bytes, at: int) -> Head:
-    major, size, at = data[at] >> 5, data[at] & 0x1F, at + 1
+def _read_cbor_head(data: bytes, at: int) -> Head:
+    major = data[at] >> 5
+    size = data[at] & 0x1F
+    at += 1
+
     value: Any = size
     if 24 <= size <= 27:
-        value, at = _number("BefdBHIQ"[size - 24 + 4 * (major != 7)], data, at)
+        value, at = _read_number("BefdBHIQ"[size - 24 + 4 * (major != 7)], data, at)
     elif size == 31 and major in (2, 3, 4, 5, 7):
         value = None
     elif size > 27:
@@ -192,16 +195,16 @@ def _cbor(data: bytes, at: int) -> Head:
     return Head(_KINDS[major], -1 - value if major == 1 else value, at)
 
 
-def _format(view: str, title: str, as_json: Callable[[bytes], str | None]) -> Format:
-    def look(content: Content) -> Guess | None:
+def _make_format(view: str, title: str, as_json: Callable[[bytes], str | None]) -> Format:
+    def guess(content: Content) -> Guess | None:
         return None if as_json(content.data) is None else Guess(Confidence.LIKELY)
 
     def show(content: Content) -> Body:
         text = as_json(content.data) or ""
         return Lines(pretty(text) or text[: LIMITS.text_chars], "Shown as JSON.")
 
-    return Format(view, title, title, look, show)
+    return Format(view, title, title, guess, show)
 
 
-MESSAGE_PACK = _format("msgpack", "MessagePack", message_pack_as_json)
-CBOR = _format("cbor", "CBOR", cbor_as_json)
+MESSAGE_PACK = _make_format("msgpack", "MessagePack", message_pack_as_json)
+CBOR = _make_format("cbor", "CBOR", cbor_as_json)

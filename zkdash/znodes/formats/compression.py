@@ -35,7 +35,7 @@ JAVA_HEADER_BYTES = 16
 COMPRESSED, PLAIN, LAST_RESERVED = 0x00, 0x01, 0x7F
 CRC_BYTES = 4
 CHUNK_BYTES = 65_536
-BLOCK_BYTES_MIN = 12
+MIN_BLOCK_BYTES = 12
 """Shorter blocks could be anything."""
 if sys.version_info >= (3, 14):
     from compression.zstd import DecompressionParameter, ZstdDecompressor, ZstdError
@@ -107,7 +107,7 @@ def unpack(data: bytes, magic: tuple[bytes, ...], new: Callable[[], Decompressor
     allowed = allowed_bytes(len(data))
     at = 0
     for _ in range(LIMITS.members):
-        end, at = _member(data, at, out, new(), error, allowed)
+        end, at = _unpack_stream(data, at, out, new(), error, allowed)
         if end is End.WHOLE and at < len(data):
             if data.startswith(magic, at):
                 continue
@@ -116,7 +116,7 @@ def unpack(data: bytes, magic: tuple[bytes, ...], new: Callable[[], Decompressor
     return Unpacked(bytes(out), End.LIMIT)
 
 
-def _member(
+def _unpack_stream(
     data: bytes, at: int, out: bytearray, stream: Decompressor, error: type[Exception], allowed: int
 ) -> tuple[End, int]:
     """Unpack one stream into `out`. Returns how it ended and where the remaining data starts."""
@@ -142,10 +142,10 @@ def _member(
 def open_snappy(data: bytes) -> Unpacked | None:
     """Unpack framed Snappy, snappy-java's format, or a single block of text."""
     if not data.startswith((FRAMED, JAVA)):
-        return _block_of_text(data)
+        return _unpack_text_block(data)
     out = bytearray()
     allowed = allowed_bytes(len(data))
-    blocks = _framed(data) if data.startswith(FRAMED) else _java(data, allowed)
+    blocks = _read_snappy_frames(data) if data.startswith(FRAMED) else _read_snappy_java(data, allowed)
     for block in itertools.islice(blocks, LIMITS.chunks):
         if isinstance(block, End):
             return Unpacked(bytes(out), block)
@@ -155,7 +155,7 @@ def open_snappy(data: bytes) -> Unpacked | None:
     return Unpacked(bytes(out[:allowed]), End.LIMIT)
 
 
-def _framed(data: bytes) -> Iterator[bytes | End]:
+def _read_snappy_frames(data: bytes) -> Iterator[bytes | End]:
     """Yield the blocks of framed Snappy, and then the reason why they ended."""
     at = 0
     while at < len(data):
@@ -167,12 +167,12 @@ def _framed(data: bytes) -> Iterator[bytes | End]:
         elif kind == PLAIN:
             yield chunk
         elif kind <= LAST_RESERVED:
-            block = _block(chunk, CHUNK_BYTES) if kind == COMPRESSED else None
+            block = _unpack_block(chunk, CHUNK_BYTES) if kind == COMPRESSED else None
             yield End.DAMAGED if block is None else block
     yield End.WHOLE
 
 
-def _java(data: bytes, allowed: int) -> Iterator[bytes | End]:
+def _read_snappy_java(data: bytes, allowed: int) -> Iterator[bytes | End]:
     """Yield the blocks of snappy-java's format, and then the reason why they ended."""
     at = 0
     while at != len(data):
@@ -183,26 +183,26 @@ def _java(data: bytes, allowed: int) -> Iterator[bytes | End]:
         at = start + int.from_bytes(data[at:start], "big")
         if at > len(data):
             yield End.CUT
-        elif (block := _block(data[start:at], allowed)) is not None:
+        elif (block := _unpack_block(data[start:at], allowed)) is not None:
             yield block
         else:
-            yield End.DAMAGED if _declared(data[start : start + 5]) <= allowed else End.LIMIT
+            yield End.DAMAGED if _read_declared_length(data[start : start + 5]) <= allowed else End.LIMIT
     yield End.WHOLE
 
 
-def _block_of_text(data: bytes) -> Unpacked | None:
+def _unpack_text_block(data: bytes) -> Unpacked | None:
     """Unpack a raw block. Blocks have no magic number, so the result is only accepted if it's plain text and the input
     isn't.
     """
-    if len(data) < BLOCK_BYTES_MIN or is_plain(data):
+    if len(data) < MIN_BLOCK_BYTES or is_plain(data):
         return None
-    opened = _block(data, allowed_bytes(len(data)))
+    opened = _unpack_block(data, allowed_bytes(len(data)))
     return Unpacked(opened, End.WHOLE) if opened and is_plain(opened) else None
 
 
-def _block(data: bytes, allowed: int) -> bytes | None:
+def _unpack_block(data: bytes, allowed: int) -> bytes | None:
     """Return a block's content; None if it's damaged or declares too much output."""
-    if _declared(data) > allowed:
+    if _read_declared_length(data) > allowed:
         return None
     try:
         return bytes(library.decompress_raw(data))
@@ -210,7 +210,7 @@ def _block(data: bytes, allowed: int) -> bytes | None:
         return None
 
 
-def _declared(data: bytes) -> int:
+def _read_declared_length(data: bytes) -> int:
     """Return the output length that a block declares (a varint); 2**32 if it's invalid."""
     size = 0
     for position, byte in enumerate(data[:5]):
@@ -225,7 +225,7 @@ BLOCK = rb"(?=[\x80-\xff]{0,4}[\x01-\x7f]" + LITERAL + rb")[\t\n\f\r -~]*+."
 """The beginning of a raw block: its length, then a literal, because there is nothing to copy yet. Text is none."""
 
 
-def _streams(name: str, new: Callable[[], Decompressor], error: type[Exception], *magic: bytes) -> Packing:
+def _make_packing(name: str, new: Callable[[], Decompressor], error: type[Exception], *magic: bytes) -> Packing:
     """Return a format of consecutive streams. Data begins with the first `magic`, further streams with any of them."""
 
     def open_streams(data: bytes) -> Unpacked | None:
@@ -237,9 +237,9 @@ def _streams(name: str, new: Callable[[], Decompressor], error: type[Exception],
 ZSTD_OPTIONS: dict[int, int] = {DecompressionParameter.window_log_max: LIMITS.window_bytes.bit_length() - 1}
 """A frame that requires more memory counts as damaged."""
 PACKINGS = (
-    _streams("gzip", partial(Inflate, GZIP_WINDOW), zlib.error, GZIP_MAGIC),
-    _streams("zstd", partial(ZstdDecompressor, options=ZSTD_OPTIONS), ZstdError, ZSTD_MAGIC, *SKIPPABLE),
-    _streams("lz4", LZ4FrameDecompressor, RuntimeError, LZ4_MAGIC),
+    _make_packing("gzip", partial(Inflate, GZIP_WINDOW), zlib.error, GZIP_MAGIC),
+    _make_packing("zstd", partial(ZstdDecompressor, options=ZSTD_OPTIONS), ZstdError, ZSTD_MAGIC, *SKIPPABLE),
+    _make_packing("lz4", LZ4FrameDecompressor, RuntimeError, LZ4_MAGIC),
     Packing("snappy", b"|".join([re.escape(FRAMED), re.escape(JAVA), BLOCK]), open_snappy),
     Packing("zlib", b"|".join(map(re.escape, ZLIB_HEADERS)), open_zlib),
 )

@@ -42,12 +42,12 @@ class ClassDesc:
         return self.name
 
 
-def look(content: Content) -> Guess | None:
+def guess_java(content: Content) -> Guess | None:
     """Recognise streams by their magic number and version."""
     return Guess(Confidence.CERTAIN) if content.data.startswith(MAGIC) else None
 
 
-def show(content: Content) -> Body:
+def show_java(content: Content) -> Body:
     """Return an indented line for each object, field and value, up to the point where the stream is unreadable."""
     walk = JavaReader(content.data)
     try:
@@ -58,7 +58,7 @@ def show(content: Content) -> Body:
     return Lines("\n".join(walk.lines))
 
 
-def _texts(block: bytes) -> list[str]:
+def _read_strings(block: bytes) -> list[str]:
     """Return the strings in a block written by DataOutput.writeUTF; none if it contains anything else."""
     texts, at = [], 0
     while at + 2 < len(block):
@@ -87,49 +87,49 @@ class JavaReader:
         code = self.byte()
         self.spend(depth)
         if code == OBJECT:
-            self._object(depth, label)
+            self._read_object(depth, label)
         elif code == ARRAY:
-            self._array(depth, label)
+            self._read_array(depth, label)
         elif code == RESET:
             self._handles.clear()
         elif code != END_BLOCK:
-            self._say(depth, label + self._in_one_line(code, depth))
+            self._add_line(depth, label + self._read_flat_item(code, depth))
         return code
 
-    def _in_one_line(self, code: int, depth: int) -> str:
+    def _read_flat_item(self, code: int, depth: int) -> str:
         """Read an item without nested ones, and return its description."""
         if code == NULL:
             return "null"
         if code == REFERENCE:
-            return f"{self._reference()}, as above"
+            return f"{self._read_reference()}, as above"
         if code in (STRING, LONG_STRING):
-            return f'"{self._string(code)}"'
+            return f'"{self._read_string(code)}"'
         if code == ENUM:
-            return f"{self._new(depth)}.{self._string_item()}"
+            return f"{self._read_new_class(depth)}.{self._read_string_item()}"
         if code == CLASS:
-            return f"class {self._new(depth)}"
+            return f"class {self._read_new_class(depth)}"
         if code in (CLASS_DESC, PROXY):
             self.at -= 1
-            return f"description of class {self._described(depth)}"
+            return f"description of class {self._read_class_description(depth)}"
         if code in (BLOCK, LONG_BLOCK):
             size = self.byte() if code == BLOCK else self.number("i")
-            if texts := _texts(self.data[self.at : self.at + max(size, 0)]):
+            if texts := _read_strings(self.data[self.at : self.at + max(size, 0)]):
                 self.take(size)
                 return ", ".join(f'"{text[: LIMITS.shown_chars]}"' for text in texts)
             return f"{count(size, 'byte')}: {self.hexadecimal(size)}"
         raise Unreadable("an exception was written here" if code == EXCEPTION else f"0x{code:02x} isn't a type code")
 
-    def _new(self, depth: int) -> ClassDesc:
+    def _read_new_class(self, depth: int) -> ClassDesc:
         """Read the class of a new object, and remember the object by the name of its class."""
-        desc = self._described(depth)
+        desc = self._read_class_description(depth)
         if desc is None:
             raise Unreadable("an object has no class")
         self._handles.append(desc.name)
         return desc
 
-    def _object(self, depth: int, label: str) -> None:
-        desc = self._new(depth)
-        self._say(depth, f"{label}{desc}")
+    def _read_object(self, depth: int, label: str) -> None:
+        desc = self._read_new_class(depth)
+        self._add_line(depth, f"{label}{desc}")
         chain: list[ClassDesc] = []
         link: ClassDesc | None = desc
         while link is not None:
@@ -139,36 +139,36 @@ class JavaReader:
         for link in reversed(chain):
             if link.flags & SERIALIZABLE:
                 for code, name in link.fields:
-                    self._value(depth + 1, code, f"{name}: ")
+                    self._read_value(depth + 1, code, f"{name}: ")
                 if link.flags & WRITES_ITSELF:
-                    self._annotations(depth + 1)
+                    self._read_annotations(depth + 1)
             elif link.flags & EXTERNALIZABLE:
                 if not link.flags & BLOCK_DATA:
                     raise Unreadable(f"only {link} can read what it wrote")
-                self._annotations(depth + 1)
+                self._read_annotations(depth + 1)
 
-    def _value(self, depth: int, code: str, label: str) -> None:
+    def _read_value(self, depth: int, code: str, label: str) -> None:
         if code in PRIMITIVES:
             self.spend(depth)
-            self._say(depth, f"{label}{PRIMITIVES[code][0]} {self.primitive(code)}")
+            self._add_line(depth, f"{label}{PRIMITIVES[code][0]} {self.primitive(code)}")
         else:
             self.item(depth, label)
 
-    def _annotations(self, depth: int) -> None:
+    def _read_annotations(self, depth: int) -> None:
         while self.item(depth, "") != END_BLOCK:
             pass
 
-    def _array(self, depth: int, label: str) -> None:
-        name = self._new(depth).name
+    def _read_array(self, depth: int, label: str) -> None:
+        name = self._read_new_class(depth).name
         size = self.number("i")
         code = name[1:2]
         if code not in PRIMITIVES:
-            self._say(depth, f"{label}{name[1:].removeprefix('L').rstrip(';')}[{size:,}]")
+            self._add_line(depth, f"{label}{name[1:].removeprefix('L').rstrip(';')}[{size:,}]")
             for position in range(size):
                 self.item(depth + 1, f"[{position}] ")
             return
         if code == "B":
-            self._say(depth, f"{label}byte[{size:,}] {self.hexadecimal(size)}")
+            self._add_line(depth, f"{label}byte[{size:,}] {self.hexadecimal(size)}")
             return
         kind, letter = PRIMITIVES[code]
         end = self.at + size * struct.calcsize(">" + letter)
@@ -177,68 +177,68 @@ class JavaReader:
         shown = min(size, LIMITS.shown_chars // 4)
         values = ", ".join(self.primitive(code) for _ in range(shown))
         self.at = end
-        self._say(depth, f"{label}{kind}[{size:,}] {values}{', …' if shown < size else ''}")
+        self._add_line(depth, f"{label}{kind}[{size:,}] {values}{', …' if shown < size else ''}")
 
-    def _described(self, depth: int) -> ClassDesc | None:
+    def _read_class_description(self, depth: int) -> ClassDesc | None:
         """Read the description of a class; None if there is none."""
         self.spend(depth)
         code = self.byte()
         if code == NULL:
             return None
         if code == REFERENCE:
-            known = self._reference()
+            known = self._read_reference()
             if not isinstance(known, ClassDesc):
                 raise Unreadable("a reference to a class leads to something else")
             return known
         if code == PROXY:
             desc = ClassDesc("", SERIALIZABLE)
             self._handles.append(desc)
-            desc.name = f"proxy for {', '.join(self._names())}"[: LIMITS.shown_chars]
+            desc.name = f"proxy for {', '.join(self._read_names())}"[: LIMITS.shown_chars]
         elif code == CLASS_DESC:
             desc = ClassDesc(self.utf(self.number("H")))
             self.take(8)
             self._handles.append(desc)
             desc.flags = self.byte()
-            desc.fields = [self._field() for _ in range(self.number("H"))]
+            desc.fields = [self._read_field() for _ in range(self.number("H"))]
         else:
             raise Unreadable(f"0x{code:02x} was found instead of a class")
-        self._annotations(depth + 1)
-        desc.above = self._described(depth + 1)
+        self._read_annotations(depth + 1)
+        desc.above = self._read_class_description(depth + 1)
         return desc
 
-    def _names(self) -> Iterator[str]:
+    def _read_names(self) -> Iterator[str]:
         for _ in range(self.number("i")):
             self.spend(0)
             yield self.utf(self.number("H"))
 
-    def _field(self) -> tuple[str, str]:
+    def _read_field(self) -> tuple[str, str]:
         self.spend(0)
         code = chr(self.byte())
         name = self.utf(self.number("H"))
         if code in "[L":
-            self._string_item()
+            self._read_string_item()
         elif code not in PRIMITIVES:
             raise Unreadable(f"a field has the unknown type 0x{ord(code):02x}")
         return code, name
 
-    def _string_item(self) -> str:
+    def _read_string_item(self) -> str:
         code = self.byte()
-        return str(self._reference()) if code == REFERENCE else self._string(code)
+        return str(self._read_reference()) if code == REFERENCE else self._read_string(code)
 
-    def _string(self, code: int) -> str:
+    def _read_string(self, code: int) -> str:
         if code not in (STRING, LONG_STRING):
             raise Unreadable(f"0x{code:02x} was found instead of a string")
         text = self.utf(self.number("H" if code == STRING else "q"))
         self._handles.append(f'"{text}"')
         return text
 
-    def _reference(self) -> ClassDesc | str:
+    def _read_reference(self) -> ClassDesc | str:
         number = self.number("i") - FIRST_HANDLE
         if not 0 <= number < len(self._handles):
             raise Unreadable("a reference leads to an unknown object")
         return self._handles[number]
 
-    def _say(self, depth: int, text: str) -> None:
+    def _add_line(self, depth: int, text: str) -> None:
         self.lines.append("  " * depth + text.replace("\n", "⏎"))
         self._left_chars -= len(self.lines[-1]) + 1
         if self._left_chars < 0:
@@ -286,7 +286,7 @@ class JavaReader:
             raise Unreadable(f"it has more than {LIMITS.depth} levels")
 
 
-JAVA = Format("java", "Java object", "Java-serialised", look, show)
+JAVA = Format("java", "Java object", "Java-serialised", guess_java, show_java)
 
 
 class Unreadable(Exception):

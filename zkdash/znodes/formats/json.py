@@ -20,20 +20,20 @@ NUMBERS = r"\[\s*+(?:-?\d[^\s\]\[,]*+\s*+(?:,\s*+(?=-?\d)|(?=\])))++\]"
 TOKEN = re.compile(rf'{NUMBERS}|"[^"\\]*(?:\\.[^"\\]*)*"|[{{}}\[\],:]|[^\s{{}}\[\],:"]+')
 
 
-def look(content: Content) -> Guess | None:
+def guess_json(content: Content) -> Guess | None:
     """Recognise valid objects and arrays."""
     text = content.plain
     return Guess(Confidence.CERTAIN) if text and is_json(text) else None
 
 
-def show(content: Content) -> Body:
+def show_json(content: Content) -> Body:
     """Return the text indented by two spaces, or unchanged if it's too long."""
     text = content.text or ""
     indented = pretty(text)
     return Lines(text, TOO_LONG) if indented is None else Lines(indented)
 
 
-JSON = Format("json", "JSON", "JSON", look, show)
+JSON = Format("json", "JSON", "JSON", guess_json, show_json)
 
 
 def is_json(text: str) -> bool:
@@ -60,7 +60,7 @@ def pretty(text: str) -> str | None:
     for match in TOKEN.finditer(text):  # not findall, which would block all other threads until it's done
         part = match[0]
         if part[0] == "[" and len(part) > 1:
-            part = _numbers(part, depth)
+            part = _format_number_array(part, depth)
         if part in "}]":
             depth -= 1
             piece = part if before in "{[" else _new_line(depth) + part
@@ -80,7 +80,7 @@ def pretty(text: str) -> str | None:
     return "".join(out)
 
 
-def _numbers(array: str, depth: int) -> str:
+def _format_number_array(array: str, depth: int) -> str:
     numbers = array[1:-1].split(",")
     line = ", ".join(number.strip() for number in numbers)
     if len(line) <= LINE_CHARS:

@@ -13,7 +13,7 @@ SMALL = 1 << 40
 """An eight-byte number below this is probably a counter or a time in milliseconds."""
 
 
-def look(content: Content) -> Guess | None:
+def guess_number(content: Content) -> Guess | None:
     """Recognise decimal text, and 4 or 8 binary bytes. Binary numbers are only likely if they are small, as counters
     are.
     """
@@ -27,36 +27,36 @@ def look(content: Content) -> Guess | None:
     return Guess(Confidence.LIKELY if small else Confidence.POSSIBLE, f"{len(data)} bytes")
 
 
-def show(content: Content) -> Body:
+def show_number(content: Content) -> Body:
     """Return the number in several representations."""
     if content.confidence is Confidence.CERTAIN:
         match = DECIMAL.fullmatch(content.text or "")
-        return Facts(_number_rows(match) if match else ())
+        return Facts(_describe_decimal(match) if match else ())
     data = content.data
     rows = []
-    for words, order, mark in (("Big-endian", "big", ">"), ("Little-endian", "little", "<")):
+    for label, order, mark in (("Big-endian", "big", ">"), ("Little-endian", "little", "<")):
         signed = int.from_bytes(data, "big" if order == "big" else "little", signed=True)
-        rows.append(Fact(words, f"{signed:,}", "as Java writes it" if order == "big" else ""))
+        rows.append(Fact(label, f"{signed:,}", "as Java writes it" if order == "big" else ""))
         if signed < 0:
-            rows.append(Fact(f"{words}, unsigned", f"{signed + (1 << 8 * len(data)):,}"))
+            rows.append(Fact(f"{label}, unsigned", f"{signed + (1 << 8 * len(data)):,}"))
         real = struct.unpack(mark + ("f" if len(data) == 4 else "d"), data)[0]
         if real == real and 1e-6 < abs(real) < 1e15:
-            rows.append(Fact(f"{words}, floating-point", f"{real:.9g}"))
+            rows.append(Fact(f"{label}, floating-point", f"{real:.9g}"))
     rows.append(Fact("Hexadecimal", f"0x{data.hex()}"))
     return Facts(tuple(rows))
 
 
-def _number_rows(match: re.Match[str]) -> tuple[Fact, ...]:
-    whole, fraction = int(match[1]), match[2] or ""
+def _describe_decimal(match: re.Match[str]) -> tuple[Fact, ...]:
+    integer, fraction = int(match[1]), match[2] or ""
     rows = [Fact("Number", match[0].strip())]
-    if abs(whole) >= 1000:
-        rows.append(Fact("In groups", f"{whole:,}{fraction}"))
+    if abs(integer) >= 1000:
+        rows.append(Fact("In groups", f"{integer:,}{fraction}"))
     if fraction:
         return tuple(rows)
-    rows.append(Fact("Hexadecimal", f"{whole:#x}"))
-    if 1024 <= whole < 1 << 70:
-        rows.append(Fact("If it is bytes", size_in_words(whole)))
+    rows.append(Fact("Hexadecimal", f"{integer:#x}"))
+    if 1024 <= integer < 1 << 70:
+        rows.append(Fact("If it is bytes", size_in_words(integer)))
     return tuple(rows)
 
 
-NUMBER = Format("number", "Number", "a number", look, show)
+NUMBER = Format("number", "Number", "a number", guess_number, show_number)

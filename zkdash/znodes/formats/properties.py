@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 
 from zkdash.znodes.formats import LIMITS, Body, Confidence, Content, Format, Guess, Lines
 from zkdash.znodes.formats.text import sample
@@ -16,44 +17,54 @@ CONTINUED = re.compile(r"(?:^|[^\\])(?:\\\\)*\\$")
 ESCAPES_READ = "Escapes are decoded and continued lines are joined."
 
 
-def look(content: Content) -> Guess | None:
+def guess_properties(content: Content) -> Guess | None:
     """Recognise text in which every line is `key=value`, a comment or empty."""
     text = content.plain
     if text is None or len(text) > LIMITS.text_chars or "=" not in text:
         return None
-    entries, others, continued, dated = 0, 0, False, False
-    for line in sample(text, LIMITS.sample_chars).splitlines():
-        goes_on = bool(CONTINUED.search(line[-64:]))
-        if not continued and line.strip():
-            if COMMENT.match(line):
-                dated = dated or bool(WRITTEN_BY_JAVA.match(line))
-            else:
-                match = ENTRY.match(line[:2000])
-                if match is None or match[1] not in ("=", ":"):
-                    return None
-                entries += match[1] == "="
-                others += match[1] == ":"
-        continued = goes_on
-    if not entries or others > entries:
+
+    separators: list[str] = []
+    has_java_header = False
+    for line in _find_first_lines(sample(text, LIMITS.sample_chars)):
+        if COMMENT.match(line):
+            has_java_header = has_java_header or bool(WRITTEN_BY_JAVA.match(line))
+            continue
+        entry = ENTRY.match(line[:2000])
+        if entry is None or entry[1] not in ("=", ":"):
+            return None
+        separators.append(entry[1])
+
+    equals_signs = separators.count("=")
+    if not equals_signs or separators.count(":") > equals_signs:
         return None
-    sure = entries > 1 or dated
-    return Guess(Confidence.LIKELY if sure else Confidence.POSSIBLE, verbatim=sure and "\\" not in text)
+    if equals_signs > 1 or has_java_header:
+        return Guess(Confidence.LIKELY, verbatim="\\" not in text)
+    return Guess(Confidence.POSSIBLE, verbatim=False)
 
 
-def show(content: Content) -> Body:
+def _find_first_lines(text: str) -> Iterator[str]:
+    """Yield the lines that aren't empty and don't continue the previous one."""
+    is_continuation = False
+    for line in text.splitlines():
+        if not is_continuation and line.strip():
+            yield line
+        is_continuation = bool(CONTINUED.search(line[-64:]))
+
+
+def show_properties(content: Content) -> Body:
     """Return the text. If it contains escapes, decode them and put each entry on one line."""
     text = content.text or ""
     if "\\" not in text:
         return Lines(text)
     joined = re.sub(r"((?:^|[^\\])(?:\\\\)*)\\\r?\n[ \t\f]*", r"\1", text, flags=re.MULTILINE)
-    return Lines(ESCAPE.sub(_read, joined), ESCAPES_READ)
+    return Lines(ESCAPE.sub(_unescape, joined), ESCAPES_READ)
 
 
-def _read(match: re.Match[str]) -> str:
+def _unescape(match: re.Match[str]) -> str:
     code, letter = match.groups()
     if code:
         return chr(int(code, 16))
     return LETTERS.get(letter, letter)
 
 
-PROPERTIES = Format("properties", "Properties", "Java properties", look, show)
+PROPERTIES = Format("properties", "Properties", "Java properties", guess_properties, show_properties)

@@ -44,7 +44,7 @@ HEX = Format(
     "hex",
     "Hex",
     "bytes",
-    look=lambda _content: Guess(Confidence.CERTAIN),
+    guess=lambda _content: Guess(Confidence.CERTAIN),
     show=lambda content: Dump(content.data),
     fallback=True,
 )
@@ -91,8 +91,8 @@ def detect(data: bytes, charset: str = "") -> DetectedData:
     """
     opened, inner, note = open_packings(data)
     content = decode(inner, charset)
-    looks = ((format, format.look(content)) for format in FORMATS)
-    guesses = sorted(((format, guess) for format, guess in looks if guess), key=_rank)
+    guesses = ((format, format.guess(content)) for format in FORMATS)
+    guesses = sorted(((format, guess) for format, guess in guesses if guess), key=_rank)
     verbatim = any(
         guess.verbatim and guess.confidence >= Confidence.LIKELY for format, guess in guesses if not format.fallback
     )
@@ -106,13 +106,13 @@ def detect(data: bytes, charset: str = "") -> DetectedData:
     return DetectedData(data, opened, content, tuple(readings), note)
 
 
-def body(recognised: DetectedData, view: str) -> Body:
+def body(detected: DetectedData, view: str) -> Body:
     """Return the data in one of its views. Raises KeyError for an unknown view."""
-    if view not in {reading.view for reading in recognised.readings}:
+    if view not in {reading.view for reading in detected.readings}:
         raise KeyError(view)
     if view == STORED:
-        return HEX.show(Content(recognised.stored))
-    return _BY_VIEW[view].show(recognised.content)
+        return HEX.show(Content(detected.stored))
+    return _BY_VIEW[view].show(detected.content)
 
 
 def _rank(reading: tuple[Format, Guess]) -> tuple[bool, bool]:

@@ -26,7 +26,7 @@ OTHERS = ("cp1253", "cp1254", "cp1255", "cp1256", "cp932", "euc_jp", "gb18030", 
 GUESSES = (*WESTERN, *CENTRAL, *CYRILLIC, *OTHERS)
 """The charsets that may be guessed, in order of preference. Others are rare, but would match most short texts."""
 BREAKS = re.compile(r"\n(?=[^\s#])")
-GUESS_BYTES_MIN = 16
+MIN_GUESS_BYTES = 16
 CHAOS_SLACK, COHERENCE_SLACK = 0.02, 0.15
 CHAOS_LIKELY = 0.05
 logging.getLogger("charset_normalizer").setLevel(logging.WARNING)
@@ -56,9 +56,9 @@ def decode(data: bytes, charset: str = "") -> Content:
         text = data.decode()
     except UnicodeDecodeError:
         escaped = data.decode(errors="surrogateescape")
-        return _without_mark(data) or _guessed(data) or Content(data, escaped, "not valid UTF-8")
-    confidence = _texture(data)
-    unmarked = _without_mark(data) if confidence is Confidence.POSSIBLE else None
+        return _decode_utf16_without_bom(data) or _guess_charset(data) or Content(data, escaped, "not valid UTF-8")
+    confidence = _rate_as_text(data)
+    unmarked = _decode_utf16_without_bom(data) if confidence is Confidence.POSSIBLE else None
     return unmarked or Content(data, text, "UTF-8", confidence)
 
 
@@ -68,7 +68,7 @@ def is_plain(data: bytes) -> bool:
         data.decode()
     except UnicodeDecodeError:
         return False
-    return _texture(data) is Confidence.CERTAIN
+    return _rate_as_text(data) is Confidence.CERTAIN
 
 
 def sample(text: str, chars: int) -> str:
@@ -78,7 +78,7 @@ def sample(text: str, chars: int) -> str:
     return text[: max((match.end() for match in BREAKS.finditer(text, 0, chars)), default=chars)]
 
 
-def _texture(data: bytes) -> Confidence:
+def _rate_as_text(data: bytes) -> Confidence:
     """Return how likely it is that UTF-8 data is text, based on its control characters."""
     if 0 in data:
         return Confidence.POSSIBLE
@@ -94,10 +94,10 @@ def _read_as(data: bytes, codec: str, name: str) -> Content | None:
         text = data.decode(codec)
     except UnicodeDecodeError:
         return None
-    return Content(data, text, name, min(Confidence.LIKELY, _texture(text.encode(errors="replace"))))
+    return Content(data, text, name, min(Confidence.LIKELY, _rate_as_text(text.encode(errors="replace"))))
 
 
-def _without_mark(data: bytes) -> Content | None:
+def _decode_utf16_without_bom(data: bytes) -> Content | None:
     """Decode UTF-16 without a byte order mark. In mostly Western text, every other byte is zero."""
     for codec, name, zeros, others in (
         ("utf-16-le", "UTF-16, little-endian", data[1::2], data[::2]),
@@ -109,9 +109,9 @@ def _without_mark(data: bytes) -> Content | None:
     return None
 
 
-def _guessed(data: bytes) -> Content | None:
+def _guess_charset(data: bytes) -> Content | None:
     """Guess a legacy charset. Never certain, and not likely for short data or data that resembles no language."""
-    if _texture(data) is Confidence.POSSIBLE:
+    if _rate_as_text(data) is Confidence.POSSIBLE:
         return None
     sample = data[: LIMITS.sample_bytes]
     try:
@@ -120,13 +120,13 @@ def _guessed(data: bytes) -> Content | None:
         return None
     if not matches:
         return None
-    best, charset = _preferred(matches)
-    likely = len(data) >= GUESS_BYTES_MIN and best.chaos <= CHAOS_LIKELY
+    best, charset = _choose_best_match(matches)
+    likely = len(data) >= MIN_GUESS_BYTES and best.chaos <= CHAOS_LIKELY
     text = data.decode(charset, errors="replace")
     return Content(data, text, f"charset {charset}", Confidence.LIKELY if likely else Confidence.POSSIBLE)
 
 
-def _preferred(matches: list[CharsetMatch]) -> tuple[CharsetMatch, str]:
+def _choose_best_match(matches: list[CharsetMatch]) -> tuple[CharsetMatch, str]:
     """Return the best match and its charset. Short text often has several; the first one in GUESSES is preferred."""
     chaos = min(match.chaos for match in matches)
     fitting = [match for match in matches if match.chaos <= chaos + CHAOS_SLACK]
@@ -136,7 +136,7 @@ def _preferred(matches: list[CharsetMatch]) -> tuple[CharsetMatch, str]:
     return min(named, key=lambda pair: GUESSES.index(pair[1]) if pair[1] in GUESSES else len(GUESSES))
 
 
-def look(content: Content) -> Guess | None:
+def guess_text(content: Content) -> Guess | None:
     """Recognise any data that can be decoded as text. The guess names the charset unless it's UTF-8."""
     if content.text is None:
         return None
@@ -144,9 +144,9 @@ def look(content: Content) -> Guess | None:
     return Guess(content.confidence, charset, verbatim=True)
 
 
-def show(content: Content) -> Body:
+def show_text(content: Content) -> Body:
     """Return the text unchanged."""
     return Lines(content.text or "")
 
 
-TEXT = Format("text", "Text", "text", look, show, fallback=True)
+TEXT = Format("text", "Text", "text", guess_text, show_text, fallback=True)

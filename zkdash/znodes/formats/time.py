@@ -13,15 +13,15 @@ FIRST_S = 946_684_800
 END_S = 4_102_444_800
 
 
-def look(content: Content) -> Guess | None:
+def guess_time(content: Content) -> Guess | None:
     """Recognise numbers that are times between 2000 and 2099."""
-    return Guess(Confidence.LIKELY) if _times(content) else None
+    return Guess(Confidence.LIKELY) if _find_plausible_times(content) else None
 
 
-def show(content: Content) -> Body:
+def show_time(content: Content) -> Body:
     """Return the time in UTC, with its unit and encoding."""
     rows: list[Fact] = []
-    for ms, unit, source in _times(content):
+    for ms, unit, source in _find_plausible_times(content):
         at = datetime.fromtimestamp(ms // 1000, UTC).replace(microsecond=ms % 1000 * 1000)
         shown = at.isoformat(sep=" ", timespec="milliseconds" if ms % 1000 else "seconds")
         rows.append(Fact("UTC", shown[:-6], source))
@@ -31,7 +31,7 @@ def show(content: Content) -> Body:
     return Facts(tuple(rows))
 
 
-def _times(content: Content) -> list[tuple[int, str, str]]:
+def _find_plausible_times(content: Content) -> list[tuple[int, str, str]]:
     """Return (UTC ms, unit, encoding) for each interpretation with a plausible year."""
     numbers: list[tuple[int, str]] = []
     match = DIGITS.fullmatch(content.plain) if content.plain and len(content.data) < 100 else None
@@ -48,4 +48,4 @@ def _times(content: Content) -> list[tuple[int, str, str]]:
     return times
 
 
-TIMESTAMP = Format("time", "Time", "a time", look, show)
+TIMESTAMP = Format("time", "Time", "a time", guess_time, show_time)

@@ -20,31 +20,35 @@ class _Refused(Exception):
     """The document declares entities."""
 
 
-def look(content: Content) -> Guess | None:
+def guess_xml(content: Content) -> Guess | None:
     """Recognise documents that expat accepts. Those that declare entities are only rated as likely, and shown
     unchanged.
     """
     text = content.plain
     if text is None or len(text) > LIMITS.text_chars or not text.lstrip("\ufeff \t\r\n").startswith("<"):
         return None
-    return _checked(text)
+    return _check_with_expat(text)
 
 
 def is_xml(text: str) -> bool:
     """Return whether the text is a valid document without entity declarations that TOKEN matches completely."""
-    return "<!ENTITY" not in text and _checked(text) is not None and sum(map(len, TOKEN.findall(text))) == len(text)
+    return (
+        "<!ENTITY" not in text
+        and _check_with_expat(text) is not None
+        and sum(map(len, TOKEN.findall(text))) == len(text)
+    )
 
 
-def show(content: Content) -> Body:
+def show_xml(content: Content) -> Body:
     """Put each element on its own line, except inside elements with text, where white space matters."""
     text = content.text or ""
     if "<!ENTITY" in text:
         return Lines(text, ENTITIES)
-    indented = _indented(text)
+    indented = _indent(text)
     return Lines(text, "Too long to format.") if indented is None else Lines(indented)
 
 
-def _checked(text: str) -> Guess | None:
+def _check_with_expat(text: str) -> Guess | None:
     """Return how likely expat considers the text to be XML; None if it rejects it."""
 
     def refuse(*_: object) -> None:
@@ -64,12 +68,12 @@ def _checked(text: str) -> Guess | None:
     return Guess(Confidence.CERTAIN)
 
 
-def _indented(text: str) -> str | None:
+def _indent(text: str) -> str | None:
     """Return the indented document; None if it would be too long or TOKEN doesn't match it completely."""
     tokens = TOKEN.findall(text)
     if sum(map(len, tokens)) != len(text):
         return None
-    flat = _flat(tokens)
+    flat = _find_flat_elements(tokens)
     out: list[str] = []
     size = element = 0
     inside: list[int] = []
@@ -83,7 +87,7 @@ def _indented(text: str) -> str | None:
             continue
         else:
             piece = ("\n" if out else "") + "  " * min(len(inside), LIMITS.depth) + token
-        if _is_start(token):
+        if _is_start_tag(token):
             if parent in flat:
                 flat.add(element)
             inside.append(element)
@@ -95,7 +99,7 @@ def _indented(text: str) -> str | None:
     return "".join(out)
 
 
-def _flat(tokens: list[str]) -> set[int]:
+def _find_flat_elements(tokens: list[str]) -> set[int]:
     """Return the elements in which white space may matter: those with text, or without child elements. Elements are
     numbered by their start tags.
     """
@@ -106,7 +110,7 @@ def _flat(tokens: list[str]) -> set[int]:
     for token in tokens:
         if token.startswith("</"):
             del inside[-1:]
-        elif _is_start(token):
+        elif _is_start_tag(token):
             parents.update(inside[-1:])
             if "xml:space" in token:
                 texts.add(element)
@@ -119,9 +123,9 @@ def _flat(tokens: list[str]) -> set[int]:
     return texts | (set(range(element)) - parents)
 
 
-def _is_start(token: str) -> bool:
+def _is_start_tag(token: str) -> bool:
     """Return whether a token is a start tag. Empty elements don't count."""
     return token.startswith("<") and not token.startswith(("</", "<!", "<?")) and not token.endswith("/>")
 
 
-XML = Format("xml", "XML", "XML", look, show)
+XML = Format("xml", "XML", "XML", guess_xml, show_xml)

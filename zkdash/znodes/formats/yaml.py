@@ -9,22 +9,22 @@ from zkdash.znodes.formats import LIMITS, Confidence, Content, Format, Guess
 from zkdash.znodes.formats.text import TEXT, sample
 
 STRUCTURE = re.compile(r"^[ \t]*(?:- |[^\s#:{}\[\],&*!|>'\"%@`=][^:=\n]*:(?:\s|$)|\"[^\"\n]*\":\s)", re.MULTILINE)
-LINES_MIN = 2
+MIN_LINES = 2
 
 
-def look(content: Content) -> Guess | None:
+def guess_yaml(content: Content) -> Guess | None:
     """Recognise text of several lines whose beginning is a valid YAML mapping or list."""
     text = content.plain
-    if text is None or len(text) > LIMITS.text_chars or text.count("\n", 0, LIMITS.sample_chars) < LINES_MIN - 1:
+    if text is None or len(text) > LIMITS.text_chars or text.count("\n", 0, LIMITS.sample_chars) < MIN_LINES - 1:
         return None
     begin = sample(text, LIMITS.sample_chars)
     begins = begin.lstrip("\ufeff").startswith(("---\n", "--- ", "%YAML"))
-    if not begins and len(list(itertools.islice(STRUCTURE.finditer(begin), LINES_MIN))) < LINES_MIN:
+    if not begins and len(list(itertools.islice(STRUCTURE.finditer(begin), MIN_LINES))) < MIN_LINES:
         return None
-    return Guess(Confidence.LIKELY, verbatim=True) if _parses(begin) else None
+    return Guess(Confidence.LIKELY, verbatim=True) if _can_parse(begin) else None
 
 
-def _parses(begin: str) -> bool:
+def _can_parse(begin: str) -> bool:
     import yaml  # slow to import, and rarely needed
 
     depth = structures = 0
@@ -44,4 +44,4 @@ def _parses(begin: str) -> bool:
     return structures > 0 and depth <= LIMITS.depth
 
 
-YAML = Format("yaml", "YAML", "YAML", look, TEXT.show)
+YAML = Format("yaml", "YAML", "YAML", guess_yaml, TEXT.show)

@@ -143,10 +143,10 @@ async def _filter_names(names: tuple[str, ...], choice: ChildrenQuery) -> tuple[
     """Return the names that match the filter. Raises BadPattern."""
     if not choice.filter:
         return names
-    wanted = matcher(choice)
+    is_match = matcher(choice)
     if len(names) < IN_A_THREAD:
-        return tuple(filter(wanted, names))
-    return await asyncio.to_thread(lambda: tuple(filter(wanted, names)))
+        return tuple(filter(is_match, names))
+    return await asyncio.to_thread(lambda: tuple(filter(is_match, names)))
 
 
 async def looks(cluster: ClusterReader, path: str, names: Sequence[str]) -> dict[str, ZnodeSummary]:
@@ -192,12 +192,12 @@ def of_url(name: str) -> str:
 async def with_looks(cluster: ClusterReader, branches: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
     """Return the levels of a tree with a summary of each row. All stats are read at once."""
     rows = [(branch, [paths.join(branch.path, name) for name in branch.page.names]) for branch in branches]
-    read = await _read_stats(cluster, [path for _, of_branch in rows for path in of_branch])
+    read = await _read_stats(cluster, [path for _, row_paths in rows for path in row_paths])
 
     def summarise(path: str) -> ZnodeSummary:
         return replace(look(paths.last_name(path), read.stats.get(path)), is_refused=path in read.refused)
 
-    return tuple(replace(branch, looks={path: summarise(path) for path in of_branch}) for branch, of_branch in rows)
+    return tuple(replace(branch, looks={path: summarise(path) for path in row_paths}) for branch, row_paths in rows)
 
 
 async def _read_stats(cluster: ClusterReader, of: Sequence[str]) -> StatsOfPaths:
@@ -241,7 +241,7 @@ class ChildrenReader:
 
         `known` is its stat, if it has just been read. Checking the cache then needs no request.
         """
-        names, stat = await self._children(cluster, path, known)
+        names, stat = await self._read_children(cluster, path, known)
         return await names.in_order() if isinstance(names, Unsorted) else names, stat
 
     async def page(
@@ -258,7 +258,7 @@ class ChildrenReader:
         See `names` for `known` and the exceptions. With very many children, the first page doesn't wait until all of
         them are sorted.
         """
-        children, stat = await self._children(cluster, path, known)
+        children, stat = await self._read_children(cluster, path, known)
         if isinstance(children, Unsorted):
             if not (after or prefix):
                 return await children.first(limit), stat
@@ -269,7 +269,7 @@ class ChildrenReader:
         """Cancel all sorting."""
         await asyncio.gather(*(unsorted.stop() for unsorted in self._unsorted.values()))
 
-    async def _children(
+    async def _read_children(
         self, cluster: ClusterReader, path: str, known: ZnodeStat | None = None
     ) -> tuple[tuple[str, ...] | Unsorted, ZnodeStat]:
         """Return the sorted names, from the cache if it's still valid. With very many, sorting may be in progress."""
@@ -281,20 +281,22 @@ class ChildrenReader:
             unsorted = self._unsorted.get(key)
             if unsorted is not None and unsorted.version == _to_version(stat):
                 return unsorted, stat
-            if (kept := self.cache.get(key, _to_version(stat))) is not None:
-                return kept, stat
+            if (cached := self.cache.get(key, _to_version(stat))) is not None:
+                return cached, stat
+
         names, stat = await cluster.children(path)
         if len(names) > MANY:
             if (before := self._unsorted.pop(key, None)) is not None:
                 before.let_go()
-            self._unsorted[key] = Unsorted(names, _to_version(stat), partial(self._keep, key))
+            self._unsorted[key] = Unsorted(names, _to_version(stat), partial(self._cache_sorted, key))
             return self._unsorted[key], stat
-        in_order = tuple(sorted(names))
-        if len(in_order) > PAGE_SIZE:
-            self.cache.put(key, _to_version(stat), in_order)
-        return in_order, stat
 
-    def _keep(self, key: Hashable, unsorted: Unsorted, names: tuple[str, ...]) -> None:
+        sorted_names = tuple(sorted(names))
+        if len(sorted_names) > PAGE_SIZE:
+            self.cache.put(key, _to_version(stat), sorted_names)
+        return sorted_names, stat
+
+    def _cache_sorted(self, key: Hashable, unsorted: Unsorted, names: tuple[str, ...]) -> None:
         if self._unsorted.get(key) is unsorted:
             del self._unsorted[key]
             self.cache.put(key, unsorted.version, names)
@@ -305,8 +307,8 @@ class ChildrenReader:
         The page of each level contains the znode of the next one. The first level is the root, or a lower one to stay
         within MAX_LEVELS and MAX_ROWS. Raises the same as `names`.
         """
-        way = (*paths.ancestors(path), path)[-MAX_LEVELS - 1 :]
-        above = (self._read_level(cluster, up, paths.last_name(down)) for up, down in itertools.pairwise(way))
+        lineage = (*paths.ancestors(path), path)[-MAX_LEVELS - 1 :]
+        above = (self._read_level(cluster, up, paths.last_name(down)) for up, down in itertools.pairwise(lineage))
         return _select_lowest_levels(await asyncio.gather(*above, self._read_last_level(cluster, path, after)))
 
     async def _read_last_level(self, cluster: ClusterReader, path: str, after: str) -> TreeLevel:
@@ -323,20 +325,22 @@ class ChildrenReader:
     async def nearest(self, cluster: ClusterReader, path: str) -> str:
         """Return the lowest existing ancestor of a missing znode, with about log2(depth) requests."""
         above = paths.ancestors(path)
-        there, missing = 0, len(above)
-        while missing - there > 1:
-            middle = (there + missing) // 2
+        existing = 0
+        missing = len(above)
+        while missing - existing > 1:
+            middle = (existing + missing) // 2
             if await cluster.stat(above[middle]) is None:
                 missing = middle
             else:
-                there = middle
-        return above[there] if above else "/"
+                existing = middle
+        return above[existing] if above else "/"
 
 
 def _select_lowest_levels(branches: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
     """Return the level of the znode itself, and as many above it as MAX_ROWS allows."""
-    rows = list(itertools.accumulate(len(branch.page.names) for branch in reversed(branches)))
-    return tuple(branches[-max(1, sum(count <= MAX_ROWS for count in rows)) :])
+    row_totals = itertools.accumulate(len(branch.page.names) for branch in reversed(branches))
+    fitting_levels = sum(total <= MAX_ROWS for total in row_totals)
+    return tuple(branches[-max(1, fitting_levels) :])
 
 
 def _to_version(stat: ZnodeStat) -> Version:

@@ -63,6 +63,7 @@ class Holders(Service):
         kind = kind_of(stat)
         if not is_ephemeral(stat.ephemeralOwner):
             return HolderReport(path=path, kind=kind)
+
         session = stat.ephemeralOwner & UNSIGNED_64
         members = await self.members(cluster)
         connections, dump = await asyncio.gather(
@@ -262,6 +263,7 @@ def holder_report(
         for connection in answers.connections(answer, session)
     ]
     seats.sort(key=lambda seat: seat.connection.since or 0, reverse=True)
+
     owned = {name for answer in dumps for name in answers.ephemerals(answer, session)}
     inside = {name for name in (relative(name, base) for name in owned) if name is not None}
     others = inside - {path}

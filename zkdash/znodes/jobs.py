@@ -66,7 +66,7 @@ class Job(Version, ABC):
         self.unseen = False
         self.stop_when_left = False
         self._task: asyncio.Task[None] | None = None
-        self._once_more = False
+        self._restart_after_stop = False
         self.timer: asyncio.TimerHandle | None = None
 
     @abstractmethod
@@ -89,11 +89,14 @@ class Job(Version, ABC):
     def start(self) -> None:
         """Start, or continue after a stop or failure. Does nothing if it's running or done."""
         if self._task is not None:
-            self._once_more = self._task.cancelling() > 0  # it's stopping: start it again afterwards
+            self._restart_after_stop = self._task.cancelling() > 0  # it's stopping: start it again afterwards
             return
         if self.phase is Phase.DONE:
             return
-        self.phase, self.trouble, self.unseen, self.stop_when_left = Phase.RUNNING, "", False, False
+        self.phase = Phase.RUNNING
+        self.trouble = ""
+        self.unseen = False
+        self.stop_when_left = False
         self.ended_at = None
         self._task = asyncio.get_running_loop().create_task(self._run())
 
@@ -101,7 +104,7 @@ class Job(Version, ABC):
         """Stop the job. `unseen` means that it has no viewers; it continues when somebody opens it again."""
         if self._task is None:
             return
-        self.unseen, self._once_more = unseen, False
+        self.unseen, self._restart_after_stop = unseen, False
         self._task.cancel()
         await asyncio.wait([self._task])
 
@@ -117,9 +120,9 @@ class Job(Version, ABC):
                 self.phase = Phase.DONE
             self._task = None
             self.ended_at = now_ms()
-            if self._once_more and self.phase is Phase.STOPPED:
+            if self._restart_after_stop and self.phase is Phase.STOPPED:
                 self.start()
-            self._once_more = False
+            self._restart_after_stop = False
             self.increase()
 
     async def ended(self) -> None:
@@ -338,10 +341,14 @@ class CrawlJob(Job):
         self.trouble = "; ".join(f"{part.name}: {part.trouble}" for part in failed)
 
     async def _crawl_part(self, part: Part) -> None:
-        part.before, part.now, part.trouble, part.disconnected = part.progress, NOTHING, "", False
+        part.before = part.progress
+        part.now = NOTHING
+        part.trouble = ""
+        part.disconnected = False
         part.waits = part.cluster.is_crawled
         part.phase = Phase.WAITING if part.waits else Phase.RUNNING
         self.increase()
+
         try:
             await self.catch_up(part)
             if part.rest is None:
@@ -351,26 +358,33 @@ class CrawlJob(Job):
                     await self._on_batch(part, batch)
             part.phase = Phase.DONE
         except CrawlStopped as stop:
-            part.now, part.phase, part.trouble = stop.progress, Phase.FAILED, f"{stop.reason}."
+            part.now = stop.progress
+            part.phase = Phase.FAILED
+            part.trouble = f"{stop.reason}."
             part.disconnected = stop.disconnected
         except Exception as error:
             part.phase, part.trouble = Phase.FAILED, in_words(error)
             part.disconnected = isinstance(error, ClusterUnavailable)
             if not part.progress.znodes:
                 # Start over next time. The counts would reveal whether the znode is hidden or missing.
-                part.rest, part.before, part.now = None, NOTHING, NOTHING
+                part.rest = None
+                part.before = NOTHING
+                part.now = NOTHING
         part.waits = False
         self.increase()
 
     async def _on_batch(self, part: Part, batch: Batch) -> None:
         part.waits, part.phase = False, Phase.RUNNING
-        first = part.now is NOTHING and part.before == NOTHING
+        is_first = part.now is NOTHING and part.before == NOTHING
         part.now = batch.progress
-        if first and not batch.paths:
+        if is_first and not batch.paths:
             if batch.progress.gone:
                 raise NoNodeError
-            if batch.failed and batch.failed[0][0] == self.root and isinstance(batch.failed[0][1], NoAuthError):
-                raise NoAuthError
+            if batch.failed:
+                failed_path, failure = batch.failed[0]
+                if failed_path == self.root and isinstance(failure, NoAuthError):
+                    raise NoAuthError
+
         denied = sum(isinstance(error, NoAuthError) for _, error in batch.failed)
         part.denied += denied
         part.too_large += len(batch.failed) - denied

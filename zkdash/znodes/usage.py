@@ -64,10 +64,10 @@ class UsageJob(CrawlJob):
         """Do nothing."""
 
     async def take(self, part: Part, batch: Batch) -> None:
-        see, crowd = self.usage.see, self.usage.crowd
+        usage = self.usage
         for path, stat in zip(batch.paths, batch.stats, strict=True):
-            see(path, stat.dataLength, stat.numChildren, is_ephemeral(stat.ephemeralOwner))
-            crowd(path, stat)
+            usage.see(path, stat.dataLength, stat.numChildren, is_ephemeral(stat.ephemeralOwner))
+            usage.crowd(path, stat)
 
     async def work(self) -> None:
         await super().work()
@@ -80,7 +80,7 @@ class UsageJob(CrawlJob):
             cluster=part.cluster.name,
             root=self.root,
             crowded=tuple(self.usage.crowded.values()),
-            is_seen=partial(_sees_children, part.cluster),
+            is_seen=partial(_can_see_all_children, part.cluster),
             largest={path: size for size, path in self.usage.data.sorted()},
             is_whole=self.root == "/" and part.cluster.may_see_all(),
             unread=part.denied + part.too_large,
@@ -90,7 +90,7 @@ class UsageJob(CrawlJob):
         bus.publish(SUBTREE_COUNTED, count)
 
 
-def _sees_children(cluster: ClusterReader, path: str) -> bool:
+def _can_see_all_children(cluster: ClusterReader, path: str) -> bool:
     """Return whether the person who counts sees a znode and all of its children."""
     return cluster.may_see(path) and not cluster.hides_a_child(path)
 
@@ -159,8 +159,8 @@ class Usage:
     data: Top = field(default_factory=Top)
     children: Top = field(default_factory=Top)
     crowded: dict[str, CrowdedParent] = field(default_factory=dict)
-    _sums: dict[str, SubtreeTotals] = field(default_factory=dict)
-    _parents: dict[str, int] = field(default_factory=dict)
+    _totals_by_child: dict[str, SubtreeTotals] = field(default_factory=dict)
+    _ephemerals_by_parent: dict[str, int] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.total, self.others = SubtreeTotals(self.root), SubtreeTotals("")
@@ -175,22 +175,25 @@ class Usage:
         if children:
             self.children.see(children, path)
         if ephemeral:
-            self._count_parent(paths.parent(path) or "/")
+            self._count_ephemeral(paths.parent(path) or "/")
+
         if path == self.root:
             self.own_bytes = size
             return
+
         start = len(self.root) + 1 if self.root != "/" else 1
         end = path.find("/", start)
         name = path[start:] if end < 0 else path[start:end]
-        subtree = self._sums.get(name)
+
+        subtree = self._totals_by_child.get(name)
         if subtree is None:
-            subtree = self._sums[name] = SubtreeTotals(name)
+            subtree = self._totals_by_child[name] = SubtreeTotals(name)
         subtree.znodes += 1
         subtree.bytes += size
         subtree.ephemerals += ephemeral
         if end < 0:
             subtree.has_children = children > 0
-        if len(self._sums) > KEPT:
+        if len(self._totals_by_child) > KEPT:
             self._prune()
 
     def crowd(self, path: str, stat: ZnodeStat) -> None:
@@ -200,13 +203,16 @@ class Usage:
             parent.list_bytes += 4 + len(name.encode(errors="replace"))
             parent.numbered |= SEQUENTIAL.search(name) is not None
             parent.newest_at = max(parent.newest_at, stat.ctime)
+
         number = next_sequence_number(stat)
         if stat.numChildren >= MANY_CHILDREN or number >= MANY_CREATED:
             self.crowded[path] = CrowdedParent(path, number, stat.ctime)
 
     def largest(self, by: str = "bytes") -> list[SubtreeTotals]:
         """Return up to SHOWN of the largest children by "bytes", "znodes" or "ephemerals"."""
-        return heapq.nsmallest(SHOWN, self._sums.values(), key=lambda subtree: (-getattr(subtree, by), subtree.name))
+        return heapq.nsmallest(
+            SHOWN, self._totals_by_child.values(), key=lambda subtree: (-getattr(subtree, by), subtree.name)
+        )
 
     def rest(self, shown: Iterable[SubtreeTotals]) -> SubtreeTotals:
         """Return the combined totals of all children that aren't in `shown`, without the root's own data."""
@@ -221,25 +227,29 @@ class Usage:
     @property
     def number(self) -> int:
         """The number of children counted. Combined children may be counted more than once."""
-        return len(self._sums) + self.others_count
+        return len(self._totals_by_child) + self.others_count
 
     def most_ephemerals(self) -> list[tuple[int, str]]:
         """Return the parents with the largest numbers of ephemeral znodes: (number, parent path)."""
         return sorted(
-            ((count, path) for path, count in self._parents.items()), key=lambda entry: (-entry[0], entry[1])
+            ((count, path) for path, count in self._ephemerals_by_parent.items()),
+            key=lambda entry: (-entry[0], entry[1]),
         )[:TOP]
 
-    def _count_parent(self, path: str) -> None:
-        self._parents[path] = self._parents.get(path, 0) + 1
-        if len(self._parents) > KEPT:
-            self._parents = dict(heapq.nlargest(KEPT // 2, self._parents.items(), key=lambda entry: entry[1]))
+    def _count_ephemeral(self, path: str) -> None:
+        self._ephemerals_by_parent[path] = self._ephemerals_by_parent.get(path, 0) + 1
+        if len(self._ephemerals_by_parent) > KEPT:
+            self._ephemerals_by_parent = dict(
+                heapq.nlargest(KEPT // 2, self._ephemerals_by_parent.items(), key=lambda entry: entry[1])
+            )
 
     def _prune(self) -> None:
         """Combine the smaller half, starting with leaf znodes, whose totals won't grow."""
         ordered = sorted(
-            self._sums.values(), key=lambda subtree: (subtree.has_children, max(subtree.bytes, subtree.znodes))
+            self._totals_by_child.values(),
+            key=lambda subtree: (subtree.has_children, max(subtree.bytes, subtree.znodes)),
         )
         for subtree in ordered[: KEPT // 2]:
             self.others.add(subtree)
             self.others_count += 1
-            del self._sums[subtree.name]
+            del self._totals_by_child[subtree.name]

@@ -49,13 +49,13 @@ class _Entry:
     ready: bool = False
     skip: bool = False
     gone: bool = False
-    kids: list[str] | None = None
+    child_names: list[str] | None = None
     at: int = 0
     ahead: deque[_Entry] = field(default_factory=deque)
 
     @property
     def done(self) -> bool:
-        return self.kids is not None and self.at == len(self.kids) and not self.ahead
+        return self.child_names is not None and self.at == len(self.child_names) and not self.ahead
 
 
 class TreeWalk:
@@ -84,7 +84,9 @@ class TreeWalk:
 
         After ClusterUnavailable, calling it again continues where it stopped.
         """
-        self._after, self._ahead, self._ahead_bytes = self.at, 0, 0
+        self._after = self.at
+        self._ahead = 0
+        self._ahead_bytes = 0
         top = _Entry(WalkedZnode(self._root), skip=bool(self._after))
         stack = [top]
         await self._read([top])
@@ -94,11 +96,12 @@ class TreeWalk:
             raise NoNodeError
         if top.node.trouble == DENIED:
             raise NoAuthError
+
         while stack:
             while batch := self._take_ready(stack):
                 yield batch
             if stack:
-                await self._read(list(self._find_next_to_read(stack[-1], stack)))
+                await self._read(list(self._find_next_to_read(stack)))
 
     def _take_ready(self, stack: list[_Entry]) -> list[WalkedZnode]:
         """Return the next znodes that are ready, up to BATCH_BYTES. `stack` leads to the znode after them."""
@@ -111,14 +114,14 @@ class TreeWalk:
                 self._ahead_bytes -= len(here.node.value or b"")
                 if self._add_to_batch(here, out):
                     size += len(here.node.value or b"")
-            if here.kids is None:
+            if here.child_names is None:
                 break
             if here.ahead:
                 if not here.ahead[0].ready:
                     break
                 stack.append(here.ahead.popleft())
                 self._ahead -= 1
-            elif here.at < len(here.kids):
+            elif here.at < len(here.child_names):
                 break
             else:
                 stack.pop()
@@ -136,26 +139,27 @@ class TreeWalk:
         out.append(entry.node)
         return True
 
-    def _find_next_to_read(self, here: _Entry, stack: Sequence[_Entry]) -> Iterator[_Entry]:
-        """Yield the next entries to read, in the order in which they are needed, and at most as many as one request can
-        read.
-        """
-        left = max(1, min(self._reads.size, AHEAD - self._ahead)) if self._ahead_bytes < AHEAD_BYTES else 1
-        for entry in reversed(stack):
-            for znode in self._find_next_below(entry):
-                yield znode
-                left -= 1
-                if left == 0:
+    def _find_next_to_read(self, stack: Sequence[_Entry]) -> Iterator[_Entry]:
+        """Yield as many entries as one request can read, in the order in which they are needed."""
+        remaining = 1
+        if self._ahead_bytes < AHEAD_BYTES:
+            remaining = max(1, min(self._reads.size, AHEAD - self._ahead))
+
+        for ancestor in reversed(stack):
+            for entry in self._find_next_below(ancestor):
+                yield entry
+                remaining -= 1
+                if remaining == 0:
                     return
 
     def _find_next_below(self, entry: _Entry) -> Iterator[_Entry]:
-        if entry.kids is None:
+        if entry.child_names is None:
             yield entry
             return
         for znode in entry.ahead:
             yield from self._find_next_below(znode)
-        while entry.at < len(entry.kids):
-            name = entry.kids[entry.at]
+        while entry.at < len(entry.child_names):
+            name = entry.child_names[entry.at]
             entry.at += 1
             path = paths.join(entry.node.path, name)
             fresh = _Entry(WalkedZnode(path), skip=self._is_before(path))
@@ -167,12 +171,12 @@ class TreeWalk:
         return bool(self._after) and paths.is_within(self._after, path)
 
     async def _read(self, entries: list[_Entry]) -> None:
-        fresh = [entry for entry in entries if self._data and entry.node.stat is None]
-        known = [entry for entry in entries if not self._data or entry.node.stat is not None]
-        if known:
-            await self._read_children(known)
-        if fresh:
-            await self._read_data(fresh)
+        lacking_data = [entry for entry in entries if self._data and entry.node.stat is None]
+        lacking_children = [entry for entry in entries if not self._data or entry.node.stat is not None]
+        if lacking_children:
+            await self._read_children(lacking_children)
+        if lacking_data:
+            await self._read_data(lacking_data)
 
     async def _read_data(self, entries: list[_Entry]) -> None:
         answers = await self._reads.data([entry.node.path for entry in entries])
@@ -187,11 +191,15 @@ class TreeWalk:
             if entry.node.stat is UNSEEN:
                 entry.node.trouble = NOT_YOURS
             if not entry.node.stat.numChildren:
-                entry.kids = []
+                entry.child_names = []
+
         if self._acls:
-            there = [entry for entry in entries if entry.node.stat is not None]
-            for entry, acls in zip(there, await self._reads.acls([each.node.path for each in there]), strict=True):
-                entry.node.acls = None if isinstance(acls, Exception) else acls
+            await self._read_acls([entry for entry in entries if entry.node.stat is not None])
+
+    async def _read_acls(self, entries: list[_Entry]) -> None:
+        answers = await self._reads.acls([entry.node.path for entry in entries])
+        for entry, acls in zip(entries, answers, strict=True):
+            entry.node.acls = None if isinstance(acls, Exception) else acls
 
     async def _read_children(self, entries: list[_Entry]) -> None:
         answers = await self._reads.children([entry.node.path for entry in entries])
@@ -201,7 +209,7 @@ class TreeWalk:
             else:
                 few = len(answer) <= sorting.PART
                 names = sorted(answer) if few else await asyncio.to_thread(sorting.in_order, answer)
-                entry.kids = self._skip_passed(entry.node.path, names)
+                entry.child_names = self._skip_passed(entry.node.path, names)
             if not self._data:
                 entry.ready = True
 
@@ -209,11 +217,11 @@ class TreeWalk:
         """Return the names that the walk hasn't passed yet, without those before `after`."""
         if not self._after or not (path == self._root or self._is_before(path)) or path == self._after:
             return names
-        way = self._after.removeprefix(path if path != "/" else "").lstrip("/").split("/")[0]
-        return [name for name in names if name >= way]
+        first_name = self._after.removeprefix(path if path != "/" else "").lstrip("/").split("/")[0]
+        return [name for name in names if name >= first_name]
 
     def _fail(self, entry: _Entry, error: Exception) -> None:
-        entry.kids = []
+        entry.child_names = []
         if isinstance(error, NoNodeError):
             if not entry.node.stat:
                 entry.gone = True

@@ -91,11 +91,13 @@ def detect(data: bytes, charset: str = "") -> DetectedData:
     """
     opened, inner, note = open_packings(data)
     content = decode(inner, charset)
-    guesses = ((format, format.guess(content)) for format in FORMATS)
-    guesses = sorted(((format, guess) for format, guess in guesses if guess), key=_rank)
+
+    candidates = ((format, format.guess(content)) for format in FORMATS)
+    guesses = sorted(((format, guess) for format, guess in candidates if guess), key=_rank)
     verbatim = any(
         guess.verbatim and guess.confidence >= Confidence.LIKELY for format, guess in guesses if not format.fallback
     )
+
     readings = [
         Representation(format.view, format.title, format.noun, guess)
         for format, guess in guesses

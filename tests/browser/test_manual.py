@@ -1,4 +1,4 @@
-"""The manual in a browser: released links lead on."""
+"""The manual in a browser: released links lead on, and its contents work on a phone."""
 
 from __future__ import annotations
 
@@ -11,3 +11,13 @@ def test_released_link_leads_to_the_moved_section(site: ZkDashProcess, page: Pag
     page.goto(site.url("/help/alerts#deliveries"), wait_until="commit")
     expect(page).to_have_url(site.url("/help/notifications#deliveries"))
     expect(page.get_by_role("heading", name="Deliveries")).to_be_in_viewport()
+
+
+def test_links_of_the_contents_are_large_enough_for_a_finger(site: ZkDashProcess, page: Page) -> None:
+    page.set_viewport_size({"width": 390, "height": 844})
+    page.goto(site.url("/help"))
+    expect(page.locator(".manual-parts a").first).to_have_css("height", "44px")
+
+    entry = page.locator(".manual-part li", has_text="Install zkdash")
+    entry.click(position={"x": 300, "y": 30})  # on its description
+    expect(page).to_have_url(site.url("/help/install"))

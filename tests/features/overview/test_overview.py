@@ -9,6 +9,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from kazoo.security import make_digest_acl
@@ -30,7 +31,7 @@ from zkdash.config.access import AccessConfig
 from zkdash.config.rules import RulesConfig, defaults
 from zkdash.config.web import WebConfig
 from zkdash.ensemble.verdict import Health, Verdict
-from zkdash.features.overview.board import BOARD
+from zkdash.features.overview.board import BOARD, ClusterSummary
 from zkdash.features.overview.table import BY_NAME
 from zkdash.rules.firing import PendingRule
 from zkdash.web.components.applications import trouble_of
@@ -482,8 +483,11 @@ def test_clusters_whose_servers_refuse_commands_link_to_what_zkdash_can_see() ->
     settings = ("admin.enableServer=true",)
     found = [(name, settings if name != "c" else ()) for name in "abc"]
     connected = SimpleNamespace(state=State.CONNECTED)
-    clusters = [(SimpleNamespace(name=name, label=name, status=connected), "", "", needed) for name, needed in found]
-    text = fragment("overview/_found.html", clusters=clusters)
+    summaries = []
+    for name, needed in found:
+        cluster: Any = SimpleNamespace(name=name, label=name, status=connected)
+        summaries.append(ClusterSummary(cluster, ensemble="", applications="", missing_settings=needed))
+    text = fragment("overview/_found.html", summaries=summaries)
     assert [name for name in "abc" if f"/clusters/{name}#checks" in text] == ["a", "b"]
     assert text.count("refuse some commands") == 1
 

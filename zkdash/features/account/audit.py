@@ -29,7 +29,7 @@ async def index(request: web.Request) -> web.Response:
         "account/audit.html",
         entries=[await visible_entry(request, entry) for entry in entries[:PAGE_SIZE]],
         typed=typed,
-        words=TEXTS["audit"],
+        action_labels=TEXTS["audit"],
         filtered=any(typed.values()) or audit_filter.before is not None,
         older=older,
         files=[(kind, with_query(at("/api/v1/audit"), {**typed, "format": kind})) for kind in CONTENT_TYPES],

@@ -63,7 +63,7 @@ def _render_account(request: web.Request, person: Person, **overrides: Any) -> w
         tokens=access.tokens.of(person.name),
         roles=[role.word for role in Role if role <= person.role],
         clusters=[(name, role.word) for name in names if (role := person.permissions.role_on(name)) is not None],
-        lasts=_list_token_lifetimes(access),
+        lifetimes=_list_token_lifetimes(access),
         **context,
     )
 

@@ -333,14 +333,25 @@ def _list_action_hits(
     for cluster in clusters:
         if not permissions.operates(cluster.name):
             continue
-        rank = 0 if current_cluster and cluster.name == current_cluster.name else OTHER_CLUSTER_RANK
-        groups = viewer.whole.alerts.current(cluster.name).groups
-        if incident := next(filter(None, (group.unacknowledged for group in groups)), None):
-            href = f"{urls.url_for_incident(incident.id)}#act"
-            yield Hit(f"Acknowledge {cluster.label}", href, "open incident", also=f"{cluster.name} ack", rank=rank)
+        is_current = current_cluster is not None and cluster.name == current_cluster.name
+        rank = 0 if is_current else OTHER_CLUSTER_RANK
+        if acknowledging := _offer_to_acknowledge(viewer, cluster, rank):
+            yield acknowledging
         if typed or current_cluster:
-            href = urls.with_query(urls.at("/alerts/silences/new"), {"clusters": cluster.name})
-            yield Hit(f"Silence {cluster.label}", href, also=f"{cluster.name} mute maintenance", rank=rank)
+            yield _offer_to_silence(cluster, rank)
+
+
+def _offer_to_acknowledge(viewer: Visible, cluster: ClusterReader, rank: int) -> Hit | None:
+    for group in viewer.whole.alerts.current(cluster.name).groups:
+        if group.unacknowledged:
+            href = f"{urls.url_for_incident(group.unacknowledged.id)}#act"
+            return Hit(f"Acknowledge {cluster.label}", href, "open incident", also=f"{cluster.name} ack", rank=rank)
+    return None
+
+
+def _offer_to_silence(cluster: ClusterReader, rank: int) -> Hit:
+    href = urls.with_query(urls.at("/alerts/silences/new"), {"clusters": cluster.name})
+    return Hit(f"Silence {cluster.label}", href, also=f"{cluster.name} mute maintenance", rank=rank)
 
 
 def _to_glossary_hit(word: GlossaryEntry) -> Hit:

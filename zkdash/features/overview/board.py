@@ -85,6 +85,16 @@ class Frame:
     badge: Markup
 
 
+@dataclass(frozen=True, slots=True)
+class ClusterSummary:
+    """What the getting-started section says about a cluster."""
+
+    cluster: ClusterFacts
+    ensemble: str
+    applications: str
+    missing_settings: tuple[str, ...]
+
+
 class Board(SitePart):
     """What the overview and the frame show, rendered when it's needed and kept until it changes."""
 
@@ -136,63 +146,63 @@ class Board(SitePart):
 
     # Content
 
-    async def render_missing_rows(self, level: Permissions, order: Order = BY_NAME) -> None:
+    async def render_missing_rows(self, viewer: Permissions, order: Order = BY_NAME) -> None:
         """Render all missing rows, a few at a time."""
-        names = self._cards.list_unrendered(level, order)
-        await few_at_a_time(names, lambda name: self._cards.render_row(name, level, order))
+        names = self._cards.list_unrendered(viewer, order)
+        await few_at_a_time(names, lambda name: self._cards.render_row(name, viewer, order))
 
-    def names(self, level: Permissions) -> Collection[str]:
+    def names(self, viewer: Permissions) -> Collection[str]:
         """Return the names of visible clusters, in the order of the configuration."""
-        return self._cards.visible_names(level)
+        return self._cards.visible_names(viewer)
 
-    def is_large(self, level: Permissions) -> bool:
+    def is_large(self, viewer: Permissions) -> bool:
         """Return whether the user sees so many clusters that they are grouped and can be filtered."""
-        return len(self._cards.visible_names(level)) > MAX_UNGROUPED_CLUSTERS
+        return len(self._cards.visible_names(viewer)) > MAX_UNGROUPED_CLUSTERS
 
-    def count_by_state(self, level: Permissions) -> Mapping[str, int]:
+    def count_by_state(self, viewer: Permissions) -> Mapping[str, int]:
         """Count the clusters in each state, the silenced ones, and all as ""."""
-        cards = self._cards.list_visible(level)
+        cards = self._cards.list_visible(viewer)
         counts = Counter[str]()
         for card in cards:
             counts.update(card.filter_states)
-        counts["silenced"] = sum(self.alerts.of(card.container.name).is_silenced for card in cards)
+        counts["silenced"] = sum(self.alerts.of(card.cluster.name).is_silenced for card in cards)
         counts[""] = len(cards)
         return counts
 
-    def offer_groupings(self, level: Permissions) -> dict[Grouping, str]:
+    def offer_groupings(self, viewer: Permissions) -> dict[Grouping, str]:
         """Return the groupings that the user can choose, each described by its first groups."""
-        return list_groupings(tuple(card.label for card in self._cards.list_visible(level)))
+        return list_groupings(tuple(card.label for card in self._cards.list_visible(viewer)))
 
-    def default_grouping(self, level: Permissions) -> Grouping:
+    def default_grouping(self, viewer: Permissions) -> Grouping:
         """Return the grouping that fits the names of the visible clusters."""
-        return guess_grouping(tuple(card.label for card in self._cards.list_visible(level)))
+        return guess_grouping(tuple(card.label for card in self._cards.list_visible(viewer)))
 
     def render_content(
         self,
-        level: Permissions,
+        viewer: Permissions,
         grouping: Grouping | None = None,
         order: Order = BY_NAME,
         query: Mapping[str, object] | None = None,
     ) -> Markup:
         """Return the overview of all visible clusters. The links that sort it keep the parameters in `query`."""
-        if not self._cards.visible_names(level):
-            return fragment("overview/_nothing.html", sees_every_cluster=level.sees_every_cluster)
+        if not self._cards.visible_names(viewer):
+            return fragment("overview/_nothing.html", sees_every_cluster=viewer.sees_every_cluster)
 
-        is_large = self.is_large(level)
+        is_large = self.is_large(viewer)
         is_grouped = is_large and order == BY_NAME
         chosen = Grouping()
         descriptions = {}
         if is_grouped:
-            chosen = grouping or self.default_grouping(level)
-            descriptions = {option.key: text for option, text in self.offer_groupings(level).items()}
+            chosen = grouping or self.default_grouping(viewer)
+            descriptions = {option.key: text for option, text in self.offer_groupings(viewer).items()}
 
         groups = [
-            (title, self._sort_table_rows(names, order, level)) for title, names in self._group_names(level, chosen)
+            (title, self._sort_table_rows(names, order, viewer)) for title, names in self._group_names(viewer, chosen)
         ]
         table_rows = [row for _, rows in groups for row in rows]
         return fragment(
             "overview/_board.html",
-            rows=self._cards.render_rows(level, is_large=is_large),
+            rows=self._cards.render_rows(viewer, is_large=is_large),
             groups=groups,
             connected=len(table_rows),
             unknown=sum(not row.is_healthy for row in table_rows),
@@ -204,55 +214,55 @@ class Board(SitePart):
             ],
             groupings=descriptions,
             grouping=chosen.key,
-            recent=None if is_large else self._render_recent_events(level),
+            recent=None if is_large else self._render_recent_events(viewer),
             watched_since=self._cards.watched_since(now_ms()),
         )
 
-    def _group_names(self, level: Permissions, grouping: Grouping) -> list[tuple[str, list[str]]]:
+    def _group_names(self, viewer: Permissions, grouping: Grouping) -> list[tuple[str, list[str]]]:
         """Return the title of each group with the names of its clusters."""
-        labels = tuple((card.container.name, card.label) for card in self._cards.list_visible(level))
+        labels = tuple((card.cluster.name, card.label) for card in self._cards.list_visible(viewer))
         return [(title, [name for name, _ in members]) for title, members in group_clusters(labels, grouping)]
 
-    def _sort_table_rows(self, names: Iterable[str], order: Order, level: Permissions) -> list[TableRow]:
-        rows = [self._cards.get_table_row(name, order, level) for name in names if self._cards[name].part is Part.FINE]
+    def _sort_table_rows(self, names: Iterable[str], order: Order, viewer: Permissions) -> list[TableRow]:
+        rows = [self._cards.get_table_row(name, order, viewer) for name in names if self._cards[name].part is Part.FINE]
         return sorted(rows, key=lambda row: row.sort_key, reverse=order.is_descending)
 
-    def render_wall(self, level: Permissions) -> Markup:
+    def render_wall(self, viewer: Permissions) -> Markup:
         """Return the wall screen's tiles, and a cell for each cluster if there are many."""
-        cluster_count = len(self._cards.visible_names(level))
+        cluster_count = len(self._cards.visible_names(viewer))
         if not cluster_count:
-            return fragment("overview/_nothing.html", sees_every_cluster=level.sees_every_cluster)
+            return fragment("overview/_nothing.html", sees_every_cluster=viewer.sees_every_cluster)
 
-        is_large = self.is_large(level)
+        is_large = self.is_large(viewer)
         groups = []
         if is_large:
-            grouping = self.default_grouping(level)
-            for title, names in self._group_names(level, grouping):
+            grouping = self.default_grouping(viewer)
+            for title, names in self._group_names(viewer, grouping):
                 cells = [(f"cell-{name}", self._cards.get_cell(name, grouping)) for name in names]
                 groups.append((title, cells))
 
         return fragment(
             "overview/_tiles.html",
-            tiles=self._cards.render_tiles(level, is_large=is_large),
+            tiles=self._cards.render_tiles(viewer, is_large=is_large),
             groups=groups,
             density="marks" if cluster_count > MAX_NAMED_ON_WALL else "names",
         )
 
-    def render_night(self, level: Permissions) -> Markup:
+    def render_night(self, viewer: Permissions) -> Markup:
         """Render the number of outages since yesterday evening, with a link to them."""
-        night = summarize_night(self._outages, self._pick_one_per_ensemble(level), now_ms())
+        night = summarize_night(self._outages, self._pick_one_per_ensemble(viewer), now_ms())
         return fragment("overview/_night.html", night=night, since=minute(night.since))
 
-    def _pick_one_per_ensemble(self, level: Permissions) -> Collection[str]:
+    def _pick_one_per_ensemble(self, viewer: Permissions) -> Collection[str]:
         """Return one of the visible clusters on each ensemble, because their outages are the same."""
-        return {self._dashboard.clusters.together(name)[0]: name for name in self._cards.visible_names(level)}.values()
+        return {self._dashboard.clusters.together(name)[0]: name for name in self._cards.visible_names(viewer)}.values()
 
-    def _render_recent_events(self, level: Permissions) -> Markup:
+    def _render_recent_events(self, viewer: Permissions) -> Markup:
         """Render the latest events of visible clusters."""
-        names = self._cards.visible_names(level)
+        names = self._cards.visible_names(viewer)
         events = [event for event in self._events if event.cluster in names and event.cause is not Cause.STOPPED]
         latest = sorted(filter(is_worth_listing, events), key=lambda event: event.at, reverse=True)[:MAX_RECENT_EVENTS]
-        reader = Reader(self._dashboard, level)
+        reader = Reader(self._dashboard, viewer)
         return Markup("\n").join(self._render_recent_event(reader.word_event(event)) for event in latest)
 
     def _render_recent_event(self, event: Event) -> Markup:
@@ -271,41 +281,45 @@ class Board(SitePart):
         """Whether zkdash was installed less than a day ago."""
         return now_ms() - self._installed_at < GETTING_STARTED_MS
 
-    def render_summaries(self, level: Permissions) -> Markup:
+    def render_summaries(self, viewer: Permissions) -> Markup:
         """Summarise each cluster, with the server settings that would let zkdash show more."""
-        seen = [] if self.is_large(level) else [card.container for card in self._cards.list_visible(level)]
-        views = [(container, self._dashboard.ensemble.latest(container.name)) for container in seen]
-        clusters = [
-            (
-                container,
-                summarize_ensemble(ensemble_status),
-                self._cards.name_applications(container.name, level),
-                list_missing_settings(ensemble_status),
-            )
-            for container, ensemble_status in views
-        ]
-        return fragment("overview/_found.html", clusters=clusters)
+        summaries = []
+        if not self.is_large(viewer):
+            for card in self._cards.list_visible(viewer):
+                name = card.cluster.name
+                ensemble_status = self._dashboard.ensemble.latest(name)
+                summaries.append(
+                    ClusterSummary(
+                        cluster=card.cluster,
+                        ensemble=summarize_ensemble(ensemble_status),
+                        applications=self._cards.name_applications(name, viewer),
+                        missing_settings=list_missing_settings(ensemble_status),
+                    )
+                )
+        return fragment("overview/_found.html", summaries=summaries)
 
-    def side(self, level: Permissions, current: str = "") -> Markup:
+    def side(self, viewer: Permissions, current: str = "") -> Markup:
         """Return the list of clusters in the rail, in which the cluster of the current page is marked.
 
         If there are many clusters, it has only those that need attention.
         """
-        names = self._list_needing_attention(level)[:MAX_IN_RAIL] if self.is_large(level) else self.names(level)
+        names = self._list_needing_attention(viewer)[:MAX_IN_RAIL] if self.is_large(viewer) else self.names(viewer)
         return self._render_rail_entries("side", names, current)
 
-    def more_needing_attention(self, level: Permissions) -> int:
+    def more_needing_attention(self, viewer: Permissions) -> int:
         """Count the clusters that need attention, but don't fit into the rail."""
-        return len(self._list_needing_attention(level)[MAX_IN_RAIL:])
+        return len(self._list_needing_attention(viewer)[MAX_IN_RAIL:])
 
-    def _list_needing_attention(self, level: Permissions) -> list[str]:
+    def _list_needing_attention(self, viewer: Permissions) -> list[str]:
         """Return the red clusters, then the amber ones, each in the order of the overview."""
-        cards = [card for card in self._cards.list_visible(level) if card.shown.needs_attention]
-        return [card.container.name for card in sorted(cards, key=lambda card: (card.shown.look.rank, card.sort_key))]
+        cards = [card for card in self._cards.list_visible(viewer) if card.shown_state.needs_attention]
+        return [
+            card.cluster.name for card in sorted(cards, key=lambda card: (card.shown_state.look.rank, card.sort_key))
+        ]
 
-    def own(self, level: Permissions, names: Iterable[str], current: str = "") -> Markup:
+    def own(self, viewer: Permissions, names: Iterable[str], current: str = "") -> Markup:
         """Return the rail's entries for clusters that the user has pinned or visited."""
-        visible = self.names(level)
+        visible = self.names(viewer)
         return self._render_rail_entries("own", [name for name in names if name in visible], current)
 
     def _render_rail_entries(self, kind: str, names: Iterable[str], current: str = "") -> Markup:
@@ -317,33 +331,33 @@ class Board(SitePart):
                 list=kind,
                 name=name,
                 label=card.label,
-                display_state=card.shown.symbol,
-                word=card.shown.counted_as,
+                display_state=card.shown_state.symbol,
+                word=card.shown_state.counted_as,
                 is_silenced=self.alerts.of(name).is_silenced,
                 is_current=name == current,
             )
             entries.append(live_part(f"{kind}-{name}", entry))
         return Markup("\n").join(entries)
 
-    def news(self, level: Permissions) -> str:
+    def news(self, viewer: Permissions) -> str:
         """Return the latest change of a visible cluster's state, for screen readers."""
-        return next((text for name, text in self._news if name in self._cards.visible_names(level)), "")
+        return next((text for name, text in self._news if name in self._cards.visible_names(viewer)), "")
 
-    def frame(self, level: Permissions) -> Frame:
+    def frame(self, viewer: Permissions) -> Frame:
         """Return the frame, rendered on demand and cached until something changes."""
-        frame = self._frames.get(level)
+        frame = self._frames.get(viewer)
         if frame is None:
             if len(self._frames) >= MAX_CACHED_LEVELS:
                 self._frames.clear()
-            frame = self._frames[level] = self._render_frame(level)
+            frame = self._frames[viewer] = self._render_frame(viewer)
         return frame
 
-    def _render_frame(self, level: Permissions) -> Frame:
-        cards = self._cards.list_visible(level)
-        states = [card.shown.counted_as for card in cards]
+    def _render_frame(self, viewer: Permissions) -> Frame:
+        cards = self._cards.list_visible(viewer)
+        states = [card.shown_state.counted_as for card in cards]
         counts = [(COUNT_SYMBOLS[state], number, state) for state, number in count_clusters(states).items()]
         summary_text = summary(states)
-        worst_look = worst(card.shown.look for card in cards) or "none"
+        worst_look = worst(card.shown_state.look for card in cards) or "none"
         favicon = at(f"/favicon.svg?state={worst_look}")
 
         return Frame(
@@ -351,13 +365,13 @@ class Board(SitePart):
             worst=worst_look,
             favicon=favicon,
             headline=fragment("components/_headline.html", counts=counts, summary=summary_text, favicon=favicon),
-            banners=fragment("components/_banners.html", **_collect_own_problems(self._dashboard, level)),
-            badge=fragment("components/_badge.html", number=self._count_unacknowledged_incidents(level)),
+            banners=fragment("components/_banners.html", **_collect_own_problems(self._dashboard, viewer)),
+            badge=fragment("components/_badge.html", number=self._count_unacknowledged_incidents(viewer)),
         )
 
-    def _count_unacknowledged_incidents(self, level: Permissions) -> int:
+    def _count_unacknowledged_incidents(self, viewer: Permissions) -> int:
         incident_ids: set[int] = set()
-        for name in self._cards.visible_names(level):
+        for name in self._cards.visible_names(viewer):
             alerts = self.alerts.of(name)
             if alerts.waits:
                 incident_ids.update(incident.id for incident in alerts.waiting)
@@ -365,10 +379,10 @@ class Board(SitePart):
 
     # Messages
 
-    def _on_state(self, _message: str, container: ClusterFacts) -> None:
-        if container.status.cause is Cause.STOPPED or self._dashboard.clusters.get(container.name) is not container:
+    def _on_state(self, _message: str, cluster: ClusterFacts) -> None:
+        if cluster.status.cause is Cause.STOPPED or self._dashboard.clusters.get(cluster.name) is not cluster:
             return  # a reload is removing or replacing the cluster, and sends Clusters.changed! afterwards
-        self._refresh_card(container)
+        self._refresh_card(cluster)
 
     def _on_cluster(self, _message: str, name: str, *_: object) -> None:
         self._refresh_cluster(name)
@@ -380,11 +394,11 @@ class Board(SitePart):
             if meter is not None and (meter.fill_in_unknown(ensemble_status) or self._cards.has_other_state(name)):
                 self._refresh_cluster(name)
 
-    def _refresh_card(self, container: ClusterFacts) -> None:
-        previous = self._cards.get(container.name)
-        card = self._cards.refresh(container)
+    def _refresh_card(self, cluster: ClusterFacts) -> None:
+        previous = self._cards.get(cluster.name)
+        card = self._cards.refresh(cluster)
         if previous is not None and previous.state.word != card.state.word:
-            self._news.appendleft((container.name, f"{card.label}: {card.state.word}."))
+            self._news.appendleft((cluster.name, f"{card.label}: {card.state.word}."))
         self._announce_change()
 
     def _on_event(self, _message: str, event: Event) -> None:
@@ -393,12 +407,12 @@ class Board(SitePart):
         self._schedule_lane_read(event.cluster)
 
     def _on_clusters(self, _message: str) -> None:
-        containers = list(self._dashboard.clusters)
-        self.alerts.forget([container.name for container in containers])
-        self._cards.reset(containers)
+        clusters = list(self._dashboard.clusters)
+        self.alerts.forget([cluster.name for cluster in clusters])
+        self._cards.reset(clusters)
         self._announce_change()
-        for container in containers:
-            self._schedule_lane_read(container.name)
+        for cluster in clusters:
+            self._schedule_lane_read(cluster.name)
 
     def _on_alerts(self, _message: str, names: Collection[str]) -> None:
         self.alerts.forget(names)
@@ -419,9 +433,9 @@ class Board(SitePart):
         self._announce_change()
 
     def _refresh_cluster(self, name: str) -> None:
-        container = self._dashboard.clusters.get(name)
-        if container is not None and name in self._cards:
-            self._refresh_card(container)
+        cluster = self._dashboard.clusters.get(name)
+        if cluster is not None and name in self._cards:
+            self._refresh_card(cluster)
 
     def _announce_change(self, *_: object) -> None:
         self._frames = {}
@@ -454,7 +468,7 @@ class Board(SitePart):
 
             self._cards.set_lanes(lanes)
             for name in self._cards.keys() & lanes.keys():
-                session_timeout_ms = round(self._cards[name].container.config.session_timeout_s * 1000)
+                session_timeout_ms = round(self._cards[name].cluster.config.session_timeout_s * 1000)
                 self._outages[name] = outages_of(lanes[name], patience_ms=session_timeout_ms)
             self._announce_change()
             await asyncio.sleep(LANES_MIN_INTERVAL_S)
@@ -491,7 +505,7 @@ def _url_for_order(query: Mapping[str, object], order: Order) -> str:
     return with_query(at("/"), {**query, "sort": order.key})
 
 
-def _collect_own_problems(dashboard: Dashboard, level: Permissions) -> dict[str, object]:
+def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str, object]:
     """Return zkdash's own problems. Details are only included for users who can see everything."""
     replicas = dashboard.replicas
     failing_routes = dashboard.alerts.failing_since
@@ -504,7 +518,7 @@ def _collect_own_problems(dashboard: Dashboard, level: Permissions) -> dict[str,
         "sends": replicas.records,
         "others_delivered": len(failing_routes) < len(dashboard.config.alerts),
     }
-    if not level.sees_everything:
+    if not viewer.sees_everything:
         return for_everybody | {
             "reload_trouble": "",
             "kubernetes": None,

@@ -76,7 +76,7 @@ class Part(enum.IntEnum):
 class TableRow:
     """A row in the table of clusters without a problem.
 
-    It only `is_healthy` if probes have shown that.
+    It only `is_healthy` if probes have shown_state that.
     """
 
     id: str
@@ -89,15 +89,15 @@ class TableRow:
 class Card:
     """A cluster's state with its cached markup.
 
-    `since` is the start of the state (UTC ms), which is `exact` if zkdash saw the state begin. `shown` is the state
-    that pages show, which also depends on open incidents.
+    `since` is the start of the state (UTC ms), which is precise if zkdash saw the state begin.
+    `shown_state` is the state that pages show, which also depends on open incidents.
     """
 
-    container: ClusterFacts
+    cluster: ClusterFacts
     state: ClusterState
-    shown: ClusterState
+    shown_state: ClusterState
     since: int
-    exact: bool
+    is_since_exact: bool
     part: Part
     rows: dict[Permissions, Markup] = field(default_factory=dict)
     """The row for each kind of reader. See `Cards._simplify_permissions`."""
@@ -106,22 +106,22 @@ class Card:
 
     @property
     def label(self) -> str:
-        return str(self.container.label)
+        return str(self.cluster.label)
 
     @property
     def filter_states(self) -> tuple[str, ...]:
         """The states by which the filter finds it. Saved links to the degraded clusters must not miss critical ones."""
-        if self.shown.counted_as == "critical":
+        if self.shown_state.counted_as == "critical":
             return "critical", "degraded"
-        return (self.shown.counted_as,)
+        return (self.shown_state.counted_as,)
 
     @cached_property
     def sort_key(self) -> str:
         """The part of the overview, its colour, production clusters, the worst state and the label."""
-        state = self.shown.display_state.rank
+        state = self.shown_state.display_state.rank
         stage = stage_rank(self.label)
         order = f"{state}{stage}" if self.part is Part.FINE else f"{stage}{state}"
-        return f"{self.part:d}{self.shown.look.rank}{order} {self.label.casefold()} {self.container.name}"
+        return f"{self.part:d}{self.shown_state.look.rank}{order} {self.label.casefold()} {self.cluster.name}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,15 +149,15 @@ class Cards(dict[str, Card]):
         self._summaries: dict[tuple[str, str], str] = {}
         """The summaries of applications by cluster and title. Like numbers, they change only once a minute."""
 
-    def reset(self, containers: Iterable[ClusterFacts]) -> None:
+    def reset(self, clusters: Iterable[ClusterFacts]) -> None:
         """Replace all cached clusters with these. Their markup is rendered again."""
         previous_cards = self.copy()
         self.clear()
         self._visible_names_by_level = {}
         self._rendered_lanes = {}
 
-        for container in containers:
-            self[container.name] = self._build_card(container, previous_cards.get(container.name))
+        for cluster in clusters:
+            self[cluster.name] = self._build_card(cluster, previous_cards.get(cluster.name))
         self._lanes = {name: self._lanes.get(name, ()) for name in self}
         self.meters = {name: self.meters.get(name) or Meter() for name in self}
 
@@ -168,32 +168,34 @@ class Cards(dict[str, Card]):
             for title in self._list_application_titles(self[name], sees_whole=True):
                 self._summaries.pop((name, title), None)
 
-    def refresh(self, container: ClusterFacts) -> Card:
+    def refresh(self, cluster: ClusterFacts) -> Card:
         """Update a cluster's state and discard its cached markup."""
-        card = self[container.name] = self._build_card(container, self.get(container.name))
+        card = self._build_card(cluster, previous=self.get(cluster.name))
+        self[cluster.name] = card
         return card
 
     def has_other_state(self, name: str) -> bool:
         """Return whether the latest samples have changed a cluster's state, which they can do without a new verdict."""
         card = self[name]
-        return _determine_state(card.container, self._dashboard.ensemble.latest(name)).word != card.state.word
+        return _determine_state(card.cluster, self._dashboard.ensemble.latest(name)).word != card.state.word
 
-    def _build_card(self, container: ClusterFacts, previous: Card | None) -> Card:
-        ensemble_status = self._dashboard.ensemble.latest(container.name)
-        alerts = self._alerts.of(container.name)
-        state = _determine_state(container, ensemble_status)
+    def _build_card(self, cluster: ClusterFacts, previous: Card | None) -> Card:
+        ensemble_status = self._dashboard.ensemble.latest(cluster.name)
+        alerts = self._alerts.of(cluster.name)
+        state = _determine_state(cluster, ensemble_status)
 
-        if _is_just_back(container, ensemble_status):
-            shown = state  # its incidents resolve after the next probes
+        if _is_just_back(cluster, ensemble_status):
+            shown_state = state  # its incidents resolve after the next probes
         else:
-            rules = self._dashboard.config.rules.of(container.name)
-            problem = worst_problem(self._dashboard.apps.latest(container.name).statuses, rules)
-            shown = with_alerts(state, alerts, problem)
+            rules = self._dashboard.config.rules.of(cluster.name)
+            problem = worst_problem(self._dashboard.apps.latest(cluster.name).statuses, rules)
+            shown_state = with_alerts(state, alerts, problem)
 
-        if previous is not None and previous.container is not container:
+        if previous is not None and previous.cluster is not cluster:
             previous = None  # a reload has replaced the cluster
-        since, exact = _find_state_start(container, state, previous)
-        return Card(container, state, shown, since=since, exact=exact, part=_choose_part(state, shown, alerts))
+        since, is_since_exact = _find_state_start(cluster, state, previous)
+        part = _choose_part(state, shown_state, alerts)
+        return Card(cluster, state, shown_state, since=since, is_since_exact=is_since_exact, part=part)
 
     async def read_impacts(self, names: Iterable[str]) -> None:
         """Read what these clusters had before they were lost. Raises StoreUnavailable."""
@@ -203,8 +205,8 @@ class Cards(dict[str, Card]):
                 self.impacts.pop(name, None)
             elif name not in self.impacts:
                 ensemble_status = self._dashboard.ensemble.latest(name)
-                began = _find_outage_start(card.since, self._alerts.of(name))
-                impact = await read_impact(self._dashboard.history, name, began, ensemble_status)
+                outage_start = _find_outage_start(card.since, self._alerts.of(name))
+                impact = await read_impact(self._dashboard.history, name, outage_start, ensemble_status)
                 if impact:
                     self.impacts[name] = impact
 
@@ -219,38 +221,38 @@ class Cards(dict[str, Card]):
         self._watched_since = min((segment.start for segment in segments if segment.state is not None), default=None)
 
     def watched_since(self, now: int) -> int | None:
-        """Return when zkdash began to watch (UTC ms) if that's less than the length of a lane ago, else None."""
+        """Return when zkdash outage_start to watch (UTC ms) if that's less than the length of a lane ago, else None."""
         since = self._watched_since or now
         return since if since > now - LANE_MS else None
 
-    def visible_names(self, level: Permissions) -> dict[str, bool]:
+    def visible_names(self, viewer: Permissions) -> dict[str, bool]:
         """Return the visible clusters, in the order of the configuration, and whether the user can see all of each."""
-        visible = self._visible_names_by_level.get(level)
+        visible = self._visible_names_by_level.get(viewer)
         if visible is None:
             if len(self._visible_names_by_level) >= MAX_CACHED_LEVELS:
                 self._visible_names_by_level.clear()
-            sees_all = level.sees_every_cluster
-            visible = {name: level.sees_whole(name) for name in self if sees_all or level.sees_cluster(name)}
-            self._visible_names_by_level[level] = visible
+            sees_all = viewer.sees_every_cluster
+            visible = {name: viewer.sees_whole(name) for name in self if sees_all or viewer.sees_cluster(name)}
+            self._visible_names_by_level[viewer] = visible
         return visible
 
-    def list_visible(self, level: Permissions) -> list[Card]:
+    def list_visible(self, viewer: Permissions) -> list[Card]:
         """Return the clusters that the user can see."""
-        return [self[name] for name in self.visible_names(level)]
+        return [self[name] for name in self.visible_names(viewer)]
 
-    def _get_row(self, card: Card, level: Permissions) -> Markup:
-        permissions = self._simplify_permissions(card.container.name, level)
+    def _get_row(self, card: Card, viewer: Permissions) -> Markup:
+        permissions = self._simplify_permissions(card.cluster.name, viewer)
         if permissions not in card.rows:
             card.rows[permissions] = self._render_row(card, permissions)
         return card.rows[permissions]
 
-    def _simplify_permissions(self, name: str, level: Permissions) -> Permissions:
+    def _simplify_permissions(self, name: str, viewer: Permissions) -> Permissions:
         """Return permissions with which a cluster's row looks the same, so that most people share one rendering."""
         on_ensemble = {name, *self._dashboard.clusters.together(name)}
-        fully_visible = frozenset(filter(self.visible_names(level).get, on_ensemble))
+        fully_visible = frozenset(filter(self.visible_names(viewer).get, on_ensemble))
         alerts = self._alerts.of(name)
         if fully_visible != on_ensemble and (alerts.groups or alerts.is_silenced):
-            return level
+            return viewer
         return _grant_only(fully_visible)
 
     def get_cell(self, name: str, grouping: Grouping) -> Markup:
@@ -259,27 +261,27 @@ class Cards(dict[str, Card]):
         if grouping not in card.cells:
             card.cells[grouping] = fragment(
                 "overview/_cell.html",
-                cluster=card.container,
-                shown=card.shown,
-                short=grouping.split(card.label)[1],
+                cluster=card.cluster,
+                shown_state=card.shown_state,
+                short_label=grouping.split(card.label)[1],
             )
         return card.cells[grouping]
 
-    def get_table_row(self, name: str, order: Order, level: Permissions) -> TableRow:
+    def get_table_row(self, name: str, order: Order, viewer: Permissions) -> TableRow:
         """Return a healthy cluster's row."""
         card = self[name]
-        permissions = self._simplify_permissions(name, level)
+        permissions = self._simplify_permissions(name, viewer)
         if (order, permissions) not in card.table_rows:
             card.table_rows[order, permissions] = self._render_table_row(card, order, permissions)
         return card.table_rows[order, permissions]
 
-    def _render_table_row(self, card: Card, order: Order, level: Permissions) -> TableRow:
-        name = card.container.name
-        sees_whole = level.sees_whole(name)
+    def _render_table_row(self, card: Card, order: Order, viewer: Permissions) -> TableRow:
+        name = card.cluster.name
+        sees_whole = viewer.sees_whole(name)
         meter = self.meters[name]
         ensemble_status = self._dashboard.ensemble.latest(name)
         applications = self._list_applications(card, sees_whole)
-        marks = [] if _is_just_back(card.container, ensemble_status) else server_marks(ensemble_status)
+        marks = [] if _is_just_back(card.cluster, ensemble_status) else server_marks(ensemble_status)
         titles = list(self._list_application_titles(card, sees_whole))
 
         sort_key = order.sort_key(
@@ -289,23 +291,23 @@ class Cards(dict[str, Card]):
         health = Health.UNKNOWN if ensemble_status is None else ensemble_status.verdict.health
         html = fragment(
             "overview/_table_row.html",
-            cluster=card.container,
-            shown=card.shown,
-            place=sort_key,
+            cluster=card.cluster,
+            shown_state=card.shown_state,
+            sort_key=sort_key,
             not_shared=NOT_SHARED,
-            find=self._build_filter_text(card, sees_whole),
+            filter_text=self._build_filter_text(card, sees_whole),
             titles=titles,
             summary=self._summarize_application(name, applications),
             problems=[f"{app.application.type.title}: {trouble_of(app)}" for app in with_problems(applications)],
-            note="".join(card.shown.why) if card.shown.is_unclear else "",
+            note="".join(card.shown_state.why) if card.shown_state.is_unclear else "",
             is_probed=health is not Health.NOT_PROBED,
-            divided=self._dashboard.replicas.divided.get(name, ""),
-            alerts=word_attention(self._alerts.of(name), Reader(self._dashboard, level)),
+            zone_disagreement=self._dashboard.replicas.divided.get(name, ""),
+            alerts=word_attention(self._alerts.of(name), Reader(self._dashboard, viewer)),
             marks=marks,
             numbers=meter.numbers,
             upgrade=self._find_upgrade(meter.numbers.versions),
             requests=trend([*meter.requests] if any(meter.requests) else [meter.numbers.requests_per_s]),
-            lane=self._render_lane(card.container, now_ms()),
+            lane=self._render_lane(card.cluster, now_ms()),
         )
         return TableRow(f"cluster-{name}", sort_key, html, is_healthy=health is Health.HEALTHY)
 
@@ -323,32 +325,32 @@ class Cards(dict[str, Card]):
             return ""
         return self._summaries.setdefault((name, status.application.type.title), status.summary)
 
-    def render_row(self, name: str, level: Permissions, order: Order) -> None:
+    def render_row(self, name: str, viewer: Permissions, order: Order) -> None:
         """Render a cluster's row, unless the cluster no longer exists."""
-        if name not in self.visible_names(level):
+        if name not in self.visible_names(viewer):
             return
         if self[name].part is Part.FINE:
-            self.get_table_row(name, order, level)
+            self.get_table_row(name, order, viewer)
         else:
-            self._get_row(self[name], level)
+            self._get_row(self[name], viewer)
 
-    def list_unrendered(self, level: Permissions, order: Order) -> list[str]:
+    def list_unrendered(self, viewer: Permissions, order: Order) -> list[str]:
         """Return the clusters whose rows haven't been rendered yet."""
         return [
             name
-            for name in self.visible_names(level)
-            if not self._is_rendered(self[name], self._simplify_permissions(name, level), order)
+            for name in self.visible_names(viewer)
+            if not self._is_rendered(self[name], self._simplify_permissions(name, viewer), order)
         ]
 
     def _is_rendered(self, card: Card, permissions: Permissions, order: Order) -> bool:
         return (order, permissions) in card.table_rows if card.part is Part.FINE else permissions in card.rows
 
     def _list_applications(self, card: Card, sees_whole: bool) -> tuple[ApplicationStatus, ...]:
-        return self._dashboard.apps.latest(card.container.name).statuses if sees_whole else ()
+        return self._dashboard.apps.latest(card.cluster.name).statuses if sees_whole else ()
 
-    def name_applications(self, name: str, level: Permissions) -> str:
+    def name_applications(self, name: str, viewer: Permissions) -> str:
         """Return the names of the applications on a cluster that the user can see: "Kafka, SolrCloud"."""
-        return ", ".join(self._list_application_titles(self[name], self.visible_names(level)[name]))
+        return ", ".join(self._list_application_titles(self[name], self.visible_names(viewer)[name]))
 
     def _list_application_titles(self, card: Card, sees_whole: bool) -> Iterable[str]:
         return dict.fromkeys(status.application.type.title for status in self._list_applications(card, sees_whole))
@@ -356,101 +358,100 @@ class Cards(dict[str, Card]):
     def _build_filter_text(self, card: Card, sees_whole: bool) -> str:
         """Return a cluster's text for the filter to search. Words with a leading colon are for the filter by state."""
         states = " ".join(f":{state}" for state in card.filter_states)
-        silenced = " :silenced" if self._alerts.of(card.container.name).is_silenced else ""
+        silenced = " :silenced" if self._alerts.of(card.cluster.name).is_silenced else ""
         applications = " ".join(self._list_application_titles(card, sees_whole))
-        return f"{card.label} {card.container.name} {applications} {card.shown.word} {states}{silenced}".lower()
+        return f"{card.label} {card.cluster.name} {applications} {card.shown_state.word} {states}{silenced}".lower()
 
-    def _render_row(self, card: Card, level: Permissions, alike: Sequence[Card] = ()) -> Markup:
+    def _render_row(self, card: Card, viewer: Permissions, alike: Sequence[Card] = ()) -> Markup:
         """Render a cluster's row, or that of all clusters that are `alike`, of which it's one."""
-        container = card.container
-        name = container.name
+        cluster = card.cluster
+        name = cluster.name
         cards = alike or [card]
-        sees_whole = level.sees_whole(name)
+        sees_whole = viewer.sees_whole(name)
         ensemble_status = self._dashboard.ensemble.latest(name)
-        alerts = word_attention(self._alerts.of(name), Reader(self._dashboard, level))
+        alerts = word_attention(self._alerts.of(name), Reader(self._dashboard, viewer))
         titles = [app.application.type.title for app in self._list_applications(card, sees_whole) if app.model]
+        is_healthy = ensemble_status is not None and ensemble_status.verdict.health is Health.HEALTHY
 
         return fragment(
             "overview/_row.html",
-            cluster=container,
+            cluster=cluster,
             impact=self.impacts.get(name),
-            status=container.status,
-            shown=card.shown,
+            status=cluster.status,
+            shown_state=card.shown_state,
             display_state=card.state.display_state,
             since=_find_problem_start(card, alerts),
-            sort=cards[0].sort_key,
-            find=" ".join(self._build_filter_text(member, sees_whole) for member in cards),
-            alike=[member.container for member in alike],
+            sort_key=cards[0].sort_key,
+            filter_text=" ".join(self._build_filter_text(member, sees_whole) for member in cards),
+            alike=[member.cluster for member in alike],
             waiting=self._list_unacknowledged(cards),
             has_one_ensemble=len(self._pick_one_per_ensemble(alike)) <= 1,
-            place=_describe_location(ensemble_status),
+            location=_describe_location(ensemble_status),
             numbers=_format_latency_and_connections(ensemble_status) if not card.state.needs_attention else "",
             is_urgent=card.part < Part.CAN_WAIT,
-            is_plain=ensemble_status is not None
-            and ensemble_status.verdict.health is Health.HEALTHY
-            and card.part is Part.FINE,
-            divided=self._dashboard.replicas.divided.get(name, ""),
+            is_plain=is_healthy and card.part is Part.FINE,
+            zone_disagreement=self._dashboard.replicas.divided.get(name, ""),
             titles=list(dict.fromkeys(titles)),
             troubled=with_problems(self._dashboard.apps.latest(name).statuses),
             names_applications=sees_whole,
-            clients=with_harm(situation(container.status, ensemble_status or EnsembleStatus(name)), alerts).clients,
+            clients=with_harm(situation(cluster.status, ensemble_status or EnsembleStatus(name)), alerts).clients,
             trouble_of=trouble_of,
             application_url=url_of,
-            advice=connection_advice(container),
+            advice=connection_advice(cluster),
             marks=server_marks(ensemble_status),
             alerts=alerts,
-            alert=None if _is_just_back(container, ensemble_status) else alerts.alert,
+            alert=None if _is_just_back(cluster, ensemble_status) else alerts.alert,
             observed=observation(alerts.alert) if alerts.alert else "",
-            lane=self._render_lane(container, now_ms()),
+            lane=self._render_lane(cluster, now_ms()),
         )
 
-    def _render_lane(self, container: ClusterFacts, now: int) -> Markup:
+    def _render_lane(self, cluster: ClusterFacts, now: int) -> Markup:
         """Return a cluster's lane. Without a change, it stays the same for a while, because browsers move it."""
-        lane = lane_of(container, self._lanes.get(container.name, ()), now)
+        lane = lane_of(cluster, self._lanes.get(cluster.name, ()), now)
         fingerprint = [(span.word, span.start) for span in lane], now // LANE_RENDER_INTERVAL_MS
-        cached = self._rendered_lanes.get(container.name)
+        cached = self._rendered_lanes.get(cluster.name)
         if cached is not None and cached.fingerprint == fingerprint:
             return cached.html
 
         start = min(self.watched_since(now) or now - LANE_MS, now - 1)  # or the present state has no width
         end = max(now, start + SHORTEST_MS)
-        html = swimlane(container.name, lane, start, end, live=LANE_MS)
-        self._rendered_lanes[container.name] = _RenderedLane(fingerprint, html)
+        html = swimlane(cluster.name, lane, start, end, live=LANE_MS)
+        self._rendered_lanes[cluster.name] = _RenderedLane(fingerprint, html)
         return html
 
-    def render_rows(self, level: Permissions, *, is_large: bool) -> list[tuple[str, Markup]]:
+    def render_rows(self, viewer: Permissions, *, is_large: bool) -> list[tuple[str, Markup]]:
         """Return rows by id for the visible clusters that aren't healthy, each part of the overview after its title."""
-        cards = [card for card in self.list_visible(level) if card.part is not Part.FINE]
+        cards = [card for card in self.list_visible(viewer) if card.part is not Part.FINE]
         sizes = Counter(card.part for card in cards)
 
         rows: list[tuple[str, Markup]] = []
         previous_part = None
-        for group in self._group_into_rows(cards, level, is_large=is_large):
+        for group in self._group_into_rows(cards, viewer, is_large=is_large):
             part = group[0].part
             if part is not previous_part:
                 rows.append((f"part-{part:d}", fragment("overview/_part.html", part=part, size=sizes[part])))
                 previous_part = part
-            rows.append(self._render_group(group, level))
+            rows.append(self._render_group(group, viewer))
         return rows
 
-    def render_tiles(self, level: Permissions, *, is_large: bool) -> list[tuple[str, Markup]]:
+    def render_tiles(self, viewer: Permissions, *, is_large: bool) -> list[tuple[str, Markup]]:
         """Return the wall's tiles by id, the worst problem first. Of many clusters, only problems have a tile."""
-        cards = [card for card in self.list_visible(level) if card.shown.needs_attention or not is_large]
-        groups = sorted(self._group_into_rows(cards, level, is_large=is_large), key=_rank_tile)
-        return [self._render_group(group, level) for group in groups]
+        cards = [card for card in self.list_visible(viewer) if card.shown_state.needs_attention or not is_large]
+        groups = sorted(self._group_into_rows(cards, viewer, is_large=is_large), key=_rank_tile)
+        return [self._render_group(group, viewer) for group in groups]
 
-    def _group_into_rows(self, cards: Sequence[Card], level: Permissions, *, is_large: bool) -> list[list[Card]]:
+    def _group_into_rows(self, cards: Sequence[Card], viewer: Permissions, *, is_large: bool) -> list[list[Card]]:
         """Return the clusters of each row, in order. If there are many, those with the same problem share one."""
-        groups = self._group_by_problem(cards, level) if is_large else [[card] for card in cards]
-        return sorted(
-            (sorted(group, key=lambda card: card.sort_key) for group in groups), key=lambda group: group[0].sort_key
-        )
+        groups = self._group_by_problem(cards, viewer) if is_large else [[card] for card in cards]
+        for group in groups:
+            group.sort(key=lambda card: card.sort_key)
+        return sorted(groups, key=lambda group: group[0].sort_key)
 
-    def _group_by_problem(self, cards: Sequence[Card], level: Permissions) -> list[list[Card]]:
+    def _group_by_problem(self, cards: Sequence[Card], viewer: Permissions) -> list[list[Card]]:
         """Group clusters that have the same problem, and ensembles that were lost at the same time."""
         by_problem: dict[Hashable, list[Card]] = {}
         for card in cards:
-            by_problem.setdefault(self._fingerprint_problem(card, level), []).append(card)
+            by_problem.setdefault(self._fingerprint_problem(card, viewer), []).append(card)
 
         same_problems = []
         lost = []
@@ -462,11 +463,12 @@ class Cards(dict[str, Card]):
                 same_problems.append(alike)
 
         groups = []
-        for at_once in lost_at_once(lost, len(self._pick_one_per_ensemble(self.list_visible(level)))):
+        for at_once in lost_at_once(lost, len(self._pick_one_per_ensemble(self.list_visible(viewer)))):
             if len(at_once) > 1:
                 groups.append(list(chain.from_iterable(at_once)))
             else:
                 same_problems += at_once
+
         for alike in same_problems:
             if len(alike) >= FEWEST:
                 groups.append(alike)
@@ -474,28 +476,28 @@ class Cards(dict[str, Card]):
                 groups.extend([card] for card in alike)
         return groups
 
-    def _fingerprint_problem(self, card: Card, level: Permissions) -> Hashable:
+    def _fingerprint_problem(self, card: Card, viewer: Permissions) -> Hashable:
         """Return a value that is equal for clusters whose rows would say the same."""
-        name = card.container.name
+        name = card.cluster.name
         alerts = self._alerts.of(name)
-        if alerts.is_silenced or not card.shown.needs_attention or not self.visible_names(level)[name]:
+        if alerts.is_silenced or not card.shown_state.needs_attention or not self.visible_names(viewer)[name]:
             return name
 
         handling = (
             card.part,
-            card.shown.word,
-            card.shown.look,
+            card.shown_state.word,
+            card.shown_state.look,
             alerts.acknowledged and alerts.acknowledged.acknowledged_by,
         )
         troubled = with_problems(self._list_applications(card, sees_whole=True))
         applications = tuple((status.application.type.title, trouble_of(status)) for status in troubled)
         if card.state.needs_attention:
-            return handling, applications, self._get_ensemble_name(card), card.container.status.missing_path
+            return handling, applications, self._get_ensemble_name(card), card.cluster.status.missing_path
         return handling, applications, alerts.alert and (alerts.alert.rule, observation(alerts.alert))
 
     def _get_ensemble_name(self, card: Card) -> str:
         """Return the name of the first cluster on the same servers."""
-        return self._dashboard.clusters.together(card.container.name)[0]
+        return self._dashboard.clusters.together(card.cluster.name)[0]
 
     def _pick_one_per_ensemble(self, cards: Iterable[Card]) -> dict[str, Card]:
         """Return one of these clusters for each ensemble."""
@@ -503,39 +505,39 @@ class Cards(dict[str, Card]):
 
     def _list_unacknowledged(self, cards: Sequence[Card]) -> list[str]:
         """Return the names of the clusters that have something to acknowledge, or else of all."""
-        names = [card.container.name for card in cards]
+        names = [card.cluster.name for card in cards]
         return [name for name in names if self._alerts.of(name).waits] or names
 
-    def _render_group(self, group: Sequence[Card], level: Permissions) -> tuple[str, Markup]:
-        name = group[0].container.name
+    def _render_group(self, group: Sequence[Card], viewer: Permissions) -> tuple[str, Markup]:
+        name = group[0].cluster.name
         if len(group) == 1:
-            return f"cluster-{name}", self._get_row(group[0], level)
-        if len({self._fingerprint_problem(card, level) for card in group}) > 1:
-            return f"together-{name}", self._render_lost_at_once(group, level)
-        return f"together-{name}", self._render_row(self[self._list_unacknowledged(group)[0]], level, alike=group)
+            return f"cluster-{name}", self._get_row(group[0], viewer)
+        if len({self._fingerprint_problem(card, viewer) for card in group}) > 1:
+            return f"together-{name}", self._render_lost_at_once(group, viewer)
+        return f"together-{name}", self._render_row(self[self._list_unacknowledged(group)[0]], viewer, alike=group)
 
-    def _render_lost_at_once(self, group: Sequence[Card], level: Permissions) -> Markup:
+    def _render_lost_at_once(self, group: Sequence[Card], viewer: Permissions) -> Markup:
         """Render clusters that were lost at the same time as one row."""
         waiting = self._list_unacknowledged(group)
-        ensembles = self._pick_one_per_ensemble(card for card in group if card.container.name in self.impacts)
+        ensembles = self._pick_one_per_ensemble(card for card in group if card.cluster.name in self.impacts)
         state_words = {card.state.word for card in group}
         return fragment(
             "overview/_together.html",
-            clusters=[card.container for card in group],
+            clusters=[card.cluster for card in group],
             is_nearly_all=len(self._pick_one_per_ensemble(group))
-            >= NEARLY_ALL * len(self._pick_one_per_ensemble(self.list_visible(level))),
+            >= NEARLY_ALL * len(self._pick_one_per_ensemble(self.list_visible(viewer))),
             common=in_common([card.label for card in group]),
             display_state=DisplayState.LOST,
             word=state_words.pop() if len(state_words) == 1 else "lost",
             since=min(card.since for card in group),
-            sort=min(card.sort_key for card in group),
-            find=" ".join(
-                self._build_filter_text(card, self.visible_names(level)[card.container.name]) for card in group
+            sort_key=min(card.sort_key for card in group),
+            filter_text=" ".join(
+                self._build_filter_text(card, self.visible_names(viewer)[card.cluster.name]) for card in group
             ),
-            alerts=word_attention(self._alerts.of(waiting[0]), Reader(self._dashboard, level)),
+            alerts=word_attention(self._alerts.of(waiting[0]), Reader(self._dashboard, viewer)),
             waiting=waiting,
-            clients=sum(self.impacts[card.container.name].connections for card in ensembles.values()),
-            lane=self._render_lane(group[0].container, now_ms()),
+            clients=sum(self.impacts[card.cluster.name].connections for card in ensembles.values()),
+            lane=self._render_lane(group[0].cluster, now_ms()),
         )
 
 
@@ -545,10 +547,10 @@ def _grant_only(clusters: frozenset[str]) -> Permissions:
     return OPERATOR_OF_ALL.within(clusters)
 
 
-def _determine_state(container: ClusterFacts, ensemble_status: EnsembleStatus | None) -> ClusterState:
+def _determine_state(cluster: ClusterFacts, ensemble_status: EnsembleStatus | None) -> ClusterState:
     """Return a cluster's state. One that served before zkdash was started isn't called "never connected"."""
-    state = cluster_state(container.status, ensemble_status)
-    if container.has_worked and state.word == SESSION_WORDS[Cause.NEVER_CONNECTED]:
+    state = cluster_state(cluster.status, ensemble_status)
+    if cluster.has_worked and state.word == SESSION_WORDS[Cause.NEVER_CONNECTED]:
         return replace(state, word="lost")
     return state
 
@@ -561,17 +563,17 @@ def _describe_location(ensemble_status: EnsembleStatus | None) -> str:
     return f"on {names[0]}" if len(names) == 1 else f"in the ensemble of {names[0]}"
 
 
-def _is_just_back(container: ClusterFacts, ensemble_status: EnsembleStatus | None) -> bool:
+def _is_just_back(cluster: ClusterFacts, ensemble_status: EnsembleStatus | None) -> bool:
     """Return whether the cluster has reconnected since its servers were last probed."""
-    return ensemble_status is not None and is_outdated(container.status, ensemble_status)
+    return ensemble_status is not None and is_outdated(cluster.status, ensemble_status)
 
 
-def _find_state_start(container: ClusterFacts, state: ClusterState, previous: Card | None) -> tuple[int, bool]:
-    """Return when a state began (UTC ms), and whether zkdash saw it begin."""
+def _find_state_start(cluster: ClusterFacts, state: ClusterState, previous: Card | None) -> tuple[int, bool]:
+    """Return when a state outage_start (UTC ms), and whether zkdash saw it begin."""
     if previous is not None and previous.state.display_state is state.display_state:
-        return previous.since, previous.exact
+        return previous.since, previous.is_since_exact
 
-    session = container.status
+    session = cluster.status
     is_state_of_session = display_state(session.state, session.cause) is state.display_state
     if is_state_of_session and (previous is None or session.since >= previous.since):
         return session.since, True
@@ -580,23 +582,23 @@ def _find_state_start(container: ClusterFacts, state: ClusterState, previous: Ca
 
 def _find_problem_start(card: Card, alerts: Attention) -> int:
     """Return since when (UTC ms) the cluster has had the problem that its row names."""
-    since = card.since if card.exact else min(card.since, alerts.opened_at or card.since)
-    if card.shown.word != card.state.word:  # an alert or an application makes it worse
+    since = card.since if card.is_since_exact else min(card.since, alerts.opened_at or card.since)
+    if card.shown_state.word != card.state.word:  # an alert or an application makes it worse
         return alerts.alert.began_at if alerts.alert else since
     if card.state.word == DisplayState.SUSPENDED:  # the session's state; the servers may have been at risk before
-        return card.container.status.since
+        return card.cluster.status.since
     return _find_outage_start(since, alerts)
 
 
-def _choose_part(state: ClusterState, shown: ClusterState, alerts: Attention) -> Part:
+def _choose_part(state: ClusterState, shown_state: ClusterState, alerts: Attention) -> Part:
     """Return the part of the overview where a cluster belongs."""
-    if shown.display_state is DisplayState.CONNECTING:
+    if shown_state.display_state is DisplayState.CONNECTING:
         return Part.CONNECTING
-    if not shown.needs_attention:
+    if not shown_state.needs_attention:
         return Part.FINE
 
     is_lost = state.display_state is DisplayState.LOST
-    is_urgent = is_lost or shown.is_critical or alerts.worsens or _has_open_critical_incident(alerts)
+    is_urgent = is_lost or shown_state.is_critical or alerts.worsens or _has_open_critical_incident(alerts)
     if alerts.silence is not None or not is_urgent:
         return Part.CAN_WAIT
     if alerts.acknowledged is None or _has_unacknowledged_critical_incident(alerts, is_lost=is_lost):
@@ -621,7 +623,7 @@ def _has_unacknowledged_critical_incident(alerts: Attention, *, is_lost: bool) -
 def _rank_tile(group: Sequence[Card]) -> tuple[bool, int, int, int]:
     """Return a tile's sort key: what can't wait, then lost before critical before degraded, then the most clusters."""
     first = group[0]
-    return first.part >= Part.CAN_WAIT, first.shown.look.rank, first.shown.display_state.rank, -len(group)
+    return first.part >= Part.CAN_WAIT, first.shown_state.look.rank, first.shown_state.display_state.rank, -len(group)
 
 
 def _list_good_samples(ensemble_status: EnsembleStatus | None, *, full: bool = False) -> list[Sample]:

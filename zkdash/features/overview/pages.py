@@ -54,7 +54,7 @@ FILTERABLE_TAG = re.compile(r'(?<=<)(tr|article)( [^>]*?data-find="([^"]*)")')
 class PageKey(NamedTuple):
     """Everything by which one person's overview differs from another's."""
 
-    level: Permissions
+    viewer: Permissions
     user: str
     grouping: Grouping | None
     rail: Hashable
@@ -83,20 +83,20 @@ class PageCache:
 
 async def index(request: web.Request) -> web.Response:
     """GET /?q=&state=&group=&sort=&view="""
-    level = level_of(request)
+    viewer = level_of(request)
     board = request.app[BOARD]
     order = _read_order(request)
-    await board.render_missing_rows(level, order)
+    await board.render_missing_rows(viewer, order)
 
-    _redirect_if_needed(request, level)
+    _redirect_if_needed(request, viewer)
     if request.query.get("view") == "wall" and (is_update() or not is_partial(request)):
-        return render(request, "overview/wall.html", content=board.render_wall(level))
+        return render(request, "overview/wall.html", content=board.render_wall(viewer))
 
     grouping, state = _read_grouping_and_state(request)
     if not (request.query or is_partial(request) or flash_message(request)):  # else the page contains its own URL
-        return _respond_from_cache(request, level, grouping)
+        return _respond_from_cache(request, viewer, grouping)
 
-    variables = _build_variables(request, level, grouping, text=request.query.get("q", ""), state=state, order=order)
+    variables = _build_variables(request, viewer, grouping, text=request.query.get("q", ""), state=state, order=order)
     response = render(request, "overview/page.html", **variables)
     if group := request.query.get("group"):
         response.set_cookie(GROUP_COOKIE, group, max_age=COOKIE_MAX_AGE_S, path=at("/"), samesite="Strict")
@@ -123,20 +123,20 @@ def _read_grouping_and_state(request: web.Request) -> tuple[Grouping | None, str
     return grouping, state
 
 
-def _respond_from_cache(request: web.Request, level: Permissions, grouping: Grouping | None) -> web.Response:
+def _respond_from_cache(request: web.Request, viewer: Permissions, grouping: Grouping | None) -> web.Response:
     encoding = encoding_for(request)
     key = PageKey(
-        level=level,
+        viewer=viewer,
         user=require_person(request).name,
         grouping=grouping,
         rail=(own_clusters(request), request.get(RAIL_VIEWS, ())),
-        shows_getting_started=_shows_getting_started(request, level),
+        shows_getting_started=_shows_getting_started(request, viewer),
         may_add_clusters=_may_add_clusters(request),
         encoding=encoding,
     )
 
     def render_body() -> bytes:
-        html = page(request, "overview/page.html", **_build_variables(request, level, grouping))
+        html = page(request, "overview/page.html", **_build_variables(request, viewer, grouping))
         return compress(html.encode(), encoding)
 
     body = request.app[PAGE_CACHE].get(request.app[BOARD], key, render_body)
@@ -167,29 +167,29 @@ async def follow(request: web.Request) -> AsyncGenerator[None, None]:
         yield
 
 
-def _redirect_if_needed(request: web.Request, level: Permissions) -> None:
+def _redirect_if_needed(request: web.Request, viewer: Permissions) -> None:
     """Raise 302 after the user hides the getting-started section, or to open the only cluster that they can see."""
     if request.query.get("start") == "hide":
         response = web.HTTPFound(at("/"))
         response.set_cookie(START_COOKIE, "hidden", max_age=COOKIE_MAX_AGE_S, path=at("/"), samesite="Strict")
         raise response
 
-    names = list(request.app[BOARD].names(level))
+    names = list(request.app[BOARD].names(viewer))
     is_partial_or_shared = is_partial(request) or require_person(request).via == "share"
     if (
         len(names) == 1
         and not request.query
         and not is_partial_or_shared
-        and not _shows_getting_started(request, level)
+        and not _shows_getting_started(request, viewer)
     ):
         raise web.HTTPFound(url_for_cluster(names[0]))
 
 
-def _shows_getting_started(request: web.Request, level: Permissions) -> bool:
+def _shows_getting_started(request: web.Request, viewer: Permissions) -> bool:
     """Return whether the overview should show the getting-started section."""
     choice = request.query.get("start") or request.cookies.get(START_COOKIE)  # live updates have no cookies
     hidden = choice == "hidden" or require_person(request).via == "share"
-    return request.app[BOARD].is_new and level.sees_every_cluster and not hidden
+    return request.app[BOARD].is_new and viewer.sees_every_cluster and not hidden
 
 
 def _may_add_clusters(request: web.Request) -> bool:
@@ -198,7 +198,7 @@ def _may_add_clusters(request: web.Request) -> bool:
 
 def _build_variables(
     request: web.Request,
-    level: Permissions,
+    viewer: Permissions,
     grouping: Grouping | None,
     text: str = "",
     state: str = "",
@@ -207,28 +207,28 @@ def _build_variables(
     """Return the template variables for the overview page."""
     board = request.app[BOARD]
     config = request.app[ZKDASH].config
-    shows_getting_started = bool(board.names(level)) and _shows_getting_started(request, level)
+    shows_getting_started = bool(board.names(viewer)) and _shows_getting_started(request, viewer)
 
-    content = board.render_content(level, grouping, order, query={"q": text, "state": state})
+    content = board.render_content(viewer, grouping, order, query={"q": text, "state": state})
     filter_terms = text.lower().split()
     if state:
         filter_terms.append(f":{state}")
 
     live_query = {"q": text, "state": state, "group": grouping.key if grouping else None, "sort": order.key}
-    if board.is_new and not _shows_getting_started(request, level):
+    if board.is_new and not _shows_getting_started(request, viewer):
         live_query["start"] = "hidden"
 
     return {
         "content": _hide_unmatched(content, filter_terms),
-        "night": board.render_night(level),
+        "night": board.render_night(viewer),
         "sort": order.key,
         "live_page": with_query("/", live_query),
-        "large": board.is_large(level),
-        "counts": board.count_by_state(level),
+        "large": board.is_large(viewer),
+        "counts": board.count_by_state(viewer),
         "states": STATES,
         "rare_states": RARE_STATES,
         "q": text,
-        "found": board.render_summaries(level) if shows_getting_started else "",
+        "found": board.render_summaries(viewer) if shows_getting_started else "",
         "starts": shows_getting_started,
         "routes": config.alerts,
         "may_add_clusters": _may_add_clusters(request),

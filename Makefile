@@ -183,7 +183,7 @@ FUZZ_SECONDS ?= 60
 
 fuzz: setup ## everything that reads what others send, with atheris, each for FUZZ_SECONDS
 	@$(PIP_INSTALL) 'atheris>=3.0'
-	@for target in znode words admin jute config path session address topic websocket; do \
+	@for target in znode words admin jute config path session address topic websocket snapshot transaction_log; do \
 		$(BIN)/python -m tests.fuzz $$target $(FUZZ_SECONDS) || exit 1; done
 
 pictures: setup ## make the pictures of README.md again

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.fuzz.browser import STREAMS, address_of, browser, topic_of
+from tests.fuzz.server_files import snapshot, transaction_log
 from tests.fuzz.session import hear
 from tests.support.config import ENVIRON
 from zkdash.config import load
@@ -164,7 +165,21 @@ def websocket(data: bytes) -> None:
         browser().send(STREAMS[data[0] % len(STREAMS)], data[1:])
 
 
-_READERS = (znode, tokens, words, admin, jute, config, path, session, address, topic, websocket)
+_READERS = (
+    znode,
+    tokens,
+    words,
+    admin,
+    jute,
+    config,
+    path,
+    session,
+    address,
+    topic,
+    websocket,
+    snapshot,
+    transaction_log,
+)
 TARGETS: dict[str, Callable[[bytes], None]] = {one.__name__: one for one in _READERS}
 CORPUS = Path(__file__).parent / "corpus"
 

@@ -23,8 +23,10 @@ from kazoo.security import ACL, OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 from tests.support.deadlines import patience_s
 from tests.support.until import block_until
 from tests.support.zookeeper import ZooKeeperServer
+from zkdash.features.files.errors import DamagedFile
 from zkdash.features.files.folders import find_server_files
 from zkdash.features.files.logs import Record, scan_log
+from zkdash.features.files.snapshots import read_snapshot
 from zkdash.features.files.tree import Tree
 
 USER = ("keeper", "password-of-the-keeper")
@@ -33,7 +35,10 @@ DELETED_PATH = "/tables/table-5"
 SESSION_TIMEOUT_S = 600
 COUNTERS = [f"/tables/table-{number}" for number in range(4)]
 """Transactions change these together, so that a fuzzy snapshot differs from every real moment."""
-MIN_TRANSACTIONS_IN_LAST_LOG = 120
+HIDDEN_TRANSACTIONS = 100
+"""So many follow the damage "zeroed-page"."""
+MIN_TRANSACTIONS_IN_LAST_LOG = 155
+MAX_RECORDINGS = 10
 PLANTED_ACLS = 3
 """Servers may fail to start from a snapshot during which an ACL was first used (ZOOKEEPER-4846). So these exist from
 the beginning, and others are only used for files from which no server has to start.
@@ -86,9 +91,29 @@ def recording(tmp_path_factory: pytest.TempPathFactory) -> Recording:
         file.seek(0)
         if saved := file.read():
             return pickle.loads(saved)  # noqa: S301 - written below
-        made = record_files(Path(tempfile.mkdtemp(prefix="recording-", dir=shared_folder)))
-        pickle.dump(made, file)
-        return made
+
+        for _ in range(MAX_RECORDINGS):
+            made = record_files(Path(tempfile.mkdtemp(prefix="recording-", dir=shared_folder)))
+            if _has_timely_snapshots(made):
+                pickle.dump(made, file)
+                return made
+    raise AssertionError("the server never finished its snapshots in time")
+
+
+def _has_timely_snapshots(recording: Recording) -> bool:
+    """Return whether the snapshots are where `damage` expects them. On a busy machine, servers delay or skip some."""
+    files = find_server_files(recording.folder)
+    try:
+        snapshots = [read_snapshot(file) for file in files.snapshots]
+    except DamagedFile:
+        return False  # the server was killed while it wrote one
+
+    return (
+        len(snapshots) >= 4
+        and snapshots[-3].zxid < files.logs[-2].zxid <= snapshots[-1].zxid
+        and snapshots[-1].zxid > recording.moments["before-deletion"].zxid
+        and snapshots[-1].last_seen_zxid < recording.last_zxid - HIDDEN_TRANSACTIONS
+    )
 
 
 def make_server(folder: Path, **properties: str) -> ZooKeeperServer:
@@ -273,7 +298,7 @@ def _fill_last_log(client: KazooClient, server: ZooKeeperServer) -> None:
         last_log = find_server_files(server.data_folder).logs[-1]
         if MIN_TRANSACTIONS_IN_LAST_LOG <= len(find_record_offsets(last_log.path)) < 190:
             return
-        results = [client.create_async("/queue/late-", b"x", sequence=True) for _ in range(30)]
+        results = [client.create_async("/queue/late-", b"x", sequence=True) for _ in range(10)]
         for result in results:
             result.get()
 
@@ -342,7 +367,7 @@ def damage(folder: Path, name: str, last_zxid: int) -> None:
         case "flipped-log":
             flip_bit(logs[-1], offsets[-20] + 36)
         case "zeroed-page":
-            overwrite(logs[-1], offsets[-100], bytes(4096))
+            overwrite(logs[-1], offsets[-HIDDEN_TRANSACTIONS], bytes(4096))
         case "cut-snapshot":
             os.truncate(snapshots[-1], snapshots[-1].stat().st_size // 2)
         case "flipped-snapshot":
@@ -357,8 +382,6 @@ def damage(folder: Path, name: str, last_zxid: int) -> None:
             (files.folder / "currentEpoch").write_text("0")
         case "old-accepted-epoch":
             (files.folder / "acceptedEpoch").write_text("0")
-        case "missing-last-log":
-            deleted_files = [logs[-1]]
         case "wrong-length":
             overwrite(logs[-1], offsets[-20] + 8, b"\x7f")
         case "all-snapshots-flipped":

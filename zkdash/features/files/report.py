@@ -208,8 +208,9 @@ def _plan_steps(folders: list[CheckedFolder]) -> list[str]:
     steps = [_advise_copy([results[name] for name in damaged_names])]
     if any(epoch_of(result.newest_zxid) > 0 for result in results.values()):
         steps.append(
-            f"If the ensemble still has a leader: empty the version-2 of {listed(damaged_names)}, keep myid, and start "
-            "one server at a time. The leader sends it everything, and you are done. Otherwise, go on."
+            f"If the other servers still have a quorum, let their leader repair {listed(damaged_names)}. One server at "
+            "a time: stop it, empty its version-2 (also in dataLogDir), start it, and wait until it follows. "
+            "Then you are done. Without a quorum, go on."
         )
 
     if best is None or best.result is None:
@@ -226,7 +227,7 @@ def _advise_copy(results: list[CheckResult]) -> str:
         for folder in dict.fromkeys((result.files.folder, result.files.log_folder)):
             folder = folder.absolute()
             commands.append(f"\n     cp -a {_quote(folder)} {_quote(f'{folder}.copy')}")
-    return "Stop the servers that you are going to change, and copy their files first:" + "".join(commands)
+    return "Copy the files before you change anything:" + "".join(commands)
 
 
 def _plan_recovery(name: str, best: CheckResult, others: list[str]) -> list[str]:

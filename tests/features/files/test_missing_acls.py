@@ -1,0 +1,55 @@
+"""A snapshot can lack an ACL that was first used while it was written (ZOOKEEPER-4846)."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from zlib import adler32
+
+import pytest
+
+from zkdash.features.files.check import Outcome, check_files
+from zkdash.features.files.folders import LOG_MAGIC, find_server_files
+from zkdash.features.files.releases import parse_release
+from zkdash.features.files.snapshots import END_MARK, HEADER, OPEN_ACL_NUMBER, STORED_STAT
+from zkdash.features.files.transactions import TRANSACTION_HEADER
+from zkdash.features.files.znodes import INT, LONG, AclEntry, encode_acl, encode_buffer
+
+CREATE = 1
+SET_DATA = 5
+
+
+def write_files(folder: Path, acl_number: int) -> Path:
+    """Write a snapshot with no ACLs that already has /job, and a log that creates /job and then sets its data."""
+    snapshot = HEADER + INT.pack(0) + INT.pack(0)
+    for path in (b"", b"/zookeeper", b"/zookeeper/quota", b"/job"):
+        number = acl_number if path == b"/job" else OPEN_ACL_NUMBER
+        snapshot += encode_buffer(path) + encode_buffer(b"") + STORED_STAT.pack(number, *[0] * 9)
+    snapshot += END_MARK
+
+    path_and_data = encode_buffer(b"/job") + encode_buffer(b"")
+    creation = path_and_data + encode_acl((AclEntry(1, "world", "anyone"),)) + b"\0" + INT.pack(1)
+    log = LOG_MAGIC + INT.pack(2) + LONG.pack(0)
+    for zxid, opcode, body in ((1, CREATE, creation), (2, SET_DATA, path_and_data + INT.pack(1))):
+        transaction = TRANSACTION_HEADER.pack(7, zxid, zxid, 1000, opcode) + body
+        log += LONG.pack(adler32(transaction)) + encode_buffer(transaction) + b"B"
+
+    folder.mkdir()
+    (folder / "snapshot.0").write_bytes(snapshot + LONG.pack(adler32(snapshot)) + END_MARK)
+    (folder / "log.1").write_bytes(log)
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("acl_number", "release", "outcome"),
+    [
+        (5, "3.9.3", Outcome.REFUSES),
+        (1, "3.9.3", Outcome.COMPLETE),
+        (5, "3.9.4", Outcome.COMPLETE),
+        (5, "3.7.2", Outcome.COMPLETE),
+    ],
+    ids=["number stays missing", "number comes back", "repaired by the creation", "never looked up"],
+)
+def test_server_refuses_if_it_looks_up_the_acl(tmp_path: Path, acl_number: int, release: str, outcome: Outcome) -> None:
+    files = find_server_files(write_files(tmp_path / "files", acl_number))
+
+    assert check_files(files, parse_release(release)).outcome is outcome

@@ -7,7 +7,7 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from zkdash.cli.files_open import add_open_arguments, run_open
+from zkdash.cli.files_open import add_open_arguments, check_moment_argument, run_open
 from zkdash.cli.program import EXIT_FAILED, Parser, say
 from zkdash.common import StartError
 
@@ -123,7 +123,7 @@ def _add_snapshot_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("folder", type=Path, metavar="FOLDER", help=FOLDER_HELP)
     parser.add_argument(
         "--at",
-        type=_check_moment,
+        type=check_moment_argument,
         metavar="WHEN",
         help="a zxid, or a time such as '2026-12-24 03:10' (UTC; default: the last exact moment)",
     )
@@ -143,16 +143,6 @@ def _add_snapshot_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="SERVERS",
         help="where these scripts connect (default: localhost:2181)",
     )
-
-
-def _check_moment(text: str) -> str:
-    from zkdash.features.files.when import parse_when
-
-    try:
-        parse_when(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
-    return text
 
 
 def _check_path(text: str) -> str:

@@ -25,7 +25,12 @@ MAX_NAME_CHARACTERS = 60
 
 def add_open_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("folders", nargs="+", type=Path, metavar="FOLDER", help="a server's dataDir, or a copy of it")
-    parser.add_argument("--at", metavar="WHEN", help="a zxid, or a time such as '2026-12-24 03:10' (default: the last)")
+    parser.add_argument(
+        "--at",
+        type=check_moment_argument,
+        metavar="WHEN",
+        help="a zxid, or a time such as '2026-12-24 03:10' (default: the last)",
+    )
     parser.add_argument("--logs", type=Path, metavar="FOLDER", help="its dataLogDir, if zkdash doesn't find it")
     parser.add_argument(
         "--port",
@@ -33,6 +38,16 @@ def add_open_arguments(parser: argparse.ArgumentParser) -> None:
         default=DEFAULT_PORT,
         help="port to listen on at 127.0.0.1 (default: 2180; 0: any free port)",
     )
+
+
+def check_moment_argument(text: str) -> str:
+    from zkdash.features.files.when import parse_when
+
+    try:
+        parse_when(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+    return text
 
 
 def run_open(options: argparse.Namespace) -> int:
@@ -53,23 +68,25 @@ def run_open(options: argparse.Namespace) -> int:
 def _open_folders(options: argparse.Namespace) -> list[FolderConfig]:
     """Find the moment in each folder, and return the folders, the one with the latest moment first."""
     from zkdash.config.folders import FolderConfig
-    from zkdash.features.files.errors import FileError, MomentNotKnown
+    from zkdash.features.files.errors import FileError
     from zkdash.features.files.folders import find_server_files, show_path
     from zkdash.features.files.limits import run_in_worker
     from zkdash.features.files.worker import read_moment_facts
 
     folders: list[FolderConfig] = []
     for path in options.folders:
-        zxid = None
         try:
             files = find_server_files(path, options.logs)
+        except FileError as error:
+            raise StartError(str(error)) from None
+
+        zxid = None
+        try:
             facts = run_in_worker(read_moment_facts, files, options.at)
             say(f"{show_path(path)}: {_describe(facts)}")
             zxid = facts.zxid
-        except MomentNotKnown as error:
+        except FileError as error:  # another folder may have the moment
             sys.stderr.write(f"{show_path(path)}: {error}\n")
-        except FileError as error:
-            raise StartError(str(error)) from None
 
         folder = FolderConfig(
             name=_choose_name(path, taken=[other.name for other in folders]),

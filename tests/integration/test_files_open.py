@@ -1,0 +1,89 @@
+"""`zkdash files open` with the files of a real server."""
+
+from __future__ import annotations
+
+import math
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from kazoo.protocol.states import ZnodeStat
+
+from tests.support.deadlines import PATIENT, patience_s
+from tests.support.forked import REPO, SITE, fork_zkdash, run_zkdash
+from tests.support.health import troubles
+from tests.support.http import Answer, request
+from tests.support.made_up_log import MadeUpLog
+from tests.support.server_files import Recording, recording  # noqa: F401  # a fixture
+from tests.support.zkdash_process import READY_LINE
+from zkdash.demo import python_environment, wait_until
+from zkdash.znodes.data_view import for_json
+from zkdash.znodes.stat import hex_id
+
+
+@contextmanager
+def opened(output: Path, *arguments: str) -> Iterator[int]:
+    """Run the command until the end of the block, and yield its port."""
+    environment = python_environment(PYTHONPATH=f"{SITE}:{REPO}", **PATIENT)
+    output.touch()
+    process = fork_zkdash(["files", "open", *arguments, "--port", "0"], output.parent, output, environment)
+    try:
+        yield int(wait_until(lambda: READY_LINE.search(output.read_text()), 2 * patience_s(), "its address")[1])
+        process.send_signal(signal.SIGINT)
+        assert process.wait(patience_s()) == 0
+    finally:
+        process.kill()
+    assert troubles(output.read_text(), slow_s=math.inf) == []
+
+
+def get_when_open(port: int, url: str) -> Answer:
+    def get() -> Answer | None:
+        answer = request(port, "GET", url)
+        return None if answer.status == 202 else answer
+
+    return wait_until(get, patience_s(), url)
+
+
+def test_moment_before_a_deletion_is_what_a_client_had_read(recording: Recording, tmp_path: Path) -> None:  # noqa: F811
+    view = recording.moments["before-deletion"]
+    folder = recording.copy_to(tmp_path / "zk3")
+    moment = f"zk3~zk3~{view.zxid:#x}"
+
+    with opened(tmp_path / "output", str(folder), "--at", hex(view.zxid)) as port:
+        assert request(port, "GET", "/").headers["location"].startswith(f"/clusters/{moment}/znodes")
+        export = request(port, "GET", f"/api/v1/clusters/{moment}/export?unmask=1&wait=60").json()
+        history = get_when_open(port, f"/files?folder=zk3&path={recording.deleted_path}&only=1")
+
+    exported = {znode["path"]: znode for znode in export["znodes"] if not znode["path"].startswith("/zookeeper")}
+    assert exported.keys() == view.znodes.keys()
+    for path, seen in view.znodes.items():
+        stat = ZnodeStat(*seen.stat)
+        assert exported[path]["data"] == for_json(seen.data)[0], path
+        assert exported[path]["stat"] == stat._asdict() | {"ephemeralOwner": hex_id(stat.ephemeralOwner)}, path
+        assert [entry["scheme"] for entry in exported[path]["acl"]] == [scheme for _, scheme, _ in seen.acl], path
+
+    assert f"{view.zxid:#x}, 20" in (tmp_path / "output").read_text()
+    assert f"{recording.deleting_session:#x}" in history.text
+
+
+def test_each_folder_gets_a_name_and_one_that_has_the_moment_is_shown_first(tmp_path: Path) -> None:
+    log = MadeUpLog()
+    log.create("/first")
+    behind = log.write_to(tmp_path / "old" / "zk1" / "data")
+    log.create("/second")
+    ahead = log.write_to(tmp_path / "new" / "zk1")
+
+    with opened(tmp_path / "output", str(behind), str(ahead), "--at", "0x2") as port:
+        assert request(port, "GET", "/").headers["location"].startswith("/clusters/zk1-2~zk1-2~0x2/znodes")
+        assert '"/files?folder=zk1"' in request(port, "GET", "/files").text
+
+
+def test_command_ends_if_there_is_nothing_to_show(tmp_path: Path) -> None:
+    no_files = run_zkdash("files", "open", str(tmp_path))
+    assert (no_files.returncode, "has no snapshot.* or log.* files" in no_files.stderr) == (1, True)
+
+    log = MadeUpLog()
+    log.create("/only")
+    too_late = run_zkdash("files", "open", str(log.write_to(tmp_path)), "--at", "2026-01-01 00:00")
+    assert (too_late.returncode, "isn't known: the logs end with 0x1" in too_late.stderr) == (1, True)

@@ -19,7 +19,7 @@ from tests.support.site import running_site
 from zkdash.common.clock import now_ms
 from zkdash.common.garbage import GarbageTuner
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandTarget, Members, Transport
-from zkdash.zookeeper.admin.answers import connections
+from zkdash.zookeeper.admin.answers import parse_connections
 
 SESSIONS = 100_000
 ADDRESSES = 2_000
@@ -55,7 +55,7 @@ def parse(bodies: Bodies) -> Figures:
     answers = [CommandAnswer(name, Command.CONS, Transport.WORD, bodies[name, Command.CONS], 0) for name in SERVERS]
     gc.collect()
     began = time.process_time()
-    listed = [connections(answer) for answer in answers]
+    listed = [parse_connections(answer) for answer in answers]
     took_s = time.process_time() - began
     assert sum(map(len, listed)) == SESSIONS
     return {"CPU": took_s}

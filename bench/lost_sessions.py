@@ -11,8 +11,8 @@ from functools import partial
 
 from bench.results import Figures, Measured, alternate
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
-from zkdash.features.sessions.facts import Facts
-from zkdash.features.sessions.known import KnownSessions
+from zkdash.features.sessions.facts import LossEvidence
+from zkdash.features.sessions.known import SessionTracker
 from zkdash.features.sessions.losses import explain_as_rows
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
 from zkdash.zookeeper.observer import Transaction
@@ -51,20 +51,20 @@ def deadlines(second: int) -> CommandAnswer:
     return CommandAnswer(SERVERS[0], Command.DUMP, Transport.WORD, text.encode(), T0 + 1000 * second)
 
 
-def gather_facts(known: KnownSessions, changes: list[ServerStateChange], now: int) -> Facts:
+def gather_facts(known: SessionTracker, changes: list[ServerStateChange], now: int) -> LossEvidence:
     answers = {server: list(times) for server, times in known.answers.items()}
-    return Facts(list(known.by_id.values()), changes, now, tick_ms=2000, late_ms=4000, limit=60, answers=answers)
+    return LossEvidence(list(known.by_id.values()), changes, now, tick_ms=2000, late_ms=4000, limit=60, answers=answers)
 
 
 def follow(addresses: int, state: ServerState) -> Figures:
-    tracker, spent, longest = KnownSessions(), 0.0, 0.0
+    tracker, spent, longest = SessionTracker(), 0.0, 0.0
     roles = ServerState.LEADER, ServerState.FOLLOWER, ServerState.FOLLOWER
     changes = [ServerStateChange("a", *change) for change in zip(SERVERS, [T0] * 3, [None] * 3, roles, strict=True)]
     changes.append(ServerStateChange("a", SERVERS[1], T0 + 30_000, None, state))
     for second in range(0, 60, EVERY_S):
         answers = [connections(server, second, addresses) for server in range(3)] + [deadlines(second)]
         began = time.process_time()
-        tracker.add(answers, T0 + 1000 * second)
+        tracker.add_answers(answers, T0 + 1000 * second)
         spent += time.process_time() - began
         now = T0 + 1000 * second
         closed = [

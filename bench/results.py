@@ -14,7 +14,7 @@ from types import ModuleType
 
 import psutil
 
-from zkdash.common.words import capitalised
+from zkdash.common.words import capitalise
 
 ROOT = Path(__file__).parent.parent
 PAGE = ROOT / "bench" / "results.md"
@@ -151,7 +151,7 @@ def section(benchmark: ModuleType, measured: Measured) -> str:
     parts.append(table(head, rows))
     for ratio in RATIOS:
         if ratio.benchmark == name:
-            figure = f"{capitalised(ratio.figure)} of *{ratio.contender}*"
+            figure = f"{capitalise(ratio.figure)} of *{ratio.contender}*"
             parts.append(f"{figure}: {ratio.measured(measured)} times *{ratio.other}*. The goal is {ratio.goal:g}.\n")
     return "\n".join(parts)
 

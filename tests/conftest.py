@@ -204,7 +204,7 @@ def end_sessions(own: ZooKeeperServer | Ensemble) -> None:
     """Restart servers without data if other tests have left sessions, which would expire during a test."""
     renew(own)
     servers = own.servers if isinstance(own, Ensemble) else [own]
-    if any(SESSION_ID.search(server.four_letter("dump")) for server in servers):
+    if any(SESSION_ID.search(server.send_four_letter_word("dump")) for server in servers):
         own.kill()
         for server in servers:
             shutil.rmtree(server.data_folder)

@@ -34,7 +34,7 @@ class Reloading:
         self.platform: Any = SimpleNamespace(
             bus=self.bus, config=CONFIG, reload_trouble="", clusters=self.clusters,
             access=mock.Mock(), server_rules=mock.Mock(), alerts=mock.Mock(),
-            replicas=mock.Mock(records=True, difference="", present=()), store=mock.Mock(is_file=True),
+            replicas=mock.Mock(is_active=True, difference="", present=()), store=mock.Mock(is_file=True),
         )  # fmt: skip
         for name in ("apply", "_close_others"):
             setattr(self.platform, name, partial(getattr(Platform, name), self.platform))
@@ -74,7 +74,7 @@ async def test_reload_reaches_access_alerts_rules_and_clusters() -> None:
     assert await reload(CONFIG) == ""
     reload.platform.access.reload.assert_called_once_with(CONFIG.access)
     reload.platform.alerts.reload.assert_called_once_with(CONFIG.alerts)
-    reload.platform.server_rules.judge_all_again.assert_called_once_with()
+    reload.platform.server_rules.forget_quiet_clusters.assert_called_once_with()
     reload.clusters.apply.assert_called_once_with(CONFIG.clusters)
 
 
@@ -149,7 +149,7 @@ async def test_with_postgresql_incidents_are_closed_only_after_replicas_have_agr
 ) -> None:
     reload = Reloading()
     app, closed = reload.platform, reload.platform.alerts.watch_only
-    app.store.is_file = False
+    app.store.is_sqlite = False
     await reload(CONFIG)
     await Platform.replicas_changed(app)  # one that knew more clusters may have stopped
     Platform._on_minute(app, "")

@@ -14,13 +14,13 @@ from typing import Any
 
 import asab
 
-from zkdash.common import local_shortage
+from zkdash.common import describe_local_shortage
 from zkdash.common.bus import HUP, Bus
 from zkdash.common.garbage import GarbageTuner
 from zkdash.common.log import NOTICE, RepeatedWarning, color_only_terminals, get_logger
-from zkdash.common.services import Running
+from zkdash.common.services import RunningServices
 from zkdash.config import Config, SourceWatch, needs_restart
-from zkdash.config.asab import hand_over
+from zkdash.config.asab import pass_options_to_asab
 from zkdash.config.ini import ConfigError
 from zkdash.platform import Platform
 from zkdash.web.server import WebServer
@@ -53,11 +53,11 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         self._reload_requested = False
         self._is_started = False
         """Whether zkdash has started. Until then, a SIGHUP is postponed."""
-        self._running = Running()
+        self._running = RunningServices()
         self._initial_config = config
         self._asked_to_stop = False
 
-        hand_over(config.asab, verbose=verbose)
+        pass_options_to_asab(config.asab, verbose=verbose)
         super().__init__(args=[])
         color_only_terminals(self.Logging.ConsoleHandler)
         log_shortages_briefly(self.Loop)
@@ -190,7 +190,7 @@ def log_shortages_briefly(loop: asyncio.AbstractEventLoop) -> None:
 
     def log(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         error = context.get("exception")
-        if isinstance(error, OSError) and (shortage := local_shortage(error)):
+        if isinstance(error, OSError) and (shortage := describe_local_shortage(error)):
             warn(error=shortage)
         elif isinstance(error, ValueError) and "_start_serving" in repr(context.get("handle")):
             pass  # after a shortage, asyncio tries to accept connections again, even if zkdash has stopped meanwhile

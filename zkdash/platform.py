@@ -20,7 +20,7 @@ from zkdash.common import StartError
 from zkdash.common.bus import MINUTE, Bus
 from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.log import NOTICE, get_logger
-from zkdash.common.services import Running, Services
+from zkdash.common.services import RunningServices, Services
 from zkdash.config import Config
 from zkdash.context import App
 from zkdash.ensemble.offline import OwnProblem
@@ -38,7 +38,7 @@ from zkdash.rules.service import ServerRules
 from zkdash.store import Store, access, events, incidents, server_history
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.retention import Retention
-from zkdash.store.rows import of_row
+from zkdash.store.rows import from_row
 from zkdash.timeline.service import EventService
 from zkdash.web.app import create_site
 from zkdash.zookeeper.service import ClusterService
@@ -66,9 +66,9 @@ class Platform:
         self.clusters = clusters
         self.reload_trouble = ""
         self._replicas_changed_at = 0.0
-        self._running = Running()
-        self._running_features = Running()
-        self._running_while_active = Running()
+        self._running = RunningServices()
+        self._running_features = RunningServices()
+        self._running_while_active = RunningServices()
 
         self.ensemble = ensemble_type(bus, self._current_config, clusters, self._hold_alerts)
         self._build_storage()
@@ -121,7 +121,9 @@ class Platform:
         )
 
     def _build_rules(self) -> None:
-        log = RuleLog(self.events.record, offline=lambda: self.ensemble.offline, expect=self.alerts.expect)
+        log = RuleLog(
+            self.events.record, offline=lambda: self.ensemble.offline, set_pending=self.alerts.set_pending_rules
+        )
         self.rules = RuleEngine(self.bus, self._current_config, self.clusters, log)
         self.server_rules = ServerRules(self.bus, self.clusters, self.ensemble, self.rules)
         self.apps = ApplicationService(self.bus, self._current_config, self.clusters)
@@ -194,9 +196,9 @@ class Platform:
     async def _join_replicas(self) -> None:
         """Become the active replica, or stand by if another one is."""
         await self.replicas.start()
-        if not self.replicas.records:  # else they were loaded when it became active
+        if not self.replicas.is_active:  # else they were loaded when it became active
             await self._load_rules()
-        if not self.store.is_file:
+        if not self.store.is_sqlite:
             relay = Relay(self.bus, self.config.store.url, self.replicas, self.events, self.alerts, self.access)
             await self._running.start(relay)
             MINUTE.subscribe(self.bus, self._on_minute)
@@ -213,15 +215,15 @@ class Platform:
         self.config = config
         self.access.reload(config.access)
         self.alerts.reload(config.alerts)
-        self.server_rules.judge_all_again()
+        self.server_rules.forget_quiet_clusters()
         self.clusters.apply(config.clusters)
 
         self._replicas_changed_at = time.monotonic()
-        if self.replicas.records:
+        if self.replicas.is_active:
             self._close_others()
 
     def _hold_alerts(self, problem: OwnProblem | None) -> None:
-        self.alerts.hold(problem)
+        self.alerts.set_hold(problem)
 
     def _on_clock_set(self, by_ms: int) -> None:
         L.log(NOTICE, "The clock was set.", struct_data={"seconds": round(by_ms / 1000)})
@@ -229,7 +231,7 @@ class Platform:
 
     # As a ReplicaHost
 
-    async def lead(self, was_standby: bool) -> None:
+    async def become_active(self, was_standby: bool) -> None:
         """Start recording events and sending alerts."""
         self._replicas_changed_at = time.monotonic()
         caught_up, _ = await asyncio.gather(self.events.start_recording(was_standby=was_standby), self._load_rules())
@@ -242,7 +244,7 @@ class Platform:
         await self.history.start()
         await self._running_while_active.start(self.server_states, *self.services.in_active_replica)
 
-    async def follow(self, flush_pending: bool) -> None:
+    async def become_standby(self, flush_pending: bool) -> None:
         """Stop recording events and sending alerts. If `flush_pending`, also write the waiting events."""
         await self._running_while_active.stop()
         await self.history.stop()
@@ -256,12 +258,12 @@ class Platform:
     async def _load_rules(self) -> None:
         """Load the firing rules from the event log. Raises StartError."""
         try:
-            rows = await self.store.read(incidents.firing_conditions)
+            rows = await self.store.read(incidents.find_firing_conditions)
         except StoreUnavailable as error:
             raise StartError(f"can't read which rules fire: {error}") from error
 
-        self.rules.load(of_row(FiringRule, row) for row in rows)
-        self.server_rules.judge_all_again()
+        self.rules.load(from_row(FiringRule, row) for row in rows)
+        self.server_rules.forget_quiet_clusters()
 
     def _close_others(self) -> None:
         """Close the incidents of clusters that no replica watches any more."""
@@ -269,11 +271,11 @@ class Platform:
             return
 
         replicas_are_stable = time.monotonic() - self._replicas_changed_at > RESTART_GRACE_S
-        if self.store.is_file or replicas_are_stable:
+        if self.store.is_sqlite or replicas_are_stable:
             self.alerts.watch_only(cluster.name for cluster in self.config.clusters)
 
     def _on_minute(self, _message: str) -> None:
-        if self.replicas.records:
+        if self.replicas.is_active:
             self._close_others()
 
     @property
@@ -284,10 +286,10 @@ class Platform:
     def recording_trouble(self) -> str:
         return self.events.trouble
 
-    def state_of(self, cluster: str) -> str:
+    def get_cluster_state(self, cluster: str) -> str:
         return get_local_state(self.clusters.get(cluster))
 
-    async def tidy(self) -> None:
+    async def drop_recorded_events(self) -> None:
         await self.events.drop_recorded_events()
 
     async def replicas_changed(self) -> None:

@@ -24,7 +24,7 @@ from kazoo.security import make_digest_acl
 
 from tests.support.hook_sink import HookSink
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
-from zkdash.demo import end, free_port, sample_data, wait_until
+from zkdash.demo import free_port, sample_data, stop_process, wait_until
 from zkdash.demo.measuring import Measurement, measure_clusters
 from zkdash.store.sample_history import record_history
 
@@ -127,7 +127,7 @@ def scene() -> Iterator[Scene]:
             subprocess.run(add, input=PASSWORD, text=True, check=True, stdout=subprocess.DEVNULL)
         for file in (config, empty, guarded):
             zkdash = subprocess.Popen([sys.executable, "-m", "zkdash", "-c", file], stdout=subprocess.PIPE)
-            stack.callback(end, zkdash)
+            stack.callback(stop_process, zkdash)
             zkdash.stdout.readline()  # type: ignore[union-attr]  # its address: it listens now
         close_gap(folder / "zkdash.sqlite")
         yield Scene(url, empty_url, guarded_url, lost, suspended)
@@ -142,14 +142,16 @@ def section(name: str, servers: str) -> str:
 def start_clients(ensembles: Ensembles) -> None:
     """Start applications and their traffic, which run until the process ends."""
     logging.getLogger("kazoo").setLevel(logging.CRITICAL + 1)  # they would log every outage
-    solr = {**sample_data.search(), **sample_data.solr_collections()}
-    sample_data.plant(sample_data.connect(ensembles["solr"].hosts), solr)
+    solr = {**sample_data.build_search_znodes(), **sample_data.build_solr_collections()}
+    sample_data.create_znodes(sample_data.connect(ensembles["solr"].hosts), solr)
     sample_data.start_traffic(ensembles["solr"].hosts, list(solr), "/index/generation")
-    sample_data.start_traffic(ensembles[SAMPLED].hosts, list(sample_data.orders()), "/apps/shop/last-order", 80)
+    sample_data.start_traffic(
+        ensembles[SAMPLED].hosts, list(sample_data.build_orders_znodes()), "/apps/shop/last-order", 80
+    )
 
     for name, sample in ((SAMPLED, "orders"), ("solr", "search")):
-        for tree in sample_data.registrations(sample):
-            sample_data.keep_registered(sample_data.connect(ensembles[name].hosts), tree)
+        for tree in sample_data.list_ephemerals_by_session(sample):
+            sample_data.create_missing_ephemerals(sample_data.connect(ensembles[name].hosts), tree)
     for service in sample_data.SERVICES:
         sample_data.run_service(ensembles[service.name].hosts, service)
     sample_data.start_traffic(ensembles[LOST].hosts, ["/"], "/state/last-job")
@@ -160,7 +162,7 @@ def plant(ensemble: Ensemble) -> None:
     client = KazooClient(ensemble.hosts)
     client.start()
     try:
-        sample_data.plant(client, {**sample_data.orders(), "/large": LARGE})
+        sample_data.create_znodes(client, {**sample_data.build_orders_znodes(), "/large": LARGE})
         client.create("/secret", b"1", acl=[make_digest_acl("ada", "right", all=True)])
     finally:
         client.stop()

@@ -54,8 +54,8 @@ def test_deny_overrides_other_grants() -> None:
 
 def test_parents_of_visible_znodes_show_only_their_names() -> None:
     only_apps = permissions(RUNS_APPS)
-    assert (only_apps.sees("prod", "/"), only_apps.passes("prod", "/")) == (False, True)
-    assert (only_apps.sees("prod", "/apps"), only_apps.passes("prod", "/other")) == (True, False)
+    assert (only_apps.sees("prod", "/"), only_apps.sees_name("prod", "/")) == (False, True)
+    assert (only_apps.sees("prod", "/apps"), only_apps.sees_name("prod", "/other")) == (True, False)
     assert only_apps.sees_cluster("prod")
 
 
@@ -67,8 +67,8 @@ def test_cluster_without_a_grant_does_not_exist() -> None:
 
 
 def test_a_role_limit_never_adds_permissions() -> None:
-    assert permissions(RUNS_APPS).under(Role.VIEWER).role("prod", "/apps") is Role.VIEWER
-    assert permissions(SEES_PROD).under(Role.ADMIN).role("prod") is Role.VIEWER
+    assert permissions(RUNS_APPS).capped_at(Role.VIEWER).role("prod", "/apps") is Role.VIEWER
+    assert permissions(SEES_PROD).capped_at(Role.ADMIN).role("prod") is Role.VIEWER
 
 
 def test_unmasking_requires_an_explicit_grant() -> None:
@@ -97,13 +97,13 @@ def test_additional_denial_never_adds_permissions(given_ones: frozenset[Grant], 
     before, after = Permissions(given_ones), Permissions(given_ones | {Grant("no", None, users=("*",), paths=("/a",))})
     assert (after.role("prod", path) or 0) <= (before.role("prod", path) or 0)
     assert after.unmasks("prod", path) <= before.unmasks("prod", path)
-    assert after.passes("prod", path) <= before.passes("prod", path)
+    assert after.sees_name("prod", path) <= before.sees_name("prod", path)
 
 
 @given(some.frozensets(grants, max_size=4), some.sampled_from(PATHS))
 def test_visible_znodes_belong_to_visible_clusters(given_ones: frozenset[Grant], path: str) -> None:
     one = Permissions(given_ones)
-    assert not one.sees("prod", path) or (one.passes("prod", "/") and one.passes("prod", path))
+    assert not one.sees("prod", path) or (one.sees_name("prod", "/") and one.sees_name("prod", path))
     assert one.sees_whole("prod") <= all(one.sees("prod", each) for each in PATHS)
 
 
@@ -140,7 +140,7 @@ def test_global_actions_require_an_admin_of_all_clusters() -> None:
         [everywhere, some_denied],
     ):
         assert not permissions(*grants_of_one).is_admin
-    assert not permissions(everywhere).under(Role.OPERATOR).is_admin
+    assert not permissions(everywhere).capped_at(Role.OPERATOR).is_admin
     assert not permissions(everywhere).within(["prod"]).is_admin
 
 
@@ -149,18 +149,18 @@ def test_quota_is_visible_only_with_permission_for_its_subtree() -> None:
     sight = ZnodePermissions(denied, "prod")
     quota = "/zookeeper/quota"
     for path in ("/apps/secret", "/apps/secret/deep", "/apps/secret/zookeeper_stats", "/apps/zookeeper_limits"):
-        assert not sight.passes(quota + path), path
+        assert not sight.sees_name(quota + path), path
     for path in ("", "/apps", "/other/zookeeper_stats"):
         assert sight.sees(quota + path), path
-    assert not any(sight.whole(path) for path in ("/", "/zookeeper", quota, f"{quota}/apps"))
-    assert sight.whole(f"{quota}/other")
+    assert not any(sight.sees_whole(path) for path in ("/", "/zookeeper", quota, f"{quota}/apps"))
+    assert sight.sees_whole(f"{quota}/other")
     assert sight.hides_a_child(f"{quota}/apps")
     some_paths = ZnodePermissions(
         permissions(Grant("x", Role.VIEWER, users=("*",), paths=("/zookeeper", "/apps"))), "prod"
     )
     assert some_paths.sees(f"{quota}/apps/zookeeper_stats")
-    assert not some_paths.passes(f"{quota}/other")
-    assert not some_paths.whole("/zookeeper")
+    assert not some_paths.sees_name(f"{quota}/other")
+    assert not some_paths.sees_whole("/zookeeper")
 
 
 @pytest.mark.slow

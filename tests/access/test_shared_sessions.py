@@ -9,7 +9,7 @@ import pytest
 from tests.support.broken_store import away
 from tests.support.stores import PostgreSQL
 from zkdash.access.permissions import Role
-from zkdash.access.sessions import SEEN_MS, Sessions, Tokens
+from zkdash.access.sessions import LAST_USE_SAVE_INTERVAL_MS, Sessions, Tokens
 from zkdash.common.clock import now_ms
 from zkdash.store import Store
 
@@ -54,7 +54,7 @@ async def test_ended_sessions_and_revoked_tokens_are_invalid_on_every_replica(st
     assert await there.refresh() is False
     known = there.find(secret)
     assert known is not None
-    session.seen_at += 2 * SEEN_MS
+    session.seen_at += 2 * LAST_USE_SAVE_INTERVAL_MS
     await here.write()
     await there.refresh()
     assert known.seen_at == session.seen_at
@@ -67,10 +67,10 @@ async def test_a_session_that_is_used_elsewhere_is_not_idle(stores: Pair) -> Non
     here, there = Sessions(stores[0]), Sessions(stores[1])
     session, _ = await here.begin("ada", (), "basic", lifetime_s=IDLE_S)
     await there.refresh()
-    (known,) = there.of()
+    (known,) = there.list_entries()
     known.seen_at -= 2 * round(IDLE_S * 1000)  # as if this replica didn't know of its recent use
-    assert await there.over([known], IDLE_S) == []
-    session.seen_at = now_ms() - round(IDLE_S * 1000) - 3 * SEEN_MS
+    assert await there.select_ended_everywhere([known], IDLE_S) == []
+    session.seen_at = now_ms() - round(IDLE_S * 1000) - 3 * LAST_USE_SAVE_INTERVAL_MS
     here._saved_last_use[session.id] = 0
     await here.write()
-    assert await there.over([known], IDLE_S) == [known]
+    assert await there.select_ended_everywhere([known], IDLE_S) == [known]

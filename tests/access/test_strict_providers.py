@@ -19,7 +19,7 @@ from joserfc.jwk import RSAKey
 from tests.support.pieces import answer_in_pieces
 from tests.support.signed import GRANTS
 from tests.support.site import Site, running_site
-from zkdash.access.oidc import GROUPS
+from zkdash.access.oidc import MAX_GROUPS
 from zkdash.config.access import AccessConfig, OidcConfig
 from zkdash.config.web import WebConfig
 
@@ -113,7 +113,7 @@ async def test_client_identifies_itself_once(site: Site, provider: StrictProvide
     [
         {"_claim_names": {"groups": "src1"}, "_claim_sources": {"src1": {"endpoint": "https://graph.example/x"}}},
         {"hasgroups": True},
-        {"groups": [f"g{number}" for number in range(GROUPS + 1)]},
+        {"groups": [f"g{number}" for number in range(MAX_GROUPS + 1)]},
     ],
 )
 async def test_incomplete_groups_are_never_taken_for_all(
@@ -128,7 +128,7 @@ async def test_incomplete_groups_are_never_taken_for_all(
 async def test_groups_of_keycloak_match_with_and_without_their_slash(site: Site, provider: StrictProvider) -> None:
     provider.claims["groups"] = ["/ops", "/ops/night"]
     await sign_in(site, provider)
-    (session,) = site.platform.access.sessions.of("ada")
+    (session,) = site.platform.access.sessions.list_entries("ada")
     assert set(session.groups) == {"/ops", "ops", "/ops/night", "ops/night"}
 
 

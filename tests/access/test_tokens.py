@@ -17,7 +17,7 @@ from tests.support.site import Site, running_site
 from zkdash.access import passwords
 from zkdash.access.permissions import Role
 from zkdash.access.service import AccessService
-from zkdash.access.sessions import Tokens, digest
+from zkdash.access.sessions import Tokens, hash_secret
 from zkdash.common.clock import now_ms
 from zkdash.config.access import AccessConfig, write_users
 from zkdash.store import access, schema
@@ -54,8 +54,8 @@ async def test_token_is_shown_once_and_stored_as_a_hash(site: Site) -> None:
     page = await site.text("/account")
     assert secret not in page
     assert "a script" in page
-    (token,) = site.platform.access.tokens.of("ada")
-    assert token.key == digest(secret)
+    (token,) = site.platform.access.tokens.list_entries("ada")
+    assert token.key == hash_secret(secret)
     async with site.platform.store.connect() as connection:
         assert secret not in repr(await access.all_rows(connection, schema.tokens))
     assert (await actions(site))[-1] == ("token-create", "ada", "a script")
@@ -139,7 +139,7 @@ async def test_tokens_of_a_user_removed_while_zkdash_was_stopped_are_revoked_at_
     again = AccessService(site.bus, lambda: site.platform.config, site.platform.store, site.platform.audit)
     await again.start()
     await again.stop()
-    assert again.tokens.of() == []
+    assert again.tokens.list_entries() == []
     write_users(tmp_path / "users", [user("ada", "ops")])
     assert (await works(site, "", link))[1] == 410
 
@@ -219,7 +219,7 @@ async def test_invalid_token_form_is_rejected(site: Site) -> None:
         async with site.client.post("/account/tokens", data=form, headers=OURS) as answer:
             assert answer.status == 400
             assert message in html.unescape(await answer.text())
-        assert site.platform.access.tokens.of() == []
+        assert site.platform.access.tokens.list_entries() == []
 
 
 async def test_only_the_owner_and_admins_can_revoke_a_token(site: Site) -> None:
@@ -231,7 +231,7 @@ async def test_only_the_owner_and_admins_can_revoke_a_token(site: Site) -> None:
     site.client.session.cookie_jar.clear()
     await sign_in(site, "root")
     await site.client.post(f"/account/tokens/{token.id}/revoke", headers=OURS)
-    assert site.platform.access.tokens.of() == []
+    assert site.platform.access.tokens.list_entries() == []
     assert (await actions(site))[-1] == ("token-revoke", "root", "a script")
 
 
@@ -245,11 +245,11 @@ async def test_failed_deletion_of_a_token_is_retried_later(site: Site, monkeypat
         broken.setattr(access, "remove_rows", fails)
         async with site.client.post(f"/account/tokens/{token.id}/revoke", headers=OURS) as answer:
             assert answer.status == 503
-    assert site.platform.access.tokens.of() == []  # revoked although the database failed
+    assert site.platform.access.tokens.list_entries() == []  # revoked although the database failed
     await site.platform.access.sweep()
     again = Tokens(site.platform.store)
     await again.refresh()
-    assert again.of() == []  # and still revoked after a restart
+    assert again.list_entries() == []  # and still revoked after a restart
 
 
 async def test_only_tokens_that_were_made_for_it_see_secrets(tmp_path: Path) -> None:
@@ -260,7 +260,7 @@ async def test_only_tokens_that_were_made_for_it_see_secrets(tmp_path: Path) -> 
         assert "May see masked secrets" in await site.text("/account")
         for secret, unmasks in ((await made(site), False), (await made(site, unmask="1"), True)):
             token = site.platform.access.tokens.find(secret)
-            person = site.platform.access._person_of_token(token)
+            person = site.platform.access._get_token_owner(token)
             assert person.permissions.unmasks("prod", "/a") is unmasks
             assert person.permissions.sees("prod", "/a")
             await sign_in(site, "ada")
@@ -270,11 +270,11 @@ async def test_entries_belong_to_users_as_the_configuration_compares_names(site:
     tokens = Tokens(site.platform.store)
     await tokens.make("script", "Ada", (), "basic", role=Role.VIEWER, clusters=(), lifetime_ms=60_000)
     again = Tokens(site.platform.store)
-    again.take(AccessConfig().normalize)
+    again.set_normalizer(AccessConfig().normalize)
     await again.refresh()
-    assert [token.name for token in again.of("ada")] == ["script"]
-    again.take(AccessConfig(ignore_case=False).normalize)
-    assert (len(again.of("ada")), len(again.of("Ada"))) == (0, 1)
+    assert [token.name for token in again.list_entries("ada")] == ["script"]
+    again.set_normalizer(AccessConfig(ignore_case=False).normalize)
+    assert (len(again.list_entries("ada")), len(again.list_entries("Ada"))) == (0, 1)
 
 
 async def test_links_that_tokens_made_before_1_0_have_their_owners_permissions(site: Site) -> None:

@@ -132,7 +132,7 @@ def test_duplicate_user_name_is_an_error(tmp_path: Path) -> None:
 async def test_users_whose_names_differ_only_by_case_are_told_apart(tmp_path: Path) -> None:
     config = by_password(tmp_path, user("ada"), user("Ada"), user("Bob")).with_users(read_users(tmp_path / "users"))
     users = Users()
-    users.take(config)
+    users.apply_config(config)
     assert [users.get(name) and users.get(name).name for name in ("ada", "Ada", "ADA", "BOB")] == [  # type: ignore[union-attr]
         "ada",
         "Ada",
@@ -160,12 +160,12 @@ def test_user_command_keeps_owner_mode_and_links_of_the_file(
 
 async def test_second_look_at_a_changed_users_file_waits_for_the_new_users(tmp_path: Path) -> None:
     users = Users()
-    users.take(by_password(tmp_path, user("ada")))
-    await users.look()
+    users.apply_config(by_password(tmp_path, user("ada")))
+    await users.reload_if_changed()
     write_users(tmp_path / "users", [user("bob")])
-    first = asyncio.create_task(users.look())
+    first = asyncio.create_task(users.reload_if_changed())
     await asyncio.sleep(0)  # the first one is reading the file now
-    assert not await users.look()
+    assert not await users.reload_if_changed()
     assert (users.get("ada"), users.get("bob")) == (None, user("bob"))
     assert await first
 

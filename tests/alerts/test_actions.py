@@ -23,13 +23,13 @@ from zkdash.alerts.deliveries import (
     NotificationState,
     new_delivery,
 )
-from zkdash.alerts.message import Context, build_message
+from zkdash.alerts.message import MessageContext, build_message
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.config.alerts import SilenceConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.offline import OwnProblem, find_own_problem
 from zkdash.store import Store
-from zkdash.store.rows import of_row
+from zkdash.store.rows import from_row
 from zkdash.zookeeper.states import Cause
 
 HOUR_S = 3600
@@ -84,7 +84,7 @@ async def test_silence_lists_the_notifications_it_held_back(store: Store, clock:
         await here.record(lost("a"))
         await until(lambda: here.bus.heard["Incident.changed!"])
         await until_asleep(here)
-        assert [one.cluster for one in await here.alerts.muted_by(silence.id)] == ["a"]
+        assert [one.cluster for one in await here.alerts.find_incidents_muted_by(silence.id)] == ["a"]
         (one,) = (await told(here)).values()
         assert (one.state, one.muted, one.why) == (NotificationState.WAITING, "silenced", "silenced by ada")
         assert there.hits == []
@@ -157,16 +157,16 @@ async def test_test_message_is_sent_like_any_other(store: Store, clock: Clock, t
 @ONE_ENGINE
 async def test_no_notifications_while_zkdash_may_be_offline(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(there)) as here:
-        here.alerts.hold(OwnProblem("no cluster can be reached"))
-        assert here.alerts.held == "no cluster can be reached"
+        here.alerts.set_hold(OwnProblem("no cluster can be reached"))
+        assert here.alerts.hold_reason == "no cluster can be reached"
         await here.record(lost("a"))
         await until_asleep(here)
         assert there.hits == []
         clock.advance(300)
         await here.tried(1)
         assert there.hits[0].json()["data"]["doubt"] == "no cluster can be reached"
-        here.alerts.hold(None)
-        assert here.alerts.held == ""
+        here.alerts.set_hold(None)
+        assert here.alerts.hold_reason == ""
 
 
 async def test_new_route_receives_open_incidents_and_removed_route_nothing(
@@ -418,10 +418,10 @@ async def test_two_hundred_simultaneous_losses_cause_few_messages(store: Store, 
 async def test_loss_during_a_pause_is_sent_ten_seconds_after_it(store: Store, clock: Clock, there: Receiver) -> None:
     problem = find_own_problem((), late_s=5.0, late_ago_s=0.0)
     async with alerting(store, clock, route(there)) as here:
-        here.alerts.hold(problem)
+        here.alerts.set_hold(problem)
         await here.record(lost("a"))
         await passes(here, 10)
-        here.alerts.hold(None)
+        here.alerts.set_hold(None)
         await here.tried(1)
 
 
@@ -429,7 +429,7 @@ def test_version_1_can_read_acknowledgements_after_a_rollback() -> None:
     known = {"firing", "flapping", "repeat", "escalation", "resolved", "test"}
     (incident,) = Story().lose("a").past.incidents.values()
     for kind in set(DeliveryKind) - {DeliveryKind.TEST}:
-        payload = build_message(kind, [incident], "ops", T0, Context())
+        payload = build_message(kind, [incident], "ops", T0, MessageContext())
         delivery = new_delivery(1, kind, "ops", payload, T0)
         assert delivery.to_row()["kind"] in known
-        assert of_row(Delivery, delivery.to_row()) == delivery
+        assert from_row(Delivery, delivery.to_row()) == delivery

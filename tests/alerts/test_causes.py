@@ -5,19 +5,21 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-from tests.alerts.test_planner import EVERYTHING
 from tests.support.observations import T0
 from tests.support.past import Story, rule, to
-from zkdash.alerts.causes import by_cause, group_of, inherit_acknowledgement, is_covered
+from tests.support.planning import EVERYTHING
+from zkdash.alerts.causes import get_group_key, group_by_cause, inherit_acknowledgement, is_covered
 from zkdash.alerts.deliveries import DeliveryKind
-from zkdash.alerts.incidents import ClusterNames, Incident
-from zkdash.alerts.message import Context, build_message
+from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.message import MessageContext, build_message
 from zkdash.alerts.wording import format_headline
 from zkdash.common.spans import MINUTE_MS
 from zkdash.zookeeper.states import Cause, Severity
 
-NAMES = ClusterNames()
-PATHS = ClusterNames(together=lambda name: ("kafka", "solr") if name in ("kafka", "solr") else (name,))
+NAMES = ClusterLookup()
+PATHS = ClusterLookup(
+    clusters_on_same_ensemble=lambda name: ("kafka", "solr") if name in ("kafka", "solr") else (name,)
+)
 
 
 def incident(id: int, rule: str, severity: Severity = Severity.CRITICAL, **more: object) -> Incident:
@@ -28,8 +30,8 @@ def incident(id: int, rule: str, severity: Severity = Severity.CRITICAL, **more:
     return replace(made, **more)  # type: ignore[arg-type]  # fields of its own
 
 
-def rules(*incidents: Incident, names: ClusterNames = NAMES) -> list[list[str]]:
-    return [[one.rule for one in group.incidents] for group in by_cause(incidents, names)]
+def rules(*incidents: Incident, names: ClusterLookup = NAMES) -> list[list[str]]:
+    return [[one.rule for one in group.incidents] for group in group_by_cause(incidents, names)]
 
 
 def test_lost_cluster_and_its_consequences_are_one_group() -> None:
@@ -47,7 +49,7 @@ def test_only_paths_of_one_ensemble_share_a_cause() -> None:
     both = (incident(1, "lost", cluster="kafka"), incident(2, "lost", cluster="solr"))
     assert rules(*both) == [["lost"], ["lost"]]
     assert rules(*both, names=PATHS) == [["lost", "lost"]]
-    assert group_of(both[1], PATHS) == "kafka/outage"
+    assert get_group_key(both[1], PATHS) == "kafka/outage"
 
 
 def test_rules_that_the_same_slowness_makes_fire_are_one_group() -> None:
@@ -87,7 +89,7 @@ def test_applications_and_znode_rules_are_acknowledged_separately() -> None:
 def test_a_dead_broker_is_one_cause_with_one_acknowledgement() -> None:
     rules = ("app-unavailable", "app-member-missing", "app-behind", "app-attention")
     first, *later = (incident(id, rule, subject="kafka /k") for id, rule in enumerate(rules, 1))
-    assert [len(group.incidents) for group in by_cause([first, *later], NAMES)] == [4]
+    assert [len(group.incidents) for group in group_by_cause([first, *later], NAMES)] == [4]
     assert all(is_covered(one, first, NAMES) for one in later)
     known = replace(first, acknowledged_at=T0, acknowledged_by="ada")
     assert {inherit_acknowledgement(one, [known], NAMES).acknowledged_by for one in later} == {"ada"}
@@ -109,9 +111,11 @@ def test_only_what_follows_from_an_acknowledged_incident_is_acknowledged_with_it
 
 
 def test_group_is_acknowledged_when_none_of_its_incidents_would_be_repeated() -> None:
-    (group,) = by_cause([incident(1, "lost", acknowledged_at=T0), incident(2, "server-down", Severity.WARNING)], NAMES)
+    (group,) = group_by_cause(
+        [incident(1, "lost", acknowledged_at=T0), incident(2, "server-down", Severity.WARNING)], NAMES
+    )
     assert group.unacknowledged is None  # the acknowledged loss also covers the server
-    (group,) = by_cause([incident(1, "no-leader", acknowledged_at=T0), incident(2, "sync-timeout")], NAMES)
+    (group,) = group_by_cause([incident(1, "no-leader", acknowledged_at=T0), incident(2, "sync-timeout")], NAMES)
     assert group.unacknowledged is not None
     assert group.unacknowledged.rule == "sync-timeout"
 
@@ -130,20 +134,20 @@ def test_a_message_describes_a_cause_once() -> None:
         incident(2, "no-leader"),
         incident(3, "znodes", Severity.WARNING, cluster="other"),
     ]
-    message = json.loads(build_message(DeliveryKind.FIRING, texts, "ops", T0, Context()))["data"]
+    message = json.loads(build_message(DeliveryKind.FIRING, texts, "ops", T0, MessageContext()))["data"]
     assert message["title"] == "Critical: prod has no leader, and 1 more problem in other"
     assert message["text"].startswith("Critical: prod has no leader\n")
     assert "Also, zk1:2181 is down." in message["text"]
     assert [one["group"] for one in message["incidents"]] == ["prod/outage", "prod/outage", "other/znodes"]
-    message = json.loads(build_message(DeliveryKind.FIRING, texts[:2], "ops", T0, Context()))["data"]
+    message = json.loads(build_message(DeliveryKind.FIRING, texts[:2], "ops", T0, MessageContext()))["data"]
     assert message["title"] == "Critical: prod has no leader"
 
 
 def test_advice_for_a_single_server_does_not_mention_a_quorum() -> None:
     serves_not = incident(9, "no-leader")
-    assert format_headline(serves_not, ClusterNames(has_single_server=lambda _: True)) == "prod isn't serving"
+    assert format_headline(serves_not, ClusterLookup(has_single_server=lambda _: True)) == "prod isn't serving"
     for alone, words in ((True, "whether the server runs"), (False, "whether the servers run, whether")):
-        context = Context(names=ClusterNames(has_single_server=lambda _, alone=alone: alone))
+        context = MessageContext(names=ClusterLookup(has_single_server=lambda _, alone=alone: alone))
         text = json.loads(build_message(DeliveryKind.FIRING, [incident(1, "lost")], "ops", T0, context))["data"]["text"]
         assert f"Check {words}" in text
 

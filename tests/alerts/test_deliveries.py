@@ -24,7 +24,7 @@ from zkdash.alerts.deliveries import Attempt, DeliveryKind, DeliveryState, Messa
 from zkdash.alerts.notifiers.http import HttpOptions
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.alerts.sender import MAX_CONCURRENT_PER_ROUTE
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.common.spans import DAY_MS
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.store import StoreConfig
@@ -33,7 +33,7 @@ from zkdash.store import events as event_rows
 from zkdash.store.deliveries import DeliveryFilter, find_by_ids, record_attempts
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
-from zkdash.store.rows import words
+from zkdash.store.rows import to_row
 from zkdash.store.schema import Connection
 from zkdash.store.workers import BATCH_SIZE, STORE_RETRY_DELAY_S
 from zkdash.zookeeper.states import Cause, State
@@ -78,7 +78,7 @@ async def test_loss_and_recovery_are_each_sent_once(store: Store, clock: Clock, 
         assert await here.alerts.deliveries(DeliveryFilter(event=6)) == [recovered]
         assert len(await here.alerts.deliveries(DeliveryFilter(incident=incident.id))) == 2
         assert await here.alerts.deliveries(DeliveryFilter(incident=99)) == []
-        assert here.alerts.counts() == {"owed": 0, "sent": 2, "failed": 0, "dropped": 0}
+        assert here.alerts.count_deliveries() == {"owed": 0, "sent": 2, "failed": 0, "dropped": 0}
         assert here.changes()[:2] == [
             (MessageType.LOST, DeliveryState.PENDING, 0),
             (MessageType.LOST, DeliveryState.SENT, 1),
@@ -157,7 +157,7 @@ async def test_slow_receiver_does_not_delay_others(store: Store, clock: Clock, t
                 await until(lambda number=number: len(there.hits) == number + 1)
                 clock.advance(5)
             await until(lambda: len(sick.hits) == MAX_CONCURRENT_PER_ROUTE)
-            assert here.alerts.counts()["owed"] >= 40 - MAX_CONCURRENT_PER_ROUTE
+            assert here.alerts.count_deliveries()["owed"] >= 40 - MAX_CONCURRENT_PER_ROUTE
             never.set()
             await until(lambda: len(sick.hits) == 40)
             await here.tried(80)
@@ -175,7 +175,7 @@ async def test_incidents_of_removed_clusters_are_closed(store: Store, clock: Clo
         assert [incident.cluster for incident in await here.alerts.incidents(IncidentFilter(is_open=True))] == ["kept"]
         (closed,) = [one for one in await here.alerts.incidents() if one.cluster == "gone"]
         assert (closed.resolved_at, closed.resolved_event_id) == (clock.now(), None)
-        assert here.alerts.counts()["owed"] == 0
+        assert here.alerts.count_deliveries()["owed"] == 0
 
 
 @pytest.mark.slow
@@ -232,7 +232,7 @@ async def test_loss_that_was_over_before_the_store_came_back_is_sent_once_as_ove
         assert (messages["a"]["type"], messages["b"]["type"]) == ("cluster.lost", "cluster.recovered")
         assert not here.events.catches_up
         (incident,) = await here.alerts.incidents(IncidentFilter(clusters=("b",)))
-        began, over = (iso(at)[11:19] for at in (incident.opened_at, incident.resolved_at or 0))
+        began, over = (format_iso_time(at)[11:19] for at in (incident.opened_at, incident.resolved_at or 0))
         when = f"from {began} to {over} UTC."
         assert f"{when}\nzkdash couldn't notify you earlier." in messages["b"]["data"]["text"]
 
@@ -339,7 +339,7 @@ async def test_old_deliveries_are_deleted_unless_pending_or_open(store: Store, c
         await here.alerts._on_housekeeping("Application.housekeeping!")
         (kept,) = await here.alerts.deliveries()
         assert kept.cluster == "failing"
-        assert here.alerts.counts() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
+        assert here.alerts.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
         assert len(await here.alerts.incidents()) == 3
         clock.at += 2 * DAY_MS
         await here.alerts._on_housekeeping("Application.housekeeping!")
@@ -351,5 +351,5 @@ async def test_old_deliveries_are_deleted_unless_pending_or_open(store: Store, c
 async def test_result_of_a_delivery_that_a_restored_database_does_not_know_is_left_out(store: Store) -> None:
     sent = new_delivery(1, DeliveryKind.FIRING, "ops", "{}", T0, delivery_id="msg_gone")
     attempt = Attempt("msg_gone", 1, T0, 5, 204, "", "", "")
-    await store.write(record_attempts, delivery_rows=[words(sent)], attempt_rows=[words(attempt)])
+    await store.write(record_attempts, delivery_rows=[to_row(sent)], attempt_rows=[to_row(attempt)])
     assert await store.read(find_by_ids, ["msg_gone"]) == []

@@ -85,5 +85,5 @@ async def test_a_failing_route_is_known_with_the_time_of_its_first_failure(here:
     failed_at = T0 + 910_000
     await pass_s(here, 60)
     assert here.alerts.failing_since == {"boss": failed_at}
-    await here.alerts.read([])  # as after a restart
+    await here.alerts.reload_and_find_incidents([])  # as after a restart
     assert here.alerts.failing_since == {"boss": failed_at}

@@ -11,7 +11,7 @@ from jsonschema import Draft202012Validator, ValidationError
 
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import Incident
-from zkdash.alerts.message import Context, build_message, payload_of_test
+from zkdash.alerts.message import MessageContext, build_message, build_test_message
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import Cause, EventKind, Severity, State
 
@@ -39,7 +39,7 @@ def test_every_message_type_matches_the_schema(kind: DeliveryKind, public_url: s
     over: dict[str, Any] = {}
     if kind is DeliveryKind.RESOLVED:
         over = {"resolved_at": NOW + 5, "resolved_event_id": 7, "resolved_why": "connected", "firing": False}
-    context = Context(events={7: EVENT}, histories={3: [EVENT]}, public_url=public_url)
+    context = MessageContext(events={7: EVENT}, histories={3: [EVENT]}, public_url=public_url)
     one = incident(**over)
     other = incident(id=4, rule="server-down", subject="zk1:2181", severity=Severity.WARNING, **over)
     for told in ([one], [other], [one, other]):
@@ -47,12 +47,12 @@ def test_every_message_type_matches_the_schema(kind: DeliveryKind, public_url: s
 
 
 def test_test_message_matches_the_schema() -> None:
-    VALIDATOR.validate(json.loads(payload_of_test("ops", "ada", NOW, "https://zkdash.example.com")))
+    VALIDATOR.validate(json.loads(build_test_message("ops", "ada", NOW, "https://zkdash.example.com")))
 
 
 def test_message_schema_accepts_messages_and_rejects_broken_ones() -> None:
     Draft202012Validator.check_schema(SCHEMA)
-    told = json.loads(build_message(DeliveryKind.FIRING, [incident()], "ops", NOW, Context(events={7: EVENT})))
+    told = json.loads(build_message(DeliveryKind.FIRING, [incident()], "ops", NOW, MessageContext(events={7: EVENT})))
     for path in (("type",), ("data", "title"), ("data", "session_id"), ("data", "incidents", 0, "severity")):
         broken = json.loads(json.dumps(told))
         place = broken

@@ -9,18 +9,18 @@ import pytest
 
 from tests.support.outages import LOST_AT, outage
 from zkdash.alerts.deliveries import DeliveryKind
-from zkdash.alerts.incidents import ClusterNames, Incident
-from zkdash.alerts.message import Context, build_message
+from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.message import MessageContext, build_message
 from zkdash.alerts.notifiers.refusals import explain_log
 from zkdash.alerts.notifiers.text import fit_paragraphs
 from zkdash.alerts.silences import Matchers
 from zkdash.timeline.events import Event
-from zkdash.web.core.words import matchers_in_words
+from zkdash.web.core.words import describe_matchers
 from zkdash.zookeeper.states import Cause, EventKind
 
 
-def lines(kind: DeliveryKind, incidents: list[Incident], context: Context | None = None) -> list[str]:
-    data = json.loads(build_message(kind, incidents, "ops", LOST_AT + 900_000, context or Context()))["data"]
+def lines(kind: DeliveryKind, incidents: list[Incident], context: MessageContext | None = None) -> list[str]:
+    data = json.loads(build_message(kind, incidents, "ops", LOST_AT + 900_000, context or MessageContext()))["data"]
     return [data["title"], *data["text"].splitlines()]
 
 
@@ -42,7 +42,7 @@ def test_clusters_that_were_lost_at_different_times_each_have_their_time() -> No
 
 
 def test_labels_with_commas_are_joined_by_semicolons() -> None:
-    context = Context(names=ClusterNames(label=lambda name: f"Kafka, {name}"))
+    context = MessageContext(names=ClusterLookup(label=lambda name: f"Kafka, {name}"))
     opening = lines(DeliveryKind.FIRING, outage("a", "b", "c"), context)[1]
     assert "Kafka, a (a); Kafka, b (b); and Kafka, c (c) since" in opening
 
@@ -73,7 +73,7 @@ def test_reminder_and_escalation_say_why_they_are_sent(kind: DeliveryKind, mark:
 def test_only_recent_changes_that_may_explain_a_problem_are_mentioned() -> None:
     restart = Event("orders", LOST_AT - 30_000, EventKind.RULE, Cause.FIRING, id=2, rule="restarted", subject="zk1")
     broke = Event("orders", LOST_AT, EventKind.STATE, Cause.CONNECTION_LOST, id=3)
-    context = Context(histories={1: [broke, restart, replace(restart, at=0, subject="zk2")]})
+    context = MessageContext(histories={1: [broke, restart, replace(restart, at=0, subject="zk2")]})
     assert "Shortly before: zk1 restarted (14:12:50 UTC)." in lines(DeliveryKind.FIRING, outage("orders"), context)
 
 
@@ -88,6 +88,6 @@ def test_refusal_is_a_sentence_without_secrets() -> None:
 
 
 def test_silence_calls_only_servers_servers() -> None:
-    assert matchers_in_words(Matchers(rules=("znode",), subjects=("jobs /jobs/x",)))[1][0] == "rule and znode"
-    assert matchers_in_words(Matchers(subjects=("kafka /kafka",)))[0][0] == "applications or znodes"
-    assert matchers_in_words(Matchers(subjects=("zk1:2181",)))[0][0] == "servers"
+    assert describe_matchers(Matchers(rules=("znode",), subjects=("jobs /jobs/x",)))[1][0] == "rule and znode"
+    assert describe_matchers(Matchers(subjects=("kafka /kafka",)))[0][0] == "applications or znodes"
+    assert describe_matchers(Matchers(subjects=("zk1:2181",)))[0][0] == "servers"

@@ -9,27 +9,20 @@ import pytest
 
 from tests.support.observations import T0, connected, lost, notice, starting
 from tests.support.past import Story, event, rule, to
+from tests.support.planning import EVERYTHING, silence
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ClusterAlerts, find_worsening_clusters, predict_notifications
-from zkdash.alerts.incidents import ClusterNames, Incident
+from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.muting import AlertHold, PlanningContext
 from zkdash.alerts.notifiers.pagerduty import PagerDutySettings
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.alerts.processing import AlertSettings
 from zkdash.alerts.silences import Matchers, Silence, SilenceSource
 from zkdash.config.alerts import AlertConfig, AlertingConfig, Settings
-from zkdash.config.windows import windows
+from zkdash.config.windows import parse_windows
 from zkdash.zookeeper.states import Cause, Observation, Severity
 
 HOUR = 3600
-EVERYTHING = frozenset({"*"})
-
-
-def silence(start: float, end: float | None, window: str = "", **matchers: tuple[str, ...]) -> Silence:
-    ends_at = None if end is None else T0 + round(end * 1000)
-    return Silence(
-        1, Matchers(**matchers), T0 + round(start * 1000), ends_at, window, "upgrade", "ada", SilenceSource.PAGE, T0
-    )
 
 
 def test_loss_and_recovery_are_sent_immediately() -> None:
@@ -89,7 +82,7 @@ def test_outage_saved_long_after_its_end_is_reported_once(
     story.past.recovered_at = None if recovered_s is None else T0 + recovered_s * 1000
     for observation in (lost("a"), connected("a", T0 + 15_000)):
         story.past.tracker.apply_event(event(observation))
-    story.past.look()
+    story.past.check_everything()
     assert story.at(HOUR).kinds == [(60, kind) for kind in kinds]
 
 
@@ -348,7 +341,7 @@ def test_unacknowledged_incident_escalates_once_and_both_routes_get_its_resolved
 
 @pytest.mark.parametrize("ends", ["acknowledged", "resolved"])
 def test_escalation_that_waits_for_active_hours_is_not_sent_if_it_no_longer_holds(ends: str) -> None:
-    monday = windows("Mon-Fri 08:00-18:00 Europe/Prague")
+    monday = parse_windows("Mon-Fri 08:00-18:00 Europe/Prague")
     boss = to("boss", clusters=("none",), hours=monday)
     story = Story(to(escalate_after_s=900.0, escalate_to="boss", repeat_interval_s=None), boss).lose("a").at(2000)
     if ends == "resolved":
@@ -394,7 +387,7 @@ def test_recurring_silence_is_active_only_within_its_window() -> None:
 
 def test_route_waits_for_its_active_hours() -> None:
     story = (
-        Story(to(hours=windows("Mon-Fri 08:00-18:00 Europe/Prague"), repeat_interval_s=None))
+        Story(to(hours=parse_windows("Mon-Fri 08:00-18:00 Europe/Prague"), repeat_interval_s=None))
         .lose("a")
         .at(HOUR)
         .lose("b")
@@ -425,7 +418,7 @@ def test_incidents_resolving_soon_after_an_own_outage_are_not_notified() -> None
     story.past.hold = AlertHold("no network", T0)
     story.lose("a", "b").at(100)
     story.past.hold, story.past.recovered_at = None, story.past.at
-    story.past.look()
+    story.past.check_everything()
     story.at(105).regain("a").at(HOUR)
     assert story.told == [(110, "ops", "firing", ["b lost"])]
 
@@ -435,7 +428,7 @@ def test_loss_is_sent_at_once_by_a_replica_that_had_no_problem_itself() -> None:
     story.past.hold = AlertHold("the replica that recorded before was paused", T0)
     story.lose("a").at(6)
     story.past.hold = None
-    story.past.look()
+    story.past.check_everything()
     assert story.told == [(6, "ops", "firing", ["a lost"])]
 
 
@@ -461,7 +454,7 @@ def test_routes_choose_by_severity_and_rule() -> None:
 def test_clock_set_back_does_not_extend_delays() -> None:
     story = Story(to(on=EVERYTHING)).lose("a").see(rule("b", "x")).at(20)
     story.past.at -= 86_400_000
-    story.past.look()
+    story.past.check_everything()
     story.at(20 - 86_400 + 31)
     assert [what for *_, what in story.told] == [["a lost"], ["b x"]]
     story.at(20 - 86_400 + 100).regain("a").at(20 - 86_400 + 101)
@@ -471,8 +464,8 @@ def test_clock_set_back_does_not_extend_delays() -> None:
 def test_clock_set_forward_sends_no_duplicates() -> None:
     story = Story().lose("a").at(5)
     story.past.at += 30 * 86_400_000
-    story.past.look()
-    story.past.look()
+    story.past.check_everything()
+    story.past.check_everything()
     assert [kind for _, kind in story.kinds] == ["firing", "repeat"]
 
 
@@ -523,15 +516,15 @@ def test_expected_notification_belongs_to_one_znode_rule() -> None:
             "a"
         ]
     )
-    assert [one.rule for one in alerts.expected_of(IncidentGroup((beat,)))] == ["znode"]
-    assert alerts.expected_of(IncidentGroup((lease,))) == ()
+    assert [one.rule for one in alerts.get_expected_notifications(IncidentGroup((beat,)))] == ["znode"]
+    assert alerts.get_expected_notifications(IncidentGroup((lease,))) == ()
 
 
 def test_cluster_worsens_unless_somebody_is_on_it_or_it_is_already_lost() -> None:
     def incident(id: int, rule: str, **more: Any) -> Incident:
         return Incident(id, "a", rule, "", Severity.CRITICAL, Cause.FIRING, "", T0, 0, last_seen_at=T0, **more)
 
-    coming, names = [incident(-1, "quorum-at-risk")], ClusterNames()
+    coming, names = [incident(-1, "quorum-at-risk")], ClusterLookup()
     assert find_worsening_clusters(coming, [], names) == {"a"}
     assert find_worsening_clusters(coming, [incident(1, "quorum-at-risk")], names) == set()
     assert find_worsening_clusters(coming, [incident(1, "no-leader")], names) == {"a"}

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from tests.alerts.test_planner import EVERYTHING, silence
 from tests.support.observations import T0
 from tests.support.past import Story, rule, to
+from tests.support.planning import EVERYTHING, silence
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.muting import AlertHold
@@ -61,14 +61,14 @@ def play(steps: list[tuple[str, object]]) -> Story:
             case "acknowledge":
                 for incident in [one for one in past.incidents.values() if one.is_open][:1]:
                     past.acknowledge(incident.id)
-        past.look()
+        past.check_everything()
     return story
 
 
 def come_to_rest(story: Story) -> None:
     """Let two days pass, so that all silences end."""
     story.past.silences, story.past.hold = [], None
-    story.past.look()
+    story.past.check_everything()
     story.past.run_until(story.past.at + 2 * DAY_MS)
 
 

@@ -16,7 +16,7 @@ from tests.support.receiver import receiver
 from tests.support.until import until
 from zkdash.alerts.deliveries import extract_last_sent_incidents
 from zkdash.alerts.notifiers.alertmanager import AlertmanagerSettings
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
 
@@ -49,10 +49,10 @@ async def test_open_incidents_are_refreshed_and_resolved_ones_stay_resolved(stor
             await until(lambda: clock.advance(5) or len(am.hits) >= 3, what="the alert to be sent again after a minute")
             await here.record(connected("prod", clock.now()))
             await here.tried(1)
-            sent, ended_at = len(am.hits), iso(clock.now())
+            sent, ended_at = len(am.hits), format_iso_time(clock.now())
             await until(lambda: clock.advance(5) or len(am.hits) > sent, what="the resolved alert to be sent again")
     alerts = [hit.json()[0] for hit in am.hits]
     assert len({str(alert["labels"]) for alert in alerts}) == 1
-    assert alerts[0]["endsAt"] == iso(Clock().at + 300_000)
-    assert alerts[2]["endsAt"] >= iso(Clock().at + 360_000)
+    assert alerts[0]["endsAt"] == format_iso_time(Clock().at + 300_000)
+    assert alerts[2]["endsAt"] >= format_iso_time(Clock().at + 360_000)
     assert {alert["endsAt"] <= ended_at for alert in alerts[sent - 1 :]} == {True}

@@ -57,6 +57,6 @@ async def test_incidents_of_removed_clusters_are_closed_before_anything_is_sent(
     platform = AsyncMock(rules=Mock(), services=Mock(in_active_replica=()), _close_others=steps.close_others)
     platform.alerts.start_sending.side_effect = steps.start_sending
 
-    await Platform.lead(platform, was_standby=False)
+    await Platform.become_active(platform, was_standby=False)
 
     assert [name for name, *_ in steps.mock_calls] == ["close_others", "start_sending"]

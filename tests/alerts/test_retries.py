@@ -52,8 +52,8 @@ async def test_delivery_is_retried_with_the_same_id_and_body(store: Store, clock
             assert (delivery.state, delivery.tries, delivery.last_status) == (DeliveryState.PENDING, tries, code)
             assert delivery.last_error.startswith(f"answered {code} ")
             assert delivery.next_try_at - clock.now() == wait_ms
-            assert here.alerts.failing() == ["ops"]
-            assert here.alerts.counts() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
+            assert here.alerts.list_failing_routes() == ["ops"]
+            assert here.alerts.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
             await here.rests()
             clock.advance(wait_ms / 1000)
         delivery = await here.tried(5)
@@ -63,7 +63,7 @@ async def test_delivery_is_retried_with_the_same_id_and_body(store: Store, clock
             204,
             "",
         )
-        assert here.alerts.failing() == []
+        assert here.alerts.list_failing_routes() == []
     assert len(there.hits) == 5
     assert len({(hit.id, hit.body) for hit in there.hits}) == 1
     assert len({hit.headers["webhook-timestamp"] for hit in there.hits}) == 5
@@ -85,21 +85,21 @@ async def test_permanently_refused_delivery_is_retried_slowly_and_abandoned(
             clock.advance(wait_s)
         delivery = await here.tried(5)
         assert (delivery.state, delivery.last_status) == (DeliveryState.FAILED, 410)
-        assert here.alerts.failing() == ["ops"]
-        assert here.alerts.counts() == {"owed": 0, "sent": 0, "failed": 1, "dropped": 0}
+        assert here.alerts.list_failing_routes() == ["ops"]
+        assert here.alerts.count_deliveries() == {"owed": 0, "sent": 0, "failed": 1, "dropped": 0}
         tries = await here.alerts.attempts(delivery.id)
         assert [(each.n, each.status) for each in tries] == [(n, 410) for n in range(1, 6)]
 
         there.otherwise = status(200)
         again = await here.alerts.resend(delivery.id, "me")
         assert again.id == delivery.id
-        await until(lambda: here.alerts.counts()["sent"] == 1)
-        assert here.alerts.failing() == []
+        await until(lambda: here.alerts.count_deliveries()["sent"] == 1)
+        assert here.alerts.list_failing_routes() == []
         once_more = await here.alerts.resend(delivery.id, "me")
         assert once_more.id != delivery.id
-        await until(lambda: here.alerts.counts()["sent"] == 2)
+        await until(lambda: here.alerts.count_deliveries()["sent"] == 2)
         assert there.hits[-1].id == once_more.id
-        assert here.alerts.counts() == {"owed": 0, "sent": 2, "failed": 0, "dropped": 0}
+        assert here.alerts.count_deliveries() == {"owed": 0, "sent": 2, "failed": 0, "dropped": 0}
 
 
 async def test_delivery_is_abandoned_after_a_day(store: Store, clock: Clock, there: Receiver) -> None:
@@ -213,7 +213,7 @@ async def test_late_message_says_that_its_incident_is_over(store: Store, clock: 
         await here.record(connected("a"))
         await here.rests()
         (incident,) = await here.alerts.incidents()
-        (progress,) = (await here.alerts.progress_of([incident.id])).values()
+        (progress,) = (await here.alerts.read_delivery_progress([incident.id])).values()
         assert progress == DeliveryProgress(DeliveryState.PENDING, tried=True)  # the resolved notice waits for the loss
         clock.advance(20)
         await here.tried(3)
@@ -268,11 +268,11 @@ async def test_pending_deliveries_survive_a_crash(store: Store, clock: Clock) ->
         )
     clock.at += 3_600_000
     async with receiver(port) as there, alerting(store, clock, route(there)) as here:
-        assert here.alerts.counts() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
-        assert here.alerts.failing() == ["ops"]
+        assert here.alerts.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
+        assert here.alerts.list_failing_routes() == ["ops"]
         assert (await here.tried(1)).tries == 2
         assert [hit.id for hit in there.hits] == [delivery.id]
-        assert here.alerts.failing() == []
+        assert here.alerts.list_failing_routes() == []
 
 
 @ONE_ENGINE
@@ -294,12 +294,12 @@ async def test_pending_deliveries_of_removed_routes_are_dropped_with_a_reason(
         await here.record(lost("a"))
         await here.tried(2)
         here.alerts.reload((route(there, "other"),))
-        await until(lambda: here.alerts.counts()["dropped"] == 1)
+        await until(lambda: here.alerts.count_deliveries()["dropped"] == 1)
         dropped = here.bus.heard["Delivery.changed!"][-1]
         assert (dropped.route, dropped.state) == ("ops", DeliveryState.DROPPED)
         assert dropped.last_error == "its route is no longer configured"
-        assert here.alerts.failing() == ["other"]
-        assert here.alerts.counts() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 1}
+        assert here.alerts.list_failing_routes() == ["other"]
+        assert here.alerts.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 1}
 
 
 @pytest.mark.slow

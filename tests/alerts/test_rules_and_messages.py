@@ -13,17 +13,17 @@ from tests.support.observations import T0, connected, lost, notice, starting, su
 from tests.support.past import Story, event, rule, to
 from tests.support.verdicts import view_of
 from zkdash.alerts.deliveries import DeliveryKind
-from zkdash.alerts.incidents import ClusterNames, Incident
-from zkdash.alerts.message import Context, build_message, payload_of_test
+from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.message import MessageContext, build_message, build_test_message
 from zkdash.alerts.planner import route_matches_incident
 from zkdash.alerts.sender import compute_retry_delay_s
 from zkdash.alerts.silences import Matchers
 from zkdash.alerts.tracker import evaluate_event
 from zkdash.alerts.wording import COMES_AND_GOES, describe_reason, format_headline
-from zkdash.common.clock import duration, iso
+from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.config.alerts import STATE_RULES, AlertConfig
 from zkdash.config.rules import rule_options
-from zkdash.ensemble.failures import quorum_loss
+from zkdash.ensemble.failures import describe_quorum_loss
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import Cause, Observation, Severity
 
@@ -85,7 +85,7 @@ def test_route_matches_configured_rules_and_severities(route: AlertConfig, incid
     cluster, _, name = incident.partition(" ")
     severity = {"restarted": Severity.INFO, "suspended": Severity.WARNING}.get(name, Severity.CRITICAL)
     one = Incident(1, cluster, name, "", severity, Cause.FIRING, "", T0, 1, T0)
-    assert route_matches_incident(route, one, ClusterNames(label=lambda name: f"Label of {name}")) is matches
+    assert route_matches_incident(route, one, ClusterLookup(label=lambda name: f"Label of {name}")) is matches
 
 
 def test_retry_delay_doubles_from_a_second_to_five_minutes() -> None:
@@ -135,8 +135,8 @@ def incident(number: int = 3, resolved_at: int | None = None, **more: object) ->
 
 
 def said(kind: DeliveryKind, *incidents: Incident, events: tuple[Event, ...] = (), public_url: str = "") -> dict:
-    context = Context(
-        {one.id: one for one in events}, {}, ClusterNames(lambda cluster: f"Label of {cluster}"), public_url
+    context = MessageContext(
+        {one.id: one for one in events}, {}, ClusterLookup(lambda cluster: f"Label of {cluster}"), public_url
     )
     return json.loads(build_message(kind, incidents, "ops", T0 + 5, context))
 
@@ -197,14 +197,16 @@ def test_clock_set_back_causes_no_negative_duration() -> None:
 @pytest.mark.parametrize(("subject", "where"), [("config /config/a", "/config/a"), ("config", "a znode")])
 def test_incident_of_a_znode_rule_names_the_rule_that_fires(subject: str, where: str) -> None:
     firing = incident(cluster="orders", rule="znode", subject=subject)
-    assert format_headline(firing, ClusterNames()) == f"{where} in orders triggers the rule config"
+    assert format_headline(firing, ClusterLookup()) == f"{where} in orders triggers the rule config"
     over = incident(cluster="orders", rule="znode", subject=subject, resolved_at=T0)
-    assert format_headline(over, ClusterNames()) == f"{where} in orders no longer triggers the rule config"
+    assert format_headline(over, ClusterLookup()) == f"{where} in orders no longer triggers the rule config"
 
 
 def test_late_resolved_notice_says_that_the_problem_is_back() -> None:
     over = incident(resolved_at=T0 + 19_000)
-    data = json.loads(build_message(DeliveryKind.RESOLVED, [over], "ops", T0, Context(recurred_ids={over.id})))["data"]
+    data = json.loads(build_message(DeliveryKind.RESOLVED, [over], "ops", T0, MessageContext(recurred_ids={over.id})))[
+        "data"
+    ]
     assert data["title"] == "Problem is back: orders is lost again, after a recovery"
     assert data["incidents"][0]["headline"] == "orders is lost again, after a recovery"
     assert data["text"].splitlines() == [
@@ -251,8 +253,8 @@ def test_server_rule_message_has_value_and_advice_once() -> None:
 
 def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
     view = view_of("down, down, not serving")
-    names = ClusterNames(quorum_loss=lambda _: quorum_loss(view))
-    message = build_message(DeliveryKind.FIRING, [incident()], "ops", T0, Context(names=names))
+    names = ClusterLookup(quorum_loss=lambda _: describe_quorum_loss(view))
+    message = build_message(DeliveryKind.FIRING, [incident()], "ops", T0, MessageContext(names=names))
     data = json.loads(message)["data"]
     assert data["text"].splitlines() == [
         "zkdash has had no connection to orders since 15:06:40 UTC.",
@@ -261,21 +263,23 @@ def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
         "Check whether the server runs on zk1 or zk2. One of them is enough for a quorum.",
     ]
     assert data["incidents"][0]["look_at"].startswith("Whether the server runs on zk1 or zk2.")
-    over = json.loads(build_message(DeliveryKind.RESOLVED, [incident(resolved_at=T0)], "ops", T0, Context(names=names)))
+    over = json.loads(
+        build_message(DeliveryKind.RESOLVED, [incident(resolved_at=T0)], "ops", T0, MessageContext(names=names))
+    )
     assert "zk1" not in json.dumps(over)
-    assert quorum_loss(view_of("leader, follower, follower")) is None
+    assert describe_quorum_loss(view_of("leader, follower, follower")) is None
 
 
 def test_times_are_short_only_in_the_text() -> None:
     data = said(DeliveryKind.FIRING, incident())["data"]
     assert "since 15:06:40 UTC." in data["text"]
     assert data["incidents"][0]["opened_at"] == "2025-06-15T15:06:40.000Z"
-    tomorrow = build_message(DeliveryKind.FIRING, [incident()], "ops", T0 + 86_400_000, Context())
+    tomorrow = build_message(DeliveryKind.FIRING, [incident()], "ops", T0 + 86_400_000, MessageContext())
     assert "since 2025-06-15 15:06:40 UTC." in json.loads(tomorrow)["data"]["text"]
 
 
 def test_rule_message_contains_its_start_only_once() -> None:
-    began, after = iso(T0 - 60_000), f"zk1:2181 answers again, after {duration(75_000)}."
+    began, after = format_iso_time(T0 - 60_000), f"zk1:2181 answers again, after {format_duration(75_000)}."
     down = replace(
         incident(rule="server-down", subject="zk1:2181"),
         cause=Cause.FIRING,
@@ -297,11 +301,11 @@ def test_headline_of_every_rule_is_filled_in() -> None:
     for name in (*rule_options(), "a {rule} of tomorrow"):
         for resolved_at in (None, T0 + 1):
             one = incident(rule=name, subject="zk1:2181", resolved_at=resolved_at)
-            assert "{subject}" not in format_headline(one, ClusterNames())
+            assert "{subject}" not in format_headline(one, ClusterLookup())
 
 
 def test_test_message_says_that_nothing_is_wrong() -> None:
-    told = json.loads(payload_of_test("ops", "ada", T0, "https://z.example"))
+    told = json.loads(build_test_message("ops", "ada", T0, "https://z.example"))
     assert (told["type"], told["data"]["incidents"]) == ("test", [])
     assert "Nothing is wrong." in told["data"]["text"]
 
@@ -310,12 +314,12 @@ def test_test_message_says_that_nothing_is_wrong() -> None:
 @given(st.text(), st.integers(), st.none() | st.integers(-(2**63), 2**63 - 1))
 def test_message_can_contain_any_reason_and_time(reason: str, at: int, session_id: int | None) -> None:
     one = Event("a", at, lost("a").kind, lost("a").cause, id=7, reason=reason, session_id=session_id)
-    context = Context({7: one}, {3: [one]}, ClusterNames(lambda _: reason))
+    context = MessageContext({7: one}, {3: [one]}, ClusterLookup(lambda _: reason))
     told = build_message(DeliveryKind.FIRING, [incident()], "ops", at, context)
     assert json.loads(told.encode())["data"]["reason"] == reason
 
 
-PATHS = ClusterNames(lambda name: name.title(), lambda name: ("kafka", "solr"))
+PATHS = ClusterLookup(lambda name: name.title(), lambda name: ("kafka", "solr"))
 
 
 def test_server_incident_names_all_paths_of_the_ensemble() -> None:
@@ -323,8 +327,8 @@ def test_server_incident_names_all_paths_of_the_ensemble() -> None:
     assert format_headline(lost, PATHS) == "the ensemble of Kafka (kafka) and Solr (solr) has no leader"
     for clusters in (("kafka",), ("solr",)):
         assert route_matches_incident(to(on=frozenset({"*"}), clusters=clusters), lost, PATHS)
-        assert not Matchers(clusters=clusters).match(lost, PATHS)  # the other one isn't silenced
-    assert Matchers(clusters=("kafka", "solr")).match(lost, PATHS)
+        assert not Matchers(clusters=clusters).matches_incident(lost, PATHS)  # the other one isn't silenced
+    assert Matchers(clusters=("kafka", "solr")).matches_incident(lost, PATHS)
     # Each path has its own session, so only this one is named.
     assert format_headline(incident(cluster="kafka"), PATHS) == "Kafka (kafka) is lost"
 
@@ -343,7 +347,7 @@ def test_flapping_incident_that_is_not_firing_is_described_correctly() -> None:
 def test_message_names_every_affected_cluster_that_the_route_selects() -> None:
     lost = incident(cluster="kafka", rule="no-leader")
     for selects, clusters in ((lambda _: True, ["kafka", "solr"]), (lambda name: name == "solr", ["solr"])):
-        context = Context(names=PATHS, route_matches_cluster=selects)
+        context = MessageContext(names=PATHS, route_matches_cluster=selects)
         data = json.loads(build_message(DeliveryKind.FIRING, [lost], "ops", T0, context))["data"]
         assert data["clusters"] == data["incidents"][0]["clusters"] == clusters
         assert data["incidents"][0]["cluster"] == clusters[0]

@@ -14,14 +14,14 @@ from tests.support.past import Story, rule, to
 from tests.support.receiver import receiver
 from tests.support.stores import ONE_ENGINE
 from zkdash.alerts.deliveries import DeliveryKind
-from zkdash.alerts.incidents import ClusterNames
-from zkdash.alerts.message import Context, build_message
+from zkdash.alerts.incidents import ClusterLookup
+from zkdash.alerts.message import MessageContext, build_message
 from zkdash.store import Store
 from zkdash.store.deliveries import VisibleTo
 from zkdash.zookeeper.states import Cause, Severity
 
 PATHS = ["kafka", "solr"]
-TOGETHER = ClusterNames(together=lambda name: PATHS if name in PATHS else (name,))
+TOGETHER = ClusterLookup(clusters_on_same_ensemble=lambda name: PATHS if name in PATHS else (name,))
 
 
 def story(**more: object) -> Story:
@@ -45,7 +45,7 @@ def test_lost_ensemble_is_one_incident_until_all_its_paths_are_connected() -> No
 
 def test_title_names_a_few_of_many_paths_and_the_text_names_all() -> None:
     paths = [f"team-{number:02}" for number in range(1, 13)]
-    context = Context(names=ClusterNames(together=lambda _: paths))
+    context = MessageContext(names=ClusterLookup(clusters_on_same_ensemble=lambda _: paths))
     message = build_message(DeliveryKind.FIRING, outage(paths[0], all_paths=True), "ops", LOST_AT, context)
     data = json.loads(message)["data"]
     assert data["title"] == "Critical: the ensemble of team-01, team-02, team-03 and 9 more is lost"
@@ -104,14 +104,14 @@ def test_critical_route_is_notified_when_an_incident_becomes_critical() -> None:
 async def test_a_path_that_remains_keeps_an_incident_when_the_other_one_is_removed(store: Store) -> None:
     clock = Clock(T0)
     async with receiver() as there, alerting(store, clock, route(there)) as services:
-        services.bus.clusters.together = TOGETHER.together
+        services.bus.clusters.clusters_on_same_ensemble = TOGETHER.clusters_on_same_ensemble
         await services.record(lost("kafka"), lost("solr"))
         await services.tried(1)
         (delivery,) = await services.alerts.deliveries()
         for seen, entire, visible in ((["kafka"], [], False), (PATHS, PATHS, True)):
             bounds = VisibleTo(tuple(seen), (), tuple(entire))
             assert (await services.alerts.delivery(delivery.id, bounds) is not None) is visible
-        services.bus.clusters.together = lambda name: (name,)
+        services.bus.clusters.clusters_on_same_ensemble = lambda name: (name,)
         clock.at += 60_000
         services.alerts.watch_only(["solr"])
         await services.tried(2)
@@ -132,7 +132,7 @@ async def test_each_route_hears_of_the_clusters_that_it_selects(store: Store) ->
     async with receiver() as there:
         routes = [route(there, name, clusters=(name,)) for name in PATHS]
         async with alerting(store, clock, *routes, route(there, "all")) as services:
-            services.bus.clusters.together = TOGETHER.together
+            services.bus.clusters.clusters_on_same_ensemble = TOGETHER.clusters_on_same_ensemble
             await services.record(lost("kafka"), lost("solr"))
             await services.tried(3)
             clock.at += 60_000

@@ -14,8 +14,8 @@ from zkdash.apps.model import Rule
 from zkdash.apps.systems.kafka import Kafka, Topic
 from zkdash.common.clock import now_ms
 from zkdash.config.masking import MaskingConfig
-from zkdash.config.rules import defaults
-from zkdash.web.components.applications import worst_problem
+from zkdash.config.rules import default_rule_settings
+from zkdash.web.components.applications import find_worst_severity
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.zookeeper.states import Severity
@@ -227,4 +227,4 @@ async def test_masked_data_of_applications_is_still_understood() -> None:
 async def test_missing_controller_is_critical_before_its_rule_fires() -> None:
     (status,) = await statuses_of(tuple(znode for znode in tree("kafka") if znode.path != "/kafka/controller"), "kafka")
     assert status.summary.endswith("no controller")
-    assert worst_problem([status], defaults()) is Severity.CRITICAL
+    assert find_worst_severity([status], default_rule_settings()) is Severity.CRITICAL

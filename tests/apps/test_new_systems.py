@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.apps.test_systems import rendered
+from tests.support.application_pages import rendered
 from tests.support.models import statuses_of
 from tests.support.replay import Captured, Replayed, tree
 from zkdash.apps.application import ApplicationStatus, keep_lasting_applications

@@ -17,8 +17,8 @@ from zkdash.apps.rule_service import VANISHED_MS, ApplicationRules
 from zkdash.apps.rules import ApplicationEvidence
 from zkdash.apps.systems.locks import Entry, Locks, Queue, QueueKind
 from zkdash.apps.systems.patroni import Patroni
-from zkdash.common.clock import iso
-from zkdash.config.rules import RulesConfig, defaults, parse, rule_options
+from zkdash.common.clock import format_iso_time
+from zkdash.config.rules import RulesConfig, default_rule_settings, parse, rule_options
 from zkdash.rules.engine import RuleEngine, RuleLog
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
@@ -36,7 +36,8 @@ class Judge:
         self.now = 0
         self.named = named
         self.config = SimpleNamespace(
-            rules=RulesConfig(defaults(), {}), access=SimpleNamespace(limits_paths=lambda _cluster: not self.named)
+            rules=RulesConfig(default_rule_settings(), {}),
+            access=SimpleNamespace(limits_paths=lambda _cluster: not self.named),
         )
         self.log: list[Observation] = []
         engine = RuleEngine(Mock(), lambda: self.config, Mock(), RuleLog(self.log.append, now=lambda: self.now))
@@ -126,7 +127,7 @@ async def test_a_problem_began_when_its_znode_changed_but_not_before_it_was_last
     judge.watch(down, 0)
     (offline,) = [one.since for one in down.statuses[0].problems if one.rule is Rule.UNAVAILABLE]
     assert [one.rule for one in judge.log] == ["app-unavailable"]
-    assert f"since {iso(offline)}" in judge.log[0].reason
+    assert f"since {format_iso_time(offline)}" in judge.log[0].reason
     later = Judge()
     later.now = 10**13
     later.watch(up, 0)
@@ -209,9 +210,9 @@ async def test_events_contain_no_names_if_a_grant_is_limited_to_paths() -> None:
 async def test_worse_of_two_unnamed_applications_decides() -> None:
     down, up = await known("patroni", "patroni"), await known("kafka", "kafka")
     both = ClusterApplications((*up.statuses, *down.statuses), at=1)
-    found = Judge().rules.tracker.read("prod", ApplicationEvidence(both, 0, may_name_paths=False))
-    assert found["app-member-missing", "patroni"].true
-    assert found["app-member-missing", "kafka"].true is False
+    found = Judge().rules.tracker.check_conditions("prod", ApplicationEvidence(both, 0, may_name_paths=False))
+    assert found["app-member-missing", "patroni"].is_true
+    assert found["app-member-missing", "kafka"].is_true is False
 
 
 async def test_changed_grants_rename_a_reported_problem() -> None:

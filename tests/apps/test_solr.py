@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from tests.apps.test_systems import rendered
+from tests.support.application_pages import rendered
 from tests.support.models import statuses_of
 from tests.support.replay import Captured, tree
 from zkdash.apps.model import Rule

@@ -11,16 +11,16 @@ import json
 import re
 import uuid
 from dataclasses import replace
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from tests.support.application_pages import SUMMARIES, rendered
 from tests.support.models import applications_of, model_of, statuses_of
 from tests.support.replay import Captured, Replayed, names, tree
-from zkdash.apps.application import ApplicationStatus, application_types
+from zkdash.apps.application import application_types
 from zkdash.apps.model import Model, Rule
 from zkdash.apps.search import find_applications
 from zkdash.apps.systems.asab import Services
@@ -31,31 +31,7 @@ from zkdash.apps.systems.hadoop import Hadoop
 from zkdash.apps.systems.helix import Helix
 from zkdash.apps.systems.patroni import Patroni
 from zkdash.apps.systems.solr import Solr
-from zkdash.web.components.applications import url_of
-from zkdash.web.core.rendering import fragment
 
-SUMMARIES = {
-    "asab": ("asab", "3 instances of 2 services, 2 need attention"),
-    "bookkeeper": ("bookkeeper", "1 bookie"),
-    "bookkeeper-pulsar": ("bookkeeper", "2 bookies"),
-    "clickhouse": ("clickhouse", "2 replicated tables, 4 replicas"),
-    "clickhouse-replica-down": ("clickhouse", "2 replicated tables, 2 replicas down"),
-    "dubbo": ("dubbo", "2 interfaces"),
-    "dubbo-services": ("discovery", "1 service, 1 instance"),
-    "druid": ("druid", "6 servers"),
-    "flink": ("flink", "shop: 2 jobs, 1 standby"),
-    "hadoop-hdfs": ("hadoop", "shop: nn2 is the active name node"),
-    "hadoop-yarn": ("hadoop", "shop-yarn: rm2 is the active resource manager"),
-    "hbase": ("hbase", "master localhost:16101, 1 region server"),
-    "helix": ("helix", "helix-shop: 3 instances, 1 resource"),
-    "hiveserver2": ("hiveserver2", "3 servers, 1 engine"),
-    "nifi": ("nifi", "2 nodes"),
-    "patroni": ("patroni", "shopdb: primary pg3, 2 of 3 members"),
-    "pulsar": ("pulsar", "2 brokers, led by 127.0.0.1:30341"),
-    "solr": ("solr", "2 nodes, 2 collections"),
-    "solr-down": ("solr", "0 of 2 nodes, 3 shards unavailable"),
-    "spark": ("spark", "2 masters, 1 worker, 0 applications"),
-}
 CURATOR_SERVICES = ("curator", "discovery", "2 services, 4 instances")
 
 
@@ -206,21 +182,6 @@ def damaged(draw: Any, name: str) -> tuple[Captured, ...]:
             case "owner":
                 znodes[at] = replace(znode, owner=draw(st.integers(0, 2**63 - 1)))
     return tuple({one.path: one for one in znodes}.values())
-
-
-def rendered(status: ApplicationStatus, path: str = "") -> str:
-    cluster = SimpleNamespace(name="prod", label="Production", status=SimpleNamespace(state="CONNECTED"))
-    return str(
-        fragment(
-            "apps/_application.html",
-            cluster=cluster,
-            application=status,
-            model=status.model,
-            path=path,
-            url=url_of,
-            clients={},
-        )
-    )
 
 
 @pytest.mark.slow

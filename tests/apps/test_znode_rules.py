@@ -12,7 +12,7 @@ from tests.support.bus import Bus
 from tests.support.config import Configured
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, evaluate_znode_rule, to_place
-from zkdash.config.rules import ZnodeRuleConfig, condition_of
+from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
 from zkdash.rules.engine import RuleLog
 from zkdash.rules.firing import PendingRule
 from zkdash.zookeeper.states import Cause, Observation
@@ -26,9 +26,9 @@ def znode(*, children: int = 0, value: bytes = b"", changed: int = NOW - 60 * MI
 
 
 def read(when: str, path: str = "/a", /, **znodes: Znode) -> dict[str, bool | None]:
-    rule = ZnodeRuleConfig("x", path, condition_of(when))
+    rule = ZnodeRuleConfig("x", path, parse_znode_condition(when))
     snapshot = Snapshot(NOW, {f"/{name}": one for name, one in znodes.items()}, {})
-    return {subject: reading.true for subject, reading in evaluate_znode_rule(rule, snapshot, NOW).items()}
+    return {subject: reading.is_true for subject, reading in evaluate_znode_rule(rule, snapshot, NOW).items()}
 
 
 @pytest.mark.parametrize(
@@ -65,10 +65,10 @@ async def test_znode_rule_ignores_data_from_before_an_outage() -> None:
     now, log = [NOW], list[Observation]()
     unused: Any = None
 
-    rule = ZnodeRuleConfig("beat", "/beat", condition_of("age > 10m"))
+    rule = ZnodeRuleConfig("beat", "/beat", parse_znode_condition("age > 10m"))
     watched = _WatchedRule(rule, unused, Snapshot(NOW, {"/beat": znode(changed=NOW)}, {}))
     soon = list[PendingRule]()
-    to_log = RuleLog(log.append, now=lambda: now[0], expect=lambda _cluster, _kind, found: soon.extend(found))
+    to_log = RuleLog(log.append, now=lambda: now[0], set_pending=lambda _cluster, _kind, found: soon.extend(found))
     bus = Bus()
     rules = ZnodeRules(bus, unused, unused, bus.rule_engine(to_log))
     rules._watched["prod", "beat"] = watched

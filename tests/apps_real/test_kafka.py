@@ -9,22 +9,14 @@ from pathlib import Path
 
 from tests.conftest import kazoo_client
 from tests.support.hook_sink import HookSink
+from tests.support.kafka import KAFKA, PROPERTIES
 from tests.support.maven import libraries
-from tests.support.software import LOGGING, Programs, details, is_one_message, java, wait_summary
+from tests.support.software import Programs, details, is_one_message, java, wait_summary
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.apps.systems.kafka import Partition, Topic
 from zkdash.demo import LOOPBACK, free_port
 
-KAFKA = ("org.apache.kafka:kafka_2.13:3.9.1", "org.apache.kafka:kafka-tools:3.9.1", LOGGING)
-PROPERTIES = """\
-broker.id={id}
-listeners=PLAINTEXT://{address}
-log.dirs={folder}/logs-{id}
-zookeeper.connect={zookeeper}/kafka
-zookeeper.session.timeout.ms=4000
-log.cleaner.dedupe.buffer.size=2097152
-"""
 DESCRIBED = {
     "--unavailable-partitions": lambda _topic, one: one.offline,
     "--under-replicated-partitions": lambda _topic, one: one.under_replicated,

@@ -7,8 +7,8 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.apps_real.test_kafka import KAFKA, PROPERTIES
 from tests.conftest import kazoo_client
+from tests.support.kafka import KAFKA, PROPERTIES
 from tests.support.maven import libraries
 from tests.support.software import Programs, details, java, summary, wait_summary
 from tests.support.zkdash_process import ZkDashProcess

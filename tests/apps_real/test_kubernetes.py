@@ -60,7 +60,8 @@ class ApiServer:
              f"--service-account-key-file={self.ca}", f"--service-account-signing-key-file={key}"],
         )  # fmt: skip
         programs.wait(
-            lambda: self.ask("readyz?verbose") and self.ask("api/v1/namespaces/default"), "Kubernetes to be ready"
+            lambda: self.refresh("readyz?verbose") and self.refresh("api/v1/namespaces/default"),
+            "Kubernetes to be ready",
         )
 
     def ask(self, path: str, body: object = None) -> Any:
@@ -79,7 +80,7 @@ class ApiServer:
     def add_service(self, name: str, labels: dict[str, str], **spec: object) -> None:
         ports = [{"name": "tcp-client", "port": 2181}]
         body = {"metadata": {"name": name, "labels": labels}, "spec": {"ports": ports, **spec}}
-        self.ask("api/v1/namespaces/default/services", body)
+        self.refresh("api/v1/namespaces/default/services", body)
 
 
 def test_the_chart_allows_zkdash_to_find_clusters(programs: Programs, tmp_path: Path) -> None:
@@ -87,10 +88,10 @@ def test_the_chart_allows_zkdash_to_find_clusters(programs: Programs, tmp_path: 
     labels = "app.kubernetes.io/name=zookeeper"
     account = objects(discovery={"labels": [labels]})["ServiceAccount"]
     accounts = "api/v1/namespaces/prod/serviceaccounts"
-    api.ask("api/v1/namespaces", {"metadata": {"name": "prod"}})
-    api.ask(accounts, account)
+    api.refresh("api/v1/namespaces", {"metadata": {"name": "prod"}})
+    api.refresh(accounts, account)
     token = tmp_path / "token"
-    token.write_text(api.ask(f"{accounts}/{account['metadata']['name']}/token", {"spec": {}})["status"]["token"])
+    token.write_text(api.refresh(f"{accounts}/{account['metadata']['name']}/token", {"spec": {}})["status"]["token"])
     api.add_service("zookeeper", LABELS, selector={"app": "zk"})
     api.add_service("zookeeper-headless", LABELS, selector={"app": "zk"}, clusterIP="None")
     api.add_service("main-headless", {}, selector={"app": "main"}, clusterIP="None")
@@ -103,17 +104,19 @@ def test_the_chart_allows_zkdash_to_find_clusters(programs: Programs, tmp_path: 
         assert "services is forbidden" in kubernetes.trouble
 
         def found(kubernetes: Kubernetes = kubernetes) -> Mapping[str, str]:
-            asyncio.run(kubernetes.ask())
+            asyncio.run(kubernetes.refresh())
             return {} if kubernetes.trouble else kubernetes.clusters
 
         for kind, permission in objects(discovery={"labels": [labels], "namespaces": namespaces}).items():
             if "Role" in kind:
                 place = "namespaces/default/" if namespaces else ""
-                api.ask(f"apis/{RIGHTS}/{place}{kind.lower()}s", permission)
+                api.refresh(f"apis/{RIGHTS}/{place}{kind.lower()}s", permission)
         programs.wait(lambda: found() == services, "the cluster of the Services")
 
-    api.ask("apis/apiextensions.k8s.io/v1/customresourcedefinitions", DEFINITION)
+    api.refresh("apis/apiextensions.k8s.io/v1/customresourcedefinitions", DEFINITION)
     cluster = {"apiVersion": PRAVEGA, "kind": "ZookeeperCluster", "metadata": {"name": "main", "labels": LABELS}}
-    programs.wait(lambda: api.ask(f"apis/{PRAVEGA}/namespaces/default/zookeeperclusters", cluster), "the definition")
+    programs.wait(
+        lambda: api.refresh(f"apis/{PRAVEGA}/namespaces/default/zookeeperclusters", cluster), "the definition"
+    )
     both = {"default.main": "main-headless.default.svc:2181", **services}
     programs.wait(lambda: found() == both, "the cluster of the resource")

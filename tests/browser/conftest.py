@@ -203,8 +203,14 @@ def site(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -
     """A zkdash for tests that only read: prod has a sample tree, gone has no server, and alerts can't be delivered."""
     with kazoo_client(zookeeper.address) as client:
         wide = {f"/wide/child-{number:03}": b"" for number in range(WIDE)}
-        planted = {**sample_data.orders(), **HOSTILE_ZNODES, **sample_data.search(), **wide, DEEP: b"deepest"}
-        sample_data.plant(client, {f"/browser{path}": value for path, value in planted.items()})
+        planted = {
+            **sample_data.build_orders_znodes(),
+            **HOSTILE_ZNODES,
+            **sample_data.build_search_znodes(),
+            **wide,
+            DEEP: b"deepest",
+        }
+        sample_data.create_znodes(client, {f"/browser{path}": value for path, value in planted.items()})
         client.create("/browser/secret", b"1", acl=[make_digest_acl("ada", "right", all=True)])
         client.add_auth("digest", "ada:right")
         config = f"""\

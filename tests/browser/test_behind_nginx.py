@@ -13,13 +13,13 @@ from tests.browser.conftest import OpenPage
 from tests.support.axe import violations
 from tests.support.nginx import nginx
 from tests.support.overflow import fits
+from tests.support.pages import SIGNED_IN_PAGES
 from tests.support.signed import PASSWORD, user
 from tests.support.zkdash_process import ZkDashProcess
 from zkdash.config.access import write_users
 from zkdash.demo import free_port
 
 pytestmark = pytest.mark.browser
-PAGES = ("/sign-in", "/account", "/account/everybody", "/audit")
 
 
 @pytest.fixture(scope="module")
@@ -90,7 +90,7 @@ def test_pages_of_people_are_accessible_in_both_themes_on_a_phone(address: str, 
     page.get_by_label("Password").fill(PASSWORD)
     page.get_by_role("button", name="Sign in").click()
     expect(page).to_have_url(f"{address}/")
-    for path in PAGES[1:]:
+    for path in SIGNED_IN_PAGES[1:]:
         page.goto(f"{address}{path}")
         fits(page, 360)
         assert violations(page, last_look=True) == {}, path

@@ -12,7 +12,7 @@ from playwright.sync_api import Page, WebSocketRoute, expect
 from tests.support.axe import violations
 from tests.support.overflow import fits, spills
 from tests.support.zkdash_process import ZkDashProcess
-from zkdash.web.core.elements import partial
+from zkdash.web.core.elements import to_hx_partial
 
 OpenPage = Callable[..., Page]
 MOVING = ".rail, time[data-as=ago], time[data-as=for]"
@@ -171,7 +171,7 @@ def test_screen_readers_are_not_flooded(site: ZkDashProcess, open_page: OpenPage
     announced = ["1 lost."]
     for first in (1, FLOOD + 1):
         for number in range(first, first + FLOOD):
-            sockets[0].send(partial("news", f"<p>{number} lost.</p>", "innerHTML"))
+            sockets[0].send(to_hx_partial("news", f"<p>{number} lost.</p>", "innerHTML"))
         last = f"{first + FLOOD - 1} lost."
         expect(page.locator("#news")).to_have_text(last)
         page.clock.run_for(3999)

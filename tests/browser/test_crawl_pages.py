@@ -9,24 +9,13 @@ from playwright.sync_api import Page, expect
 
 from tests.support.axe import violations
 from tests.support.overflow import fits
+from tests.support.pages import CRAWL_PAGES
 from tests.support.zkdash_process import ZkDashProcess
 
 OpenPage = Callable[..., Page]
-PAGES = {
-    "search asked nothing": "/search",
-    "search": "/search?cluster=prod&name=a&data=e",
-    "search asked badly": "/search?name=(&name_as=regex&newer=soon",
-    "search that fails": "/search?cluster=prod&name=x&root=/nowhere",
-    "search that was stopped": "/search?name=never&run=stop",
-    "compare asked nothing": "/compare",
-    "compare": "/compare?left=prod:/apps&right=prod:/",
-    "compare asked badly": "/compare?left=nope:/&right=prod:/",
-    "usage": "/clusters/prod/usage",
-    "usage of a missing znode": "/clusters/prod/usage?path=/nowhere",
-}
 
 
-@pytest.mark.parametrize("path", PAGES.values(), ids=PAGES)
+@pytest.mark.parametrize("path", CRAWL_PAGES.values(), ids=CRAWL_PAGES)
 def test_crawl_pages_are_accessible_in_both_themes_on_a_phone(site: ZkDashProcess, same_page: Page, path: str) -> None:
     same_page.set_viewport_size({"width": 360, "height": 740})
     same_page.goto(site.url(path))

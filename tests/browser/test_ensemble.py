@@ -8,22 +8,16 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.test_live_pages import never_reloaded, open_live
 from tests.support.answers import LONG_SESSION_S
 from tests.support.axe import violations
 from tests.support.keyboard import focus_is_seen, tab_to
+from tests.support.live_pages import never_reloaded, open_live
 from tests.support.overflow import spills
+from tests.support.pages import ENSEMBLE_PAGES
 from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 
-PAGES = {
-    "cluster": "/clusters/orders",
-    "charts": "/clusters/orders/charts?range=15m",
-    "tables": "/clusters/orders/charts?range=15m&as=tables&metric=avg_latency&metric=fsynctime",
-    "availability": "/clusters/orders/availability",
-    "server": "/clusters/orders/servers/{server}",
-}
 WIDTHS = (360, 1280)
 
 
@@ -58,7 +52,7 @@ def has_a_history(watched: ZkDashProcess) -> None:
 
 @pytest.mark.parametrize("name", ["cluster", "charts", "tables", "availability"])
 def test_pages_are_accessible_and_fit_a_phone(watched: ZkDashProcess, same_page: Page, name: str) -> None:
-    same_page.goto(watched.url(PAGES[name]))
+    same_page.goto(watched.url(ENSEMBLE_PAGES[name]))
     for width in WIDTHS:
         assert spills(same_page, width) == [], width
     assert violations(same_page) == {}  # a last look would remove elements that charts are still drawn with
@@ -67,7 +61,7 @@ def test_pages_are_accessible_and_fit_a_phone(watched: ZkDashProcess, same_page:
 def test_metrics_of_a_server_are_filtered_while_typing(
     watched: ZkDashProcess, servers: Ensemble, same_page: Page
 ) -> None:
-    same_page.goto(watched.url(PAGES["server"].format(server=servers.servers[0].address)))
+    same_page.goto(watched.url(ENSEMBLE_PAGES["server"].format(server=servers.servers[0].address)))
     for width in WIDTHS:
         assert spills(same_page, width) == [], width
     same_page.get_by_label("Find").focus()

@@ -9,83 +9,16 @@ from collections.abc import Callable, Mapping
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser import test_behind_nginx, test_crawl_pages, test_ensemble
 from tests.support.axe import violations
 from tests.support.html import Page as Markup
 from tests.support.http import request
 from tests.support.overflow import spills
-from tests.support.routes import further_pages
+from tests.support.pages import PLAIN_PAGES
 from tests.support.shared import share
 from tests.support.zkdash_process import ZkDashProcess
 
 OpenPage = Callable[..., Page]
 
-PAGES = {
-    "overview": "/",
-    "wall": "/?view=wall",
-    "cluster": "/clusters/prod",
-    "lost cluster": "/clusters/gone",
-    "tree": "/clusters/prod/znodes/",
-    "json": "/clusters/prod/znodes/apps/shop/config",
-    "hex": "/clusters/prod/znodes/apps/shop/logo.png",
-    "empty": "/clusters/prod/znodes/apps/shop/maintenance",
-    "hostile": "/clusters/prod/znodes/apps/shop/%3Cscript%3Ealert(1)%3C",
-    "children": "/clusters/prod/znodes/wide?tab=children&offset=400",
-    "stat": "/clusters/prod/znodes/apps?tab=stat",
-    "acl": "/clusters/prod/znodes/apps?tab=acl",
-    "applications": "/clusters/prod/apps",
-    "kafka": "/clusters/prod/apps/kafka",
-    "clients": "/clusters/prod/clients",
-    "one client": "/clusters/prod/clients?address=127.0.0.1&watches=1",
-    "watchers tab": "/clusters/prod/znodes/apps?tab=holder",
-    "holder": "/clusters/prod/holder?path=/apps",
-    "watchers": "/clusters/prod/watchers?path=/apps",
-    "count": "/clusters/prod/count?path=/apps",
-    "missing znode": "/clusters/prod/znodes/nowhere",
-    "forbidden znode": "/clusters/prod/znodes/secret",
-    "znodes of a lost cluster": "/clusters/gone/znodes/",
-    "timeline": "/timeline",
-    "timeline of a day": "/timeline?range=24h&state=LOST&cluster=gone",
-    "timeline asked badly": "/timeline?range=own&from=yesterday",
-    "event": "/timeline/events/1",
-    "story": "/timeline/events/2/story",
-    "alerts": "/alerts",
-    "history of alerts": "/alerts/history?state=open&severity=critical",
-    "incident": "/alerts/incidents/1",
-    "deliveries": "/alerts/deliveries",
-    "delivery": "/alerts/deliveries/DELIVERY",
-    "silences": "/alerts/silences",
-    "silence": "/alerts/silences/SILENCE",
-    "new silence": "/alerts/silences/new?clusters=prod",
-    "route of alerts": "/alerts/routes/nobody?for=1h",
-    "saved views": "/views?of=/alerts",
-    "shares": "/shares",
-    "new share": "/shares/new?of=/timeline",
-    "new share of nothing": "/shares/new?of=/nowhere",
-    "share": "/s/SHARE",
-    "share of the overview": "/s/OVERVIEW",
-    "share that asks for its password": "/s/LOCKED",
-    "share that is over": f"/s/{'x' * 43}",
-    "status": "/status/house",
-    "go": "/go?q=prod",
-    "keys": "/keys",
-    "numbers and dates": "/locale?of=/timeline",
-    "glossary": "/glossary",
-    "documentation": "/help",
-    "about": "/about",
-    "versions": "/versions",
-    "add a cluster": "/add-cluster",
-    "rolling restart": "/clusters/prod/restart",
-    "alert about znodes": "/clusters/prod/rule?path=/apps/*&when=exists",
-    "changes": "/clusters/prod/changes",
-    "history of a znode": "/clusters/prod/changes?path=/apps/shop/config&only=1",
-    "compare and restore": "/clusters/prod/restore?path=/apps&at=2026-01-01T00:00",
-    "changes asked badly": "/clusters/prod/changes?from=yesterday",
-    "api": "/api/docs",
-    "nothing": "/nothing/here",
-}
-ELSEWHERE = (*test_crawl_pages.PAGES.values(), *test_ensemble.PAGES.values(), *test_behind_nginx.PAGES, "/components")
-PAGES |= {url: url for url in further_pages((*PAGES.values(), *ELSEWHERE), "prod")}
 WIDTHS = (320, 640, 3840, 1280)
 """One width between any two breakpoints. 320 and 640 are also the widths of 1280 at 400 % and 200 % zoom; 3840 is a
 wall of screens. 1280 is last, because axe checks it and the next page starts with it."""
@@ -127,7 +60,7 @@ def path(known: dict[str, str], request: pytest.FixtureRequest) -> str:
     return re.sub(r"[A-Z]{5,}", lambda word: known.get(word[0], word[0]), str(request.param))
 
 
-of_every_page = pytest.mark.parametrize("path", PAGES.values(), ids=PAGES, indirect=True)
+of_every_page = pytest.mark.parametrize("path", PLAIN_PAGES.values(), ids=PLAIN_PAGES, indirect=True)
 
 
 @of_every_page

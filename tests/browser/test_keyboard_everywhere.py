@@ -10,7 +10,7 @@ from tests.support.html import Page as Markup
 from tests.support.keyboard import focus_is_seen, keys, step_to, tab_to
 from tests.support.routes import ROUTES as ROUTES  # its import fills the menus
 from tests.support.zkdash_process import ZkDashProcess
-from zkdash.web.core.menus import Menu, items, of_cluster
+from zkdash.web.core.menus import Menu, list_cluster_pages, list_items
 
 RECORD_LINKS = """window.opened = []; document.addEventListener('click', event => {
     event.preventDefault();
@@ -69,8 +69,8 @@ def test_shortcuts_lead_from_any_page_to_any_other(site: ZkDashProcess, same_pag
     expect(same_page).to_have_url(re.compile("/clusters/prod/servers/"))
     tab_to(same_page, "Production", "Shift+Tab")
 
-    general = {place.shortcut: place.href for place in items(Menu.MAIN, Menu.OTHERS) if " " in place.shortcut}
-    own = {place.shortcut: place.href for place in of_cluster("prod")}
+    general = {place.shortcut: place.href for place in list_items(Menu.MAIN, Menu.OTHERS) if " " in place.shortcut}
+    own = {place.shortcut: place.href for place in list_cluster_pages("prod")}
     more = {"u": "/clusters/prod", "]": "/clusters/gone", "[": "/clusters/gone"}
     same_page.evaluate(RECORD_LINKS)
     keys(same_page, "".join(general | own | more).replace(" ", ""))

@@ -15,12 +15,12 @@ from tests.conftest import Tree
 from tests.support.deadlines import patience_s
 from tests.support.faults import Proxy
 from tests.support.live_elements import Part, pages
+from tests.support.live_pages import LIVE, never_reloaded, open_live
 from tests.support.page_clocks import STOP_CLOCKS
 from tests.support.zkdash_process import ZkDashProcess
-from zkdash.web.core.assets import shipped
-from zkdash.web.core.elements import changes, stamp, whole
+from zkdash.web.core.assets import get_assets
+from zkdash.web.core.elements import build_stamp, diff_elements, expand_element
 
-LIVE = re.compile("^live$")
 HIDE = """() => {
     Object.defineProperties(document, {hidden: {value: true}, visibilityState: {value: "hidden"}});
     document.dispatchEvent(new Event("visibilitychange"));
@@ -60,17 +60,6 @@ SWAP = """async ([before, message, module]) => {
     await htmx.swap({sourceElement: place, target: place, swap: "none", text: message});
     return [place.innerHTML.replaceAll(/ (data-part|class)=""/g, ""), findFault([readStamp(message)])];
 }"""
-
-
-def open_live(page: Page, site: ZkDashProcess, path: str) -> None:
-    """Open a page, wait until it's live, and mark it, so that a reload would be noticed."""
-    page.goto(site.url(path))
-    expect(page.locator("#live")).to_have_attribute("data-state", LIVE)
-    page.evaluate("window.neverReloaded = true")
-
-
-def never_reloaded(page: Page) -> bool:
-    return bool(page.evaluate("window.neverReloaded === true"))
 
 
 def left_ms(since: float, limit_ms: float) -> float:
@@ -328,6 +317,8 @@ def test_htmx_turns_the_old_page_into_the_new_one(site: ZkDashProcess, page: Pag
     """tests/web/core/test_elements.py checks more pages, with a model of htmx."""
     if not page.url.endswith("/glossary"):
         open_live(page, site, "/glossary")
-    message = "".join(changes(before.elements(), after.elements())) + stamp("/", after.elements())
-    shown = page.evaluate(SWAP, [whole(before.elements(), "page"), message, site.url(shipped().url("js/lib/stamp.js"))])
+    message = "".join(diff_elements(before.elements(), after.elements())) + build_stamp("/", after.elements())
+    shown = page.evaluate(
+        SWAP, [expand_element(before.elements(), "page"), message, site.url(get_assets().url("js/lib/stamp.js"))]
+    )
     assert shown == [after.render(), ""]

@@ -26,7 +26,7 @@ from tests.support.deadlines import SLOW_CALLBACKS, patience_s
 from tests.support.http import OUR_FORM, Answer, request
 from tests.support.zkdash_process import REPO, ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.access.passwords import hashed
+from zkdash.access.passwords import hash_password
 from zkdash.config.access import User, write_users
 from zkdash.demo import wait_until
 
@@ -110,7 +110,7 @@ def attack(folder: Path, lasts_s: float, say: Callable[[str], None] = lambda _: 
         )
         dash.shell = ("prlimit", f"--nofile={FILES}:{FILES}")
         stack.callback(dash.close)
-        write_users(dash.folder / "users", [User(USER, hashed(PASSWORD))])
+        write_users(dash.folder / "users", [User(USER, hash_password(PASSWORD))])
         visitor = Visitor(dash.start().port)
         assert visitor.sign_in() == 303
         for name in ("calm", "mortal"):

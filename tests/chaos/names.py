@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.support.faults import Proxy
 from tests.support.networks import with_hosts
-from zkdash.demo import end
+from zkdash.demo import stop_process
 
 HOSTS = ("127.0.0.1", "127.0.0.2")
 """All have the same length, so that the file always has a complete line."""
@@ -53,4 +53,4 @@ class Named:
         for network in self._networks:
             network.close()
         if self._seeing:
-            end(self._seeing)
+            stop_process(self._seeing)

@@ -73,7 +73,7 @@ class Soak:
                 await self._look()
             if passed_s % TIDIED_EVERY_S == 0:
                 await until(lambda: not history.waiting, WRITTEN_S, "written samples")
-                await history.tidy()
+                await history.run_upkeep()
         self._site.bus.heard.clear()
 
     def _probe(self) -> None:

@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.backups import add_run, file_of
 from tests.support.stores import sqlite_store
 from zkdash.cli import program
 from zkdash.cli.program import main
-from zkdash.store import Store, async_url
+from zkdash.store import Store
 
 
 @pytest.fixture
@@ -21,18 +22,9 @@ def url(tmp_path: Path) -> str:
     return sqlite_store(tmp_path)
 
 
-def file_of(url: str) -> Path:
-    return Path(async_url(url).database or "")
-
-
 def runs(path: Path) -> list[int]:
     with closing(sqlite3.connect(path)) as connection:
         return [at for (at,) in connection.execute("SELECT started_at FROM runs ORDER BY id")]
-
-
-def add_run(path: Path, at: int) -> None:
-    with closing(sqlite3.connect(path)) as connection, connection:
-        connection.execute("INSERT INTO runs (started_at, alive_at) VALUES (?, 0)", [at])
 
 
 async def test_backup_contains_what_a_running_zkdash_has_just_written(url: str, tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from tests.cli.test_backup import add_run, file_of
+from tests.support.backups import add_run, file_of
 from tests.support.stores import sqlite_store
 from zkdash.cli.program import main
 

@@ -27,7 +27,7 @@ def test_clock_change_is_reported_once_and_small_corrections_never(monkeypatch: 
     ):
         at["wall ms"] += wall_ms
         at["monotonic s"] += passed_s
-        watch.look()
+        watch.check_for_jump()
     assert changes == [3_600_000, -3_600_000]
 
 
@@ -41,7 +41,7 @@ def test_pause_while_the_clocks_are_read_is_not_reported(monkeypatch: pytest.Mon
 
     monkeypatch.setattr(clock, "now_ms", now_ms)
     monkeypatch.setattr(clock, "time", SimpleNamespace(monotonic=lambda: passed_s[0]))
-    ClockWatch(changes.append).look()
+    ClockWatch(changes.append).check_for_jump()
     assert (changes, pauses_s) == ([], [])
 
 
@@ -64,4 +64,4 @@ async def test_clock_is_checked_regularly(monkeypatch: pytest.MonkeyPatch) -> No
      (754_000, "12 min"), (90_000_000, "1 d 1 h"), (1_036_800_000, "12 d"), (40, "40 ms"), (-5, "0.0 s")],
 )  # fmt: skip
 def test_durations_have_a_second_unit_only_after_a_small_number(ms: int | None, text: str) -> None:
-    assert clock.duration(ms) == text
+    assert clock.format_duration(ms) == text

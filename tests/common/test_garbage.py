@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from zkdash.common.garbage import LOOKED_S, SETTLED_S, GarbageTuner, resident
+from zkdash.common.garbage import BASELINE_DELAY_S, GROWTH_CHECK_INTERVAL_S, GarbageTuner, read_resident_bytes
 
 
 class Ring:
@@ -29,7 +29,7 @@ class House:
 
     def settle(self) -> None:
         self.keeper.begin()
-        self.at = SETTLED_S
+        self.at = BASELINE_DELAY_S
         gc.collect()
 
 
@@ -86,7 +86,7 @@ def test_full_collection_runs_after_large_growth(house: House, what: str) -> Non
         gc.collect()
     else:
         house.bytes = 130
-    house.at += LOOKED_S
+    house.at += GROWTH_CHECK_INTERVAL_S
     gc.collect()
     assert ring() is None
     del grown
@@ -96,15 +96,15 @@ def test_full_collection_runs_after_large_growth(house: House, what: str) -> Non
 def test_full_collection_sets_the_new_baseline(house: House) -> None:
     house.settle()
     house.bytes = 130
-    house.at += LOOKED_S
+    house.at += GROWTH_CHECK_INTERVAL_S
     gc.collect()
     ring = left_out_ring()
     house.bytes = 160
-    house.at += LOOKED_S
+    house.at += GROWTH_CHECK_INTERVAL_S
     gc.collect()
     assert ring() is not None
     house.bytes = 163
-    house.at += LOOKED_S
+    house.at += GROWTH_CHECK_INTERVAL_S
     gc.collect()
     assert ring() is None
 
@@ -113,7 +113,7 @@ def test_full_collection_waits_until_memory_has_settled(house: House) -> None:
     house.keeper.begin()
     house.bytes = 1000
     ring = left_out_ring()
-    house.at = SETTLED_S
+    house.at = BASELINE_DELAY_S
     gc.collect()
     assert ring() is not None
 
@@ -126,4 +126,4 @@ async def test_shutdown_is_not_delayed_by_a_full_collection(house: House) -> Non
 
 
 def test_the_system_says_how_much_memory_is_taken() -> None:
-    assert resident() > 10 * 2**20
+    assert read_resident_bytes() > 10 * 2**20

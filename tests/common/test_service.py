@@ -32,7 +32,7 @@ class Failing(Service):
 async def test_failed_background_work_is_logged_and_starts_again(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(services, "AGAIN_S", 0.0)
+    monkeypatch.setattr(services, "RESTART_DELAY_S", 0.0)
     service = Failing()
     with caplog.at_level(logging.ERROR):
         await service.start()

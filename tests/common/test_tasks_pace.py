@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from zkdash.common.tasks import BATCH, MinInterval, few_at_a_time
+from zkdash.common.tasks import NAMES_PER_BATCH, MinInterval, for_each_yielding
 
 
 async def test_first_run_starts_immediately_and_the_next_one_waits() -> None:
     loop, pace = asyncio.get_running_loop(), MinInterval(0.05)
-    first, second = (asyncio.create_task(pace.turn()) for _ in range(2))
+    first, second = (asyncio.create_task(pace.wait()) for _ in range(2))
     began = loop.time()
     await asyncio.sleep(0)
     assert first.done()
@@ -21,13 +21,15 @@ async def test_first_run_starts_immediately_and_the_next_one_waits() -> None:
 
 async def test_run_after_a_long_pause_starts_immediately() -> None:
     pace = MinInterval(0.0)
-    await pace.turn()
-    turn = asyncio.create_task(pace.turn())
+    await pace.wait()
+    turn = asyncio.create_task(pace.wait())
     await asyncio.sleep(0)
     assert turn.done()
 
 
-@pytest.mark.parametrize(("count", "turns"), [(0, 0), (BATCH - 1, 0), (BATCH, 1), (3 * BATCH + 1, 3)])
+@pytest.mark.parametrize(
+    ("count", "turns"), [(0, 0), (NAMES_PER_BATCH - 1, 0), (NAMES_PER_BATCH, 1), (3 * NAMES_PER_BATCH + 1, 3)]
+)
 async def test_other_tasks_run_after_each_batch(count: int, turns: int) -> None:
     seen: list[int] = []
     drawn: list[str] = []
@@ -38,6 +40,6 @@ async def test_other_tasks_run_after_each_batch(count: int, turns: int) -> None:
             await asyncio.sleep(0)
 
     task = asyncio.create_task(other())
-    await few_at_a_time([f"c{number}" for number in range(count)], drawn.append)
+    await for_each_yielding([f"c{number}" for number in range(count)], drawn.append)
     task.cancel()
-    assert (len(drawn), seen) == (count, [BATCH * (turn + 1) for turn in range(turns)])
+    assert (len(drawn), seen) == (count, [NAMES_PER_BATCH * (turn + 1) for turn in range(turns)])

@@ -79,7 +79,7 @@ async def test_failing_task_does_not_stop_the_others() -> None:
 
 async def test_waiting_tasks_resume_a_few_per_loop_iteration() -> None:
     turns = TimeSlicedQueue()
-    waiting = asyncio.ensure_future(turns.turn())
+    waiting = asyncio.ensure_future(turns.wait_for_turn())
     await asyncio.sleep(0)
     assert waiting.done()
 
@@ -87,7 +87,7 @@ async def test_waiting_tasks_resume_a_few_per_loop_iteration() -> None:
     seen: list[int] = []
 
     async def one(number: int) -> None:
-        await turns.turn()
+        await turns.wait_for_turn()
         done.append(number)
 
     async def other() -> None:
@@ -104,7 +104,7 @@ async def test_cancelled_waiters_are_skipped() -> None:
     turns, done = TimeSlicedQueue(), list[int]()
 
     async def one(number: int) -> None:
-        await turns.turn()
+        await turns.wait_for_turn()
         done.append(number)
 
     tasks = [asyncio.create_task(one(number)) for number in range(100)]

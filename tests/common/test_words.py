@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from zkdash.common.words import exact_size, size_in_words
+from zkdash.common.words import format_exact_size, format_size
 
 
 @pytest.mark.parametrize(
@@ -21,8 +21,8 @@ from zkdash.common.words import exact_size, size_in_words
     ],
 )
 def test_a_size_has_the_largest_unit_that_fits(size: float, words: str) -> None:
-    assert size_in_words(size) == words
+    assert format_size(size) == words
 
 
 def test_an_exact_size_also_has_all_digits() -> None:
-    assert [exact_size(size) for size in (1, 1536)] == ["1 byte", "1.5 KiB (1,536 bytes)"]
+    assert [format_exact_size(size) for size in (1, 1536)] == ["1 byte", "1.5 KiB (1,536 bytes)"]

@@ -189,7 +189,7 @@ def test_other_sections_can_name_clusters_that_are_not_listed_yet(reading: Readi
 
 
 def ask(kubernetes: Kubernetes) -> bool:
-    return asyncio.run(kubernetes.ask())
+    return asyncio.run(kubernetes.refresh())
 
 
 @pytest.mark.long

@@ -16,7 +16,7 @@ from tests.release import record_lists
 from tests.release.record import RELEASES
 from tests.support.config import Configured
 from zkdash.access.permissions import Grant, Permissions, Role, sees_no_less
-from zkdash.access.sharing import digest_of
+from zkdash.access.sharing import hash_masking_rules
 from zkdash.cli.check import describe
 from zkdash.config import ini, values
 from zkdash.config.access import read_access, read_users
@@ -217,7 +217,7 @@ def test_pattern_that_cannot_be_compiled_is_an_error_but_not_in_a_comment(config
 
 def test_set_of_characters_may_have_any_letters(configured):
     rules = MaskingRules(configured("[masking]\npaths = /[生产]/key\n").masking)
-    assert rules.of_path("/生/key") == "path /[生产]/key"
+    assert rules.find_rule_of_path("/生/key") == "path /[生产]/key"
 
 
 def test_group_in_the_users_file_may_begin_with_a_number_sign(configured):
@@ -272,7 +272,7 @@ def test_what_a_release_denied_or_masked_stays_so(tmp_path, kind):
 def test_comment_after_a_denial_or_a_mask_ends_no_snapshot(configured):
     """The hash is that of version 1.1, which stored it with each snapshot."""
     masking = configured("[masking]\npaths = /a  # why\n").masking
-    assert digest_of(masking) == "6fd5e323ddb0b70b61a51d6b97d7b938251f6495ad68395debdb2cb7a05945b1"
+    assert hash_masking_rules(masking) == "6fd5e323ddb0b70b61a51d6b97d7b938251f6495ad68395debdb2cb7a05945b1"
 
     everything = Grant("all", Role.VIEWER)
     then = Permissions(frozenset({everything, Grant("x", None, paths=("/a",))}))

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkdash.config.windows import windows
+from zkdash.config.windows import parse_windows
 
 PRAGUE = "Europe/Prague"
 
@@ -36,7 +36,7 @@ def ms(text: str) -> int:
     ],
 )
 def test_window_follows_local_time_across_dst(text: str, at: str, open_: bool) -> None:
-    assert windows(text).contains(ms(at)) is open_
+    assert parse_windows(text).contains(ms(at)) is open_
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_window_follows_local_time_across_dst(text: str, at: str, open_: bool) -
     ],
 )
 def test_windows_are_correct_when_the_clocks_change(text: str, at: str, edge: str) -> None:
-    assert windows(text).next_edge(ms(at)) == ms(edge)
+    assert parse_windows(text).next_edge(ms(at)) == ms(edge)
 
 
 @pytest.mark.slow
@@ -65,7 +65,7 @@ def test_windows_are_correct_when_the_clocks_change(text: str, at: str, edge: st
     st.sampled_from(["UTC", PRAGUE, "America/St_Johns", "Australia/Lord_Howe"]),
 )
 def test_nothing_changes_before_the_next_edge(at: int, text: str, zone: str) -> None:
-    parsed = windows(f"{text} {zone}")
+    parsed = parse_windows(f"{text} {zone}")
     edge = parsed.next_edge(at)
     assert edge > at
     now = parsed.contains(at)
@@ -88,4 +88,4 @@ def test_nothing_changes_before_the_next_edge(at: int, text: str, zone: str) -> 
 )
 def test_invalid_window_is_reported(text: str, words: str) -> None:
     with pytest.raises(ValueError, match=words):
-        windows(text)
+        parse_windows(text)

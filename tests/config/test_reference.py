@@ -13,7 +13,7 @@ from tests.support.config import ENVIRON, Configured
 from zkdash.cli.check import describe
 from zkdash.config import Config, load
 from zkdash.config.alerts import notifier_types
-from zkdash.config.asab import hand_over
+from zkdash.config.asab import pass_options_to_asab
 from zkdash.config.options import Option
 from zkdash.config.sections import SECTIONS
 
@@ -105,7 +105,7 @@ def test_examples_in_the_reference_are_valid(tmp_path: Path) -> None:
 def test_asab_gets_its_options_and_reads_no_file(tmp_path: Path) -> None:
     options = {"level": asab.Config.get("logging", "level", fallback="NOTICE"), "app_name": "50% of $zkdash"}
     text = f"[logging]\nlevel = {options['level']}\napp_name = 50% of $$zkdash\n"
-    hand_over(Configured(tmp_path)(text).asab)
+    pass_options_to_asab(Configured(tmp_path)(text).asab)
     assert {key: asab.Config["logging"][key] for key in options} == options
     assert asab.config.ConfigParser._default_values["general"]["config_file"] == ""
 

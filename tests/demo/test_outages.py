@@ -12,7 +12,7 @@ import pytest
 from zkdash.common.spans import HOUR_MS
 from zkdash.demo import run, sample_data
 from zkdash.demo.measuring import Measurement
-from zkdash.history.rollups import points_of
+from zkdash.history.rollups import to_chart_points
 from zkdash.store import Store, server_history
 from zkdash.store.sample_history import record_history
 
@@ -49,13 +49,13 @@ def test_outage_takes_one_server_after_another_and_brings_all_back(
 ) -> None:
     servers, serving = [Server(), Server()], []
     monkeypatch.setattr(run.Demo, "_wait", lambda *_: serving.append(sum(server.serves for server in servers)))
-    run.Demo.__new__(run.Demo)._outage(cast(Any, servers), harm, 1.0, "orders: an outage")
+    run.Demo.__new__(run.Demo)._cause_outage(cast(Any, servers), harm, 1.0, "orders: an outage")
     assert serving == [1, 0, 2]
 
 
 def test_every_shard_of_solr_has_a_leader_and_replicas_on_live_nodes() -> None:
-    live = {path.rpartition("/")[2] for tree in sample_data.registrations("search") for path in tree}
-    for path, state in sample_data.solr_collections().items():
+    live = {path.rpartition("/")[2] for tree in sample_data.list_ephemerals_by_session("search") for path in tree}
+    for path, state in sample_data.build_solr_collections().items():
         for shard in json.loads(state)[path.split("/")[2]]["shards"].values():
             replicas = shard["replicas"].values()
             assert len({replica["node_name"] for replica in replicas} & live) == 2
@@ -70,15 +70,15 @@ async def test_made_up_history_has_changing_requests_that_end_at_the_measured_ra
     store = Store(url)
     await store.open()
     try:
-        (server,) = await store.read(server_history.known_servers, "a")
-        rows = await store.read(server_history.read, [server["id"]], ["packets_received"], 0, 2**62)
+        (server,) = await store.read(server_history.find_servers, "a")
+        rows = await store.read(server_history.read_samples, [server["id"]], ["packets_received"], 0, 2**62)
     finally:
         await store.close()
-    per_s = [rate for _, rate in points_of("packets_received", [row[1:] for row in rows]) if rate is not None]
+    per_s = [rate for _, rate in to_chart_points("packets_received", [row[1:] for row in rows]) if rate is not None]
     assert len(per_s) > 200
     assert 10 < min(per_s) < 40 < max(per_s) < 70
     assert per_s[-1] == pytest.approx(40, rel=0.11)
 
 
 def test_sample_data_has_no_hostile_names() -> None:
-    assert [path for path in sample_data.orders() if "script" in path or "%" in path] == []
+    assert [path for path in sample_data.build_orders_znodes() if "script" in path or "%" in path] == []

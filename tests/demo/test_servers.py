@@ -41,7 +41,7 @@ def test_killed_server_restarts_on_its_port_with_its_data(own_server: ZooKeeperS
 @pytest.mark.main_way
 def test_frozen_server_is_silent_until_thawed_and_can_be_stopped_normally(own_server: ZooKeeperServer) -> None:
     own_server.freeze()
-    assert own_server.four_letter("srvr", timeout_s=0.3) == ""
+    assert own_server.send_four_letter_word("srvr", timeout_s=0.3) == ""
     own_server.thaw()
     block_until(lambda: own_server.mode() == "standalone", "its answer")
     own_server.freeze()

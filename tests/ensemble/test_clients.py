@@ -7,30 +7,27 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.connections import cons, taken, text
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.clients import (
     NEAR_LIMIT,
     ClientSort,
-    ConnectedClients,
-    Received,
+    PacketCounts,
     RequestCounts,
     ServerAnswers,
-    census,
-    ordered,
-    received,
+    build_client_list,
+    count_received_packets,
+    sort_clients,
 )
 from zkdash.znodes.holders import MissingAnswer
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, FailureReason, Transport
-from zkdash.zookeeper.admin.answers import all_ephemerals, connections, max_client_connections, watch_counts
+from zkdash.zookeeper.admin.answers import (
+    count_watches,
+    parse_all_ephemerals,
+    parse_connection_limit,
+    parse_connections,
+)
 from zkdash.zookeeper.admin.sessions import parse_listed_connections
-
-
-def cons(server: str, *lines: str, at: int = 5) -> CommandAnswer:
-    return CommandAnswer(server, Command.CONS, Transport.WORD, "".join(f" /{line}\n" for line in lines).encode(), at)
-
-
-def text(command: Command, body: str, server: str = "zk1") -> CommandAnswer:
-    return CommandAnswer(server, command, Transport.WORD, body.encode(), 1)
 
 
 def admin(command: Command, server: str = "zk1", **body: object) -> CommandAnswer:
@@ -42,10 +39,6 @@ DUMP = text(
     "SessionTracker dump:\nSessions with Ephemerals (2):\n0x100:\n\t/a\n\t/b\n0xffffffffffffffff:\n\t/c\n",
 )
 MINUS_ONE = 2**64 - 1
-
-
-def taken(*said: CommandAnswer | CommandFailure, **others: list[CommandAnswer | CommandFailure]) -> ConnectedClients:
-    return census(ServerAnswers(said, others.get("dump", []), others.get("limits", []), others.get("watches")), ())
 
 
 def test_connections_are_grouped_by_client_address_across_servers() -> None:
@@ -79,9 +72,9 @@ def test_znodes_of_a_moving_session_are_counted_once() -> None:
 
 def test_znodes_outside_the_clusters_path_are_only_counted() -> None:
     dump = text(Command.DUMP, "Sessions with Ephemerals (1):\n0x100:\n\t/etc/a\n\t/secret\n")
-    found = census(ServerAnswers([cons("zk1", "10.0.0.1:1[1](queued=0,sid=0x100)")], [dump], []), (), "/etc")
+    found = build_client_list(ServerAnswers([cons("zk1", "10.0.0.1:1[1](queued=0,sid=0x100)")], [dump], []), (), "/etc")
     (client,) = found.clients
-    assert (client.ephemerals, found.paths_of(client.sessions)) == (2, ["/a"])
+    assert (client.ephemerals, found.list_ephemeral_paths(client.sessions)) == (2, ["/a"])
 
 
 def test_watches_of_all_servers_are_added_up() -> None:
@@ -107,7 +100,9 @@ def test_refused_command_names_the_setting_that_allows_it() -> None:
     refused = CommandFailure(
         "zk2", Command.CONS, FailureReason.NOT_ALLOWED, "not allowed", ("4lw.commands.whitelist=srvr,cons",)
     )
-    clients = census(ServerAnswers([cons("zk1"), refused], [], []), [MissingAnswer("zk9", "", "name unknown")])
+    clients = build_client_list(
+        ServerAnswers([cons("zk1"), refused], [], []), [MissingAnswer("zk9", "", "name unknown")]
+    )
     assert [gap.server for gap in clients.gaps] == ["zk9", "zk2"]
     assert clients.settings == ("4lw.commands.whitelist=srvr,cons",)
     assert clients.heard == ("zk1",)
@@ -134,15 +129,15 @@ def test_clients_are_sorted_as_requested(order: ClientSort, expected: list[str])
         ),
         dump=[DUMP],
     )
-    assert [client.address for client in ordered(clients.clients, order)] == expected
+    assert [client.address for client in sort_clients(clients.clients, order)] == expected
 
 
 def test_adminserver_json_equals_four_letter_words() -> None:
     dump = admin(Command.DUMP, session_id_to_ephemeral_paths={"256": ["/a", "/b"], "-1": ["/c"]})
-    assert sorted(all_ephemerals(dump)) == sorted(all_ephemerals(DUMP))
-    assert sorted(all_ephemerals(DUMP)) == [(0x100, "/a"), (0x100, "/b"), (MINUS_ONE, "/c")]
+    assert sorted(parse_all_ephemerals(dump)) == sorted(parse_all_ephemerals(DUMP))
+    assert sorted(parse_all_ephemerals(DUMP)) == [(0x100, "/a"), (0x100, "/b"), (MINUS_ONE, "/c")]
     watches = admin(Command.WCHP, path_to_session_ids={"/a": [256, -1], "/b": [256]})
-    assert watch_counts(watches) == {0x100: 2, MINUS_ONE: 1}
+    assert count_watches(watches) == {0x100: 2, MINUS_ONE: 1}
 
 
 @pytest.mark.parametrize(
@@ -158,29 +153,29 @@ def test_adminserver_json_equals_four_letter_words() -> None:
 )
 @pytest.mark.parametrize("way", Transport)
 def test_invalid_answers_contain_no_ephemerals_or_watches(body: bytes, way: Transport) -> None:
-    assert not list(all_ephemerals(CommandAnswer("zk1", Command.DUMP, way, body, 1)))
-    assert not watch_counts(CommandAnswer("zk1", Command.WCHP, way, body, 1))
-    assert max_client_connections(CommandAnswer("zk1", Command.CONF, way, body, 1)) is None
+    assert not list(parse_all_ephemerals(CommandAnswer("zk1", Command.DUMP, way, body, 1)))
+    assert not count_watches(CommandAnswer("zk1", Command.WCHP, way, body, 1))
+    assert parse_connection_limit(CommandAnswer("zk1", Command.CONF, way, body, 1)) is None
 
 
-def count(at: int, *lines: str) -> Received:
-    return received([cons("zk1", *lines, at=at)])
+def count(at: int, *lines: str) -> PacketCounts:
+    return count_received_packets([cons("zk1", *lines, at=at)])
 
 
 def test_busiest_clients_are_those_that_send_the_most_requests_now() -> None:
     lines = "10.0.0.1:1[1](queued=0,recved={},sid=0x1)", "10.0.0.2:1[1](queued=0,recved={},sid=0x2)"
     counts = RequestCounts()
-    assert not counts.knows_requests("prod")
-    counts.rates("other", count(now_ms(), lines[0].format(100)))
-    assert not counts.knows_requests("other"), "a single count says nothing about the present"
-    assert counts.rates("prod", count(1000, lines[0].format(90_000), lines[1].format(5))) == {}
+    assert not counts.has_recent_rates("prod")
+    counts.update_rates("other", count(now_ms(), lines[0].format(100)))
+    assert not counts.has_recent_rates("other"), "a single count says nothing about the present"
+    assert counts.update_rates("prod", count(1000, lines[0].format(90_000), lines[1].format(5))) == {}
     later = count(3000, lines[0].format(90_010), lines[1].format(405), "10.0.0.3:1[1](queued=0,recved=4,sid=0x3)")
-    rates = counts.rates("prod", later)
+    rates = counts.update_rates("prod", later)
     assert rates == {("zk1", "10.0.0.1:1"): 5, ("zk1", "10.0.0.2:1"): 200, ("zk1", "10.0.0.3:1"): 2}
-    assert counts.rates("prod", later) == rates, "the same answer again"
-    assert counts.rates("prod", count(0)) == rates, "no server answers"
+    assert counts.update_rates("prod", later) == rates, "the same answer again"
+    assert counts.update_rates("prod", count(0)) == rates, "no server answers"
     answers = ServerAnswers([cons("zk1", lines[0].format(90_010), lines[1].format(405))], [], [])
-    clients = ordered(census(answers, (), "/", rates).clients, ClientSort.BUSIEST)
+    clients = sort_clients(build_client_list(answers, (), "/", rates).clients, ClientSort.BUSIEST)
     assert [(client.address, client.rate) for client in clients] == [("10.0.0.2", 200), ("10.0.0.1", 5)]
 
 
@@ -191,8 +186,8 @@ def test_quick_count_of_requests_equals_that_of_the_whole_list() -> None:
         text(Command.CONS, " 10.0.0.2:5(recved=6,sent=1,sid=0x0000000000000004)\n", "keeper"),
         admin(Command.CONS, "zk2", connections=[listed, 1], secure_connections=[listed | {"packets_received": "x"}]),
     ]
-    assert received(answers) == ServerAnswers(answers, [], []).count_received()
-    assert len(received(answers)[1]) == 4
+    assert count_received_packets(answers) == ServerAnswers(answers, [], []).count_received()
+    assert len(count_received_packets(answers)[1]) == 4
 
 
 USUAL_LINE = (
@@ -221,4 +216,4 @@ USUAL_LINE = (
 def test_quick_list_of_connections_equals_the_full_one(usual: str, other: str) -> None:
     answer = cons("zk1", USUAL_LINE.replace(usual, other))
     quick = [replace(connection, last_zxid=None) for connection in parse_listed_connections(answer)]
-    assert quick == [replace(connection, last_zxid=None) for connection in connections(answer)]
+    assert quick == [replace(connection, last_zxid=None) for connection in parse_connections(answer)]

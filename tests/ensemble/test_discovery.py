@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from tests.ensemble.test_server_stats import SRVR
 from tests.support.deadlines import patience_s
+from tests.support.server_answers import SRVR
 from zkdash.config.clusters import ClusterConfig, TlsConfig
-from zkdash.ensemble.discovery import DiscoveredServers, KnownServers, discover, join
-from zkdash.ensemble.identity import Identities, Place, Report, identify, tell_apart
+from zkdash.ensemble.discovery import DiscoveredServers, ServerKnowledge, discover_servers, match_servers_with_members
+from zkdash.ensemble.identity import Endpoint, Identities, Report, group_addresses_by_server, identify_servers
 from zkdash.ensemble.samples import MemberType, Server
 from zkdash.zookeeper import members
 from zkdash.zookeeper.addresses import Address
@@ -39,7 +39,7 @@ def found(
 
     configured = [addresses(host, port, (names or {}).get(host, (host,))) for host, port in servers]
     members = [(member, addresses(member.host, member.port or 1, (ip,) if ip else ())) for member, ip in listed]
-    return join(config, configured, members, KnownServers(**known))
+    return match_servers_with_members(config, configured, members, ServerKnowledge(**known))
 
 
 def facts(servers: DiscoveredServers) -> list[tuple[str, int | None, bool, bool]]:
@@ -281,9 +281,9 @@ def test_with_tls_the_client_ports_that_are_listed_are_not_used() -> None:
 
 
 async def test_a_configured_server_without_an_address_stays_in_the_list(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(members, "RESOLVE_S", patience_s())
+    monkeypatch.setattr(members, "RESOLVE_TIMEOUT_S", patience_s())
     config = ClusterConfig("c", (("127.0.0.1", 1), ("no-such-host.invalid", 2181)))
-    servers, _ = await discover(config, b"", KnownServers(), ProbeClient())
+    servers, _ = await discover_servers(config, b"", ServerKnowledge(), ProbeClient())
     assert names(servers) == ["127.0.0.1:1", "no-such-host.invalid:2181"]
     assert servers.unresolved == {"no-such-host.invalid:2181": "host name not found"}
 
@@ -299,10 +299,12 @@ def test_with_groups_or_weights_the_quorum_is_not_a_majority(line: str) -> None:
 
 def asked(*answers: tuple[str, str, float | None]) -> Identities:
     """Return the identities derived from (ip, role, packets received), in query order, all for one host name."""
-    return tell_apart([Report(CommandTarget("zk", "zk", 2181, ip), role, count) for ip, role, count in answers])
+    return group_addresses_by_server(
+        [Report(CommandTarget("zk", "zk", 2181, ip), role, count) for ip, role, count in answers]
+    )
 
 
-def place(ip: str) -> Place:
+def place(ip: str) -> Endpoint:
     return ip, 2181
 
 
@@ -338,7 +340,7 @@ async def test_servers_with_equal_packet_counts_are_distinguished() -> None:
             answer.set_result(SRVR.replace(b"1234", f"{received[target.host]}".encode()))
             return answer
 
-    identities = await identify(Client(), targets)
+    identities = await identify_servers(Client(), targets)
     assert identities.server_at == {
         place(f"{ip}{server}"): place(f"10.0.0.{server}") for ip in ("10.0.0.", "fd00::") for server in "123"
     }
@@ -363,7 +365,7 @@ async def test_servers_that_are_too_slow_to_be_compared_are_not_counted_twice() 
                 answer.set_exception(CommandError(FailureReason.SILENT, "no answer in time"))
             return answer
 
-    identities = await identify(Client(), [slow, quick])
+    identities = await identify_servers(Client(), [slow, quick])
     assert (identities.server_at.keys(), identities.unsure) == ({place("fd00::1")}, {place("10.0.0.1")})
     listed = ((Member("fd00::1", 2181, 1), "fd00::1"),)
     assert facts(found(A, listed=listed, identities=identities)) == [("10.0.0.1:2181", 1, True, True)]
@@ -372,10 +374,10 @@ async def test_servers_that_are_too_slow_to_be_compared_are_not_counted_twice() 
 def test_known_address_is_not_mistaken_for_another_server() -> None:
     """The ensemble's list comes after zkdash has compared the configured addresses with each other."""
     relay, direct = place("10.0.0.1"), place("fd00::1")
-    identities = Identities({relay: relay}).updated(Identities({direct: direct}, unsure=frozenset({relay})))
+    identities = Identities({relay: relay}).merge_newer(Identities({direct: direct}, unsure=frozenset({relay})))
     listed = ((Member("fd00::1", 2181, 1), "fd00::1"),)
     assert facts(found(A, listed=listed, identities=identities)) == [("10.0.0.1:2181", 1, True, True)]
-    compared = identities.updated(Identities({relay: direct, direct: direct}))
+    compared = identities.merge_newer(Identities({relay: direct, direct: direct}))
     assert not compared.unsure
     assert facts(found(A, listed=listed, identities=compared)) == [("10.0.0.1:2181", 1, True, True)]
 
@@ -392,10 +394,10 @@ def test_two_addresses_of_one_server_are_never_two_servers(
     """The result doesn't depend on which addresses answer when zkdash compares them, or in which order."""
     listed = ((Member("10.0.0.2", 2181, 1), "10.0.0.2"),)
     for history in itertools.product([(), (RELAY,), (DIRECT,), (RELAY, DIRECT)], repeat=4):
-        identities, heard, reached = Identities(), set[Place](), set[str]()
+        identities, heard, reached = Identities(), set[Endpoint](), set[str]()
         for answering in history:
-            slow = frozenset({RELAY, DIRECT}.difference(answering)) if is_slow else frozenset[Place]()
-            identities = identities.updated(Identities(dict.fromkeys(answering, RELAY), unsure=slow))
+            slow = frozenset({RELAY, DIRECT}.difference(answering)) if is_slow else frozenset[Endpoint]()
+            identities = identities.merge_newer(Identities(dict.fromkeys(answering, RELAY), unsure=slow))
             heard |= {*answering}
             servers = found(*configured, listed=listed, identities=identities, reached=frozenset(reached))
             counted = {
@@ -405,16 +407,16 @@ def test_two_addresses_of_one_server_are_never_two_servers(
             }
             reached |= counted
             assert len(counted) <= 1, history
-        compared = identities.updated(Identities({RELAY: RELAY, DIRECT: RELAY}))
+        compared = identities.merge_newer(Identities({RELAY: RELAY, DIRECT: RELAY}))
         servers = found(*configured, listed=listed, identities=compared, reached=frozenset(reached))
         assert (names(servers), servers.pending) == (["10.0.0.1:2181"], frozenset()), history
 
 
 def test_servers_found_to_be_different_stay_separate() -> None:
     listed = ((Member("10.0.0.2", 2181, 1), "10.0.0.2"),)
-    identities = Identities().updated(Identities({RELAY: RELAY, DIRECT: DIRECT}))
+    identities = Identities().merge_newer(Identities({RELAY: RELAY, DIRECT: DIRECT}))
     for answering in ([], [RELAY], [DIRECT]):
-        identities = identities.updated(Identities({one: one for one in answering}))
+        identities = identities.merge_newer(Identities({one: one for one in answering}))
         servers = found(A, B, listed=listed, identities=identities)
         assert (names(servers), [*servers.outsiders], servers.pending) == (["10.0.0.2:2181"], ["10.0.0.1:2181"], set())
 

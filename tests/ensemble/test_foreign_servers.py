@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from zkdash.ensemble.facts import ServerConfig
-from zkdash.ensemble.identity import ForeignServers, foreign_servers
+from zkdash.ensemble.identity import ForeignServers, find_foreign_servers
 from zkdash.ensemble.samples import Sample, Server, ServerRole
 
 LEADER, FOLLOWER, STANDALONE = ServerRole.LEADER, ServerRole.FOLLOWER, ServerRole.STANDALONE
@@ -24,7 +24,7 @@ def found(*now: Said, earlier: tuple[Said, ...] = (), configs: tuple[ServerConfi
         }
 
     servers = [Server(name, name, 2181) for name in names]
-    return foreign_servers(servers, samples(now), samples(earlier), dict(zip(names, configs, strict=False)))
+    return find_foreign_servers(servers, samples(now), samples(earlier), dict(zip(names, configs, strict=False)))
 
 
 def still(*now: Said) -> dict[str, str]:
@@ -42,7 +42,7 @@ def test_configured_servers_decide_which_ensemble_is_meant() -> None:
     roles = {"new": STANDALONE, "old1": LEADER, "old2": FOLLOWER}
     servers = [Server(name, name, 2181, configured=name == "new") for name in roles]
     samples = {name: Sample("c", name, 0, ok=True, role=role, zxid=5) for name, role in roles.items()}
-    assert foreign_servers(servers, samples, {}, {}).keys() == {"old1", "old2"}
+    assert find_foreign_servers(servers, samples, {}, {}).keys() == {"old1", "old2"}
 
 
 def test_transactions_that_others_never_see_prove_another_ensemble() -> None:
@@ -70,9 +70,9 @@ def test_a_removed_member_is_not_of_another_ensemble() -> None:
     )
     for known, why in ((ForeignServers(), {}), (ForeignServers(), {"c": "it runs standalone"})):
         if not why:
-            known.look(members, together, {})
-        known.look([*members[:2], Server("c", "c", 2181)], apart, {})
-        assert known.why == why
+            known.check_samples(members, together, {})
+        known.check_samples([*members[:2], Server("c", "c", 2181)], apart, {})
+        assert known.evidence_by_server == why
 
 
 @pytest.mark.parametrize(

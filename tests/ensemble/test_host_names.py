@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from tests.ensemble.test_server_stats import SRVR
 from tests.support.probes import Container, watched
+from tests.support.server_answers import SRVR
 from tests.support.serving import serving_tcp
 from tests.support.until import until
 from zkdash.config.clusters import ClusterConfig
@@ -81,7 +81,7 @@ async def test_servers_behind_one_name_are_distinguished_by_their_replies(names:
 
 @pytest.mark.slow
 async def test_a_server_with_a_new_address_is_found_soon(names: Names, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(discovery, "SOONEST_LOOKUP_S", 0.5)
+    monkeypatch.setattr(discovery, "MIN_LOOKUP_INTERVAL_S", 0.5)
     names["pod"] = ["127.0.0.2"]
     port = free_port()
     async with watched(cluster(port, "pod")) as probing:
@@ -98,7 +98,7 @@ async def test_a_server_with_a_new_address_is_found_soon(names: Names, monkeypat
 async def test_a_pod_that_starts_behind_a_shared_name_is_found_soon(
     names: Names, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(discovery, "SOONEST_LOOKUP_S", 0.5)
+    monkeypatch.setattr(discovery, "MIN_LOOKUP_INTERVAL_S", 0.5)
     names["headless"] = ["127.0.0.2", "127.0.0.3"]
     port = free_port()
     async with (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.support.samples import sample
-from zkdash.ensemble.samples import Sample, with_recent_latency
+from zkdash.ensemble.samples import Sample, add_recent_latency
 
 
 def told(reads: tuple[float, float], writes: tuple[float, float], at: int = 0, **more: object) -> Sample:
@@ -16,23 +16,23 @@ def told(reads: tuple[float, float], writes: tuple[float, float], at: int = 0, *
 
 
 def test_latency_is_that_since_the_last_sample() -> None:
-    before = with_recent_latency(told((1e6, 1e6), (0, 0)), None)
+    before = add_recent_latency(told((1e6, 1e6), (0, 0)), None)
     assert "avg_latency" not in before.metrics, "the average since the start says nothing about the present"
-    slow = with_recent_latency(told((1e6 + 10, 1e6 + 5000), (10, 5000)), before)
+    slow = add_recent_latency(told((1e6 + 10, 1e6 + 5000), (10, 5000)), before)
     assert (slow.metrics["avg_latency"], slow.metrics["max_latency"]) == (500, 9)
-    busy = with_recent_latency(told((2e6, 2e6), (20, 10_000)), slow)
+    busy = add_recent_latency(told((2e6, 2e6), (20, 10_000)), slow)
     assert busy.metrics["avg_latency"] < 2, "many quick reads"
     assert busy.metrics["recent_latency"] == 500, "but slow writes"
-    quick = with_recent_latency(told((0, 0), (0, 0), full=False), slow)
+    quick = add_recent_latency(told((0, 0), (0, 0), full=False), slow)
     assert quick.metrics["avg_latency"] == 500, "only full samples contain the numbers"
 
 
 def test_latency_is_unknown_without_requests_and_after_a_restart() -> None:
     before = told((1000, 1000), (1000, 1000))
-    assert "avg_latency" not in with_recent_latency(before, before).metrics
-    assert "avg_latency" not in with_recent_latency(told((10, 90), (10, 90)), before).metrics
+    assert "avg_latency" not in add_recent_latency(before, before).metrics
+    assert "avg_latency" not in add_recent_latency(told((10, 90), (10, 90)), before).metrics
 
 
 @pytest.mark.parametrize("metrics", [{"avg_latency": 3.0}, {}])
 def test_older_servers_keep_their_average(metrics: dict[str, float]) -> None:
-    assert with_recent_latency(sample(0, metrics=metrics), None).metrics == metrics
+    assert add_recent_latency(sample(0, metrics=metrics), None).metrics == metrics

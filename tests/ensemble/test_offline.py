@@ -18,7 +18,7 @@ from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port
 from zkdash.ensemble import offline, receivers, service
 from zkdash.ensemble.offline import Reachability, find_own_problem
-from zkdash.ensemble.receivers import any_receiver_answers, receivers_of
+from zkdash.ensemble.receivers import any_receiver_answers, list_receiver_endpoints
 
 NOW = 1_750_000_000_000
 
@@ -89,11 +89,11 @@ def test_a_receiver_on_the_same_host_proves_nothing() -> None:
         ),
         AlertConfig("no settings"),
     ]
-    assert receivers_of(alerts) == {("pager.example.com", 443), ("am.example.com", 9093)}
+    assert list_receiver_endpoints(alerts) == {("pager.example.com", 443), ("am.example.com", 9093)}
 
 
 async def test_a_receiver_answers_if_its_host_accepts_a_connection(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(receivers, "is_own", lambda host: False)
+    monkeypatch.setattr(receivers, "is_local_only", lambda host: False)
     async with serving_tcp(AsyncMock(), "127.0.0.1", port := free_port()):
         assert await any_receiver_answers([alert(f"http://127.0.0.1:{port}/x")])
     assert not await any_receiver_answers([alert(f"http://127.0.0.1:{port}/x")])
@@ -102,9 +102,9 @@ async def test_a_receiver_answers_if_its_host_accepts_a_connection(monkeypatch: 
 
 @pytest.mark.slow
 async def test_work_during_startup_is_not_reported_as_overload(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service, "PULSE_S", 0.01)
-    monkeypatch.setattr(service, "LATE_S", 0.2)
-    monkeypatch.setattr(offline, "LATE_S", 0.2)
+    monkeypatch.setattr(service, "SELF_CHECK_INTERVAL_S", 0.01)
+    monkeypatch.setattr(service, "MAX_LOOP_DELAY_S", 0.2)
+    monkeypatch.setattr(offline, "MAX_LOOP_DELAY_S", 0.2)
 
     async def compute() -> None:
         await asyncio.sleep(0.05)

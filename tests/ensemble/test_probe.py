@@ -13,22 +13,22 @@ from typing import Any
 import orjson
 import pytest
 
-from tests.ensemble.test_server_stats import KEEPER, KEEPER_MNTR, SRVR
+from tests.support.admin_servers import flood, garbage, half, nothing, silence, word
 from tests.support.deadlines import PROBE_S, patience_s
 from tests.support.probes import Container, watched
 from tests.support.scripted_server import Conversation, ScriptedServer, Wire, scripted_server
+from tests.support.server_answers import KEEPER, KEEPER_MNTR, SRVR
 from tests.support.serving import serving_tcp
 from tests.support.stopwatch import Stopwatch
 from tests.support.until import until
-from tests.zookeeper.test_admin_commands import flood, garbage, half, nothing, silence, word
 from zkdash.common import clock
-from zkdash.common.clock import TICK_S, now_ms, tick
+from zkdash.common.clock import TICK_S, now_ms, wait_for_tick
 from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port
 from zkdash.ensemble import probe, prober, service
-from zkdash.ensemble.probe import AGAIN_S, QUICK_ADMIN_S, Probe, RefusedCommands, mark_never_reached
+from zkdash.ensemble.probe import KNOWN_ADMIN_TIMEOUT_S, RETRY_DELAYS_S, Probe, RefusedCommands, mark_never_reached
 from zkdash.ensemble.samples import Sample, Server, ServerRole
-from zkdash.ensemble.verdict import Health, Verdict, judge
+from zkdash.ensemble.verdict import Health, Verdict, assess_ensemble
 from zkdash.features.restart.advice import advise
 from zkdash.zookeeper.admin import Command, CommandError, CommandFailure, CommandTarget, FailureReason, Transport
 from zkdash.zookeeper.admin.commands import ProbeClient
@@ -42,8 +42,8 @@ NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
 @pytest.fixture(autouse=True)
 def _patient_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Give AdminServers as long as they need. One that is late isn't asked again for a while."""
-    monkeypatch.setattr(probe, "ADMIN_S", patience_s())
-    monkeypatch.setattr(probe, "QUICK_ADMIN_S", patience_s())
+    monkeypatch.setattr(probe, "ADMIN_TIMEOUT_S", patience_s())
+    monkeypatch.setattr(probe, "KNOWN_ADMIN_TIMEOUT_S", patience_s())
     monkeypatch.setattr("zkdash.zookeeper.admin.commands.CONNECT_S", patience_s())
 
 
@@ -95,12 +95,12 @@ async def test_a_slow_server_does_not_lengthen_the_probes_of_others() -> None:
         probe = Probe(
             "c", Server(name, "127.0.0.1", port), [CommandTarget(name, "127.0.0.1", port, "127.0.0.1")], ProbeClient()
         )
-        began, request = time.monotonic(), probe.begin()
+        began, request = time.monotonic(), probe.start_cheap_probe()
         assert request is not None
         await request
         answered = time.monotonic()
         await until(lambda: time.monotonic() - answered > 0.2, what="the answer of a slower server")
-        sample = probe.end(request)
+        sample = probe.finish_cheap_probe(request)
     assert sample is not None
     assert sample.took_ms <= (answered - began) * 1000
 
@@ -118,22 +118,22 @@ async def test_refusals_are_forgotten_after_a_restart_between_two_probes() -> No
         probe = Probe("c", Server(name, "127.0.0.1", port), [target], ProbeClient())
 
         async def probe_and_learn() -> Sample:
-            request = probe.begin()
+            request = probe.start_cheap_probe()
             assert request is not None
             await request
-            sample = probe.end(request)
+            sample = probe.finish_cheap_probe(request)
             assert sample is not None
-            await probe.learn(patience_s())
+            await probe.read_config(patience_s())
             return sample
 
-        await probe.full(await probe_and_learn(), patience_s())
+        await probe.run_full_probe(await probe_and_learn(), patience_s())
         answers[b"conf"] = b"clientPort=2181\ntickTime=2000\n"
         await probe_and_learn()
-        assert (probe.facts.refuses_conf, len(probe.refusals)) == (True, 1)
+        assert (probe.server_config.refuses_conf, len(probe.refusals)) == (True, 1)
 
         answers[b"srvr"] = SRVR.replace(b"Received: 1234", b"Received: 1")
         await probe_and_learn()
-        assert (probe.facts.refuses_conf, len(probe.refusals)) == (False, 0)
+        assert (probe.server_config.refuses_conf, len(probe.refusals)) == (False, 0)
 
 
 SERVES = Sample("c", "", 0, ok=True, role=ServerRole.FOLLOWER)
@@ -244,7 +244,7 @@ async def test_one_connection_to_an_admin_server_serves_many_probes() -> None:
 
 @pytest.mark.long
 async def test_probes_by_admin_server_write_no_lines_to_the_servers_log(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(probe, "CLIENT_PORT_S", patience_s())
+    monkeypatch.setattr(probe, "CLIENT_PORT_INTERVAL_S", patience_s())
     stats = {"server_stats": {"server_state": "leader", "last_processed_zxid": 5}, "version": "3.9.2"}
     monitor = {"server_state": "leader", "version": "3.9.2"}
     async with (
@@ -258,7 +258,7 @@ async def test_probes_by_admin_server_write_no_lines_to_the_servers_log(monkeypa
             await until(lambda: len(probing.samples) >= seen + 6)
             assert server.connections == asked
 
-            monkeypatch.setattr(probe, "QUICK_ADMIN_S", QUICK_ADMIN_S)
+            monkeypatch.setattr(probe, "KNOWN_ADMIN_TIMEOUT_S", KNOWN_ADMIN_TIMEOUT_S)
             seen = len(probing.samples)
             await until(lambda: not all(sample.full for sample in probing.samples[seen:]), what="the end of a round")
             admin.script[:] = [say_nothing]
@@ -393,7 +393,7 @@ async def test_removed_or_disabled_clusters_are_not_probed() -> None:
 
 @pytest.mark.slow
 async def test_alerts_are_held_back_while_all_clusters_are_silent(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service, "LATE_S", math.inf)  # a pause of this process would hold them back, too
+    monkeypatch.setattr(service, "MAX_LOOP_DELAY_S", math.inf)  # a pause of this process would hold them back, too
     talks = [word(SRVR)]
 
     async def talk(wire: Wire) -> None:
@@ -452,9 +452,9 @@ async def test_changes_of_a_healthy_ensemble_are_noticed_between_full_probes(mon
     def count(*arguments: Any, **more: Any) -> Verdict:
         nonlocal judged
         judged += 1
-        return judge(*arguments, **more)
+        return assess_ensemble(*arguments, **more)
 
-    monkeypatch.setattr(prober, "judge", count)
+    monkeypatch.setattr(prober, "assess_ensemble", count)
     follower = SRVR.replace(b"leader", b"follower")
     async with scripted_server(word(SRVR)) as first, scripted_server(word(follower)) as second:
         pair = cluster(first.port, second.port)
@@ -489,7 +489,7 @@ async def test_lack_of_open_files_is_named_though_zkdash_was_late_before(monkeyp
     async with watched() as probing:
         probing.service.check_itself(7.0)
         for shortage in ("too many open files", ""):
-            monkeypatch.setattr(service, "file_shortage", lambda shortage=shortage: shortage)
+            monkeypatch.setattr(service, "check_for_file_shortage", lambda shortage=shortage: shortage)
             probing.service.check_itself(0.0)
         assert probing.held[1:] == ["too many open files", probing.held[0]]
 
@@ -503,17 +503,17 @@ def test_refused_commands_are_retried_with_growing_delay() -> None:
     now = [0.0]
     refused = RefusedCommands(lambda: now[0])
     question = (Transport.ADMIN, Command.MNTR)
-    for again_s in (*AGAIN_S, AGAIN_S[-1]):
+    for again_s in (*RETRY_DELAYS_S, RETRY_DELAYS_S[-1]):
         refused.add(question, CommandError(FailureReason.NO_ADMIN_SERVER, "none"))
         now[0] += again_s * 0.8
-        assert not refused.may(question)
+        assert not refused.may_ask(question)
         now[0] += again_s * 0.4
-        assert refused.may(question)
+        assert refused.may_ask(question)
     refused.add((Transport.WORD, Command.MNTR), CommandError(FailureReason.NOT_ALLOWED, "no"))
-    now[0] += AGAIN_S[1] * 1.5
-    assert not refused.may((Transport.WORD, Command.MNTR))
+    now[0] += RETRY_DELAYS_S[1] * 1.5
+    assert not refused.may_ask((Transport.WORD, Command.MNTR))
     refused.add((Transport.WORD, Command.CONF), CommandError(FailureReason.SILENT, "silent"))
-    assert refused.may((Transport.WORD, Command.CONF))
+    assert refused.may_ask((Transport.WORD, Command.CONF))
 
 
 class AdminOnly(ProbeClient):
@@ -544,19 +544,19 @@ def probe_by(client: ProbeClient, monkeypatch: pytest.MonkeyPatch, now: list[flo
 async def test_a_servers_id_is_read_as_soon_as_its_admin_server_answers(monkeypatch: pytest.MonkeyPatch) -> None:
     client, now = AdminOnly(), [0.0]
     probed = probe_by(client, monkeypatch, now)
-    for client.away, now[0], number in ((True, 0.0, None), (False, 2 * AGAIN_S[0], 7)):
-        await probed.full(SERVES, 1.0)
-        await probed.learn(1.0)
-        assert probed.facts.number == number
+    for client.away, now[0], number in ((True, 0.0, None), (False, 2 * RETRY_DELAYS_S[0], 7)):
+        await probed.run_full_probe(SERVES, 1.0)
+        await probed.read_config(1.0)
+        assert probed.server_config.number == number
 
 
 async def test_a_servers_id_is_read_though_its_metrics_take_too_long(monkeypatch: pytest.MonkeyPatch) -> None:
     client = AdminOnly()
     client.slow = True
     probed = probe_by(client, monkeypatch, [0.0])
-    await probed.full(SERVES, 0.05)
-    await probed.learn(patience_s())
-    assert probed.facts.number == 7
+    await probed.run_full_probe(SERVES, 0.05)
+    await probed.read_config(patience_s())
+    assert probed.server_config.number == 7
 
 
 async def test_rounds_begin_together_at_ticks_and_never_early(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -569,5 +569,5 @@ async def test_rounds_begin_together_at_ticks_and_never_early(monkeypatch: pytes
     monkeypatch.setattr(clock, "time", SimpleNamespace(monotonic=lambda: now))
     monkeypatch.setattr(clock, "asyncio", SimpleNamespace(sleep=sleep))
     for ticks in (-1.0, 0.1, 0.2, 1.3, 1.4):
-        await tick(now + ticks * TICK_S)
+        await wait_for_tick(now + ticks * TICK_S)
     assert waits_s == pytest.approx([0.0, TICK_S, TICK_S, 2 * TICK_S, 2 * TICK_S])

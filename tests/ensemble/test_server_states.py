@@ -10,11 +10,11 @@ from zkdash.ensemble.server_states import (
     ServerState,
     ServerStateChange,
     StatePeriod,
-    elections,
-    follow,
-    newest,
-    resumed_leaders,
-    state_periods,
+    advance_server_status,
+    build_state_periods,
+    find_elections,
+    find_resumed_leaders,
+    list_newest_periods,
 )
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 
@@ -27,14 +27,14 @@ def change(server: str, at: int, now: ServerState) -> ServerStateChange:
 
 def test_role_lasts_until_the_next_change_or_the_end() -> None:
     told = [change("x", 50, FOLLOWER), change("x", 120, DOWN), change("x", 150, LEADER)]
-    assert state_periods(told, [(0, 200)], 100, 200) == {
+    assert build_state_periods(told, [(0, 200)], 100, 200) == {
         "x": (StatePeriod(FOLLOWER, 100, 120), StatePeriod(DOWN, 120, 150), StatePeriod(LEADER, 150, 200))
     }
 
 
 def test_periods_without_monitoring_have_no_state() -> None:
     told = [change("x", 100, LEADER), change("x", 180, LEADER)]
-    assert state_periods(told, [(100, 130), (170, 200)], 100, 200)["x"] == (
+    assert build_state_periods(told, [(100, 130), (170, 200)], 100, 200)["x"] == (
         StatePeriod(LEADER, 100, 130),
         StatePeriod(LEADER, 180, 200),
     )
@@ -42,9 +42,9 @@ def test_periods_without_monitoring_have_no_state() -> None:
 
 def test_election_requires_a_previous_leader() -> None:
     told = [change("x", 10, LEADER), change("x", 20, DOWN), change("y", 25, LEADER), change("x", 30, FOLLOWER)]
-    assert elections(state_periods(told, [(0, 100)], 0, 100)) == [(25, "y")]
+    assert find_elections(build_state_periods(told, [(0, 100)], 0, 100)) == [(25, "y")]
     same = [change("x", 10, LEADER), change("x", 20, DOWN), change("x", 30, LEADER)]
-    assert elections(state_periods(same, [(0, 100)], 0, 100)) == []
+    assert find_elections(build_state_periods(same, [(0, 100)], 0, 100)) == []
 
 
 def test_leader_that_answers_again_was_not_elected_again() -> None:
@@ -52,10 +52,10 @@ def test_leader_that_answers_again_was_not_elected_again() -> None:
         return ServerStateChange("a", server, at, was, LEADER, epoch=epoch)
 
     first, again = leads("x", 10, None, 1), leads("x", 30, DOWN, 1)
-    assert resumed_leaders([first, change("x", 20, DOWN), again]) == {again: True}
-    assert resumed_leaders([first, leads("y", 25, FOLLOWER, 2), again]) == {again: False}
-    assert resumed_leaders([first, leads("x", 30, DOWN, 3)]) == {}
-    assert resumed_leaders([leads("x", 10, None, None), leads("x", 30, DOWN, None)]) == {}
+    assert find_resumed_leaders([first, change("x", 20, DOWN), again]) == {again: True}
+    assert find_resumed_leaders([first, leads("y", 25, FOLLOWER, 2), again]) == {again: False}
+    assert find_resumed_leaders([first, leads("x", 30, DOWN, 3)]) == {}
+    assert find_resumed_leaders([leads("x", 10, None, None), leads("x", 30, DOWN, None)]) == {}
 
 
 def test_list_of_states_starts_with_the_newest() -> None:
@@ -67,7 +67,7 @@ def test_list_of_states_starts_with_the_newest() -> None:
         ),
         "y": (StatePeriod(ServerState.FOLLOWER, 10, 50), StatePeriod(ServerState.LEADER, 51, 60)),
     }
-    told = [(server, period.state, period.start) for server, period in newest(states, 3)]
+    told = [(server, period.state, period.start) for server, period in list_newest_periods(states, 3)]
     assert told == [("y", ServerState.LEADER, 51), ("x", ServerState.DOWN, 50), ("y", ServerState.FOLLOWER, 10)]
 
 
@@ -81,7 +81,9 @@ def test_restart_is_detected_despite_cheap_probes_in_between() -> None:
         (80_000, 2_000, {}),  # an election or a restart: a cheap probe can't tell
         (90_000, 12_000, counted | {"commit_count": 3.0}),
     ):
-        status, change = follow(status, sample(at, role=ServerRole.FOLLOWER, uptime_ms=uptime_ms, metrics=metrics))
+        status, change = advance_server_status(
+            status, sample(at, role=ServerRole.FOLLOWER, uptime_ms=uptime_ms, metrics=metrics)
+        )
         states.append(change is not None and change.restarted)
     assert states == [False, False, False, True]
 
@@ -92,5 +94,8 @@ def test_a_server_that_was_never_reached_is_not_down() -> None:
     )
     refused = sample(1, ok=False, role=ServerRole.UNKNOWN, refusal=refusal)
     never = replace(refused, refusal=replace(refusal, trouble=FailureReason.NEVER_REACHED))
-    assert [follow(None, one)[0].state for one in (refused, never)] == [ServerState.DOWN, ServerState.NOT_REACHABLE]
+    assert [advance_server_status(None, one)[0].state for one in (refused, never)] == [
+        ServerState.DOWN,
+        ServerState.NOT_REACHABLE,
+    ]
     assert not ServerState.NOT_REACHABLE.fails

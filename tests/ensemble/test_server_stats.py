@@ -9,68 +9,41 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from zkdash.ensemble.facts import ServerConfig, diverged, drift, facts_of, outdated_voters, settings_of_conf
+from tests.support.server_answers import KEEPER, KEEPER_MNTR, SRVR
+from zkdash.ensemble.facts import (
+    ServerConfig,
+    find_config_drift,
+    find_diverged_digests,
+    find_outdated_voter_lists,
+    parse_conf_settings,
+    parse_server_config,
+)
 from zkdash.zookeeper.admin import Command, PathLoad
 from zkdash.zookeeper.admin.stats import (
     MAX_METRICS,
     MAX_PATHS,
     ServerStats,
-    of_mntr,
-    of_monitor,
-    of_server_stats,
-    of_srvr,
-    version_of,
+    parse_mntr,
+    parse_monitor,
+    parse_server_stats,
+    parse_srvr,
+    parse_version,
 )
 from zkdash.zookeeper.members import parse_dynamic_config
 
-SRVR = b"""\
-Zookeeper version: 3.9.2-e454e8c7283100c7caec6dcae2bc82aaecb63023, built on 2024-02-12 20:59 UTC
-Latency min/avg/max: 0/0.2173/44
-Received: 1234
-Sent: 1230
-Connections: 7
-Outstanding: 2
-Zxid: 0x10000012d
-Mode: leader
-Node count: 305
-Proposal sizes last/min/max: 48/48/96
-"""
-
-
-KEEPER = b"""\
-ClickHouse Keeper version: v23.8.2.7-lts-f73c8f37874f2e1d4e2d5e9d8b4d3b4e6f3c2a10
-Latency min/avg/max: 0/1/12
-Received: 5130
-Sent : 5128
-Connections: 4
-Outstanding: 0
-Zxid: 4711
-Mode: follower
-Node count: 132
-"""
-KEEPER_MNTR = b"""\
-zk_version\tv23.8.2.7-lts-f73c8f37874f2e1d4e2d5e9d8b4d3b4e6f3c2a10
-zk_avg_latency\t1
-zk_packets_received\t5130
-zk_num_alive_connections\t4
-zk_server_state\tfollower
-zk_znode_count\t132
-zk_key_arena_size\t28672
-"""
-
 
 def test_clickhouse_keeper_stats_are_parsed() -> None:
-    stats = of_srvr(KEEPER)
+    stats = parse_srvr(KEEPER)
     assert stats is not None
     assert (stats.state, stats.version, stats.zxid) == ("follower", "23.8.2.7", 4711)
     assert (stats.metrics["packets_sent"], stats.metrics["num_alive_connections"]) == (5128, 4)
-    monitored = of_mntr(KEEPER_MNTR)
+    monitored = parse_mntr(KEEPER_MNTR)
     assert monitored is not None
     assert (monitored.state, monitored.version, monitored.metrics["znode_count"]) == ("follower", "23.8.2.7", 132)
 
 
 def test_srvr() -> None:
-    assert of_srvr(SRVR) == ServerStats(
+    assert parse_srvr(SRVR) == ServerStats(
         "leader",
         "3.9.2",
         0x10000012D,
@@ -90,11 +63,11 @@ def test_srvr() -> None:
 
 @pytest.mark.parametrize("answer", [b"", b"imok", b"Zookeeper version: 3.9.2\nMode: emperor\n", SRVR[20:], b"\0" * 99])
 def test_invalid_answer_to_srvr_is_ignored(answer: bytes) -> None:
-    assert of_srvr(answer) is None
+    assert parse_srvr(answer) is None
 
 
 def test_mntr_metrics_have_adminservers_names() -> None:
-    stats = of_mntr(
+    stats = parse_mntr(
         b"zk_version\t3.8.4-9316c2a7, built on x\nzk_server_state\tfollower\nzk_uptime\t1509\nzk_avg_latency\t0.5\n"
         b"zk_peer_state\tfollowing - broadcast\nzk_secrets_write_per_namespace\t3\nzk_x\tNaN\nnonsense\n"
     )
@@ -112,8 +85,8 @@ def test_reads_and_writes_are_known_for_each_top_level_znode() -> None:
     values = {f"{name}_per_namespace": value for load in LOADS.values() for name, value in load.items()}
     lines = "".join(f"zk_{name}\t{value}\n" for name, value in values.items())
     for stats in (
-        of_monitor({"server_state": "leader"} | values),
-        of_mntr(f"zk_server_state\tleader\n{lines}".encode()),
+        parse_monitor({"server_state": "leader"} | values),
+        parse_mntr(f"zk_server_state\tleader\n{lines}".encode()),
     ):
         assert stats is not None
         assert stats.metrics == {}
@@ -127,13 +100,13 @@ def test_reads_and_writes_are_known_for_each_top_level_znode() -> None:
 def test_load_of_znodes_is_known_from_servers_with_prometheus_metrics() -> None:
     values = {'read_per_namespace_count{key="app"}': 5.0, 'write_per_namespace_sum{key="app"}': 80.0}
     values |= {'read_per_namespace{key="app",quantile="0.5"}': 1.0}
-    found = of_monitor({"server_state": "leader"} | values)
+    found = parse_monitor({"server_state": "leader"} | values)
     assert found is not None
     assert found.paths == {"/app": PathLoad(5, 0, 0, 80)}
 
 
 def test_names_of_znodes_are_removed_from_monitor() -> None:
-    stats = of_monitor(
+    stats = parse_monitor(
         {
             "version": "3.8.0-${mvngit.commit.id}, built on 2024-12-29 17:54 UTC",
             "server_state": "observer",
@@ -153,8 +126,8 @@ def test_heap_is_known_from_servers_with_prometheus_metrics(name: str) -> None:
     values |= {f'{name.format("used")}{{area="nonheap"}}': 7.0, 'readlatency{quantile="0.5"}': 1.0}
     lines = "".join(f"zk_{name}\t{value}\n" for name, value in values.items())
     for stats in (
-        of_monitor({"server_state": "leader"} | values),
-        of_mntr(b"zk_server_state\tleader\n" + lines.encode()),
+        parse_monitor({"server_state": "leader"} | values),
+        parse_mntr(b"zk_server_state\tleader\n" + lines.encode()),
     ):
         assert stats is not None
         assert stats.metrics == {"heap_used": 3e8, "heap_max": 1e9}
@@ -166,7 +139,7 @@ def test_thousands_of_znodes_in_the_root_do_not_hide_the_metrics() -> None:
     lines = "".join(f"{name}\t9\n" for name in names).encode()
     answer = b"zk_server_state\tleader\n" + lines + busy + b"zk_znode_count\t5\n"
     assert len(answer) > 1 << 20
-    stats = of_mntr(answer)
+    stats = parse_mntr(answer)
     assert stats is not None
     assert stats.metrics == {"znode_count": 5.0}
     assert (len(stats.paths), stats.paths["/busy"]) == (MAX_PATHS, PathLoad(10))
@@ -174,32 +147,32 @@ def test_thousands_of_znodes_in_the_root_do_not_hide_the_metrics() -> None:
 
 def test_server_stats() -> None:
     stats = {"server_state": "leader", "last_processed_zxid": -1, "uptime": 5, "num_alive_client_connections": 2}
-    stats_read = of_server_stats({"version": "3.8.0", "read_only": False, "server_stats": stats, "node_count": 9})
+    stats_read = parse_server_stats({"version": "3.8.0", "read_only": False, "server_stats": stats, "node_count": 9})
     assert stats_read is not None
     assert (stats_read.state, stats_read.zxid, stats_read.uptime_ms) == ("leader", (1 << 64) - 1, 5)
     assert stats_read.metrics == {"uptime": 5.0, "num_alive_connections": 2.0, "znode_count": 9.0}
-    assert of_server_stats({"read_only": True, "server_stats": stats}).state == "read-only"  # type: ignore[union-attr]  # it is there
-    assert of_server_stats({"server_stats": []}) is None
+    assert parse_server_stats({"read_only": True, "server_stats": stats}).state == "read-only"  # type: ignore[union-attr]  # it is there
+    assert parse_server_stats({"server_stats": []}) is None
 
 
 def test_negative_metrics_are_unknown() -> None:
     srvr = b"Zookeeper version: 3.9.4\nOutstanding: -1\nConnections: 2\nMode: follower\n"
     mntr = b"zk_server_state\tfollower\nzk_outstanding_requests\t-1\nzk_num_alive_connections\t2\n"
     monitor = {"server_state": "follower", "outstanding_requests": -1, "num_alive_connections": 2}
-    for found in (of_srvr(srvr), of_mntr(mntr), of_monitor(monitor)):
+    for found in (parse_srvr(srvr), parse_mntr(mntr), parse_monitor(monitor)):
         assert found is not None
         assert found.metrics == {"num_alive_connections": 2.0}
 
 
 def test_number_of_metrics_is_limited() -> None:
-    found = of_monitor({"server_state": "leader"} | {f"m{number}": number for number in range(9999)})
+    found = parse_monitor({"server_state": "leader"} | {f"m{number}": number for number in range(9999)})
     assert found is not None
     assert len(found.metrics) == MAX_METRICS
 
 
 def test_versions() -> None:
     assert [
-        version_of(text) for text in ("3.10.0-rc1, x", "3.4.14-4c25d480e66aadd371de8bd2fd8da255ac140bcf", "", 3)
+        parse_version(text) for text in ("3.10.0-rc1, x", "3.4.14-4c25d480e66aadd371de8bd2fd8da255ac140bcf", "", 3)
     ] == [
         *("3.10.0-rc1", "3.4.14", "", ""),
     ]
@@ -207,7 +180,7 @@ def test_versions() -> None:
 
 @given(st.binary(max_size=300).map(lambda tail: b"Zookeeper version: 3\nMode: leader\n" + tail) | st.binary())
 def test_parsing_srvr_and_mntr_never_raises(answer: bytes) -> None:
-    for found in (of_srvr(answer), of_mntr(answer), of_mntr(b"zk_server_state\tleader\nzk_a\t" + answer)):
+    for found in (parse_srvr(answer), parse_mntr(answer), parse_mntr(b"zk_server_state\tleader\nzk_a\t" + answer)):
         assert found is None or all(map(math.isfinite, found.metrics.values()))
 
 
@@ -230,29 +203,31 @@ def test_lists_of_voters_are_only_compared_if_they_were_read_at_the_same_time() 
         return ServerConfig(settings={"voters": ids}, read_at=read_at)
 
     after, before = voters("1, 2", 300.0), voters("1, 2, 3", 200.0)
-    assert drift({"a": after, "b": before, "c": before}) == {}
-    assert outdated_voters({"a": after, "b": before, "c": voters("1, 2", 200.0)}) == {"b"}
-    assert drift({"a": after, "b": voters("1, 2, 3", 301.0)}) == {"voters": {"1, 2": ("a",), "1, 2, 3": ("b",)}}
+    assert find_config_drift({"a": after, "b": before, "c": before}) == {}
+    assert find_outdated_voter_lists({"a": after, "b": before, "c": voters("1, 2", 200.0)}) == {"b"}
+    assert find_config_drift({"a": after, "b": voters("1, 2, 3", 301.0)}) == {
+        "voters": {"1, 2": ("a",), "1, 2, 3": ("b",)}
+    }
 
 
 @pytest.mark.slow
 @settings(max_examples=40)  # tests/fuzz tries the same for longer
 @given(st.dictionaries(st.sampled_from(_KEYS), _json | st.dictionaries(st.sampled_from(_KEYS), _json)))
 def test_parsing_adminserver_json_never_raises(value: dict[str, object]) -> None:
-    of_monitor(value | {"server_state": "leader"})
-    of_server_stats(value)
-    facts = facts_of(dict.fromkeys(Command, {"digests": [value]} | value), zxid=1)
-    assert drift({"a": facts, "b": facts}) == {}
-    assert diverged({"a": facts, "b": facts}) == {}
+    parse_monitor(value | {"server_state": "leader"})
+    parse_server_stats(value)
+    facts = parse_server_config(dict.fromkeys(Command, {"digests": [value]} | value), zxid=1)
+    assert find_config_drift({"a": facts, "b": facts}) == {}
+    assert find_diverged_digests({"a": facts, "b": facts}) == {}
 
 
 def test_only_numbers_of_a_server_configuration_are_kept() -> None:
     configuration = {"server_id": 3, "tick_time": 2000, "data_dir": "/secret", "max_client_cnxns": "60", "x": 1}
     view = {"current_config": {"10": {"client_address": ""}, "2": {}}}
-    facts = facts_of({Command.CONF: configuration, Command.VOTING_VIEW: orjson.loads(orjson.dumps(view))})
+    facts = parse_server_config({Command.CONF: configuration, Command.VOTING_VIEW: orjson.loads(orjson.dumps(view))})
     assert (facts.number, facts.settings, facts.digests) == (3, {"tick_time": "2000", "voters": "2, 10"}, {})
     assert facts.voters == {}
-    assert settings_of_conf(b"initLimit=10\ntickTime=" + b"9" * 5000) == {"init_limit": "10"}
+    assert parse_conf_settings(b"initLimit=10\ntickTime=" + b"9" * 5000) == {"init_limit": "10"}
 
 
 @pytest.mark.parametrize(
@@ -269,14 +244,14 @@ def test_only_numbers_of_a_server_configuration_are_kept() -> None:
     ],
 )
 def test_transactions_since_the_last_snapshot(snapshot: str | None, zxid: int | None, missing: int | None) -> None:
-    assert facts_of({Command.LAST_SNAPSHOT: {"zxid": snapshot}}, zxid).since_snapshot == missing
+    assert parse_server_config({Command.LAST_SNAPSHOT: {"zxid": snapshot}}, zxid).since_snapshot == missing
 
 
 def test_size_of_snapshots_and_logs_counts_one_directory_once() -> None:
     sizes = {"datadir_size": 5, "logdir_size": 3}
     for log, size in (("/data", 5), ("/log", 8)):
         configuration = {"data_dir": "/data", "data_log_dir": log}
-        assert facts_of({Command.DIRS: sizes, Command.CONF: configuration}).disk_bytes == size
+        assert parse_server_config({Command.DIRS: sizes, Command.CONF: configuration}).disk_bytes == size
 
 
 def test_voters_come_from_the_ensemble_configuration() -> None:
@@ -286,7 +261,7 @@ def test_voters_come_from_the_ensemble_configuration() -> None:
         "3": {"server_addresses": ["zk3:2888\nserver.9=evil:1"], "client_address": "zk3:2181"},
         "4": {"server_addresses": ["zk4:2888"], "client_address": "zk4:2181\nserver.9=evil:1"},
     }
-    voters = facts_of({Command.VOTING_VIEW: {"current_config": view}}).voters
+    voters = parse_server_config({Command.VOTING_VIEW: {"current_config": view}}).voters
     assert voters == {1: "server.1=zk1.example:2888;0.0.0.0:2181", 2: "server.2=[fe80::1]:2888", 4: "server.4=zk4:2888"}
     told = parse_dynamic_config("\n".join(voters.values()).encode())
     assert [(one.host, one.port, one.number, one.observer) for one in told] == [

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from zkdash.config.clusters import ClusterConfig
-from zkdash.ensemble.discovery import KnownServers, discover
+from zkdash.ensemble.discovery import ServerKnowledge, discover_servers
 from zkdash.zookeeper import members
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin.commands import ProbeClient
@@ -23,7 +23,7 @@ async def resolve(host: str, port: int, _timeout_s: float) -> list[Address]:
 async def test_all_addresses_of_a_member_are_probed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(members, "resolve", resolve)
     client = ProbeClient()
-    found, _ = await discover(ClusterConfig("c", (("zk1b", 2181),)), LISTED, KnownServers(), client)
+    found, _ = await discover_servers(ClusterConfig("c", (("zk1b", 2181),)), LISTED, ServerKnowledge(), client)
     await client.close()
 
     hosts = {server.number: [target.host for target in found.targets[server.name]] for server in found.servers}

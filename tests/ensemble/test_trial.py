@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from zkdash.ensemble.probe import LATE
+from zkdash.ensemble.probe import TIMEOUT_REASON
 from zkdash.ensemble.samples import Sample, Server
 from zkdash.ensemble.trial import is_complete
 from zkdash.ensemble.verdict import EnsembleStatus
@@ -26,9 +26,9 @@ def samples(second: str | None) -> dict[str, Sample]:
     ("latest", "full", "complete"),
     [
         (None, None, False),
-        (LATE, LATE, False),
+        (TIMEOUT_REASON, TIMEOUT_REASON, False),
         ("connection refused", None, False),
-        ("connection refused", LATE, False),
+        ("connection refused", TIMEOUT_REASON, False),
         ("connection refused", "connection refused", True),
     ],
 )

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkdash.ensemble.facts import ServerConfig, facts_of, settings_of_conf
-from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole, may_have_restarted, restarted
-from zkdash.ensemble.verdict import Health, Verdict, judge
+from zkdash.ensemble.facts import ServerConfig, parse_conf_settings, parse_server_config
+from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole, has_restarted, may_have_restarted
+from zkdash.ensemble.verdict import Health, Verdict, assess_ensemble
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 
 NOW = 1_750_000_000_000
@@ -62,7 +62,7 @@ def verdict_on(*whats: What, voters: int | None = -1, observers: int = 0, **more
     voting = len(whats) - observers
     servers = [server(number, observer=number > voting) for number in range(1, len(whats) + 1)]
     samples = {one.name: said for one, what in zip(servers, whats, strict=True) if (said := sample(one.name, what))}
-    return judge(servers, samples, NOW, voters=voting if voters == -1 else voters, **more)
+    return assess_ensemble(servers, samples, NOW, voters=voting if voters == -1 else voters, **more)
 
 
 def test_standalone_server_counts_alone_even_if_it_is_down() -> None:
@@ -71,12 +71,12 @@ def test_standalone_server_counts_alone_even_if_it_is_down() -> None:
         (A, Health.HEALTHY, "standalone server, serving"),
         (DOWN, Health.NO_QUORUM, "zk1 is down"),
     ):
-        verdict = judge([alone], {alone.name: sample(alone.name, what)}, NOW, voters=1)
+        verdict = assess_ensemble([alone], {alone.name: sample(alone.name, what)}, NOW, voters=1)
         assert (verdict.health, verdict.sentence, verdict.servers) == (health, sentence, 1)
 
 
 def test_verdict_without_servers_is_unknown() -> None:
-    verdict = judge([], {}, NOW)
+    verdict = assess_ensemble([], {}, NOW)
     assert (verdict.health, verdict.sentence) == (Health.UNKNOWN, "no server is known")
 
 
@@ -91,7 +91,9 @@ def test_an_observer_that_never_answered_is_down_even_if_all_voters_are_in_sync(
     servers = [*map(server, (1, 2, 3)), replace(server(4, observer=True), confirmed=True)]
     samples = {each.name: sample(each.name, what) for each, what in zip(servers, (L, F, F, DOWN), strict=True)}
     full = {"zk1:2181": replace(samples["zk1:2181"], metrics={"synced_followers": 2})}
-    verdict = judge(servers, samples, NOW, voters=3, full=full, answered=dict.fromkeys(list(samples)[:3], NOW))
+    verdict = assess_ensemble(
+        servers, samples, NOW, voters=3, full=full, answered=dict.fromkeys(list(samples)[:3], NOW)
+    )
     assert (verdict.health, verdict.down, verdict.unreachable) == (Health.DEGRADED, ("zk4:2181",), ())
 
 
@@ -99,7 +101,7 @@ def test_leader_with_the_newer_epoch_counts() -> None:
     servers = [server(number) for number in range(1, 6)]
     samples = {one.name: sample(one.name, what) for one, what in zip(servers, (L, F, L, F, F), strict=True)}
     samples["zk3:2181"] = sample("zk3:2181", L, epoch=2)
-    verdict = judge(servers, samples, NOW, voters=5)
+    verdict = assess_ensemble(servers, samples, NOW, voters=5)
     assert (verdict.leader, verdict.out_of_quorum) == ("zk3:2181", ("zk1:2181",))
     assert verdict.sentence == "4 of 5 serving, leader zk3, 1 more may fail; out of the quorum: zk1"
 
@@ -161,7 +163,9 @@ def test_observers_do_not_count() -> None:
 def test_server_not_listed_by_the_ensemble_has_no_vote() -> None:
     servers = [server(1), server(2), server(3), server(4, listed=False)]
     whats = (L, F, F, LOOKING)
-    verdict = judge(servers, {s.name: sample(s.name, w) for s, w in zip(servers, whats, strict=True)}, NOW, voters=3)
+    verdict = assess_ensemble(
+        servers, {s.name: sample(s.name, w) for s, w in zip(servers, whats, strict=True)}, NOW, voters=3
+    )
     assert (verdict.voters, verdict.may_fail, verdict.looking) == (3, 1, ("zk4:2181",))
 
 
@@ -181,7 +185,7 @@ def test_fault_tolerance_is_unknown_with_weighted_voters() -> None:
 def test_server_at_a_guessed_port_is_not_reported_as_down() -> None:
     servers = [server(1), server(2), replace(server(3), guessed=True)]
     samples = {s.name: sample(s.name, w) for s, w in zip(servers, (L, F, DOWN), strict=True)}
-    assert judge(servers, samples, NOW, voters=3).unreachable == ("zk3:2181",)
+    assert assess_ensemble(servers, samples, NOW, voters=3).unreachable == ("zk3:2181",)
 
 
 def test_a_server_of_another_ensemble_is_named_and_does_not_count() -> None:
@@ -191,11 +195,11 @@ def test_a_server_of_another_ensemble_is_named_and_does_not_count() -> None:
     )
     samples = {one.name: sample(one.name, role) for one, role in zip((*own, other), (L, F, F, A), strict=True)}
     samples[other.name] = sample(other.name, A, version="3.9.2")
-    verdict = judge([*own, other], samples, NOW, voters=3)
+    verdict = assess_ensemble([*own, other], samples, NOW, voters=3)
     assert (verdict.servers, verdict.serving, verdict.foreign, verdict.skew) == (3, 3, ("zk4:2181",), {})
     assert verdict.sentence == "3 of 3 serving, leader zk1, 1 more may fail; of another ensemble: zk4"
 
-    alone = judge([replace(server(1), other_ensemble="it has a leader"), server(4)], samples, NOW)
+    alone = assess_ensemble([replace(server(1), other_ensemble="it has a leader"), server(4)], samples, NOW)
     assert (alone.servers, alone.sentence) == (1, "standalone server, serving; of another ensemble: zk1")
 
 
@@ -207,7 +211,7 @@ def test_differences_between_servers_are_reported() -> None:
         "zk3:2181": sample("zk3:2181", F, count=90),
     }
     facts = {f"zk{n}:2181": ServerConfig(n, {"tick_time": str(tick)}) for n, tick in ((1, 2000), (2, 2000), (3, 500))}
-    verdict = judge(servers, samples, NOW, voters=3, facts=facts)
+    verdict = assess_ensemble(servers, samples, NOW, voters=3, facts=facts)
     assert verdict.skew == {"3.8.4": ("zk1:2181", "zk3:2181"), "3.9.2": ("zk2:2181",)}
     assert verdict.drift == {"tick_time": {"2000": ("zk1:2181", "zk2:2181"), "500": ("zk3:2181",)}}
     assert verdict.lag == {"zk2:2181": 2}
@@ -216,7 +220,7 @@ def test_differences_between_servers_are_reported() -> None:
 
 def hashes(*pairs: tuple[int, int], version: int = 2) -> ServerConfig:
     digests = [{"zxid": zxid, "digest": digest, "digest_version": version} for zxid, digest in pairs]
-    return facts_of({Command.HASH: {"digests": digests}})
+    return parse_server_config({Command.HASH: {"digests": digests}})
 
 
 def test_different_data_at_the_same_zxid_means_divergence() -> None:
@@ -241,8 +245,8 @@ def test_a_server_that_computes_no_digests_has_no_different_data() -> None:
 
 def test_limits_of_the_quorum_are_known_from_conf() -> None:
     conf = b"clientPort=2181\ntickTime=2000\nserverId=3\ninitLimit=10\nsyncLimit=5\nelectionAlg=3\nmembership: \n"
-    assert settings_of_conf(conf) == {"tick_time": "2000", "init_limit": "10", "sync_limit": "5"}
-    assert settings_of_conf(b"conf is not executed because it is not in the whitelist.") == {}
+    assert parse_conf_settings(conf) == {"tick_time": "2000", "init_limit": "10", "sync_limit": "5"}
+    assert parse_conf_settings(b"conf is not executed because it is not in the whitelist.") == {}
 
 
 def with_uptime(role: ServerRole, at_s: int, uptime_ms: int | None, **metrics: float) -> Sample:
@@ -252,25 +256,25 @@ def with_uptime(role: ServerRole, at_s: int, uptime_ms: int | None, **metrics: f
 
 
 def test_lower_uptime_of_a_standalone_server_means_a_restart() -> None:
-    assert not restarted(with_uptime(A, 0, 60_000), with_uptime(A, 15, 75_000))
-    assert restarted(with_uptime(A, 0, 60_000), with_uptime(A, 15, 3_000))
-    assert not restarted(None, with_uptime(A, 15, 3_000))
-    assert not restarted(with_uptime(A, 0, None), with_uptime(A, 15, 3_000))
+    assert not has_restarted(with_uptime(A, 0, 60_000), with_uptime(A, 15, 75_000))
+    assert has_restarted(with_uptime(A, 0, 60_000), with_uptime(A, 15, 3_000))
+    assert not has_restarted(None, with_uptime(A, 15, 3_000))
+    assert not has_restarted(with_uptime(A, 0, None), with_uptime(A, 15, 3_000))
 
 
 def test_slow_answer_of_a_standalone_server_is_no_restart() -> None:
     """zkdash was paused for 5 seconds before it read the answer."""
     before, after = with_uptime(A, 0, 60_000), with_uptime(A, 20, 75_000)
-    assert not restarted(before, replace(after, took_ms=5_000.0))
-    assert restarted(before, replace(after, took_ms=2.0))
+    assert not has_restarted(before, replace(after, took_ms=5_000.0))
+    assert has_restarted(before, replace(after, took_ms=2.0))
 
 
 def test_lower_uptime_in_an_ensemble_proves_no_restart() -> None:
-    assert not restarted(with_uptime(F, 0, 60_000), with_uptime(F, 15, 3_000))
+    assert not has_restarted(with_uptime(F, 0, 60_000), with_uptime(F, 15, 3_000))
     counted = with_uptime(F, 0, 60_000, looking_count=1, commit_count=500, cnt_election_time=1, sum_election_time=210)
 
     def after(**metrics: float) -> bool:
-        return restarted(counted, with_uptime(F, 90, 3_000, **metrics))
+        return has_restarted(counted, with_uptime(F, 90, 3_000, **metrics))
 
     assert not after(looking_count=2, commit_count=510, cnt_election_time=2, sum_election_time=400)
     # After a reconfiguration, a server can have another leader without an election.

@@ -16,19 +16,31 @@ from tests.support.config import ENVIRON
 from zkdash.config import load
 from zkdash.config.ini import ConfigError, ConfigProblem
 from zkdash.config.masking import MaskingConfig
-from zkdash.ensemble.facts import facts_of
-from zkdash.features.sessions.known import KnownSessions
+from zkdash.ensemble.facts import parse_server_config
+from zkdash.features.sessions.known import SessionTracker
 from zkdash.znodes.formats.registry import body, detect
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import rules_of
 from zkdash.znodes.patterns import MAX_CHARS
 from zkdash.zookeeper import InvalidPath, InvalidReply, paths
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
-from zkdash.zookeeper.admin.answers import connections, ephemerals, json_of, max_client_connections, watchers
+from zkdash.zookeeper.admin.answers import (
+    parse_connection_limit,
+    parse_connections,
+    parse_json_object,
+    parse_session_ephemerals,
+    parse_watchers,
+)
 from zkdash.zookeeper.admin.sessions import parse_connected_sessions, parse_expired_count, parse_expiry_times
-from zkdash.zookeeper.admin.stats import of_mntr, of_monitor, of_server_stats, of_srvr, version_in
+from zkdash.zookeeper.admin.stats import (
+    find_zookeeper_version,
+    parse_mntr,
+    parse_monitor,
+    parse_server_stats,
+    parse_srvr,
+)
 from zkdash.zookeeper.frontier import Frontier
-from zkdash.zookeeper.observer import servers_in
+from zkdash.zookeeper.observer import parse_quorum_addresses
 from zkdash.zookeeper.protocol import UNSIGNED_64, GetAllChildrenNumber, MultiRead
 
 _LOOP = asyncio.new_event_loop()
@@ -73,34 +85,34 @@ def tokens(data: bytes) -> None:
 
 def words(data: bytes) -> None:
     """Parse a server's answers to four-letter words."""
-    for found in (of_srvr(data), of_mntr(data)):
+    for found in (parse_srvr(data), parse_mntr(data)):
         assert found is None or all(map(math.isfinite, found.metrics.values()))
-    version_in(data.decode(errors="replace"))
-    servers_in(data.decode(errors="replace"))
+    find_zookeeper_version(data.decode(errors="replace"))
+    parse_quorum_addresses(data.decode(errors="replace"))
     for command in Command:
         _told(CommandAnswer("s", command, Transport.WORD, data, 0))
 
 
 def admin(data: bytes) -> None:
     """Parse an AdminServer's answers."""
-    value = json_of(CommandAnswer("s", next(iter(Command)), Transport.ADMIN, data, 0))
-    for found in (of_monitor(value), of_server_stats(value)):
+    value = parse_json_object(CommandAnswer("s", next(iter(Command)), Transport.ADMIN, data, 0))
+    for found in (parse_monitor(value), parse_server_stats(value)):
         assert found is None or all(map(math.isfinite, found.metrics.values()))
-    facts_of(dict.fromkeys(Command, value), zxid=1)
+    parse_server_config(dict.fromkeys(Command, value), zxid=1)
     for command in Command:
         _told(CommandAnswer("s", command, Transport.ADMIN, data, 0))
 
 
 def _told(answer: CommandAnswer) -> None:
-    list(connections(answer))
-    ephemerals(answer, SESSION)
-    watchers(answer, "/a")
-    max_client_connections(answer)
+    list(parse_connections(answer))
+    parse_session_ephemerals(answer, SESSION)
+    parse_watchers(answer, "/a")
+    parse_connection_limit(answer)
     parse_expired_count(answer)
 
     session_ids = [*parse_expiry_times(answer), *(session.id for session in parse_connected_sessions(answer))]
     assert all(0 <= session_id <= UNSIGNED_64 for session_id in session_ids)
-    KnownSessions().add([answer, answer], 0)
+    SessionTracker().add_answers([answer, answer], 0)
 
 
 def jute(data: bytes) -> None:
@@ -112,7 +124,7 @@ def jute(data: bytes) -> None:
         frontier = Frontier("/", "/", data=wants_data)
         with contextlib.suppress(InvalidReply):
             while (segments := frontier.take()) and len(data) > 8:
-                frontier.absorb(segments, data, 0)
+                frontier.process_reply(segments, data, 0)
                 break
 
 

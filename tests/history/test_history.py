@@ -73,7 +73,7 @@ async def test_metrics_of_a_lost_cluster_are_missing_and_up_is_0(store: Store, c
 async def test_seven_days_are_at_most_600_points_with_minimum_average_and_maximum(store: Store, clock: Clock) -> None:
     async with room(store, clock) as there:
         await fill(there, 3)
-        await there.history.tidy()
+        await there.history.run_upkeep()
         until = clock.at
         recorded = await there.history.series(
             "prod", None, ["avg_latency", "packets_received"], until - 7 * DAY_MS, until
@@ -97,7 +97,7 @@ async def test_server_restart_causes_no_negative_rates(store: Store, clock: Cloc
         await there.write(*(sample(START + EVERY_MS * n, packets_received=value) for n, value in enumerate(counter)))
         clock.at = START + HOUR_MS + MINUTE_MS
         for range_ms in (HOUR_MS, DAY_MS, 7 * DAY_MS):
-            await there.history.tidy()
+            await there.history.run_upkeep()
             found = await there.history.series("prod", None, ["packets_received"], clock.at - range_ms, clock.at)
             values = [value for value in found.series["zk1:2181", "packets_received"] if value]
             assert min(value[0] for value in values) == 0  # the first after the restart, which reset the counter
@@ -107,7 +107,7 @@ async def test_server_restart_causes_no_negative_rates(store: Store, clock: Cloc
 async def test_chart_includes_samples_not_yet_rolled_up(store: Store, clock: Clock) -> None:
     async with room(store, clock) as there:
         await fill(there, 0.5)
-        await there.history.tidy()
+        await there.history.run_upkeep()
         await fill(there, 0.2)
         found = await there.history.series("prod", None, ["avg_latency"], clock.at - DAY_MS, clock.at)
         assert found.step_ms == 3 * MINUTE_MS
@@ -119,11 +119,11 @@ async def test_rolling_up_again_after_a_restart_changes_nothing(store: Store, cl
     ranges = (HOUR_MS, DAY_MS, 7 * DAY_MS)
     async with room(store, clock) as there:
         await fill(there, 2.3)
-        await there.history.tidy()
+        await there.history.run_upkeep()
         before = [await there.history.series("prod", None, ["avg_latency"], clock.at - one, clock.at) for one in ranges]
     async with room(store, clock) as there:
-        await there.history.tidy()
-        await there.history.tidy()
+        await there.history.run_upkeep()
+        await there.history.run_upkeep()
         after = [await there.history.series("prod", None, ["avg_latency"], clock.at - one, clock.at) for one in ranges]
     assert after == before
 
@@ -131,7 +131,7 @@ async def test_rolling_up_again_after_a_restart_changes_nothing(store: Store, cl
 async def test_history_is_complete_right_after_a_restart(store: Store, clock: Clock) -> None:
     async with room(store, clock) as there:
         await fill(there, 1.6)
-        await there.history.tidy()
+        await there.history.run_upkeep()
         before = await there.history.series("prod", None, ["avg_latency"], clock.at - DAY_MS, clock.at)
     async with room(store, clock) as there:
         assert await there.history.series("prod", None, ["avg_latency"], clock.at - DAY_MS, clock.at) == before
@@ -141,7 +141,7 @@ async def test_history_is_complete_right_after_a_restart(store: Store, clock: Cl
 async def test_rolled_up_samples_are_deleted_and_the_chart_stays(store: Store, clock: Clock) -> None:
     async with room(store, clock, keep_samples_s=3600) as there:
         await fill(there, 3, "zk1:2181", "zk2:2181")
-        await there.history.tidy()
+        await there.history.run_upkeep()
         assert await counts(store) == {0: 240 * 2, 60: 2 * 3, 900: 2}
         found = await there.history.series("prod", None, ["avg_latency"], START, clock.at)
         assert all(value is not None for value in found.series["zk2:2181", "avg_latency"])
@@ -151,12 +151,12 @@ async def test_rolled_up_samples_are_deleted_and_the_chart_stays(store: Store, c
 async def test_each_level_expires_after_its_retention_time(store: Store, clock: Clock) -> None:
     async with room(store, clock, keep_minutes_s=7200, keep_quarters_s=86400) as there:
         await fill(there, 1)
-        await there.history.tidy()
+        await there.history.run_upkeep()
         clock.at += 4 * HOUR_MS
-        await there.history.tidy()
+        await there.history.run_upkeep()
         assert await counts(store) == {0: 0, 900: 1}
         clock.at += 3 * DAY_MS
-        await there.history.tidy()
+        await there.history.run_upkeep()
         assert await counts(store) == {0: 0}
         await there.write(sample(clock.at, znode_count=1))  # the server's id was deleted, so it gets a new one
         assert await counts(store) == {0: 1}
@@ -166,7 +166,7 @@ async def test_each_level_expires_after_its_retention_time(store: Store, clock: 
 async def test_size_limit_deletes_the_oldest_data(store: Store, clock: Clock) -> None:
     async with room(store, clock, max_bytes=150_000, keep_samples_s=86400) as there:
         await fill(there, 8)
-        await there.history.tidy()
+        await there.history.run_upkeep()
         size = there.history.size()
         assert 0 < size.bytes <= size.limit == 150_000
         assert size.oldest[0] >= START + 2 * HOUR_MS
@@ -239,8 +239,8 @@ async def test_partial_samples_are_stored_only_if_something_changed(store: Store
         assert there.history.waiting == 0
         await there.write(sample(START + 14_000, full=False, role=ServerRole.LEADER))
         async with store.connect() as connection:
-            ids = [row["id"] for row in await server_history.known_servers(connection)]
-            said = await server_history.read(connection, ids, ["role", "ok"], START, START + HOUR_MS)
+            ids = [row["id"] for row in await server_history.find_servers(connection)]
+            said = await server_history.read_samples(connection, ids, ["role", "ok"], START, START + HOUR_MS)
         assert [(at - START, role, ok) for _, at, role, ok in said] == [
             (0, "follower", True),
             (10_000, "unknown", False),
@@ -258,7 +258,7 @@ async def test_any_metric_value_is_stored_or_skipped_without_errors(store: Store
         await there.write(*hostile)
         assert await counts(store) == {0: 3}
         clock.at += HOUR_MS
-        await there.history.tidy()
+        await there.history.run_upkeep()
 
 
 async def test_two_dashboards_on_one_store_write_the_same_sample_once(store: Store, clock: Clock) -> None:
@@ -288,7 +288,7 @@ async def test_unknown_metric_and_invalid_range_are_reported(store: Store, clock
 async def test_writing_many_samples_does_not_block_the_event_loop(store: Store, clock: Clock) -> None:
     async with room(store, clock) as there:
         await fill(there, 2, *(f"zk{number}:2181" for number in range(3)))
-        await there.history.tidy()
+        await there.history.run_upkeep()
         assert (await counts(store))[60] == 6
 
 

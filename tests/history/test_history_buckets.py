@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
-from zkdash.ensemble.samples import CHARTED, MAX_GAP_MS, increase
+from zkdash.ensemble.samples import CHARTED_METRICS, MAX_GAP_MS, compute_counter_increase
 from zkdash.history import blocks, rollups
 from zkdash.history.rollups import (
     MINUTES,
@@ -48,7 +48,7 @@ def test_counter_is_charted_as_its_increase_per_second() -> None:
 
 def test_restarted_counter_causes_no_negative_rate() -> None:
     assert list(compute_rates(points([1_000_000, 30]))) == [(15_000, 2.0)]
-    assert increase(5, 3) == 3
+    assert compute_counter_increase(5, 3) == 3
 
 
 def test_a_gap_in_a_counter_is_bridged_unless_it_is_long() -> None:
@@ -65,7 +65,7 @@ def test_a_rate_is_never_negative_and_never_more_than_was_counted(values: list[f
 @pytest.mark.parametrize("later", [0x2_0000_0005, 0x1_B000_0005, 0x2_F000_0005])
 def test_new_epoch_or_restored_backup_does_not_count_as_many_transactions(later: int) -> None:
     zxids = [(0, 0x1_C000_0064), (10_000, 0x1_C000_0078), (20_000, later), (30_000, later + 5)]
-    assert list(rollups.points_of("zxid", zxids)) == [(10_000, 2.0), (30_000, 0.5)]
+    assert list(rollups.to_chart_points("zxid", zxids)) == [(10_000, 2.0), (30_000, 0.5)]
 
 
 @pytest.mark.slow
@@ -122,7 +122,7 @@ def test_invalid_block_raises_broken_block(junk: bytes) -> None:
 
 def row(at: int, **columns: float | None) -> tuple[object, ...]:
     values = {"up": True} | columns
-    return (1, at, *(values.get(name) for name in CHARTED))
+    return (1, at, *(values.get(name) for name in CHARTED_METRICS))
 
 
 def test_rolling_up_an_hour_twice_changes_nothing() -> None:

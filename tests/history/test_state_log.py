@@ -13,12 +13,12 @@ from tests.support.until import until
 from zkdash.common import clock
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.samples import Sample, Server, ServerRole
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, ServerStatus, follow
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, ServerStatus, advance_server_status
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.history.state_log import ServerStateLog
 from zkdash.store import Store
 from zkdash.timeline.service import EventService
-from zkdash.web.components.cluster_state import connection_advice
+from zkdash.web.components.cluster_state import render_connection_advice
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
@@ -42,7 +42,7 @@ def refused(trouble: FailureReason, reason: str, at: int = T0) -> Sample:
 def changes(*samples: Sample) -> list[ServerStateChange]:
     changes, known = [], None
     for one in samples:
-        known, change = follow(known, one)
+        known, change = advance_server_status(known, one)
         if change is not None:
             changes.append(change)
     return changes
@@ -100,7 +100,7 @@ def test_new_epoch_is_logged_for_every_server() -> None:
 
 def test_values_missing_in_a_sample_keep_their_last_state() -> None:
     before = ServerStatus(ServerState.FOLLOWER, sample(uptime_ms=9), 7, "3.8.4")
-    known, _ = follow(before, sample())
+    known, _ = advance_server_status(before, sample())
     assert known == before
 
 
@@ -188,7 +188,7 @@ async def test_an_address_that_worked_before_a_restart_of_zkdash_is_not_question
     bus.PubSub.publish("ZooKeeperContainer.notice!", container)
     await until(lambda: bus.heard["Cluster.reason!"])
     assert container.has_worked is known
-    assert ("Is the address right?" in connection_advice(container)) is not known
+    assert ("Is the address right?" in render_connection_advice(container)) is not known
 
 
 async def test_a_clock_that_is_set_forward_is_no_restart(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,28 +6,27 @@ covered without a change here.
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from functools import partial
-from html import unescape
 from itertools import product
 from pathlib import Path
 from urllib.parse import quote
 
 import orjson
 import pytest
-from aiohttp import ClientSession, ClientWebSocketResponse, CookieJar, WSServerHandshakeError
+from aiohttp import ClientSession
 
 from tests.conftest import Tree
 from tests.support.answers import LONG_SESSION_S, extend_timeouts
 from tests.support.observations import connected, lost, suspended
 from tests.support.routes import ROLES_OF_ROUTES
-from tests.support.signed import OURS, PASSWORD, by_password, user
+from tests.support.signed import OURS, by_password, user
 from tests.support.site import Site, running_site
 from tests.support.until import until
+from tests.support.visitors import Listener, browser, listening, share, sockets_of
 from tests.support.watching import watched
 from zkdash.access.throttle import GuessThrottle
 from zkdash.common.clock import now_ms
@@ -80,7 +79,7 @@ async def deny(site: Site, **what: tuple[str, ...]) -> None:
 
 
 async def revoke_tokens(site: Site) -> None:
-    for token in site.platform.access.tokens.of("ada"):
+    for token in site.platform.access.tokens.list_entries("ada"):
         await site.platform.access.revoke(token)
 
 
@@ -122,7 +121,7 @@ def fire(site: Site, cluster: str, reason: str) -> None:
 async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
     """Two clusters that ada operates, except for a path. One of them had an outage that ended a session."""
     extend_timeouts(monkeypatch)
-    monkeypatch.setattr(viewer, "REFUSED_S", 0.0)
+    monkeypatch.setattr(viewer, "MIN_REJECTION_TIME_S", 0.0)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
     tree.make("/shop/apps/plain", b'{"colour": "zqcolour", "n": 1}')
     tree.make("/shop/apps/inner", b"zqinner-data")
@@ -172,17 +171,6 @@ async def addresses(site: Site) -> list[str]:
     return list(dict.fromkeys(urls))
 
 
-@asynccontextmanager
-async def browser(site: Site, name: str = "", **headers: str) -> AsyncIterator[ClientSession]:
-    """Return an HTTP client that is signed in as a user, or anonymous."""
-    async with ClientSession(site.client.make_url("/"), cookie_jar=CookieJar(unsafe=True), headers=headers) as session:
-        if name:
-            form = {"user": name, "password": PASSWORD, "next": ""}
-            async with session.post("/sign-in", data=form, headers=OURS) as answer:
-                assert answer.status == 200
-        yield session
-
-
 async def telling(session: ClientSession, urls: Iterable[str], word: str) -> dict[str, str]:
     """Return the URLs whose responses show it, with their texts."""
     texts = {}
@@ -193,47 +181,6 @@ async def telling(session: ClientSession, urls: Iterable[str], word: str) -> dic
         if word in text:
             texts[url] = text
     return texts
-
-
-async def share(session: ClientSession, urls: Iterable[str]) -> dict[str, list[str]]:
-    """Return live and fixed links to each of these pages. Pages that can't be shared have none."""
-    links: dict[str, list[str]] = {url: [] for url in urls}
-    for url, kind in product(links, ("live", "fixed")):
-        form = {"of": url, "title": "a view", "lasts": "7d", "kind": kind}
-        async with session.post("/shares", data=form, headers=OURS) as made:
-            links[url] += re.findall(r'value="http://[^"/]*(/s/[\w-]{43})"', await made.text())
-    return links
-
-
-class Listener:
-    """Everything that a websocket has received."""
-
-    def __init__(self, socket: ClientWebSocketResponse) -> None:
-        self.heard = ""
-        self._socket = socket
-
-    async def listen(self) -> None:
-        async for message in self._socket:
-            self.heard += message.data
-
-
-@asynccontextmanager
-async def listening(session: ClientSession, urls: Iterable[str]) -> AsyncIterator[dict[str, Listener]]:
-    """Open websockets to these URLs, and wait for their initial state. Refused ones are left out."""
-    listeners, tasks = {}, []
-    async with AsyncExitStack() as stack:
-        for url in urls:
-            try:
-                socket = await stack.enter_async_context(session.ws_connect(url))
-            except WSServerHandshakeError:
-                continue
-            listeners[url] = Listener(socket)
-            tasks.append(asyncio.create_task(listeners[url].listen()))
-        await until(lambda: all(one.heard for one in listeners.values()), 20, "a first state each")
-        yield listeners
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 def have_heard(listeners: dict[str, Listener], news: str) -> bool:
@@ -247,11 +194,6 @@ def have_heard(listeners: dict[str, Listener], news: str) -> bool:
         for url, listener in listeners.items()
         if "stream" in url or changed.search(url) or ("compare" in url and 'id="run"' in listener.heard)
     )
-
-
-def sockets_of(pages: Iterable[str]) -> set[str]:
-    """Return the URLs of the websockets that pages open."""
-    return {unescape(url) for page in pages for url in re.findall(r'hx-ws:connect="([^"]+)"', page)}
 
 
 async def test_revoked_access_disappears_from_open_pages(site: Site, tree: Tree, tmp_path: Path) -> None:
@@ -273,7 +215,7 @@ async def test_revoked_access_disappears_from_open_pages(site: Site, tree: Tree,
                 early = {who: await during.enter_async_context(listening(who, urls)) for who in (ada, script)}
 
                 await change.make(site, tmp_path)
-                await site_of(site)[SESSIONS].look()
+                await site_of(site)[SESSIONS].close_outdated()
                 for one in (*early[ada].values(), *early[script].values()):
                     one.heard = ""
                 late = {who: await during.enter_async_context(listening(who, urls)) for who in (ada, script, root)}

@@ -16,7 +16,7 @@ from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.demo import free_port
 from zkdash.ensemble.verdict import Health
-from zkdash.features.sessions.known import KnownSessions
+from zkdash.features.sessions.known import SessionTracker
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandTarget, FailureReason, Transport
 from zkdash.zookeeper.admin.commands import ask
 
@@ -94,6 +94,6 @@ async def test_counter_of_expired_sessions_is_found_in_both_forms(
     )
     assert isinstance(answer, CommandAnswer)
     assert answer.way is way
-    with mock.patch.object(KnownSessions, "count_expired") as counted:
-        KnownSessions().add([answer], answer.at)
+    with mock.patch.object(SessionTracker, "count_expired") as counted:
+        SessionTracker().add_answers([answer], answer.at)
     counted.assert_called_once_with("zk1", 0, answer.at)

@@ -13,8 +13,8 @@ from urllib.parse import quote, unquote
 
 import pytest
 
-from tests.apps.test_systems import SUMMARIES
 from tests.conftest import kazoo_client
+from tests.support.application_pages import SUMMARIES
 from tests.support.html import Page
 from tests.support.replay import Sessions, names, sessions
 from tests.support.software import wait_summary
@@ -22,7 +22,7 @@ from tests.support.trees import delete_tree
 from tests.support.until import block_until
 from tests.support.zkdash_process import REPO, ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.demo import end, free_port, spawn
+from zkdash.demo import free_port, spawn, stop_process
 
 TREES = tuple(names())
 ROOT = "/applications"
@@ -249,7 +249,7 @@ def test_asab_microservice_appears_and_disappears(
     with (tmp_path / "microservice.log").open("wb") as log:
         process = spawn(command, folder=tmp_path, output=log, environment=environment)
     wait_summary(site, "asab", "1 instance of 1 service, 1 needs attention", "services")
-    end(process)
+    stop_process(process)
     wait_summary(site, "asab", "", "services")
 
 

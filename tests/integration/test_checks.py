@@ -14,7 +14,7 @@ from tests.support.server_settings import ServerSettings, admin_url
 from tests.support.watching import looking_at
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
-from zkdash.zookeeper.admin.election_port import certificate_expiry
+from zkdash.zookeeper.admin.election_port import fetch_certificate_expiry
 
 SEES_EVERYTHING = dict.fromkeys(("metrics", "restarts", "settings", "digests", "list"), "fine") | {"disk": "finding"}
 OUTCOMES = {
@@ -60,7 +60,7 @@ def test_disk_is_checked_without_admin_server(zookeeper: ZooKeeperServer, zkdash
 
 
 async def test_election_port_without_tls_is_told_from_a_failure(own_ensemble: Ensemble) -> None:
-    assert await certificate_expiry("127.0.0.1", own_ensemble.leader().election_port) is None
+    assert await fetch_certificate_expiry("127.0.0.1", own_ensemble.leader().election_port) is None
 
 
 async def test_compare_finds_what_a_copy_loses(tmp_path: Path, tree: Tree) -> None:

@@ -26,7 +26,7 @@ from tests.support.verdicts import incidents
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port
-from zkdash.ensemble.server_states import ServerState, status_of
+from zkdash.ensemble.server_states import ServerState, to_server_status
 from zkdash.ensemble.verdict import Health
 from zkdash.zookeeper.connection import CLOSES_EVERYTHING
 from zkdash.zookeeper.service import temporary_container
@@ -111,7 +111,7 @@ async def test_a_server_that_dies_behind_a_relay_is_noticed(
         # The cause may be the server or a connection limit.
         assert (verdict.health, verdict.quorum, verdict.may_fail) == (Health.DEGRADED, True, None)
         assert incidents(probing.view()) == {"server-down warning"}
-        assert status_of(probing.view().samples[verdict.closing[0]]).state is ServerState.CLOSING
+        assert to_server_status(probing.view().samples[verdict.closing[0]]).state is ServerState.CLOSING
         await asyncio.to_thread(servers[dead].heal)
         await probing.verdict(lambda verdict: verdict.health is Health.HEALTHY)
 

@@ -22,7 +22,7 @@ from tests.support.txnlog import written_since
 from tests.support.until import until
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.zookeeper import ReplyTooLarge
-from zkdash.zookeeper.crawl import PIPELINED, Batch, CrawlStopped, crawl, crawl_client
+from zkdash.zookeeper.crawl import MAX_PIPELINED_REQUESTS, Batch, CrawlStopped, crawl, crawl_client
 from zkdash.zookeeper.features import NONE
 from zkdash.zookeeper.frontier import Frontier
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
@@ -298,7 +298,7 @@ async def test_no_more_than_one_batch_is_read_ahead(tree_of_file: Tree) -> None:
     async with reading(tree.server.address) as client:
         modern = (await client.features.get()).multi_read
         async for _ in crawl_client(client, tree.root, "/", data=True, rate_limit=None):
-            assert len(client._pending) <= (1 if modern else PIPELINED)
+            assert len(client._pending) <= (1 if modern else MAX_PIPELINED_REQUESTS)
             await client.get_children_async("/")
             assert len(client._pending) == 0, "who does not ask for more gets no more"
 

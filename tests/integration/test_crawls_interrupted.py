@@ -19,15 +19,15 @@ from urllib.parse import urlencode
 import pytest
 
 from tests.conftest import Tree, kazoo_client
-from tests.integration.test_search import wide
-from tests.integration.test_znodes_live import open_page
 from tests.support.crawl_gate import CrawlGate
 from tests.support.deadlines import patience_s
 from tests.support.faults import Proxy
 from tests.support.html import Page
 from tests.support.trees import delete_tree
 from tests.support.until import until
+from tests.support.wide_trees import wide
 from tests.support.zkdash_process import REPO, SITE, ZkDashProcess
+from tests.support.znode_viewers import open_page
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.demo import python_environment
 
@@ -155,7 +155,9 @@ def download(
 def received(scene: Scene, cluster: str) -> int:
     """Return how many packets the server has received in the session that zkdash reads a cluster with."""
     session = scene.dash.cluster(cluster)["session_id"]
-    found = re.search(rf"recved=(\d+),sent=\d+,sid={session},", scene.server.four_letter("cons", patience_s()))
+    found = re.search(
+        rf"recved=(\d+),sent=\d+,sid={session},", scene.server.send_four_letter_word("cons", patience_s())
+    )
     assert found is not None
     return int(found[1])
 

@@ -22,7 +22,6 @@ import pytest
 from aiohttp import ClientSession
 
 from tests.conftest import Tree
-from tests.integration.test_access_changes import Listener, browser, listening, share, sockets_of
 from tests.support.alerting import route
 from tests.support.answers import LONG_SESSION_S, extend_timeouts
 from tests.support.deadlines import patience_s
@@ -34,16 +33,17 @@ from tests.support.routes import ROUTES
 from tests.support.signed import OURS, by_password, user
 from tests.support.site import Site, config_of, running_site
 from tests.support.until import until
+from tests.support.visitors import Listener, browser, listening, share, sockets_of
 from tests.support.watching import watched
 from zkdash.access.throttle import GuessThrottle
-from zkdash.alerts.causes import cause_of
+from zkdash.alerts.causes import get_cause_name
 from zkdash.config.access import GrantConfig
 from zkdash.config.folders import FolderConfig
 from zkdash.config.rules import ZNODE_RULE, ZnodeCondition, ZnodeRuleConfig, rule_options
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.forecast.weekly import WeeklyMessages
 from zkdash.features.sharing import viewer
-from zkdash.features.sharing.pages import STILL_RUNS
+from zkdash.features.sharing.pages import INCOMPLETE_RESULTS_ATTRIBUTE
 from zkdash.web.core.visibility import MOMENT_ROUTES
 from zkdash.zookeeper.states import Cause, EventKind
 
@@ -103,7 +103,7 @@ def marked_client(tree: Tree) -> Iterator[None]:
 async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
     """A site that only admins can see, with markers in a cluster and in the answers of a receiver."""
     extend_timeouts(monkeypatch)
-    monkeypatch.setattr(viewer, "REFUSED_S", 0.0)
+    monkeypatch.setattr(viewer, "MIN_REJECTION_TIME_S", 0.0)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
     monkeypatch.setattr("zkdash.znodes.usage.MANY_CHILDREN", CROWDED)
     monkeypatch.setattr("zkdash.features.forecast.checks.MAX_BUFFER", 10)
@@ -160,7 +160,7 @@ async def fetch(session: ClientSession, url: str) -> str:
             async with session.get(url, allow_redirects=False) as response:
                 text = (await response.read()).decode(errors="replace")
             assert response.status != 500, url
-            if STILL_RUNS not in text and response.status != HTTPStatus.ACCEPTED:
+            if INCOMPLETE_RESULTS_ATTRIBUTE not in text and response.status != HTTPStatus.ACCEPTED:
                 return f"{dict(response.headers)}\n{text}"
 
 
@@ -188,7 +188,7 @@ async def list_ids(root: ClientSession, path: str) -> list[str]:
     # Lists show them all. To save time, only one of each family gets its own pages.
     chosen = {}
     for record in records:
-        family = cause_of(record["rule"] or "") if is_marked(record["reason"]) else ""
+        family = get_cause_name(record["rule"] or "") if is_marked(record["reason"]) else ""
         is_released = str(record["subject"]).endswith("-old")
         chosen[record.get("kind"), record["cause"], family, is_released] = str(record["id"])
     return list(chosen.values())

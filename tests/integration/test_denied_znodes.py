@@ -12,18 +12,18 @@ import pytest
 from aiohttp import ClientSession
 
 from tests.conftest import Tree
-from tests.integration.test_access_changes import browser
 from tests.support.answers import LONG_SESSION_S, extend_timeouts
 from tests.support.deadlines import patience_s
 from tests.support.routes import ROLES_OF_ROUTES
 from tests.support.signed import by_password, user
 from tests.support.site import Site, running_site
 from tests.support.until import until
+from tests.support.visitors import browser
 from tests.support.watching import watched
 from zkdash.common.clock import now_ms
 from zkdash.config.access import GrantConfig
 from zkdash.features.recorder.pages import RECORDER
-from zkdash.features.sharing.pages import STILL_RUNS
+from zkdash.features.sharing.pages import INCOMPLETE_RESULTS_ATTRIBUTE
 
 pytestmark = pytest.mark.zookeeper
 GRANTS = (
@@ -88,7 +88,7 @@ async def answer(session: ClientSession, url: str, path: str) -> tuple[int, str]
         while True:
             async with session.get(url.replace("{path}", path).replace("{name}", name)) as response:
                 text = (await response.read()).decode(errors="replace")
-                if STILL_RUNS not in text:
+                if INCOMPLETE_RESULTS_ATTRIBUTE not in text:
                     return response.status, CHANGING.sub("", text.replace(name, "NAME"))
 
 

@@ -7,8 +7,8 @@ from collections.abc import Callable
 import pytest
 
 from tests.conftest import Tree
-from tests.integration.test_search import wide
 from tests.support.routes import ROUTES
+from tests.support.wide_trees import wide
 from tests.support.zkdash_process import ZkDashProcess
 from zkdash.demo import sample_data
 
@@ -26,8 +26,8 @@ HEAVY_URLS = (
 
 @pytest.mark.realtime
 def test_no_page_and_no_operation_blocks_the_event_loop(tree: Tree, zkdash: Callable[..., ZkDashProcess]) -> None:
-    znodes = {**sample_data.orders(), "/wide": b"", "/large": LARGE_JSON}
-    sample_data.plant(tree.client, {f"{tree.root}{path}": value for path, value in znodes.items()})
+    znodes = {**sample_data.build_orders_znodes(), "/wide": b"", "/large": LARGE_JSON}
+    sample_data.create_znodes(tree.client, {f"{tree.root}{path}": value for path, value in znodes.items()})
     wide(Tree(tree.server, tree.client, f"{tree.root}/wide"), CHILDREN, b"{}")
     dash = zkdash(config=f"[zookeeper:prod]\nservers = {tree.address}\nrecord = /\n").start()
     dash.wait_state("prod", "CONNECTED")

@@ -15,11 +15,11 @@ import pytest
 from kazoo.security import make_digest_acl
 
 from tests.conftest import Tree
-from tests.integration.test_search import wide
 from tests.support.answers import LONG_SESSION_S
 from tests.support.deadlines import patience_s
 from tests.support.faults import Proxy
 from tests.support.forked import run_zkdash
+from tests.support.wide_trees import wide
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
@@ -123,7 +123,7 @@ def test_crawl_stops_when_the_client_disconnects(tree: Tree, link: Proxy, zkdash
 
 def packets(server: ZooKeeperServer) -> int:
     """Return how many packets a server has received."""
-    answer = server.four_letter("srvr", patience_s())
+    answer = server.send_four_letter_word("srvr", patience_s())
     return next(int(line.split()[1]) for line in answer.splitlines() if line.startswith("Received"))
 
 

@@ -13,7 +13,7 @@ from tests.support.faults import Proxy
 from tests.support.probes import watched
 from tests.support.until import until
 from zkdash.config.clusters import ClusterConfig
-from zkdash.ensemble.server_states import ServerState, status_of
+from zkdash.ensemble.server_states import ServerState, to_server_status
 from zkdash.zookeeper.service import temporary_container
 
 pytestmark = pytest.mark.zookeeper
@@ -32,7 +32,7 @@ async def test_a_server_that_died_before_its_first_probe_is_down(link: Proxy, pr
         container.config = replace(config, servers=((probed_as, link.port),))
         async with watched(container) as one:
             await one.verdict(lambda verdict: verdict.down == (f"{probed_as}:{link.port}",))
-            assert status_of(one.samples[0]).state is ServerState.DOWN
+            assert to_server_status(one.samples[0]).state is ServerState.DOWN
 
 
 async def test_a_server_that_died_before_its_first_probe_is_noticed_behind_a_relay(

@@ -95,7 +95,7 @@ def test_repeated_elections_are_a_warning(own_ensemble: Ensemble, zkdash: Callab
 async def test_configured_follower_of_another_ensemble_is_recognised(
     own_ensemble: Ensemble, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("zkdash.ensemble.outsiders.IN_STEP_S", 0.5)
+    monkeypatch.setattr("zkdash.ensemble.outsiders.MAX_MEMBER_LAG_S", 0.5)
     received = itertools.count(1_000_000)
 
     async def follow_another_leader(wire: Wire) -> None:

@@ -109,7 +109,7 @@ def scene(
     admin_ensemble: Ensemble,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[Scene]:
-    if request.param == "AdminServer" and "version: 3.4." in ensemble_of_file.servers[0].four_letter("srvr"):
+    if request.param == "AdminServer" and "version: 3.4." in ensemble_of_file.servers[0].send_four_letter_word("srvr"):
         pytest.skip("AdminServer came with ZooKeeper 3.5")
     if request.param == "AdminServer":
         warm_up(admin_ensemble)
@@ -211,7 +211,7 @@ def test_holder_tab_links_to_a_page_that_works_without_javascript(scene: Scene) 
 
 def test_listing_holders_writes_and_resets_nothing(scene: Scene) -> None:
     def counts() -> list[int]:
-        said = [server.four_letter("srvr") for server in scene.ensemble.servers]
+        said = [server.send_four_letter_word("srvr") for server in scene.ensemble.servers]
         return [int(next(line for line in one.split("\n") if line.startswith("Received:"))[10:]) for one in said]
 
     before, received = scene.ensemble.zxid(), counts()
@@ -263,7 +263,7 @@ def test_silent_server_delays_the_answer_until_its_deadline_and_is_named(own_ens
     own = process.api("/clusters/c")["server"]
     frozen = next(server for server in own_ensemble.followers() if server.address != own)
     for server in own_ensemble.servers:
-        assert server.four_letter("cons", patience_s())  # as in warm_up
+        assert server.send_four_letter_word("cons", patience_s())  # as in warm_up
     seat = own_ensemble.server_at(own)
     with kazoo_client(seat.address) as client:
         client.create("/mine", b"", ephemeral=True)

@@ -38,7 +38,7 @@ from zkdash.features.recorder.writers import Writers
 from zkdash.store import Store
 from zkdash.store.rows import Row
 from zkdash.znodes.masking.rules import MaskingRules
-from zkdash.zookeeper.admin.stats import version_in
+from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.container import ClusterContainer
 
 MakeProcess = Callable[..., ZkDashProcess]
@@ -73,7 +73,7 @@ class CreateWithTtl(Create):  # type: ignore[misc]  # kazoo has no types
 @pytest.fixture(scope="module", autouse=True)
 def version(zookeeper: ZooKeeperServer) -> tuple[int, int, int]:
     """The version of all servers here."""
-    version = version_in(zookeeper.four_letter("srvr"))
+    version = find_zookeeper_version(zookeeper.send_four_letter_word("srvr"))
     if version is None or version < (3, 5, 0):
         pytest.skip("before 3.5, an ensemble doesn't say which server ids are in use")
     return version

@@ -71,6 +71,8 @@ def test_lost_clients_are_listed_with_their_znodes_even_after_a_restart(
     with client_of(own_ensemble, SESSION_TIMEOUT_S):
         dash.sigterm()
     server = own_ensemble.servers[0]
-    wait_until(lambda: "/worker-1" not in server.four_letter("dump"), patience_s(), "the second session to expire")
+    wait_until(
+        lambda: "/worker-1" not in server.send_four_letter_word("dump"), patience_s(), "the second session to expire"
+    )
     dash.restart()
     assert lost_sessions(dash, 2)[0]["ephemerals"] == 1

@@ -14,7 +14,7 @@ from tests.support.txnlog import written_since
 from tests.support.until import until
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig
-from zkdash.zookeeper.admin.stats import version_in
+from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.bulk_reads import BulkReads
 from zkdash.zookeeper.features import NONE, Features
 from zkdash.zookeeper.protocol import (
@@ -30,7 +30,7 @@ from zkdash.zookeeper.states import Connected, Signal
 
 
 def version_of(server: ZooKeeperServer) -> tuple[int, int, int]:
-    version = version_in(server.four_letter("srvr"))
+    version = find_zookeeper_version(server.send_four_letter_word("srvr"))
     assert version is not None
     return version
 

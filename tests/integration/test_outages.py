@@ -282,7 +282,7 @@ def test_expired_session_is_reported_when_the_server_reports_it(
     first = dash.cluster("prod")["session_id"]
 
     def expired() -> bool:
-        sessions = own_server.four_letter("dump")
+        sessions = own_server.send_four_letter_word("dump")
         return "SessionTracker" in sessions and first not in sessions
 
     dash.freeze()

@@ -23,7 +23,7 @@ from tests.support.forked import run_zkdash
 from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.zookeeper.admin.stats import version_in
+from zkdash.zookeeper.admin.stats import find_zookeeper_version
 
 MakeProcess = Callable[..., ZkDashProcess]
 
@@ -31,7 +31,7 @@ MakeProcess = Callable[..., ZkDashProcess]
 @pytest.fixture(scope="module")
 def records(zookeeper: ZooKeeperServer) -> bool:
     """Return whether the servers support recursive watches."""
-    version = version_in(zookeeper.four_letter("srvr"))
+    version = find_zookeeper_version(zookeeper.send_four_letter_word("srvr"))
     return version is not None and version >= (3, 6, 0)
 
 

@@ -22,12 +22,12 @@ from zkdash.features.recorder.changes import Operation
 from zkdash.features.recorder.subtree import VERSION_UNKNOWN, SubtreeRecorder
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.zookeeper import features, watches
-from zkdash.zookeeper.admin.stats import version_in
+from zkdash.zookeeper.admin.stats import find_zookeeper_version
 
 
 @pytest.fixture(autouse=True)
 def _modern_server(tree: Tree, monkeypatch: pytest.MonkeyPatch) -> None:
-    if version_in(tree.server.four_letter("srvr")) < (3, 6, 0):
+    if find_zookeeper_version(tree.server.send_four_letter_word("srvr")) < (3, 6, 0):
         pytest.skip("a server before 3.6 has no recursive watches")
     monkeypatch.setattr(features, "ASK_S", patience_s())
 
@@ -56,7 +56,7 @@ async def test_recording_begins_when_a_slow_server_has_reported_its_version(
     tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(features, "UNKNOWN_FOR_S", 0.0)
-    monkeypatch.setattr(watches, "DECIDE_AGAIN_S", 0.05)
+    monkeypatch.setattr(watches, "WATCH_KIND_CHECK_INTERVAL_S", 0.05)
     monkeypatch.setattr(subtree, "RETRY_S", 0.05)
     monkeypatch.setattr(features, "WORDS", ())
     monkeypatch.setattr(features, "_try", AsyncMock(side_effect=TimeoutError))
@@ -76,7 +76,7 @@ async def test_deletion_gets_its_parents_pzxid_only_from_apache_zookeeper(
     tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch, is_apache: bool
 ) -> None:
     if not is_apache:
-        monkeypatch.setattr(features, "version_in", lambda _answer: None)
+        monkeypatch.setattr(features, "find_zookeeper_version", lambda _answer: None)
     add = AsyncMock()
     monkeypatch.setattr("zkdash.features.recorder.queries.add", add)
 

@@ -12,9 +12,9 @@ import pytest
 from kazoo.security import make_digest_acl
 
 from tests.conftest import Tree
-from tests.support.deadlines import patience_s
 from tests.support.faults import Proxy
 from tests.support.html import Page
+from tests.support.wide_trees import wide
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
 
@@ -152,18 +152,6 @@ def test_results_are_paged_and_complete_in_the_api(shared_dash: ZkDashProcess, t
     assert len([link for link in page.links if "/doc-" in link]) == 50
     hits, end = search(shared_dash, name="doc-", root=tree.root)
     assert (len(hits), end["results"]) == (250, 250)
-
-
-def wide(tree: Tree, number: int, value: bytes = b"") -> None:
-    """Very many children."""
-    requests = []
-    for start in range(0, number, 500):
-        request = tree.client.transaction()
-        for index in range(start, min(start + 500, number)):
-            request.create(f"{tree.root}/doc-{index:06}", value)
-        requests.append(request.commit_async())
-    for request in requests:
-        request.get(timeout=patience_s())
 
 
 def test_opening_a_crawl_that_failed_in_an_outage_continues_it_afterwards(

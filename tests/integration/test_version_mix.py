@@ -12,7 +12,7 @@ from tests.matrix import FOLDER
 from tests.support.probes import Container, config_of, watched
 from tests.support.server_logs import logged
 from tests.support.zookeeper import Ensemble
-from zkdash.demo.servers import Installation, find_zookeeper, of_home
+from zkdash.demo.servers import Installation, find_classpath_in_release, find_zookeeper
 from zkdash.ensemble.verdict import Health
 
 pytestmark = pytest.mark.zookeeper
@@ -21,7 +21,9 @@ pytestmark = pytest.mark.zookeeper
 def others() -> Mapping[str, Installation]:
     """Return the other versions whose jars the matrix has downloaded, by version number."""
     own = find_zookeeper()
-    installations = {home.name: Installation(own.java, of_home(home)) for home in sorted(FOLDER.glob("3.*"))}
+    installations = {
+        home.name: Installation(own.java, find_classpath_in_release(home)) for home in sorted(FOLDER.glob("3.*"))
+    }
     if "zookeeper/3.4." in own.classpath:
         return {}  # 3.4 servers can't form an ensemble with any later than 3.5
     return {

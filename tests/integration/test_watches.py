@@ -16,12 +16,12 @@ from tests.support.reading import reading
 from tests.support.txnlog import written_since
 from tests.support.until import until
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.zookeeper.admin.stats import version_in
+from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.container import watch
 from zkdash.zookeeper.protocol import WatchMode
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
 from zkdash.zookeeper.states import Connected, Signal
-from zkdash.zookeeper.watches import MOST_WAITING, ChangeKind, Subscription, ZnodeChange
+from zkdash.zookeeper.watches import MAX_QUEUED_CHANGES, ChangeKind, Subscription, ZnodeChange
 
 
 @pytest.fixture(autouse=True)
@@ -39,7 +39,7 @@ async def client(tree: Tree) -> AsyncIterator[ReadOnlyClient]:
 @pytest.fixture
 def persistent(zookeeper: ZooKeeperServer) -> bool:
     """Return whether the server supports persistent watches."""
-    return version_in(zookeeper.four_letter("srvr")) >= (3, 6, 0)
+    return find_zookeeper_version(zookeeper.send_four_letter_word("srvr")) >= (3, 6, 0)
 
 
 @pytest.fixture
@@ -67,7 +67,7 @@ async def do(function, *args: object, **options: object) -> None:
 
 def watches_on(tree: Tree) -> int:
     """Return the number of watches on the test's znodes. Earlier tests may have left others, which end soon."""
-    answer = tree.server.four_letter("wchp")
+    answer = tree.server.send_four_letter_word("wchp")
     assert answer  # without watches, it's an empty line
     watched = re.findall(r"^(/.*)\n((?:\t.*\n)+)", answer, re.MULTILINE)
     return sum(sessions.count("\n") for path, sessions in watched if path.startswith(tree.root))
@@ -182,7 +182,7 @@ async def test_slow_subscriber_is_notified_of_a_gap(tree: Tree, client: ReadOnly
     async with client.watches.subscribe(path) as slow, client.watches.subscribe(path) as quick:
         await watching(slow)
         await watching(quick)
-        for _ in range(MOST_WAITING):
+        for _ in range(MAX_QUEUED_CHANGES):
             slow.offer(ZnodeChange(ChangeKind.CHANGED, path))
         await do(tree.client.set, path, b"1")
         await expect(quick, (ChangeKind.CHANGED, path))

@@ -26,7 +26,7 @@ from zkdash.zookeeper import write_checks
 from zkdash.zookeeper.handshake import ConnectFailed
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
 from zkdash.zookeeper.states import CheckStatus, WriteStatus
-from zkdash.zookeeper.write_checks import NO_TRANSACTION, SILENT_SERVERS, WriteChecks, _ask_in_turn
+from zkdash.zookeeper.write_checks import NO_TRANSACTION, TIMEOUTS_UNTIL_STUCK, WriteChecks, _ask_in_turn
 
 pytestmark = pytest.mark.zookeeper
 
@@ -50,8 +50,8 @@ def debugged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ensemble]:
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Shorten the time after which servers count as silent."""
-    monkeypatch.setattr(write_checks, "SYNC_PATIENCE_S", (1.0,))
-    monkeypatch.setattr(write_checks, "COMMIT_PATIENCE_S", (1.0,))
+    monkeypatch.setattr(write_checks, "SYNC_TIMEOUTS_S", (1.0,))
+    monkeypatch.setattr(write_checks, "COMMIT_TIMEOUTS_S", (1.0,))
 
 
 class Checked:
@@ -82,7 +82,9 @@ async def checked(hosts: str, *, sync_every_s: float = 0.5, commit_every_s: floa
 
 def sessions(server: ZooKeeperServer) -> int:
     """Return the number of sessions of the ensemble, according to one of its servers."""
-    told = dict(line.split("\t") for line in server.four_letter("mntr").splitlines() if line.startswith("zk_"))
+    told = dict(
+        line.split("\t") for line in server.send_four_letter_word("mntr").splitlines() if line.startswith("zk_")
+    )
     return int(told["zk_global_sessions"])
 
 
@@ -139,7 +141,7 @@ async def test_stuck_leader_fails_both_write_checks_while_reads_work(
             # Since the first unanswered request, which may have been on its way already, and not since its deadline.
             assert confirmed_at <= (checks.now.stuck_since or 0) <= now_ms() - 1000
             assert await reader.exists_async("/zookeeper")
-            assert "imok" in await asyncio.to_thread(follower.four_letter, "ruok")
+            assert "imok" in await asyncio.to_thread(follower.send_four_letter_word, "ruok")
             leader.resume(PROCESS_THREAD)
             await until(lambda: checks.now.sync.answered and checks.now.commits.answered, 10)
             assert checks.now.stuck_since is None
@@ -193,7 +195,7 @@ async def test_writes_are_confirmed_soon_after_a_frozen_leader_was_replaced(
     own_ensemble: Ensemble, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # A request to the frozen leader would delay the check for longer than this test waits.
-    monkeypatch.setattr(write_checks, "SYNC_PATIENCE_S", (1.0, 1.0, 10 * patience_s()))
+    monkeypatch.setattr(write_checks, "SYNC_TIMEOUTS_S", (1.0, 1.0, 10 * patience_s()))
     leader, follower = own_ensemble.leader(), own_ensemble.followers()[0]
     async with checked(leader.address, commit_every_s=0) as checks:
         await until(lambda: checks.now.sync.answered)
@@ -237,13 +239,13 @@ async def test_blocked_event_loop_is_not_taken_for_a_silent_server() -> None:
 
 
 async def test_writes_stay_stuck_when_a_server_hangs_up_instead_of_answering(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(write_checks, "LOOK_S", 0.01)
+    monkeypatch.setattr(write_checks, "CONNECTION_POLL_INTERVAL_S", 0.01)
     asked = 0
 
     async def request() -> float:
         nonlocal asked
         asked += 1
-        if asked > SILENT_SERVERS:
+        if asked > TIMEOUTS_UNTIL_STUCK:
             raise ConnectFailed("closed the connection")
         return await asyncio.get_running_loop().create_future()
 
@@ -258,13 +260,13 @@ async def test_writes_stay_stuck_when_a_server_hangs_up_instead_of_answering(mon
 async def test_silence_during_an_election_proves_nothing_once_a_request_is_answered(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(write_checks, "LOOK_S", 0.01)
+    monkeypatch.setattr(write_checks, "CONNECTION_POLL_INTERVAL_S", 0.01)
     asked = 0
 
     async def request() -> float:
         nonlocal asked
         asked += 1
-        return 15.0 if asked == SILENT_SERVERS else await asyncio.get_running_loop().create_future()
+        return 15.0 if asked == TIMEOUTS_UNTIL_STUCK else await asyncio.get_running_loop().create_future()
 
     async def find_frozen() -> str:
         return ""
@@ -277,7 +279,7 @@ async def test_silence_during_an_election_proves_nothing_once_a_request_is_answe
 async def test_time_before_the_connection_is_accepted_does_not_count_as_silence(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(write_checks, "LOOK_S", 0.01)
+    monkeypatch.setattr(write_checks, "CONNECTION_POLL_INTERVAL_S", 0.01)
 
     async def request() -> float:
         await asyncio.sleep(0.2)

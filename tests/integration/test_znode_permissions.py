@@ -161,7 +161,7 @@ async def share(site: Site, of: str, kind: str) -> tuple[int, str]:
 @pytest.mark.parametrize("kind", ["live", "fixed"])
 async def test_shared_view_is_masked_for_everybody(site: Site, kind: str) -> None:
     site.platform.access.person = maker = may(grant(Role.OPERATOR, unmask=True))
-    site.platform.access.again = lambda *_: maker.permissions
+    site.platform.access.get_creator_permissions = lambda *_: maker.permissions
     views = [f"{path}{find}" for path in PATHS for find in ("", "?find=hunter2")]
     views += [f"{path}?tab=children&sort=size" for path in ("/apps", "/apps/shop")]
     for view in (*views, "/apps/shop?tab=acl", "/apps/plain?tab=acl"):
@@ -181,7 +181,7 @@ async def test_downloads_and_plain_text_are_not_shared_as_pages(site: Site, kind
 @pytest.mark.parametrize("kind", ["live", "fixed"])
 async def test_shared_view_shows_only_what_its_creator_may_see(site: Site, kind: str) -> None:
     site.platform.access.person = maker = DENIED
-    site.platform.access.again = lambda *_: maker.permissions
+    site.platform.access.get_creator_permissions = lambda *_: maker.permissions
     for of in ("/clusters/prod/znodes/apps?tab=children", "/clusters/prod/znodes/apps", "/search?name=vault"):
         if kind == "fixed" or not of.startswith("/search"):
             status, text = await share(site, of, kind)

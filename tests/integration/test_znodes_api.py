@@ -10,10 +10,10 @@ from kazoo.protocol.serialization import Create
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from tests.conftest import Tree
-from tests.integration.test_search import wide
-from tests.integration.test_znodes_live import Viewer, looking
 from tests.support.deadlines import patience_s
+from tests.support.wide_trees import wide
 from tests.support.zkdash_process import ZkDashProcess
+from tests.support.znode_viewers import Viewer, looking
 
 
 class CreateContainer(Create):  # type: ignore[misc]  # kazoo has no types

@@ -142,7 +142,7 @@ async def test_leader_steps_down_on_the_foretold_day(tmp_path: Path) -> None:
 
 
 async def test_disk_reaches_its_limit_on_the_foretold_day(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zkdash.ensemble.probe.FACTS_S", 0.0)  # each full probe asks for the size
+    monkeypatch.setattr("zkdash.ensemble.probe.CONFIG_READ_INTERVAL_S", 0.0)  # each full probe asks for the size
     limit, server = 16 << 20, ZooKeeperServer(tmp_path / "zookeeper", admin=True, config={"snapCount": "100"})
     with server, kazoo_client(server.address) as client:
 
@@ -173,7 +173,7 @@ async def test_heap_is_full_on_the_foretold_day(tmp_path: Path) -> None:
     options = ("-Xmx32m", "-XX:+ExitOnOutOfMemoryError")
     with ZooKeeperServer(tmp_path / "zookeeper", admin=True, java_options=options) as server:
         # Only Prometheus' provider of metrics reports the size of the heap, and Debian's ZooKeeper doesn't have it.
-        heap_max = int(re.findall(r"os.memory.max=(\d+)MB", server.four_letter("envi"))[0]) << 20
+        heap_max = int(re.findall(r"os.memory.max=(\d+)MB", server.send_four_letter_word("envi"))[0]) << 20
         with kazoo_client(server.address) as client:
 
             def work() -> None:
@@ -210,7 +210,7 @@ async def test_server_without_data_needs_several_attempts_from_the_foretold_day_
             create(client, [f"/{next(numbers)}" for _ in range(round(days * daily))], bytes(1000))
 
         def snapshots() -> str:
-            return re.findall(r"zk_cnt_snapshottime\t(\d+)", slow.four_letter("mntr"))[0]
+            return re.findall(r"zk_cnt_snapshottime\t(\d+)", slow.send_four_letter_word("mntr"))[0]
 
         def work() -> None:
             before = snapshots()

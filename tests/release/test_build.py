@@ -18,11 +18,11 @@ from typing import Any
 import pytest
 
 from tests.release.record import unpack
-from zkdash.features.help.manual import parts
+from zkdash.features.help.manual import load_manual_parts
 
 pytestmark = pytest.mark.long
 ROOT = Path(__file__).parents[2]
-PAGES = {"docs/README.md", *(f"docs/{entry.file}" for part in parts() for entry in part.entries)}
+PAGES = {"docs/README.md", *(f"docs/{entry.file}" for part in load_manual_parts() for entry in part.entries)}
 INPUTS = ("pyproject.toml", "hatch_build.py", "package.json", "package-lock.json")
 
 

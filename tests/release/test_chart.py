@@ -10,8 +10,8 @@ import zkdash
 from tests.support.chart import ROOT, objects, template
 from tests.support.config import load_here
 from zkdash.config.ini import read
-from zkdash.config.kubernetes import OPERATORS, kubernetes_config
-from zkdash.web.core.middleware import host_is_known
+from zkdash.config.kubernetes import OPERATORS, read_kubernetes
+from zkdash.web.core.middleware import is_known_host
 
 pytestmark = pytest.mark.long
 
@@ -69,7 +69,7 @@ def test_zkdash_understands_its_configuration(tmp_path: Path) -> None:
     assert made["Ingress"]["spec"]["rules"][0]["host"] == "zkdash.example.com"
     assert loaded.web.public_url == "https://zkdash.example.com"
     for host in ("zkdash.example.com", "10.0.0.7:2180", "[fd00::7]:2180", "localhost:2180"):
-        assert host_is_known(host, loaded.web), host
+        assert is_known_host(host, loaded.web), host
 
 
 def test_sign_in_can_be_added_in_config(tmp_path: Path) -> None:
@@ -102,7 +102,7 @@ def test_discovery_may_only_list_and_read_what_it_needs(tmp_path: Path) -> None:
     assert made["Role"]["metadata"]["namespace"] == made["RoleBinding"]["metadata"]["namespace"] == "test"
     file = tmp_path / "10-clusters.conf"
     file.write_text(made["ConfigMap"]["data"][file.name])
-    options = kubernetes_config(read([file], {}))
+    options = read_kubernetes(read([file], {}))
     assert (options.labels, options.namespaces) == (tuple(labels), ("prod", "test"))
 
 

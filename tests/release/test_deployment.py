@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from zkdash import config
-from zkdash.web.core.middleware import host_is_known
+from zkdash.web.core.middleware import is_known_host
 
 ROOT = Path(__file__).parents[2]
 UNIT = ROOT / "etc/zkdash.service"
@@ -81,10 +81,10 @@ def test_image_has_a_valid_configuration() -> None:
     read = config.load([DOCKER_CONF], environment)
     assert read.web.listen == (("0.0.0.0", 2180), ("0.0.0.0", 8080))  # noqa: S104 - a container is reached like that
     assert read.web.anonymous_role == "operator"
-    assert all(host_is_known(name, read.web) for name in ("localhost:2180", "10.0.0.7:8080", "[::1]:2180", "docker1"))
-    assert not host_is_known("rebound.evil.example:2180", read.web)
+    assert all(is_known_host(name, read.web) for name in ("localhost:2180", "10.0.0.7:8080", "[::1]:2180", "docker1"))
+    assert not is_known_host("rebound.evil.example:2180", read.web)
     named = config.load([DOCKER_CONF], environment | {"PUBLIC_URL": "http://zkdash.example.com:8080"})
-    assert host_is_known("zkdash.example.com:8080", named.web)
+    assert is_known_host("zkdash.example.com:8080", named.web)
     assert read.store.url.endswith(":////var/lib/zkdash/zkdash.sqlite")
     assert [cluster.servers for cluster in read.clusters] == [(("zk1", 2181), ("zk2", 2181))]
 

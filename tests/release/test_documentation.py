@@ -14,11 +14,11 @@ from docs.manual import reference
 from docs.pictures.scene import LABELS, make_history
 from tests.support.config import Configured
 from zkdash.demo.measuring import Measurement
-from zkdash.features.help.manual import parts
+from zkdash.features.help.manual import load_manual_parts
 
 ROOT = Path(__file__).parents[2]
 PAGES = (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), ROOT / "tests/ensemble/decision_table.md")
-MANUAL = [ROOT / "docs" / entry.file for part in parts() for entry in part.entries]
+MANUAL = [ROOT / "docs" / entry.file for part in load_manual_parts() for entry in part.entries]
 
 
 def anchors(page: Path) -> set[str]:
@@ -72,7 +72,7 @@ def test_contents_list_every_page_once_with_its_title() -> None:
     assert set(MANUAL) == set(ROOT.glob("docs/**/*.md")) - for_contributors - {ROOT / "docs/README.md"}
     assert len({page.stem for page in MANUAL}) == len(MANUAL), "the name of a file is its URL, so it must be unique"
 
-    titles = [f"# {entry.title}" for part in parts() for entry in part.entries]
+    titles = [f"# {entry.title}" for part in load_manual_parts() for entry in part.entries]
     assert titles == [page.read_text().partition("\n")[0] for page in MANUAL]
 
 
@@ -83,7 +83,7 @@ def test_pages_that_code_and_configuration_name_exist() -> None:
 
     named = {page for file in files for page in re.findall(r"\bdocs/[\w/-]+\.md", file.read_text())}
     assert len(named) > 10
-    assert [page for page in named if not (ROOT / page).is_file()] == []
+    assert [page for page in named if not (ROOT / page).is_sqlite()] == []
 
 
 async def test_the_pictures_have_a_history(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 from sqlalchemy import select
 
 from tests.release.record import RELEASES, upgrade, versions
-from zkdash.replicas.service import replica_of
+from zkdash.replicas.service import replica_from_row
 from zkdash.store import Store, schema
 
 
@@ -27,5 +27,5 @@ async def test_recorded_replicas_can_be_read_and_one_of_them_holds_the_lease(tmp
     finally:
         await store.close()
 
-    by_id = {row["id"]: replica_of(row) for row in rows}
+    by_id = {row["id"]: replica_from_row(row) for row in rows}
     assert by_id[holder].clusters == {"edge", "ens"}

@@ -38,7 +38,7 @@ async def notify(folder: Path) -> None:
 async def render_application(folder: Path) -> str:
     from tests.support.models import statuses_of
     from tests.support.replay import Captured
-    from zkdash.web.components.applications import url_of
+    from zkdash.web.components.applications import build_application_url
     from zkdash.web.core.rendering import environment, fragment
 
     znodes = (
@@ -52,7 +52,12 @@ async def render_application(folder: Path) -> str:
     environment().loader = jinja2.ChoiceLoader([environment().loader, jinja2.FileSystemLoader(folder / "templates")])
     cluster = SimpleNamespace(name="prod", label="Production", status=SimpleNamespace(state="CONNECTED"))
     return fragment(
-        "apps/_application.html", cluster=cluster, application=status, model=status.model, path="", url=url_of
+        "apps/_application.html",
+        cluster=cluster,
+        application=status,
+        model=status.model,
+        path="",
+        url=build_application_url,
     )
 
 

@@ -28,7 +28,7 @@ from zkdash.replicas.comparison import unrecorded
 from zkdash.replicas.service import ReplicaService, hash_shared_config
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.events import serialize
+from zkdash.store.events import take_event_lock
 from zkdash.store.replicas import Lease, LeaseLost
 from zkdash.store.schema import leases
 
@@ -59,16 +59,16 @@ class Dash:
         async with self.store.begin_recording():
             pass
 
-    async def lead(self, alongside: bool) -> None:
+    async def become_active(self, alongside: bool) -> None:
         self.did.append("continue" if alongside else "begin")
 
-    async def follow(self, in_time: bool) -> None:
+    async def become_standby(self, in_time: bool) -> None:
         self.did.append("hand over" if in_time else "follow")
 
-    def state_of(self, cluster: str) -> str:
+    def get_cluster_state(self, cluster: str) -> str:
         return self.state
 
-    async def tidy(self) -> None:
+    async def drop_recorded_events(self) -> None:
         """Do nothing."""
 
     async def replicas_changed(self) -> None:
@@ -119,25 +119,25 @@ async def test_replica_that_lost_the_lease_can_neither_send_nor_write(
     await first.start()
     await second.start()
     with away(first.store):
-        await until(lambda: second.replicas.records)
+        await until(lambda: second.replicas.is_active)
         assert not first.replicas.may_send()
     with pytest.raises(LeaseLost):
         await first.write()
     await until(lambda: first.did[-1] == "follow")
-    assert first.replicas.recorder == second.replicas.id
+    assert first.replicas.active_id == second.replicas.id
 
 
 async def test_offline_replica_gives_up_the_lease(make: Callable[[str], Dash]) -> None:
     first, second = make("first"), make("second")
     first.offline = "all clusters are silent"
     await first.start()
-    assert first.replicas.records  # there is no other replica
+    assert first.replicas.is_active  # there is no other replica
     await second.start()
-    await until(lambda: second.replicas.records)
+    await until(lambda: second.replicas.is_active)
     assert first.did[-1] == "follow"
     second.offline = "all clusters are silent"
     first.offline = ""
-    await until(lambda: first.replicas.records)
+    await until(lambda: first.replicas.is_active)
 
 
 async def test_replica_without_connections_gives_up_the_lease(make: Callable[[str], Dash]) -> None:
@@ -153,11 +153,11 @@ async def test_replica_without_connections_gives_up_the_lease(make: Callable[[st
     for dash in (second, first):
         dash.state = "LOST"
         await until(lambda dash=dash: away(dash) == {"a", "b"})
-    assert first.replicas.records  # no other replica reaches more clusters
+    assert first.replicas.is_active  # no other replica reaches more clusters
     second.state = "CONNECTED"
-    await until(lambda: second.replicas.records)
+    await until(lambda: second.replicas.is_active)
     assert first.did[-1] == "follow"
-    await until(lambda: any("another one reaches them" in one.offline for one in second.replicas.blind))
+    await until(lambda: any("another one reaches them" in one.offline for one in second.replicas.offline_replicas))
 
 
 async def test_stopping_replica_always_hands_over(
@@ -170,7 +170,7 @@ async def test_stopping_replica_always_hands_over(
     await until(lambda: [one.offline for one in first.replicas.present] == ["", "zkdash was stopped"])
     await first.replicas.hand_over()
     assert first.did[-1] == "hand over"
-    await until(lambda: second.replicas.records)
+    await until(lambda: second.replicas.is_active)
 
 
 async def test_holder_takes_the_lease_again_when_the_database_has_an_older_one(make: Callable[[str], Dash]) -> None:
@@ -221,7 +221,7 @@ async def test_replica_that_is_paused_while_it_takes_the_lease_begins_a_new_run(
         second.replicas._awake_since = 0  # as when it notices a pause
         return await take(*arguments)
 
-    monkeypatch.setattr(service.rows, "take", take_with_pause)
+    monkeypatch.setattr(service.rows, "take_lease", take_with_pause)
     await first.replicas.hand_over()
     await until(lambda: len(second.did) > 1)
     assert second.did == ["follow", "begin"]
@@ -252,10 +252,10 @@ async def test_replica_keeps_a_lease_that_it_has_taken_without_an_answer(
             raise StoreUnavailable("the connection was lost")
         return lease
 
-    monkeypatch.setattr(service.rows, "take", lose_answer)
+    monkeypatch.setattr(service.rows, "take_lease", lose_answer)
     monkeypatch.setattr(service, "LEASE_S", 3600.0)  # so that it can't wait until its own lease has expired
     await first.replicas.hand_over()
-    await until(lambda: second.replicas.records)
+    await until(lambda: second.replicas.is_active)
     assert lost[0] is not None
 
 
@@ -267,7 +267,7 @@ async def test_replica_that_waited_for_its_turn_sees_who_has_taken_the_lease_mea
     for task in first.replicas._tasks:
         task.cancel()
     async with first.store.begin() as earlier:
-        await serialize(earlier)
+        await take_event_lock(earlier)
         waiting = asyncio.create_task(first.write())
         locks = text("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted")
         while not await earlier.scalar(locks):  # noqa: ASYNC110 - PostgreSQL sends no event
@@ -285,10 +285,10 @@ async def test_replica_that_watches_more_clusters_records(
     second.config = replace(CONFIG, clusters=(config_of("a"),))
     await first.start()
     await second.start()
-    await until(lambda: second.replicas.records)
-    assert not first.replicas.records
+    await until(lambda: second.replicas.is_active)
+    assert not first.replicas.is_active
     first.config = replace(CONFIG, clusters=(config_of("a"), config_of("b")))
-    await until(lambda: first.replicas.records)
+    await until(lambda: first.replicas.is_active)
 
 
 async def test_another_configuration_is_remembered_for_a_while_after_its_replica_has_gone(

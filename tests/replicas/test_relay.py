@@ -40,7 +40,7 @@ class Dash:
         self.alerts = self.bus.alert_service(self.store, self.events, (), may_send=lambda: True)
         await (self.events.start() if records else self.events.become_standby())
         await self.alerts.start(sends=records)
-        replicas: Any = SimpleNamespace(id=name, records=records)
+        replicas: Any = SimpleNamespace(id=name, is_active=records)
         self.relay = Relay(self.bus, url, replicas, self.events, self.alerts, self.access)
         await self.relay.start()
 

@@ -58,7 +58,7 @@ async def test_the_rule_fires_while_zones_disagree_and_resolves_once_every_zone_
     bus = Bus()
     bus.config = replace(bus.config, alerting=AlertingConfig(lost_from="all"))
     clusters = SimpleNamespace(get=str, together=lambda name: (name,))
-    replicas = SimpleNamespace(divided=divided, zones_of=zones.__getitem__)
+    replicas = SimpleNamespace(zone_disagreements=divided, get_zone_states=zones.__getitem__)
     engine = bus.rule_engine(RuleLog(recorded.append, now=clock.now))
     rules = ZoneRules(bus, lambda: bus.config, clusters, replicas, engine)
     for _ in range(7):
@@ -73,7 +73,7 @@ async def test_the_rule_fires_while_zones_disagree_and_resolves_once_every_zone_
     zones["prod"] = ZoneStates(connected=a + b)
     rules._on_tick("")
     assert recorded[1].cause is Cause.RESOLVED
-    assert rules._rules.held == {"prod": {}}
+    assert rules._rules.states_by_cluster == {"prod": {}}
 
 
 async def test_a_lost_cluster_is_notified_once_enough_zones_have_lost_it(store: Store) -> None:

@@ -9,12 +9,12 @@ import pytest
 
 from tests.support.verdicts import NOW, sample, view_of
 from zkdash.common.spans import MINUTE_MS
-from zkdash.config.rules import defaults
+from zkdash.config.rules import default_rule_settings
 from zkdash.ensemble.outsiders import Outsiders
 from zkdash.ensemble.samples import Counters
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.ensemble import RULES
-from zkdash.rules.firing import Key, RuleState, RuleTransition, step
+from zkdash.rules.firing import RuleKey, RuleState, RuleTransition, apply_evaluations
 from zkdash.rules.interruptions import Interruptions
 from zkdash.rules.probes import Probes
 from zkdash.zookeeper.admin.commands import ProbeClient
@@ -25,16 +25,16 @@ DECLARED = {rule.name: rule for rule in RULES}
 
 def transitions(name: str, statuses: Iterable[EnsembleStatus], every_ms: int = 5_000) -> list[RuleTransition]:
     """Return when a rule fires and resolves while zkdash sees these statuses."""
-    settings = defaults()[name]
+    settings = default_rule_settings()[name]
     assert settings is not None
     interruptions = Interruptions(since=NOW)
-    held: dict[Key, RuleState] = {}
+    held: dict[RuleKey, RuleState] = {}
     changes: list[RuleTransition] = []
     for number, status in enumerate(statuses):
         now = NOW + number * every_ms
         interruptions.add(status, now)
         reading = DECLARED[name].condition(Probes(status, Counters(()), now, interruptions), settings)[""]
-        held, changed = step(held, {(name, ""): reading}, lambda _: settings, (), now)
+        held, changed = apply_evaluations(held, {(name, ""): reading}, lambda _: settings, (), now)
         changes += changed
     return changes
 
@@ -89,11 +89,11 @@ def test_two_rolling_restarts_in_the_worst_order_stay_quiet(size: int) -> None:
 
 @pytest.mark.parametrize("name", ["unstable", "foreign-server"])
 def test_incident_does_not_resolve_because_zkdash_has_restarted(name: str) -> None:
-    settings = defaults()[name]
+    settings = default_rule_settings()[name]
     assert settings is not None
     probes = Probes(led_by(0, 1), Counters(()), NOW + MINUTE_MS, Interruptions(since=NOW))
-    assert DECLARED[name].condition(probes, settings)[""].true is None
-    assert DECLARED[name].condition(replace(probes, now=NOW + 16 * MINUTE_MS), settings)[""].true is False
+    assert DECLARED[name].condition(probes, settings)[""].is_true is None
+    assert DECLARED[name].condition(replace(probes, now=NOW + 16 * MINUTE_MS), settings)[""].is_true is False
 
 
 @pytest.mark.parametrize("states", ["leader, follower, follower, other ensemble", "standalone, standalone"])

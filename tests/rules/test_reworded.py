@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from tests.rules.test_rules import Desk
 from tests.support.ensembles import dead
-from zkdash.alerts.incidents import ClusterNames, Incident
-from zkdash.alerts.wording import advice, describe_reason
+from tests.support.rule_desk import Desk
+from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.wording import describe_reason, find_advice
 from zkdash.common.sentences import Phrase
-from zkdash.ensemble.server_states import ServerState, state_of
-from zkdash.zookeeper.admin import Command, CommandTarget, refusal_of, unreachable
+from zkdash.ensemble.server_states import ServerState, to_server_state
+from zkdash.zookeeper.admin import Command, CommandTarget, to_command_error, to_command_failure
 from zkdash.zookeeper.states import Cause, Severity
 
 LATER = 1_800_000_000_000
@@ -38,22 +38,22 @@ async def test_incident_knows_its_beginning_and_advice_in_any_words(monkeypatch:
     incident = incident_with(desk.recorded[0].reason, desk.recorded[0].reason_phrases)
     assert incident.began_at == began
     assert describe_reason(incident) == "Too many. Look at this!"
-    assert advice(incident, ClusterNames()) == "Fsync time, CPU and the busiest clients."
+    assert find_advice(incident, ClusterLookup()) == "Fsync time, CPU and the busiest clients."
 
 
 def test_incident_of_a_released_version_has_its_beginning_and_advice() -> None:
     incident = incident_with("zk1 has 30 outstanding requests, since 1970-01-01T00:00:07.000Z. Look at fsync time.")
     assert incident.began_at == 7_000
     assert describe_reason(incident) == "zk1 has 30 outstanding requests, since 1970-01-01T00:00:07.000Z."
-    assert advice(incident, ClusterNames()) == "Fsync time."
+    assert find_advice(incident, ClusterLookup()) == "Fsync time."
 
 
 @pytest.mark.parametrize(
     ("error", "state"), [(ConnectionRefusedError(), ServerState.DOWN), (OSError("refused"), ServerState.SILENT)]
 )
 def test_server_is_down_by_the_type_of_its_error(error: OSError, state: ServerState) -> None:
-    failure = unreachable(error)
+    failure = to_command_error(error)
     if state is ServerState.DOWN:
         failure.reason = "nothing listens"
-    refusal = refusal_of(CommandTarget("zk1:2181", "zk1", 2181, "10.0.0.1"), Command.SRVR, [failure])
-    assert state_of(replace(dead("zk1:2181"), refusal=refusal)) is state
+    refusal = to_command_failure(CommandTarget("zk1:2181", "zk1", 2181, "10.0.0.1"), Command.SRVR, [failure])
+    assert to_server_state(replace(dead("zk1:2181"), refusal=refusal)) is state

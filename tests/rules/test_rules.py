@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,101 +10,48 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.bus import Bus
+from tests.support.rule_desk import NAMES, SERVERS, WELL, Desk, view
 from tests.support.samples import sample
 from tests.support.verdicts import NOW, ensemble, readings
 from zkdash.common import clock
 from zkdash.common.spans import DAY_MS
 from zkdash.config.ini import read
-from zkdash.config.rules import RuleConfig, RulesConfig, defaults, parse, rule_options, rules_config
-from zkdash.ensemble.samples import Counters, MemberType, Sample, Server, ServerRole
+from zkdash.config.rules import RuleConfig, RulesConfig, default_rule_settings, parse, read_rules, rule_options
+from zkdash.ensemble.samples import Counters, MemberType, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.forecast.checks import Forecast
-from zkdash.features.forecast.rules import BREAKS_SOON, Outlook
-from zkdash.features.slowness.rules import EXPLAINED, SLOW
-from zkdash.rules.engine import FiringRule, RuleLog
-from zkdash.rules.firing import STALE_MS, PendingRule, RuleState, step
+from zkdash.rules.firing import STALE_MS, PendingRule, RuleState, apply_evaluations
 from zkdash.rules.probes import ELECTION_COUNTERS
-from zkdash.rules.rule import RuleReading
-from zkdash.rules.service import ServerRules
+from zkdash.rules.rule import Evaluation
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
-NAMES = ("zk1:2181", "zk2:2181", "zk3:2181")
-SERVERS = tuple(Server(name, name.split(":")[0], 2181) for name in NAMES)
-WELL = Verdict(
-    Health.HEALTHY, "well", quorum=True, leader=NAMES[0], followers=NAMES[1:], voters=3, quorum_size=2, may_fail=1
-)
 KEY = ("outstanding-requests", NAMES[0])
-READINGS = st.sampled_from(
-    [RuleReading(True), RuleReading(False), RuleReading(None), RuleReading(True, Severity.CRITICAL)]
-)
-
-
-class Desk:
-    """Evaluates rules on made-up data, and collects what they record."""
-
-    def __init__(self, config: RulesConfig | None = None, *open_rules: tuple[str, str, str, Severity, int]) -> None:
-        self.recorded: list[Observation] = []
-        self.expected: list[tuple[PendingRule, ...]] = []
-        self.now = 1_000_000_000
-        self.open = open_rules
-        self.bus = Bus()
-        self.bus.config = replace(self.bus.config, rules=config or RulesConfig(defaults(), {}))
-        self.slow = None
-        self.forecasts = None
-
-    async def start(self) -> Desk:
-        log = RuleLog(self.recorded.append, expect=lambda _cluster, _tracker, rules: self.expected.append(rules))
-        self.engine = self.bus.rule_engine(log)
-        self.service = ServerRules(self.bus, self.bus.clusters, self.bus.ensemble, self.engine)
-        self.service.add(SLOW, lambda _: self.slow)
-        self.service.add(BREAKS_SOON, lambda probes: Outlook(self.forecasts, probes.now))
-        self.service.explain(EXPLAINED, lambda _: self.slow)
-        self.engine.load(FiringRule(*entry) for entry in self.open)
-        await self.service.start()
-        return self
-
-    def see(self, seconds: float = 15, verdict: Verdict = WELL, gone: tuple[str, ...] = (), **metrics: float) -> None:
-        """A full round of probes, a few seconds later, with the same answers from all servers."""
-        self.now += round(seconds * 1000)
-        roles = dict.fromkeys(NAMES, ServerRole.FOLLOWER) | {NAMES[0]: ServerRole.LEADER}
-        samples = {
-            name: sample(self.now, name, role=roles[name], ok=name not in gone, metrics={} if name in gone else metrics)
-            for name in NAMES
-        }
-        self.service.judge(view(samples, verdict), list(samples.values()), self.now)
-
-    def said(self) -> list[tuple[str, str, Cause]]:
-        return [(one.rule, one.subject, one.cause) for one in self.recorded]
-
-
-def view(samples: Mapping[str, Sample], verdict: Verdict = WELL) -> EnsembleStatus:
-    return EnsembleStatus("prod", SERVERS, samples, samples, verdict)
+READINGS = st.sampled_from([Evaluation(True), Evaluation(False), Evaluation(None), Evaluation(True, Severity.CRITICAL)])
 
 
 def rules_of(path: Path, text: str, *clusters: str) -> tuple[RulesConfig, list[str]]:
     path = path / "zkdash.conf"
     path.write_text(text)
     document = read([path], {})
-    return rules_config(document, clusters), [str(one) for one in document.errors]
+    return read_rules(document, clusters), [str(one) for one in document.errors]
 
 
 @pytest.mark.slow
 @given(st.lists(st.tuples(READINGS, st.integers(1, 100_000)), max_size=30), st.sampled_from([0.0, 15.0, 60.0]))
 def test_rule_alternates_between_firing_and_resolved_and_ignores_unknown_values(
-    seen: list[tuple[RuleReading, int]], for_s: float
+    seen: list[tuple[Evaluation, int]], for_s: float
 ) -> None:
     held: dict[tuple[str, str], RuleState] = {}
     now, firing, true_since, last_true = 0, False, None, 0
     for reading, passed in seen:
         now += passed
-        held, changes = step(held, {KEY: reading}, lambda _: RuleConfig(1.0, 2.0, for_s), NAMES, now)
-        if reading.true is None:
+        held, changes = apply_evaluations(held, {KEY: reading}, lambda _: RuleConfig(1.0, 2.0, for_s), NAMES, now)
+        if reading.is_true is None:
             assert changes == ()
             continue
-        if reading.true and (true_since is None or (not firing and now - last_true > STALE_MS)):
+        if reading.is_true and (true_since is None or (not firing and now - last_true > STALE_MS)):
             true_since = now
-        last_true = now if reading.true else last_true
+        last_true = now if reading.is_true else last_true
         for change in changes:
             if change.firing and firing:
                 assert change.severity is Severity.CRITICAL  # it got worse
@@ -114,7 +61,7 @@ def test_rule_alternates_between_firing_and_resolved_and_ignores_unknown_values(
             else:
                 assert firing
             firing = change.firing
-        if reading.true is False:
+        if reading.is_true is False:
             true_since = None
             assert not firing
         elif true_since is not None and now - true_since >= for_s * 1000:
@@ -126,16 +73,16 @@ def test_a_failed_observer_is_a_warning_and_a_serving_voter_resolves() -> None:
     samples = {name: sample(1, name, role=ServerRole.UNKNOWN, ok=False, metrics={})}
     servers = [replace(each, peer=MemberType.OBSERVER) if each.name == name else each for each in SERVERS]
 
-    def reading(verdict: Verdict, servers: Sequence[Server] = SERVERS) -> RuleReading:
+    def reading(verdict: Verdict, servers: Sequence[Server] = SERVERS) -> Evaluation:
         status = EnsembleStatus("prod", tuple(servers), samples, verdict=verdict)
         return readings(status, Counters(()), 1)["server-down", name]
 
     at_risk = replace(WELL, down=(name,), may_fail=0)
-    assert (reading(at_risk).true, reading(at_risk).severity) == (True, Severity.CRITICAL)
-    assert (reading(at_risk, servers).true, reading(at_risk, servers).severity) == (True, Severity.WARNING)
+    assert (reading(at_risk).is_true, reading(at_risk).severity) == (True, Severity.CRITICAL)
+    assert (reading(at_risk, servers).is_true, reading(at_risk, servers).severity) == (True, Severity.WARNING)
     in_sync = replace(WELL, unreachable=(name,), voters=3, synced=3)
-    assert reading(in_sync).true is False
-    assert reading(replace(in_sync, synced=None)).true is None
+    assert reading(in_sync).is_true is False
+    assert reading(replace(in_sync, synced=None)).is_true is None
 
 
 async def test_no_default_rule_fires_on_a_healthy_ensemble() -> None:
@@ -150,8 +97,8 @@ async def test_rules_are_evaluated_only_after_possible_changes() -> None:
     now = view({name: sample(desk.now, name, metrics={"avg_latency": 1}) for name in NAMES})
     desk.bus.ensemble.latest = lambda name: now
     judged: list[int] = []
-    real = desk.service.judge
-    desk.service.judge = lambda *args: (judged.append(1), real(*args))[1]  # type: ignore[method-assign,assignment]  # a spy
+    real = desk.service.evaluate
+    desk.service.evaluate = lambda *args: (judged.append(1), real(*args))[1]  # type: ignore[method-assign,assignment]  # a spy
 
     def told(verdict: Verdict, **facts: bool) -> int:
         nonlocal now
@@ -164,7 +111,7 @@ async def test_rules_are_evaluated_only_after_possible_changes() -> None:
     assert [told(WELL, full=True), told(WELL), told(WELL)] == [1, 0, 0]
     assert [told(WELL, ok=False), told(WELL, full=True), told(WELL)] == [1, 1, 0]
     assert [told(worse), told(worse), told(WELL)] == [1, 1, 1]
-    desk.service.judge_all_again()
+    desk.service.forget_quiet_clusters()
     assert [told(WELL), told(WELL)] == [1, 0]
 
 
@@ -179,7 +126,7 @@ async def test_a_high_value_fires_after_its_delay_and_resolves() -> None:
     reason = desk.recorded[0].reason
     assert "zk1:2181 has 30 outstanding requests (limit 20, for 1 min), since 1970-01-12T" in reason
     assert "Look at fsync time, CPU" in reason
-    assert desk.service.tracker.held["prod"][KEY].since == began
+    assert desk.service.tracker.states_by_cluster["prod"][KEY].since == began
     desk.see(outstanding_requests=3)
     assert desk.said()[3:] == [("outstanding-requests", name, Cause.RESOLVED) for name in NAMES]
     assert "3 outstanding requests" in desk.recorded[3].reason
@@ -346,7 +293,7 @@ def test_unlisted_address_with_the_same_epoch_is_not_a_second_leader(zxids: tupl
     servers, samples = ensemble(("leader", "leader"))
     samples = {name: replace(one, zxid=zxid) for (name, one), zxid in zip(samples.items(), zxids, strict=True)}
     view = EnsembleStatus("c", (replace(servers[0], listed=False), servers[1]), samples)
-    assert readings(view, Counters(()), NOW)["several-leaders", ""].true is several
+    assert readings(view, Counters(()), NOW)["several-leaders", ""].is_true is several
 
 
 async def test_removed_server_does_not_resolve_as_recovered() -> None:
@@ -408,7 +355,7 @@ def test_a_restarted_leader_explains_the_errors_of_its_only_follower() -> None:
             counters.add(one)
     for restarts, true in (({}, True), ({NAMES[0]: 14_000}, None)):
         status = replace(view(seen), restarts=restarts)
-        assert readings(status, counters, 15_000)["thread-errors", NAMES[1]].true is true
+        assert readings(status, counters, 15_000)["thread-errors", NAMES[1]].is_true is true
 
 
 async def test_election_seen_by_several_servers_fires_once_for_the_cluster() -> None:
@@ -487,7 +434,9 @@ async def test_disabled_rules_and_removed_servers_resolve() -> None:
     desk = await Desk(
         None, ("prod", *KEY, Severity.WARNING, 5), ("prod", "server-down", "old:2181", Severity.CRITICAL, 5)
     ).start()
-    desk.bus.config = replace(desk.bus.config, rules=RulesConfig(defaults() | {"outstanding-requests": None}, {}))
+    desk.bus.config = replace(
+        desk.bus.config, rules=RulesConfig(default_rule_settings() | {"outstanding-requests": None}, {})
+    )
     desk.see(outstanding_requests=30)
     assert {one.reason for one in desk.recorded} == {
         "The rule is off.", "The server is not part of the ensemble any more.",
@@ -500,12 +449,12 @@ def test_rules_are_changed_and_switched_for_all_and_for_one_cluster(tmp_path: Pa
     )
     config, errors = rules_of(tmp_path, text, "prod")
     assert errors == []
-    assert config.of("dev")["average-latency"] == RuleConfig(50.0, None, 30.0)
-    assert config.of("dev")["znodes"] == defaults()["znodes"]
-    assert config.of("prod")["average-latency"] == RuleConfig(50.0, None, 30.0)
-    assert config.of("prod")["znodes"] == RuleConfig(5.0, None, 60.0)
-    assert config.of("prod")["data-size"] == RuleConfig(None, 2.0**31, 3600.0)
-    assert config.of("prod")["heap"] is None
+    assert config.for_cluster("dev")["average-latency"] == RuleConfig(50.0, None, 30.0)
+    assert config.for_cluster("dev")["znodes"] == default_rule_settings()["znodes"]
+    assert config.for_cluster("prod")["average-latency"] == RuleConfig(50.0, None, 30.0)
+    assert config.for_cluster("prod")["znodes"] == RuleConfig(5.0, None, 60.0)
+    assert config.for_cluster("prod")["data-size"] == RuleConfig(None, 2.0**31, 3600.0)
+    assert config.for_cluster("prod")["heap"] is None
 
 
 @pytest.mark.parametrize(
@@ -545,7 +494,7 @@ def test_any_rule_text_is_valid_or_a_config_error(text: str, rule: str) -> None:
 
 def test_every_rule_has_a_valid_default() -> None:
     assert {"pending-syncs", "breaks-soon", "app-lock-held"} <= {
-        name for name, config in defaults().items() if not config
+        name for name, config in default_rule_settings().items() if not config
     }
     assert all(parse(rule, "on") is not None for rule in rule_options().values())
 
@@ -553,10 +502,10 @@ def test_every_rule_has_a_valid_default() -> None:
 async def test_paths_of_one_ensemble_are_judged_once_as_the_first_of_them() -> None:
     desk = await Desk(None, ("solr", "server-down", NAMES[0], Severity.WARNING, 1)).start()
     desk.bus.clusters.names = lambda: ["kafka", "solr"]
-    desk.bus.clusters.together = lambda name: ["kafka", "solr"]
+    desk.bus.clusters.clusters_on_same_ensemble = lambda name: ["kafka", "solr"]
     desk.bus.ensemble.latest = lambda name: replace(view({}), cluster=name)
     judged: list[str] = []
-    desk.service.judge = lambda view, *_: judged.append(view.cluster)  # type: ignore[method-assign,assignment]  # a spy
+    desk.service.evaluate = lambda view, *_: judged.append(view.cluster)  # type: ignore[method-assign,assignment]  # a spy
     desk.service._on_sampled("", ["kafka", "solr"], [sample(desk.now, NAMES[0])])
     assert judged == ["kafka"]
     # The incident for the previous path is closed, because the rule now reports the first path.

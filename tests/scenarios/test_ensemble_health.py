@@ -16,7 +16,7 @@ from tests.support.server_logs import logged, logged_state
 from tests.support.until import until
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.ensemble.samples import MemberType, Sample, ServerRole
-from zkdash.ensemble.server_states import ServerStatus, follow
+from zkdash.ensemble.server_states import ServerStatus, advance_server_status
 from zkdash.ensemble.verdict import Health
 from zkdash.zookeeper.admin import FailureReason, Transport
 from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
@@ -65,7 +65,7 @@ def restarts_logged(samples: Iterable[Sample]) -> list[str]:
     known: dict[str, ServerStatus] = {}
     states = []
     for sample in samples:
-        known[sample.server], change = follow(known.get(sample.server), sample)
+        known[sample.server], change = advance_server_status(known.get(sample.server), sample)
         if change is not None and change.restarted:
             states.append(sample.server)
     return states

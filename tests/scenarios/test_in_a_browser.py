@@ -15,7 +15,7 @@ from tests.support.routes import ROUTES as ROUTES  # its import fills the menus
 from tests.support.signed import PASSWORD, ada_is_admin
 from tests.support.zkdash_process import ZkDashProcess
 from zkdash.demo import free_port
-from zkdash.web.core.menus import Menu, items, of_cluster
+from zkdash.web.core.menus import Menu, list_cluster_pages, list_items
 from zkdash.znodes.stat import hex_id
 
 LINKS_OPENED_BY = """typed => {
@@ -73,9 +73,9 @@ def ada(site: ZkDashProcess, same_page: Page) -> Page:
 
 def test_every_shortcut_works_on_every_page(site: ZkDashProcess, ada: Page) -> None:
     """Each page is opened by its shortcut on the page before it."""
-    places = items(Menu.MAIN, Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
+    places = list_items(Menu.MAIN, Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
     general = {place.shortcut: place.href for place in places if " " in place.shortcut}
-    own = {place.shortcut: place.href for place in of_cluster("prod")}
+    own = {place.shortcut: place.href for place in list_cluster_pages("prod")}
     neighbours = {"]": "/clusters/gone", "[": "/clusters/gone"}
     opened = own | {shortcut: href for shortcut, href in general.items() if href != WALL}
     ada.goto(site.url("/clusters/prod"))

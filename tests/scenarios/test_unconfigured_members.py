@@ -45,7 +45,7 @@ def members(ensemble_with_ports: Ensemble) -> Ensemble:
 @pytest.fixture(autouse=True)
 def moves_are_tried_again_soon(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine, the first attempt may time out."""
-    monkeypatch.setattr("zkdash.ensemble.prober.MOVE_AGAIN_S", 2.0)
+    monkeypatch.setattr("zkdash.ensemble.prober.MOVE_TEST_RETRY_DELAY_S", 2.0)
 
 
 def only(server: ZooKeeperServer, **options: Any) -> ClusterConfig:

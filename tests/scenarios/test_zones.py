@@ -17,7 +17,7 @@ from tests.support.networks import LOCALHOST, skip_without_namespaces, with_host
 from tests.support.stores import PostgreSQL
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.demo import end, free_port
+from zkdash.demo import free_port, stop_process
 
 NAMES = ("one", "two", "three")
 CONFIG = """\
@@ -81,7 +81,7 @@ def zones(
     for one in made:
         one.zkdash.close()
     for holder in holders:
-        end(holder)
+        stop_process(holder)
 
 
 def test_cluster_lost_from_one_zone_counts_as_lost_once_all_zones_have_lost_it(

@@ -23,8 +23,8 @@ from zkdash.common import StartError
 from zkdash.demo import free_port
 from zkdash.store import Store, async_url, deliveries, replicas, schema
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.events import serialize
-from zkdash.store.replicas import NOBODY, take
+from zkdash.store.events import take_event_lock
+from zkdash.store.replicas import NO_LEASE, take_lease
 from zkdash.store.schema import HEAD, metadata
 
 
@@ -316,9 +316,9 @@ async def test_a_process_that_hangs_in_a_transaction_loses_its_locks(postgresql:
     async def hang() -> None:
         async with first.begin() as connection:
             await connection.execute(text("SET idle_in_transaction_session_timeout = '50ms'"))
-            await serialize(connection)
+            await take_event_lock(connection)
             async with other.begin() as waiting:
-                await serialize(waiting)  # waits until PostgreSQL ends the first transaction
+                await take_event_lock(waiting)  # waits until PostgreSQL ends the first transaction
 
     with pytest.raises(StoreUnavailable):
         await hang()
@@ -339,11 +339,11 @@ async def test_a_process_that_hangs_after_preparing_a_statement_cannot_keep_anot
     lease = None
     with contextlib.suppress(StoreUnavailable):  # PostgreSQL ended its session
         async with first.begin() as connection:
-            await serialize(connection)
+            await take_event_lock(connection)
             driver = (await connection.get_raw_connection()).driver_connection
             await driver.prepare("SELECT 1")  # type: ignore[union-attr]  # asyncpg's
             async with other.begin(lease=True) as waiting:
-                lease = await take(waiting, "other", NOBODY)
+                lease = await take_lease(waiting, "other", NO_LEASE)
     assert lease is not None
     await first.close()
     await other.close()

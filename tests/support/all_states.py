@@ -71,11 +71,11 @@ def all_states(zookeeper: ZooKeeperServer, folder: Path) -> Iterator[World]:
     """Start the sites, with a tree of their own on a server. prod's session outlasts pauses of that server."""
     with ExitStack() as stack:
         client = stack.enter_context(kazoo_client(zookeeper.address))
-        sample_data.plant(
+        sample_data.create_znodes(
             client,
             {
                 f"/states{path}": value
-                for path, value in {**sample_data.orders(), **HOSTILE_ZNODES, **WIDE, **BIG}.items()
+                for path, value in {**sample_data.build_orders_znodes(), **HOSTILE_ZNODES, **WIDE, **BIG}.items()
             },
         )
         stack.callback(client.delete, "/states", recursive=True)

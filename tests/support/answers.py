@@ -7,14 +7,14 @@ import pytest
 from tests.support.deadlines import patience_s
 
 TIMEOUTS = (
-    "zkdash.ensemble.prober.FULL_S",
-    "zkdash.features.help.go.ZNODES_S",
+    "zkdash.ensemble.prober.FULL_PROBE_TIMEOUT_S",
+    "zkdash.features.help.go.ZNODES_TIMEOUT_S",
     "zkdash.web.live.service.MAX_CATCH_UP_S",
-    "zkdash.features.znodes.crawls.AT_ONCE_S",
+    "zkdash.features.znodes.crawls.FIRST_RESULTS_TIMEOUT_S",
     "zkdash.znodes.children.STATS_S",
-    "zkdash.znodes.sorting.AT_ONCE_S",
+    "zkdash.znodes.sorting.FIRST_RESULTS_TIMEOUT_S",
     "zkdash.zookeeper.admin.commands.ADMIN_SHARE_S",
-    "zkdash.zookeeper.admin.commands.ASK_S",
+    "zkdash.zookeeper.admin.commands.COMMAND_TIMEOUT_S",
     "zkdash.zookeeper.admin.commands.CONNECT_S",
 )
 """After these, zkdash goes on with less data."""

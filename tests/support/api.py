@@ -45,3 +45,6 @@ async def fits_document(site: Site, url: str, status: int = 200) -> Any:
     path = next(path for path in paths if re.fullmatch(re.sub(r"\{\w+\}", "[^/]+", path), url.partition("?")[0]))
     check_answer(path, answer)
     return answer.json()
+
+
+SCHEMAS = api_document()["components"]["schemas"]

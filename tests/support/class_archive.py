@@ -54,7 +54,7 @@ def run_ensemble(folder: Path, java_option: str) -> None:
         client.close()
 
         for word in ("mntr", "conf", "cons", "dump"):
-            server.four_letter(word)
+            server.send_four_letter_word(word)
         server.stop()
 
 

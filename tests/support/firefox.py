@@ -15,7 +15,7 @@ import aiohttp
 from tests.support.deadlines import patience_s
 from tests.support.programs import program
 from tests.support.until import until
-from zkdash.demo import end, python_environment, spawn
+from zkdash.demo import python_environment, spawn, stop_process
 
 
 class Firefox:
@@ -70,7 +70,7 @@ async def running_firefox(folder: Path) -> AsyncIterator[Firefox]:
             await firefox.call("session.subscribe", events=["log.entryAdded"])
             yield firefox
     finally:
-        await asyncio.to_thread(end, process)
+        await asyncio.to_thread(stop_process, process)
 
 
 def read_if_complete(file: Path) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from hypothesis import strategies as st
 from markupsafe import Markup
 
-from zkdash.web.core.elements import Collected, collected, live_part
+from zkdash.web.core.elements import LiveElements, collect_elements, live_part
 
 
 @dataclass(frozen=True)
@@ -22,8 +22,8 @@ class Part:
         children = Markup("").join(child.render() for child in self.children)
         return live_part(self.id, Markup('<div id="{}">{}{}</div>').format(self.id, self.text, children))
 
-    def elements(self) -> Collected:
-        with collected() as elements:
+    def elements(self) -> LiveElements:
+        with collect_elements() as elements:
             self.render()
         return elements
 

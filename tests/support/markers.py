@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
-from tests.features.sessions.test_service import following
 from tests.support.clock import Clock
 from tests.support.ensembles import serving
+from tests.support.followed_sessions import following
 from tests.support.observations import connected, lost, notice, starting, suspended
 from tests.support.site import Site
 from tests.support.until import until
@@ -31,9 +31,9 @@ from zkdash.features.slowness.rules import DISK_STALL, EXPLAINED, SLOW, LastStal
 from zkdash.features.slowness.stalls import Stall
 from zkdash.replicas import rules as zone_rules
 from zkdash.rules.engine import RuleEngine, RuleLog, RuleTracker
-from zkdash.rules.firing import Key
+from zkdash.rules.firing import RuleKey
 from zkdash.rules.probes import Probes
-from zkdash.rules.rule import RuleReading
+from zkdash.rules.rule import Evaluation
 from zkdash.rules.service import ServerRules
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
@@ -62,12 +62,12 @@ class Planter:
         """Record every kind of event, and each one that has a marker also as released versions have stored it."""
         platform = self._site.platform
         platform.config = replace(platform.config, rules=RulesConfig(AT_ONCE, {}))
-        platform.server_rules.judge = lambda *_: None  # the planter's own instance judges them
+        platform.server_rules.evaluate = lambda *_: None  # the planter's own instance judges them
         self._change_states()
         self._fire_rules_about_servers()
         self._fire(
             self._engine.track(zone_rules.RULES),
-            {("zones-disagree", ""): RuleReading(True, saw="It's lost from a zone")},
+            {("zones-disagree", ""): Evaluation(True, summary="It's lost from a zone")},
         )
         self._break_application()
         await self._fire_rule_about_znodes()
@@ -100,9 +100,9 @@ class Planter:
         self._observations += [notice(CLUSTER, cause, at) for cause in notices]
         self._observations.append(connected(CLUSTER, at))
 
-    def _fire(self, tracker: RuleTracker, by_key: dict[Key, RuleReading], *, true: bool = True) -> None:
+    def _fire(self, tracker: RuleTracker, by_key: dict[RuleKey, Evaluation], *, true: bool = True) -> None:
         """Let rules fire or resolve, whatever their limits are."""
-        forced = {key: replace(reading, true=true, sure=True) for key, reading in by_key.items()}
+        forced = {key: replace(reading, is_true=true, is_confirmed=True) for key, reading in by_key.items()}
         tracker.report(CLUSTER, forced, now_ms())
 
     def _fire_rules_about_servers(self) -> None:
@@ -119,7 +119,7 @@ class Planter:
         rules.add(DATA_LOST, lambda _: LossStatus(DataLoss(SERVER, Position(500), Position(0))))
         rules.add(BREAKS_SOON, lambda _: Outlook([forecast], now))
         rules.explain(EXPLAINED, lambda _: slow)
-        by_key = rules.tracker.read(CLUSTER, Probes(platform.ensemble.latest(CLUSTER), Counters(()), now))
+        by_key = rules.tracker.check_conditions(CLUSTER, Probes(platform.ensemble.latest(CLUSTER), Counters(()), now))
         rules._add_causes(CLUSTER, by_key)
         self._fire(rules.tracker, by_key)
 
@@ -154,12 +154,12 @@ class Planter:
         async with following(platform.store, Clock(now_ms() - 20_000), rules=platform.config.rules) as ensemble:
             ensemble.expire(7)
             followed = ensemble.service._followed[CLUSTER]
-            followed.known.by_id[7].address = ADDRESS
-            followed.known.by_id[7].paths = (f"{self._site[CLUSTER].config.path}{HIDDEN}/zqchild",)
+            followed.tracker.by_id[7].address = ADDRESS
+            followed.tracker.by_id[7].paths = (f"{self._site[CLUSTER].config.path}{HIDDEN}/zqchild",)
             await ensemble.tick()
             await ensemble.tick(130)
             tracker = ensemble.service._rules
-            by_key = tracker.read(CLUSTER, ensemble.service._count_clients(followed, ensemble.clock.now()))
+            by_key = tracker.check_conditions(CLUSTER, ensemble.service._count_clients(followed, ensemble.clock.now()))
             self._fire(tracker, by_key)
             self._fire(tracker, by_key, true=False)
             self._fire(tracker, by_key)

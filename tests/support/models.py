@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.support.replay import Captured, Replayed, tree
 from zkdash.apps.application import Application, ApplicationStatus, application_types
-from zkdash.apps.model import Model, reading_of
+from zkdash.apps.model import Model, build_reading
 from zkdash.apps.reading import ApplicationReader
 from zkdash.apps.search import find_applications
 
@@ -22,7 +22,7 @@ async def statuses_of(znodes: tuple[Captured, ...], kind: str = "") -> list[Appl
     for application in found:
         if kind in ("", application.type.name):
             snapshot = await ApplicationReader(application).read(server)
-            reading = reading_of([place.path for place in application.places], snapshot)
+            reading = build_reading([place.path for place in application.places], snapshot)
             if (model := application.type.read(reading)) is not None:
                 statuses.append(ApplicationStatus(application, snapshot.at, model, reading.unclear))
     return statuses

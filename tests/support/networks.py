@@ -24,8 +24,8 @@ from tests.support.http import Answer
 from tests.support.until import block_until
 from tests.support.zkdash_process import REPO, ZkDashProcess
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.demo import end, python_environment, spawn
-from zkdash.demo.servers import ANSWERS_WITHIN_S
+from zkdash.demo import python_environment, spawn, stop_process
+from zkdash.demo.servers import ANSWER_TIMEOUT_S
 
 CLONE_NEWNET = 0x40000000
 LOCALHOST = "127.0.0.1 localhost\n::1 localhost ip6-localhost\n"
@@ -144,7 +144,7 @@ class Host:
         return Forwarder(self, port, targets)
 
     def close(self) -> None:
-        end(self._holder)
+        stop_process(self._holder)
 
 
 class Network:
@@ -187,7 +187,7 @@ class Network:
         """Close all hosts. Processes on them must have been stopped before."""
         for host in self._hosts:
             host.close()
-        end(self._switch)
+        stop_process(self._switch)
 
     def __enter__(self) -> Self:
         return self
@@ -209,7 +209,7 @@ class Forwarder:
         )
 
     def close(self) -> None:
-        end(self._process)
+        stop_process(self._process)
 
     def __enter__(self) -> Self:
         return self
@@ -252,9 +252,9 @@ class NetworkedServer(ZooKeeperServer):
         """Return this server's line in the ensemble's configuration."""
         return f"{self.name}:{self.quorum_port}:{self.election_port}:{self.role};{self.client_port}"
 
-    def four_letter(self, word: str, timeout_s: float = ANSWERS_WITHIN_S) -> str:
+    def send_four_letter_word(self, word: str, timeout_s: float = ANSWER_TIMEOUT_S) -> str:
         with self.host.entered():
-            return super().four_letter(word, timeout_s)
+            return super().send_four_letter_word(word, timeout_s)
 
 
 @contextlib.contextmanager

@@ -7,19 +7,19 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from tests.support.observations import T0, connected, lost, suspended
-from zkdash.alerts.incidents import ClusterNames
+from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.replay import ReplayEngine
 from zkdash.alerts.silences import Silence
 from zkdash.config.alerts import AlertConfig, AlertingConfig
-from zkdash.timeline.events import Event, event_of, row_of
+from zkdash.timeline.events import Event, event_from_row, to_event_row
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 ALERTING = AlertingConfig()
-ALONE = ClusterNames()
+ALONE = ClusterLookup()
 
 
 def event(observation: Observation, event_id: int = 7) -> Event:
-    return event_of({**row_of(observation, 1, 1), "id": event_id})
+    return event_from_row({**to_event_row(observation, 1, 1), "id": event_id})
 
 
 def rule(
@@ -49,7 +49,7 @@ class Past(ReplayEngine):
         self.incidents[incident_id] = incident
         if incident.is_open:
             self.tracker.open[incident.key] = incident
-        self.look()
+        self.check_everything()
 
 
 class Story:
@@ -60,7 +60,7 @@ class Story:
         *routes: AlertConfig,
         silences: tuple[Silence, ...] = (),
         alerting: AlertingConfig = ALERTING,
-        names: ClusterNames = ALONE,
+        names: ClusterLookup = ALONE,
     ):
         self.past = Past(routes or (to(),), silences, alerting, names)
         self.past.at = T0
@@ -73,7 +73,7 @@ class Story:
 
     def see(self, *observations: Observation) -> Story:
         for one in observations:
-            self.past.take(event(replace(one, at=self.past.at), next(self._ids)))
+            self.past.apply_event(event(replace(one, at=self.past.at), next(self._ids)))
         return self
 
     def lose(self, *clusters: str) -> Story:

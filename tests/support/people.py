@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Person, Role
+from zkdash.access.permissions import (
+    OPERATOR_OF_ALL,
+    Grant,
+    Permissions,
+    Person,
+    Role,
+)
 from zkdash.access.service import AccessService
 
 
@@ -22,7 +28,7 @@ class Door:
     async def identify(self, _request: Any) -> Person | None:
         return self.person
 
-    def holds(self, _person: Person) -> bool:
+    def is_still_valid(self, _person: Person) -> bool:
         return True
 
 
@@ -34,3 +40,7 @@ def may(*grants: Grant) -> Person:
 def grant(role: Role | None = Role.VIEWER, *paths: str, unmask: bool = False) -> Grant:
     """Return a grant for all clusters. Without a role, it denies the paths."""
     return Grant("one", role, users=("*",), paths=paths or ("/",), unmask=unmask)
+
+
+def person(role: Role | None, clusters: tuple[str, ...] = ("*",), paths: tuple[str, ...] = ("/",)) -> Person:
+    return Person(Permissions(frozenset({Grant("one", role, users=("*",), clusters=clusters, paths=paths)})), "ada")

@@ -136,7 +136,7 @@ def make_server_from(folder: Path, files: Path) -> ZooKeeperServer:
 
 
 def read_version(server: ZooKeeperServer) -> tuple[int, ...]:
-    version = server.four_letter("srvr").split()[2].partition("-")[0].rstrip(",")
+    version = server.send_four_letter_word("srvr").split()[2].partition("-")[0].rstrip(",")
     return tuple(int(number) for number in version.split("."))
 
 

@@ -24,7 +24,7 @@ from zkdash.config import Config
 from zkdash.config.access import AccessConfig
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.clusters import ClusterConfig
-from zkdash.config.rules import RulesConfig, defaults
+from zkdash.config.rules import RulesConfig, default_rule_settings
 from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
 from zkdash.features import FEATURES
@@ -49,7 +49,7 @@ from zkdash.zookeeper.states import (
 
 T = TypeVar("T")
 SERVER = "zk1.example:2181"
-QUIET_RULES = RulesConfig({"disk-use": defaults()["disk-use"]}, {})
+QUIET_RULES = RulesConfig({"disk-use": default_rule_settings()["disk-use"]}, {})
 """The other rules are off, because they would fire in slow runs only. Forecasts need this one's limit."""
 READS = pytest.mark.asyncio(loop_scope="module")
 """For tests that change nothing that others would notice: they share the site of their file, and its event loop."""
@@ -139,7 +139,7 @@ class Clusters:
     def get(self, name: str) -> Cluster | None:
         return self.all.get(name) or self.moments.get(name)
 
-    def together(self, name: str) -> list[str]:
+    def clusters_on_same_ensemble(self, name: str) -> list[str]:
         return self.paths if name in self.paths else [name]
 
 
@@ -227,16 +227,16 @@ class LoneHost:
     config = Config((), WebConfig(), StoreConfig(""))
     offline = recording_trouble = ""
 
-    def state_of(self, _cluster: str) -> str:
+    def get_cluster_state(self, _cluster: str) -> str:
         return State.CONNECTED
 
-    async def lead(self, alongside: bool) -> None:
+    async def become_active(self, alongside: bool) -> None:
         """Do nothing."""
 
-    async def follow(self, in_time: bool) -> None:
+    async def become_standby(self, in_time: bool) -> None:
         """Do nothing."""
 
-    async def tidy(self) -> None:
+    async def drop_recorded_events(self) -> None:
         """Do nothing."""
 
     async def replicas_changed(self) -> None:
@@ -258,7 +258,7 @@ def stop_polling(platform: Platform) -> None:
     async def latest_applications(cluster, _max_age_s):
         return platform.apps.latest(cluster)
 
-    platform.apps.look = latest_applications
+    platform.apps.refresh_if_older = latest_applications
     for service in (platform.apps, platform.app_rules, platform.znode_rules):
         service.background = tuple
     active = platform.services.in_active_replica

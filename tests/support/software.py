@@ -13,7 +13,7 @@ from tests.support.hook_sink import HookSink
 from tests.support.html import Page
 from tests.support.maven import libraries
 from tests.support.zkdash_process import ZkDashProcess
-from zkdash.demo import end, spawn, wait_until
+from zkdash.demo import spawn, stop_process, wait_until
 from zkdash.demo.servers import JVM_OPTIONS, find_zookeeper
 
 LOGGING = "org.slf4j:slf4j-simple:1.7.36"
@@ -58,7 +58,7 @@ class Programs:
 
     def stop(self, name: str) -> None:
         """Ask a program to end, and wait until it has."""
-        end(self.running.pop(name), deadline_s=patience_s())
+        stop_process(self.running.pop(name), deadline_s=patience_s())
 
     def wait(self, condition: Callable[[], T | None], what: str) -> T:
         """Return the first true value of `condition`, which is called again if it can't connect yet.

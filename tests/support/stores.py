@@ -27,7 +27,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 
 from tests.support.until import block_until
 from zkdash import store as store_module
-from zkdash.demo import end, free_port, spawn
+from zkdash.demo import free_port, spawn, stop_process
 from zkdash.store import Store
 
 ENGINES = ("sqlite", pytest.param("postgresql", marks=pytest.mark.postgresql))
@@ -138,7 +138,7 @@ class PostgreSQL:
                     block_until(lambda: subprocess.run(ready, check=False).returncode == 0, "PgBouncer")
                     yield port
                 finally:
-                    end(process, sign=signal.SIGINT)
+                    stop_process(process, sign=signal.SIGINT)
 
     def psql(self, statement: str, database: str = "postgres") -> str:
         """Run a statement and return the value that it selects."""
@@ -213,7 +213,7 @@ def postgresql_server(binaries: Path) -> Iterator[PostgreSQL]:
                 make_tables(server.url(TEMPLATE))
                 yield server
             finally:
-                end(process, sign=signal.SIGQUIT)  # at once: SIGINT would first write all databases to disk
+                stop_process(process, sign=signal.SIGQUIT)  # at once: SIGINT would first write all databases to disk
 
 
 @pytest.fixture(params=ENGINES)

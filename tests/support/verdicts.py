@@ -6,13 +6,13 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from zkdash.config.rules import defaults
+from zkdash.config.rules import default_rule_settings
 from zkdash.ensemble.samples import Counters, MemberType, Sample, Server, ServerRole
-from zkdash.ensemble.verdict import EnsembleStatus, judge, with_writes
+from zkdash.ensemble.verdict import EnsembleStatus, account_for_stuck_writes, assess_ensemble
 from zkdash.rules import ensemble as ensemble_rules
 from zkdash.rules import metrics as metric_rules
 from zkdash.rules.probes import Probes
-from zkdash.rules.rule import RuleReading
+from zkdash.rules.rule import Evaluation
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 from zkdash.zookeeper.states import CheckStatus, WriteStatus
 
@@ -128,15 +128,15 @@ def view_of(words: str, known: str = "") -> EnsembleStatus:
         for number, word in enumerate(stands, 1)
         if word not in NEVER_ANSWERED
     }
-    verdict = judge(
+    verdict = assess_ensemble(
         servers, samples, NOW, full=full, voters=voters, session=session, answered=answered, outsiders=outsiders
     )
-    return EnsembleStatus("c", tuple(servers), samples, full, with_writes(verdict, writes), writes=writes)
+    return EnsembleStatus("c", tuple(servers), samples, full, account_for_stuck_writes(verdict, writes), writes=writes)
 
 
-def readings(view: EnsembleStatus, counters: Counters, now: int) -> dict[tuple[str, str], RuleReading]:
+def readings(view: EnsembleStatus, counters: Counters, now: int) -> dict[tuple[str, str], Evaluation]:
     """Return the readings of the rules about servers with their default settings, by rule and subject."""
-    probes, settings = Probes(view, counters, now), defaults()
+    probes, settings = Probes(view, counters, now), default_rule_settings()
     return {
         (rule.name, subject): reading
         for rule in (*ensemble_rules.RULES, *metric_rules.RULES)
@@ -148,4 +148,8 @@ def readings(view: EnsembleStatus, counters: Counters, now: int) -> dict[tuple[s
 def incidents(view: EnsembleStatus) -> set[str]:
     """Return the incidents ("rule severity") that open if nothing changes."""
     found = readings(view, Counters(frozenset()), NOW)
-    return {f"{rule} {one.severity}" for (rule, _), one in found.items() if rule in JUDGED and one.true and one.sure}
+    return {
+        f"{rule} {one.severity}"
+        for (rule, _), one in found.items()
+        if rule in JUDGED and one.is_true and one.is_confirmed
+    }

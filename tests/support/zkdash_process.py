@@ -26,7 +26,7 @@ from tests.support.health import troubles
 from tests.support.http import Answer, request
 from tests.support.stopwatch import Stopwatch
 from tests.support.stores import sqlite_store
-from zkdash.demo import end, python_environment, spawn, wait_until
+from zkdash.demo import python_environment, spawn, stop_process, wait_until
 
 T = TypeVar("T")
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
@@ -124,7 +124,7 @@ class ZkDashProcess:
     def kill9(self) -> None:
         """Kill it, like a power cut."""
         assert self.process is not None
-        end(self.process, sign=signal.SIGKILL)
+        stop_process(self.process, sign=signal.SIGKILL)
 
     def sigterm(self) -> float:
         """Ask it to stop. Returns the seconds that it took, measured by a Stopwatch."""

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from zkdash.demo import LOOPBACK, servers, wait_until
-from zkdash.demo.servers import SERVES_WITHIN_S
+from zkdash.demo.servers import START_TIMEOUT_S
 
 
 class ZooKeeperServer(servers.ZooKeeperServer):
@@ -79,12 +79,12 @@ class ZooKeeperServer(servers.ZooKeeperServer):
 
     def mode(self) -> str:
         """Return the server's mode, such as leader, follower or standalone; empty if it isn't serving requests."""
-        match = re.search(r"^Mode: (\w+)", self.four_letter("srvr"), re.MULTILINE)
+        match = re.search(r"^Mode: (\w+)", self.send_four_letter_word("srvr"), re.MULTILINE)
         return match[1] if match else ""
 
     def zxid(self) -> int:
         """Return the last zxid that the server has processed. Raises ConnectionError if it isn't serving requests."""
-        match = re.search(r"^Zxid: (0x[0-9a-f]+)", self.four_letter("srvr"), re.MULTILINE)
+        match = re.search(r"^Zxid: (0x[0-9a-f]+)", self.send_four_letter_word("srvr"), re.MULTILINE)
         if not match:
             raise ConnectionError(f"{self.address} reports no zxid")
         return int(match[1], 16)
@@ -101,7 +101,7 @@ class Ensemble(servers.Ensemble):
         for number, server in enumerate(self.servers, 1):
             server.number, server.members = number, self.servers
 
-    def leader(self, deadline_s: float = SERVES_WITHIN_S) -> ZooKeeperServer:
+    def leader(self, deadline_s: float = START_TIMEOUT_S) -> ZooKeeperServer:
         """Return the leader, after waiting for an election if necessary. Raises TimeoutError after `deadline_s`."""
         return wait_until(
             lambda: next((server for server in self.servers if server.running and server.mode() == "leader"), None),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkdash.timeline.events import WINDOWS_MS, LaneSegment, compute_availability, outages_of, worth_showing
+from zkdash.timeline.events import WINDOWS_MS, LaneSegment, compute_availability, drop_redundant_windows, find_outages
 from zkdash.zookeeper.states import State
 
 UP, SUSPENDED, LOST = State.CONNECTED, State.SUSPENDED, State.LOST
@@ -85,7 +85,7 @@ def test_states_add_up_to_the_window_and_outages_contain_the_time_down(
     assert result.down_ms <= sum(each.lasted_ms for each in result.outages) <= result.down_ms + result.unknown_ms
     assert result.ratio is None or 0 <= result.ratio <= 1
     assert all(one.end <= other.start for other, one in zip(result.outages, result.outages[1:], strict=False))
-    assert [each.start for each in outages_of(drawn)] == sorted(each.start for each in outages_of(drawn))
+    assert [each.start for each in find_outages(drawn)] == sorted(each.start for each in find_outages(drawn))
 
 
 def test_windows_that_reach_back_before_watching_began_are_left_out() -> None:
@@ -94,5 +94,5 @@ def test_windows_that_reach_back_before_watching_began_are_left_out() -> None:
         recorded = lane((None, 200 * day), (State.CONNECTED, watched))
         now = recorded[-1].end
         found = {name: compute_availability(recorded, now - span, now) for name, span in WINDOWS_MS.items()}
-        assert list(worth_showing(found)) == names
+        assert list(drop_redundant_windows(found)) == names
         assert found["24h"].began == now - min(watched, day)

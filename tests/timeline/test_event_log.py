@@ -173,9 +173,9 @@ async def test_writing_continues_after_the_store_drops_its_connections(
 async def test_trouble_is_known_before_a_write_fails(
     service: EventService, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Store, "is_file", False)  # a replica notices while it renews its lease
+    monkeypatch.setattr(Store, "is_sqlite", False)  # a replica notices while it renews its lease
     assert not service.trouble
-    store.is_away = True
+    store.is_unavailable = True
     assert service.trouble == f"{store.where} can't be reached."
 
 

@@ -16,8 +16,8 @@ from tests.support.observations import T0, connected, lost, starting, suspended
 from tests.support.until import until
 from zkdash.store import Store
 from zkdash.store import events as event_rows
-from zkdash.store.rows import words
-from zkdash.timeline.events import LaneSegment, row_of
+from zkdash.store.rows import to_row
+from zkdash.timeline.events import LaneSegment, to_event_row
 from zkdash.timeline.service import EventService
 from zkdash.zookeeper.states import Observation, State
 
@@ -135,9 +135,9 @@ async def test_lanes_are_valid_after_the_clock_was_set_back(service: EventServic
 async def test_lanes_of_thousands_of_events_are_complete(service: EventService, store: Store, clock: Clock) -> None:
     clusters = [f"cluster-{number}" for number in range(50)]
     await record(service, *(connected(name) for name in clusters))
-    rows = [row_of(connected(clusters[n % 50], T0 - 5_000 + n), run_id=1, seq=1000 + n) for n in range(5_000)]
+    rows = [to_event_row(connected(clusters[n % 50], T0 - 5_000 + n), run_id=1, seq=1000 + n) for n in range(5_000)]
     async with store.begin() as connection:
-        await event_rows.add(connection, rows, words(service._run))
+        await event_rows.add(connection, rows, to_row(service._run))
     clock.at += 1000
     lanes = await service.lanes(clusters, T0 - 2000, T0 + 1000)
     assert set(lanes) == set(clusters)

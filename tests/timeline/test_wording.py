@@ -9,20 +9,20 @@ import pytest
 from zkdash.common.sentences import Sentence, to_full_text, to_phrases
 from zkdash.config.rules import RuleConfig
 from zkdash.rules.catalog import incident_types
-from zkdash.rules.firing import RuleState, step
-from zkdash.rules.rule import RuleReading
+from zkdash.rules.firing import RuleState, apply_evaluations
+from zkdash.rules.rule import Evaluation
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import is_worth_listing, title_of, what_happened
+from zkdash.timeline.wording import describe_event, format_event_title, is_worth_listing
 from zkdash.zookeeper.states import Cause, EventKind, Severity
 
-FIRING = RuleState(since=0, seen=0, firing=Severity.WARNING)
+FIRING = RuleState(since=0, last_seen_at=0, firing=Severity.WARNING)
 
 
-def event_of(rule: str, reading: RuleReading, config: RuleConfig | None) -> Event:
+def event_of(rule: str, reading: Evaluation, config: RuleConfig | None) -> Event:
     """Return the event that is recorded when a rule about zk2 fires, resolves or is turned off."""
     key = (rule, "zk2")
-    held = {} if reading.true else {key: FIRING}
-    _, (change,) = step(held, {key: reading}, lambda _: config, (), 60_000)
+    held = {} if reading.is_true else {key: FIRING}
+    _, (change,) = apply_evaluations(held, {key: reading}, lambda _: config, (), 60_000)
     sentence = Sentence(to_phrases(change.reason), "a")
     cause = Cause.FIRING if change.firing else Cause.RESOLVED
     texts = {"reason": to_full_text(sentence.phrases), "reason_phrases": sentence.to_json()}
@@ -33,33 +33,33 @@ def event_of(rule: str, reading: RuleReading, config: RuleConfig | None) -> Even
 @pytest.mark.parametrize(
     ("rule", "reading", "expected"),
     [
-        ("no-leader", RuleReading(True, saw="no server leads", next="the logs"), "No server leads."),
-        ("fsync", RuleReading(True, saw="zk2 takes 3 s", limit="1 s"), "zk2 takes 3 s (limit 1 s)."),
-        ("slow", RuleReading(True, saw="zk2 is slow", cause="its disk"), "zk2 is slow. The cause: its disk."),
-        ("restarted", RuleReading(True, saw="zk2 has restarted in the last 5 minutes"), "zk2 restarted."),
-        ("no-leader", RuleReading(False, saw="zk1 leads again"), "zk1 leads again."),
-        ("fsync", RuleReading(False, saw="zk2 takes 2 ms"), "The alert fsync for zk2 ended. zk2 takes 2 ms."),
+        ("no-leader", Evaluation(True, summary="no server leads", advice="the logs"), "No server leads."),
+        ("fsync", Evaluation(True, summary="zk2 takes 3 s", limit="1 s"), "zk2 takes 3 s (limit 1 s)."),
+        ("slow", Evaluation(True, summary="zk2 is slow", cause="its disk"), "zk2 is slow. The cause: its disk."),
+        ("restarted", Evaluation(True, summary="zk2 has restarted in the last 5 minutes"), "zk2 restarted."),
+        ("no-leader", Evaluation(False, summary="zk1 leads again"), "zk1 leads again."),
+        ("fsync", Evaluation(False, summary="zk2 takes 2 ms"), "The alert fsync for zk2 ended. zk2 takes 2 ms."),
     ],
 )
 def test_event_has_neither_times_nor_advice(
-    rule: str, reading: RuleReading, expected: str, is_of_released_version: bool
+    rule: str, reading: Evaluation, expected: str, is_of_released_version: bool
 ) -> None:
     event = event_of(rule, reading, RuleConfig())
-    assert what_happened(replace(event, reason_phrases="") if is_of_released_version else event) == expected
+    assert describe_event(replace(event, reason_phrases="") if is_of_released_version else event) == expected
 
 
 def test_rule_that_is_turned_off_is_no_recovery() -> None:
-    event = event_of("server-down", RuleReading(False), None)
-    assert what_happened(event) == "The alert server-down for zk2 ended. The rule is off."
+    event = event_of("server-down", Evaluation(False), None)
+    assert describe_event(event) == "The alert server-down for zk2 ended. The rule is off."
 
 
 def test_end_of_the_minutes_after_a_restart_is_no_news() -> None:
-    assert not is_worth_listing(event_of("restarted", RuleReading(False), RuleConfig()))
-    assert is_worth_listing(event_of("server-down", RuleReading(False), RuleConfig()))
+    assert not is_worth_listing(event_of("restarted", Evaluation(False), RuleConfig()))
+    assert is_worth_listing(event_of("server-down", Evaluation(False), RuleConfig()))
 
 
 def test_every_rule_has_a_title_without_a_subject() -> None:
     for rule in incident_types():
-        title = title_of(Event("a", 0, EventKind.RULE, Cause.FIRING, id=1, rule=rule))
+        title = format_event_title(Event("a", 0, EventKind.RULE, Cause.FIRING, id=1, rule=rule))
         assert title == " ".join(title.split())
         assert "{" not in title

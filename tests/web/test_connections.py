@@ -16,7 +16,7 @@ from aiohttp import web
 
 from tests.support.deadlines import patience_s
 from tests.support.until import until
-from zkdash.common.log import REPEAT_S, RepeatedWarning, get_logger
+from zkdash.common.log import WARNING_MIN_INTERVAL_S, RepeatedWarning, get_logger
 from zkdash.config import Config
 from zkdash.config.access import AccessConfig
 from zkdash.config.clusters import ClusterConfig
@@ -189,7 +189,7 @@ async def test_malformed_request_is_logged_without_its_content(caplog: pytest.Lo
 
 
 def test_repeated_warning_is_logged_once_a_minute(caplog: pytest.LogCaptureFixture) -> None:
-    times = iter((0.0, 1.0, 2.0, REPEAT_S + 1.0))
+    times = iter((0.0, 1.0, 2.0, WARNING_MIN_INTERVAL_S + 1.0))
     warn = RepeatedWarning(get_logger("test"), "Too many.", lambda: next(times))
     for _ in range(4):
         warn(address="192.0.2.1")

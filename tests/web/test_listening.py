@@ -16,7 +16,7 @@ from tests.support.http import request
 from tests.support.site import Site, running_site
 from zkdash.common import StartError
 from zkdash.config.web import WebConfig
-from zkdash.web.server import WebServer, load_templates, why
+from zkdash.web.server import WebServer, explain_listen_error, load_templates
 
 
 async def server_of(site: Site, *listen: tuple[str, int]) -> WebServer:
@@ -61,9 +61,9 @@ async def test_unavailable_address_stops_startup_with_one_line(tmp_path: Path, h
 
 def test_the_likely_owner_of_a_port_is_named() -> None:
     in_use = OSError(errno.EADDRINUSE, "in use")
-    assert why(in_use, 8080) == "another program listens there, probably ZooKeeper's AdminServer"
-    assert why(in_use, 2180) == "another program listens there, probably another zkdash"
-    assert why(in_use, 9999) == "another program listens there"
+    assert explain_listen_error(in_use, 8080) == "another program listens there, probably ZooKeeper's AdminServer"
+    assert explain_listen_error(in_use, 2180) == "another program listens there, probably another zkdash"
+    assert explain_listen_error(in_use, 9999) == "another program listens there"
 
 
 async def test_loading_templates_leaves_most_of_the_time_to_others(monkeypatch: pytest.MonkeyPatch) -> None:

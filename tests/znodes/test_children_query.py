@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
-from zkdash.znodes.pages import ChildrenQuery, Match, Sort, matcher, page_at
+from zkdash.znodes.pages import ChildrenQuery, Match, Sort, find_page_at, matcher
 from zkdash.znodes.patterns import BadPattern
-from zkdash.znodes.quotas import Limit, quota_of
+from zkdash.znodes.quotas import Limit, parse_quota
 from zkdash.znodes.stat import look
 
 
@@ -65,7 +65,7 @@ def test_reversing_a_sort_order_twice_restores_it() -> None:
 
 def test_previous_and_next_work_in_any_sort_order() -> None:
     names = ["c", "a", "b"]
-    first, second = page_at(names, 0, limit=2), page_at(names, 2, limit=2)
+    first, second = find_page_at(names, 0, limit=2), find_page_at(names, 2, limit=2)
     assert (first.names, first.next, first.previous) == (("c", "a"), "a", None)
     assert (second.names, second.next, second.previous, second.end) == (("b",), None, "", 3)
 
@@ -82,7 +82,7 @@ def test_previous_and_next_work_in_any_sort_order() -> None:
     ],
 )
 def test_quota_is_parsed(limits: bytes, stats: bytes, expected: tuple[Limit, ...]) -> None:
-    found = quota_of("/a", limits, stats)
+    found = parse_quota("/a", limits, stats)
     assert found is not None
     assert found.limits == expected
 
@@ -104,4 +104,4 @@ def test_rounded_quota_hides_exact_bytes_but_not_that_it_is_reached(
 
 @pytest.mark.parametrize("limits", [b"", b"count=-1,bytes=-1", b"\xff", b"count=" + b"9" * 30])
 def test_no_quota_is_none(limits: bytes) -> None:
-    assert quota_of("/a", limits, b"count=1,bytes=1") is None
+    assert parse_quota("/a", limits, b"count=1,bytes=1") is None

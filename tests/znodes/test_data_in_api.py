@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkdash.common.invisible import name_pieces, pieces, visible
+from zkdash.common.invisible import escape_invisible, split_at_invisible, split_name_at_invisible
 from zkdash.znodes.data_view import for_json
 from zkdash.znodes.formats.json import MAX_INDENT, is_json, pretty
 
@@ -73,14 +73,14 @@ def test_deep_json_is_not_indented_without_end() -> None:
     ],
 )
 def test_invisible_characters_are_marked(text: str, shown: str) -> None:
-    found, covered = pieces(text)
+    found, covered = split_at_invisible(text)
     assert "".join(piece.text for piece in found) == shown
     assert covered == len(text)
 
 
 def test_in_a_name_tabs_and_newlines_are_marked_too() -> None:
-    assert visible("a\tb\n\u202ec") == "a\\tb\\n\\u202ec"
-    assert [piece.marked for piece in name_pieces("a\tb")] == [False, True, False]
+    assert escape_invisible("a\tb\n\u202ec") == "a\\tb\\n\\u202ec"
+    assert [piece.marked for piece in split_name_at_invisible("a\tb")] == [False, True, False]
 
 
 @pytest.mark.parametrize(

@@ -64,7 +64,7 @@ class Fake:
     async def data(self, of: Sequence[str]) -> list[Any]:
         return self._each(of, lambda path: (self.values[path], stat(len(self._names(path)))))
 
-    async def back(self, wait_s: float) -> bool:
+    async def wait_until_connected(self, wait_s: float) -> bool:
         return wait_s > 0
 
     async def acls(self, of: Sequence[str]) -> list[list[ACL] | Exception]:

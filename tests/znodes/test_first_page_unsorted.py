@@ -14,7 +14,7 @@ from kazoo.protocol.states import ZnodeStat
 from tests.support.until import until
 from zkdash.znodes import sorting
 from zkdash.znodes.children import MANY, ChildrenReader
-from zkdash.znodes.pages import ListingCache, Version, page_of
+from zkdash.znodes.pages import ListingCache, Version, find_page_after
 from zkdash.znodes.sorting import Unsorted
 
 V1 = Version(1, 1)
@@ -51,7 +51,7 @@ def test_the_first_page_is_that_of_the_names_in_order(names: set[str], limit: in
         several.let_go()
         return found
 
-    assert asyncio.run(first()) == page_of(sorted(names), "", limit)
+    assert asyncio.run(first()) == find_page_after(sorted(names), "", limit)
 
 
 async def test_the_next_page_comes_from_the_list_that_the_first_one_read() -> None:

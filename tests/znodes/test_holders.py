@@ -19,14 +19,14 @@ from zkdash.znodes.holders import (
     Holders,
     MissingAnswer,
     ServersReport,
-    holder_report,
-    watcher_report,
+    build_holder_report,
+    build_watcher_report,
 )
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper import addresses, members
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, CommandTarget, FailureReason, Transport
-from zkdash.zookeeper.members import members_of
+from zkdash.zookeeper.members import find_members
 
 SESSION = 0x100
 
@@ -48,7 +48,7 @@ def test_the_session_is_found_at_its_server_with_the_latest_connection_first() -
         cons("zk2", "10.0.0.1:2[1](queued=0,sid=0x100,est=2000)"),
         cons("zk3"),
     ]
-    holding = holder_report("/a", "/", "ephemeral", SESSION, connections, [dump("/a", "/b")], ())
+    holding = build_holder_report("/a", "/", "ephemeral", SESSION, connections, [dump("/a", "/b")], ())
     assert [(seat.server, seat.connection.client) for seat in holding.seats] == [
         ("zk2", "10.0.0.1:2"),
         ("zk1", "10.0.0.1:1"),
@@ -58,19 +58,19 @@ def test_the_session_is_found_at_its_server_with_the_latest_connection_first() -
 
 
 def test_ephemerals_outside_the_cluster_path_are_only_counted() -> None:
-    holding = holder_report(
+    holding = build_holder_report(
         "/a", "/etc", "", SESSION, [], [dump("/etc/a", "/etc/b", "/etc", "/secret", "/etcetera")], ()
     )
     assert (holding.others, holding.others_total, holding.outside) == (("/", "/b"), 2, 2)
 
 
 def test_many_others_are_counted_and_the_first_of_them_shown() -> None:
-    holding = holder_report("/a", "/", "", SESSION, [], [dump(*(f"/n{number:04}" for number in range(999)))], ())
+    holding = build_holder_report("/a", "/", "", SESSION, [], [dump(*(f"/n{number:04}" for number in range(999)))], ())
     assert (holding.others_total, len(holding.others), holding.others[-1]) == (999, MAX_OTHERS, "/n0199")
 
 
 def test_without_a_dump_the_others_are_unknown_and_not_none() -> None:
-    holding = holder_report("/a", "/", "", SESSION, [], [], (MissingAnswer("zk1", "dump", "no"),))
+    holding = build_holder_report("/a", "/", "", SESSION, [], [], (MissingAnswer("zk1", "dump", "no"),))
     assert (holding.others_total, holding.outside, holding.at) == (None, None, None)
 
 
@@ -79,7 +79,7 @@ def test_watchers_have_the_client_that_their_own_server_names() -> None:
         CommandAnswer(name, Command.WCHP, Transport.WORD, b"/etc/a\n\t0x100\n\t0x2\n", 1) for name in ("zk1", "zk2")
     ]
     said = [cons("zk1", "10.0.0.1:1[1](queued=0,sid=0x100)")]
-    watching = watcher_report("/a", "/etc/a", True, wchp, said, ())
+    watching = build_watcher_report("/a", "/etc/a", True, wchp, said, ())
     assert [(one.server, one.session, one.connection and one.connection.client) for one in watching.watchers] == [
         ("zk1", 2, None),
         ("zk1", 0x100, "10.0.0.1:1"),
@@ -194,14 +194,14 @@ async def test_stopping_cancels_open_requests(monkeypatch: pytest.MonkeyPatch) -
 
 async def test_ensemble_members_are_queried_once_per_address() -> None:
     told = b"server.1=127.0.0.1:2:3;1\nserver.2=127.0.0.9:2:3:participant;0.0.0.0:9\n"
-    found = await members_of(Container(*THREE, answer=told))
+    found = await find_members(Container(*THREE, answer=told))
     assert [target.name for target in found.targets] == [*(f"{host}:{port}" for host, port in THREE), "127.0.0.9:9"]
     assert found.unknown == ()
 
 
 async def test_members_without_a_known_client_port_are_reported() -> None:
     told = b"".join(b"server.%d=127.0.0.%d:2:3\n" % (number, number) for number in range(1, 6))
-    found = await members_of(Container(*THREE, answer=told))
+    found = await find_members(Container(*THREE, answer=told))
     assert found.unknown == (("2 more of the ensemble", "their client ports aren't known"),)
 
 
@@ -214,7 +214,7 @@ async def test_unknown_host_name_of_a_server_is_reported(monkeypatch: pytest.Mon
         return await real(host, port, deadline_s)
 
     monkeypatch.setattr(members, "resolve", resolve)
-    found = await members_of(Container(("127.0.0.1", 1), ("gone", 2)))
+    found = await find_members(Container(("127.0.0.1", 1), ("gone", 2)))
     assert ([target.name for target in found.targets], found.unknown) == (
         ["127.0.0.1:1"],
         (("gone:2", "host name not found"),),
@@ -226,7 +226,7 @@ async def test_localhost_is_one_server(zookeeper: ZooKeeperServer, monkeypatch: 
         return [addresses.Address(host, port, ip) for ip in ("::1", "127.0.0.1")]
 
     monkeypatch.setattr(members, "resolve", resolve)
-    found = await members_of(Container(("localhost", zookeeper.client_port)))
+    found = await find_members(Container(("localhost", zookeeper.client_port)))
     assert [(target.name, target.ip) for target in found.targets] == [
         (f"localhost:{zookeeper.client_port}", "127.0.0.1")
     ]
@@ -234,7 +234,7 @@ async def test_localhost_is_one_server(zookeeper: ZooKeeperServer, monkeypatch: 
 
 async def test_admin_server_addresses_are_derived() -> None:
     async def admins(*servers: tuple[str, int], **options: Any) -> list[tuple[str, bool]]:
-        return [(one.admin, one.guessed) for one in (await members_of(Container(*servers, **options))).targets]
+        return [(one.admin, one.guessed) for one in (await find_members(Container(*servers, **options))).targets]
 
     first, two = ("127.0.0.1", 1), ("127.0.0.1", 2)
     assert await admins(first, ("::1", 2)) == [

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kazoo.protocol.serialization import GetChildren2
 
 from zkdash.znodes import sorting
-from zkdash.znodes.sorting import in_order
+from zkdash.znodes.sorting import sort_in_steps
 from zkdash.zookeeper import InvalidReply, protocol
 from zkdash.zookeeper.protocol import read_children
 
@@ -57,6 +57,6 @@ def test_in_order_returns_the_same_as_sorted(kind: str, monkeypatch: pytest.Monk
     if kind != "in order":
         random.Random(7).shuffle(names)
     keys = {name: 0 if kind == "equal keys" else int(name[1:]) % 7 for name in names}
-    assert in_order(names) == sorted(names)
-    assert in_order(names, keys.__getitem__) == sorted(names, key=keys.__getitem__)
-    assert in_order(names, lambda name: -keys[name]) == sorted(names, key=keys.__getitem__, reverse=True)
+    assert sort_in_steps(names) == sorted(names)
+    assert sort_in_steps(names, keys.__getitem__) == sorted(names, key=keys.__getitem__)
+    assert sort_in_steps(names, lambda name: -keys[name]) == sorted(names, key=keys.__getitem__, reverse=True)

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkdash.znodes.pages import ListingCache, Version, page_of
+from zkdash.znodes.pages import ListingCache, Version, find_page_after
 
 TWENTY = tuple(f"n{number:02}" for number in range(20))
 V1 = Version(pzxid=1, cversion=1)
@@ -17,7 +17,7 @@ def test_pages_contain_all_matching_names_in_order(names: set[str], limit: int, 
     seen: list[str] = []
     after: str | None = ""
     while after is not None:
-        page = page_of(ordered, after, limit, prefix)
+        page = find_page_after(ordered, after, limit, prefix)
         assert page.start == len(seen)
         assert (page.matching, page.total) == (len(matching), len(ordered))
         assert len(page.names) <= limit
@@ -29,30 +29,30 @@ def test_pages_contain_all_matching_names_in_order(names: set[str], limit: int, 
 @given(st.sets(st.text(min_size=1), min_size=1), st.integers(1, 5))
 def test_previous_links_return_the_same_pages(names: set[str], limit: int) -> None:
     ordered = sorted(names)
-    first = page_of(ordered, "", limit)
+    first = find_page_after(ordered, "", limit)
     assert first.previous is None
     page, back = first, []
     while page.next is not None:
         back.append(page.names)
-        page = page_of(ordered, page.next, limit)
+        page = find_page_after(ordered, page.next, limit)
     while page.previous is not None:
-        page = page_of(ordered, page.previous, limit)
+        page = find_page_after(ordered, page.previous, limit)
         assert page.names == back.pop()
     assert back == []
 
 
 def test_page_after_a_deleted_name_starts_at_its_position() -> None:
-    page = page_of(TWENTY, after="n04x", limit=3)
+    page = find_page_after(TWENTY, after="n04x", limit=3)
     assert page.names == ("n05", "n06", "n07")
 
 
 def test_page_after_the_last_name_is_empty_with_a_previous_link() -> None:
-    page = page_of(TWENTY, after="z", limit=5)
+    page = find_page_after(TWENTY, after="z", limit=5)
     assert (page.names, page.next, page.previous) == ((), None, "n14")
 
 
 def test_a_node_without_children_has_one_empty_page() -> None:
-    page = page_of((), limit=5)
+    page = find_page_after((), limit=5)
     assert (page.names, page.total, page.next, page.previous) == ((), 0, None, None)
 
 
@@ -98,6 +98,6 @@ def test_replaced_list_is_counted_once_in_the_cache() -> None:
 
 def test_sequential_znodes_on_one_page_are_sorted_by_number() -> None:
     locks = ("a1__lock__0000000003", "b7__lock__0000000001", "c4__lock__0000000002")
-    assert page_of(locks).names == (locks[1], locks[2], locks[0])
-    assert page_of(locks, limit=2).names == locks[:2]
-    assert page_of(("a-0000000002", "b")).names == ("a-0000000002", "b")
+    assert find_page_after(locks).names == (locks[1], locks[2], locks[0])
+    assert find_page_after(locks, limit=2).names == locks[:2]
+    assert find_page_after(("a-0000000002", "b")).names == ("a-0000000002", "b")

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from zkdash.znodes.patterns import BadPattern, MatchMode, of_data, of_names
+from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, compile_name_matcher
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,7 @@ from zkdash.znodes.patterns import BadPattern, MatchMode, of_data, of_names
     ],
 )
 def test_names_match_by_text_glob_and_expression(text: str, how: MatchMode, case: bool, name: str, fits: bool) -> None:
-    assert of_names(text, how, case=case)(name) is fits
+    assert compile_name_matcher(text, how, case=case)(name) is fits
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def test_names_match_by_text_glob_and_expression(text: str, how: MatchMode, case
     ],
 )
 def test_data_is_found_at_its_bytes(text: str, how: MatchMode, value: bytes, found: tuple[int, int] | None) -> None:
-    assert of_data(text, how)(value) == found
+    assert compile_data_finder(text, how)(value) == found
 
 
 @pytest.mark.parametrize(
@@ -63,15 +63,15 @@ def test_data_is_found_at_its_bytes(text: str, how: MatchMode, value: bytes, fou
 )
 def test_invalid_patterns_are_refused_with_a_reason(text: str, says: str) -> None:
     with pytest.raises(BadPattern, match=says.replace(")", r"\)")):
-        of_names(text, MatchMode.REGEX)
+        compile_name_matcher(text, MatchMode.REGEX)
 
 
 def test_expression_with_exponential_backtracking_is_fast() -> None:
-    evil = of_data("(a+)+(b|a*)*c$", MatchMode.REGEX)
+    evil = compile_data_finder("(a+)+(b|a*)*c$", MatchMode.REGEX)
     began = time.process_time()
     assert evil(b"a" * 1_000_000) is None
     assert time.process_time() - began < 10
 
 
 def test_names_that_are_not_unicode_do_not_match() -> None:
-    assert not of_names("a", MatchMode.REGEX)("a\udc80")
+    assert not compile_name_matcher("a", MatchMode.REGEX)("a\udc80")

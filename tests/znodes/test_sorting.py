@@ -76,7 +76,7 @@ async def test_too_many_children_are_sorted_by_name_only_with_a_reason(monkeypat
         return {}
 
     monkeypatch.setattr(children, "MAX_SORTED", 2)
-    monkeypatch.setattr(children, "looks", no_looks)
+    monkeypatch.setattr(children, "summarise_children", no_looks)
     one: Any = ChildrenLister(Reader())  # type: ignore[arg-type]  # a stand-in for a source
     listed = await one.list(Container(), "/", ChildrenQuery(sort=Sort.SIZE))
     assert listed.page.names == ("a", "b", "c")

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from zkdash.znodes.data_view import CURRENT, TextPosition, show
-from zkdash.znodes.diff import line_notes
-from zkdash.znodes.syntax import COMMENT, CONSTANT, KEY, MAX_CHARS, TEXT, with_colours
+from zkdash.znodes.diff import describe_changed_lines
+from zkdash.znodes.syntax import COMMENT, CONSTANT, KEY, MAX_CHARS, TEXT, add_colours
 
 
 async def looks_of(data: bytes, find: str = "") -> dict[str, str]:
     """Return the look of each piece of text, after checking that colours have left the text as it was."""
     plain = show(data, None, TextPosition(find=find))
-    sheets = plain.sheet, (await with_colours(plain)).sheet
+    sheets = plain.sheet, (await add_colours(plain)).sheet
     assert sheets[0] is not None
     assert sheets[1] is not None
     before, after = (["".join(span.text for span in line.spans) for line in sheet.lines] for sheet in sheets)
@@ -56,4 +56,4 @@ async def test_plain_text_and_long_pages_have_no_colours() -> None:
     ],
 )
 def test_changed_lines_say_what_they_were(before: str, after: str, notes: dict[int, str]) -> None:
-    assert line_notes(before, after) == notes
+    assert describe_changed_lines(before, after) == notes

@@ -2,57 +2,22 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from tests.support.admin_answers import CONS, DUMP, FIRST, SECOND, said, signed
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
-from zkdash.zookeeper.admin.answers import ClientConnection, connections, ephemerals, watchers
+from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections, parse_session_ephemerals, parse_watchers
 from zkdash.zookeeper.members import Member, parse_dynamic_config
 
 BUSY = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 """A slow machine must not fail these tests."""
 
-FIRST, SECOND = 0x100004F5C420000, 0xF00004F5C590000F
 
-DUMP = f"""\
-SessionTracker dump:
-Global Sessions(2):
-0x{FIRST:x}\t10000ms
-0x{SECOND:x}\t10000ms
-ephemeral nodes dump:
-Sessions with Ephemerals (2):
-0x{SECOND:x}:
-\t/e2
-0x{FIRST:x}:
-\t/with space é\u2028:
-\t/e1
-Connections dump:
-Connections Sets (1)/(2):
-2 expire at Sun Nov 22 18:04:10 UTC 2026:
-\tip: /127.0.0.1:45946 sessionId: 0x{FIRST:x}
-""".encode()
-CONS = f"""\
- /127.0.0.1:44138[0](queued=0,recved=1,sent=0)
- /10.0.0.7:45946[1](queued=2,recved=4,sent=3,sid=0x{FIRST:x},lop=GETC,est=1795370632445,to=10000,lcxid=0x3,\
-lzxid=0x100000005,lresp=5201967,llat=1,minlat=0,avglat=11,maxlat=36)
- host/[0:0:0:0:0:0:0:1]:4711[5](queued=0,recved=4,sent=3,sid=0x{SECOND:x},lop=NA,est=99999999999999999,to=-1)
-
-""".encode()
 WCHP = f"/e1\n\t0x{SECOND:x}\n\t0x{FIRST:x}\n/e1/x\n\t0x{FIRST:x}\n\n".encode()
-
-
-def said(command: Command, body: bytes | dict[str, Any], way: Transport = Transport.WORD) -> CommandAnswer:
-    if isinstance(body, dict):
-        return CommandAnswer("s", command, Transport.ADMIN, json.dumps(body).encode(), 0)
-    return CommandAnswer("s", command, way, body, 0)
-
-
-def signed(session: int) -> int:
-    return session - (1 << 64) if session >> 63 else session
 
 
 @pytest.mark.parametrize(
@@ -65,18 +30,18 @@ def signed(session: int) -> int:
 )
 def test_the_ephemeral_znodes_of_a_session(dump: bytes | dict[str, Any]) -> None:
     answer = said(Command.DUMP, dump)
-    assert ephemerals(answer, FIRST) == ("/with space é\u2028:", "/e1")
-    assert ephemerals(answer, SECOND) == ("/e2",)
-    assert ephemerals(answer, 1) == ()
+    assert parse_session_ephemerals(answer, FIRST) == ("/with space é\u2028:", "/e1")
+    assert parse_session_ephemerals(answer, SECOND) == ("/e2",)
+    assert parse_session_ephemerals(answer, 1) == ()
 
 
 def test_truncated_path_is_ignored() -> None:
     cut = DUMP[: DUMP.index(b"/e1\nConn") + 2]
-    assert ephemerals(said(Command.DUMP, cut), FIRST) == ("/with space é\u2028:",)
+    assert parse_session_ephemerals(said(Command.DUMP, cut), FIRST) == ("/with space é\u2028:",)
 
 
 def test_connections_of_text() -> None:
-    first, second = connections(said(Command.CONS, CONS))
+    first, second = parse_connections(said(Command.CONS, CONS))
     assert first == ClientConnection(
         FIRST, "10.0.0.7:45946", 1795370632445, 10000, "GETC", 2, 4, 3, 1, last_zxid=0x100000005
     )
@@ -85,7 +50,7 @@ def test_connections_of_text() -> None:
 
 def test_connections_of_clickhouse_keeper() -> None:
     line = b" 10.0.0.7:52163(recved=4,sent=3,sid=0x1b,lop=List,est=1636454787393,to=30000,lzxid=0x0,lresp=0,llat=2)\n"
-    (one,) = connections(said(Command.CONS, line))
+    (one,) = parse_connections(said(Command.CONS, line))
     assert one == ClientConnection(0x1B, "10.0.0.7:52163", 1636454787393, 30000, "List", None, 4, 3, 2, last_zxid=0)
 
 
@@ -103,7 +68,7 @@ def test_connections_of_json() -> None:
     }
     other = {"session_id": signed(SECOND), "remote_socket_address": 7, "established": True, "packets_sent": 1 << 70}
     value = {"connections": [answer, {"session_id": 0}, "x", None], "secure_connections": [other]}
-    assert connections(said(Command.CONS, value)) == (
+    assert parse_connections(said(Command.CONS, value)) == (
         ClientConnection(FIRST, "10.0.0.7:45946", 1795370632445, 10000, "GETC", 2, 4, 3, 1),
         ClientConnection(SECOND, "7", secure=True),
     )
@@ -116,17 +81,17 @@ def test_connections_of_json() -> None:
 )
 def test_the_sessions_that_watch_a_path(wchp: bytes | dict[str, Any]) -> None:
     answer = said(Command.WCHP, wchp)
-    assert watchers(answer, "/e1") == (SECOND, FIRST)
-    assert watchers(answer, "/e1/x") == (FIRST,)
-    assert watchers(answer, "/e") == ()
-    assert watchers(answer, "/\udc80") == ()
+    assert parse_watchers(answer, "/e1") == (SECOND, FIRST)
+    assert parse_watchers(answer, "/e1/x") == (FIRST,)
+    assert parse_watchers(answer, "/e") == ()
+    assert parse_watchers(answer, "/\udc80") == ()
 
 
 def everything(answer: CommandAnswer) -> None:
     for session in (FIRST, SECOND, 0):
-        assert all(isinstance(path, str) for path in ephemerals(answer, session))
-    assert all(0 < one.session < 1 << 64 for one in connections(answer))
-    assert all(0 <= session < 1 << 64 for session in watchers(answer, "/e1"))
+        assert all(isinstance(path, str) for path in parse_session_ephemerals(answer, session))
+    assert all(0 < one.session < 1 << 64 for one in parse_connections(answer))
+    assert all(0 <= session < 1 << 64 for session in parse_watchers(answer, "/e1"))
 
 
 @given(st.binary(max_size=500), st.sampled_from(Transport))

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from tests.support.admin_servers import DUMP, flood, garbage, half, nothing, silence, word
 from tests.support.deadlines import patience_s
 from tests.support.scripted_server import Conversation, Wire, scripted_server
 from tests.support.stopwatch import Stopwatch
@@ -19,11 +20,10 @@ from zkdash.zookeeper.admin import (
     Transport,
     commands,
     four_letter,
-    merged,
+    merge_settings,
 )
 from zkdash.zookeeper.admin.commands import ask
 
-DUMP = b"ephemeral nodes dump:\nSessions with Ephemerals (0):\n"
 ADD_WORDS = "add whichever of srvr,mntr,conf,cons,dump are missing to the words in 4lw.commands.whitelist"
 REFUSED_WORD = b"dump is not executed because it is not in the whitelist.\n"
 
@@ -33,7 +33,7 @@ pytestmark = pytest.mark.usefixtures("healthy_loop")
 @pytest.fixture(autouse=True)
 def _patient_commands(monkeypatch: pytest.MonkeyPatch) -> None:
     """Give commands as long as they need. Tests in which one must time out set its timeout."""
-    for timeout in ("ASK_S", "ADMIN_SHARE_S", "CONNECT_S"):
+    for timeout in ("COMMAND_TIMEOUT_S", "ADMIN_SHARE_S", "CONNECT_S"):
         monkeypatch.setattr(commands, timeout, patience_s())
 
 
@@ -54,16 +54,6 @@ def target(port: int, admin: int = 0) -> CommandTarget:
     return CommandTarget(f"127.0.0.1:{port}", "127.0.0.1", port, "127.0.0.1", url, guessed=False)
 
 
-def word(answer: bytes) -> Conversation:
-    """Read a four-letter word, answer and disconnect."""
-
-    async def talk(wire: Wire) -> None:
-        await wire.reader.readexactly(4)
-        await wire.send(answer)
-
-    return talk
-
-
 def http(body: bytes, status: str = "200 OK", headers: str = "", length: int | None = None) -> Conversation:
     """Read a request, answer and disconnect."""
 
@@ -76,36 +66,10 @@ def http(body: bytes, status: str = "200 OK", headers: str = "", length: int | N
     return talk
 
 
-async def silence(wire: Wire) -> None:
-    await wire.reader.read()
-
-
-async def nothing(wire: Wire) -> None:
-    await wire.reader.read(4)
-
-
-async def garbage(wire: Wire) -> None:
-    await wire.reader.read(4)
-    wire.writer.write(bytes(range(256)) * 100)
-    await wire.writer.drain()
-
-
-async def flood(wire: Wire) -> None:
-    while True:
-        wire.writer.write(b"\t/x\n" * 65536)
-        await wire.writer.drain()
-
-
 async def http_flood(wire: Wire) -> None:
     await wire.reader.readuntil(b"\r\n\r\n")
     wire.writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 100000000\r\n\r\n")
     await flood(wire)
-
-
-async def half(wire: Wire) -> None:
-    await wire.reader.read(4)
-    wire.writer.write(DUMP[:-3])
-    await wire.reader.read()
 
 
 async def headers_without_end(wire: Wire) -> None:
@@ -234,7 +198,7 @@ async def test_faulty_server_delays_the_answer_until_the_deadline_only(
     talk: Conversation, trouble: FailureReason, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if trouble is FailureReason.SILENT:
-        monkeypatch.setattr(commands, "ASK_S", 0.5)
+        monkeypatch.setattr(commands, "COMMAND_TIMEOUT_S", 0.5)
     async with scripted_server(talk) as server:
         watch = Stopwatch()
         said = refusal_of(await ask(target(server.port), Command.DUMP))
@@ -251,5 +215,5 @@ async def test_http_responses_of_100_mb_are_rejected() -> None:
 
 def test_settings_are_merged_with_the_words_of_the_list_in_one() -> None:
     with_wchp, admin = ADD_WORDS.replace("dump", "dump,wchp"), "admin.enableServer=true"
-    assert merged([admin, ADD_WORDS, admin, ADD_WORDS]) == (ADD_WORDS, admin)
-    assert merged([ADD_WORDS, admin, with_wchp]) == (with_wchp, admin)
+    assert merge_settings([admin, ADD_WORDS, admin, ADD_WORDS]) == (ADD_WORDS, admin)
+    assert merge_settings([ADD_WORDS, admin, with_wchp]) == (with_wchp, admin)

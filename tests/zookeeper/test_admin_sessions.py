@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 import zkdash
-from tests.zookeeper.test_admin_answers import CONS, DUMP, FIRST, SECOND, said, signed
+from tests.support.admin_answers import CONS, DUMP, FIRST, SECOND, said, signed
 from zkdash.common.worker import run_limited
-from zkdash.features.sessions.known import KnownSessions
+from zkdash.features.sessions.known import SessionTracker
 from zkdash.zookeeper.admin import Command, sessions
 from zkdash.zookeeper.admin.sessions import (
     ConnectedSession,
@@ -19,7 +19,7 @@ from zkdash.zookeeper.admin.sessions import (
     parse_expired_count,
     parse_expiry_times,
 )
-from zkdash.zookeeper.observer import servers_in
+from zkdash.zookeeper.observer import parse_quorum_addresses
 
 HEADING = b"1 expire at Sun Nov 22 01:02:03 GMT+05:30 2026:\n"
 LINE = b" /10.0.0.7:1[1](queued=0,recved=4,sent=3,sid=0x1b,lop=PING,est=17,to=6000,lcxid=0x3)\n"
@@ -51,8 +51,8 @@ def test_connected_sessions_are_read(body: bytes, expected: ConnectedSession) ->
     ids=["invalid id", "long id", "long timeout", "cut off"],
 )
 def test_invalid_connection_costs_only_itself(line: bytes) -> None:
-    tracker = KnownSessions()
-    tracker.add([said(Command.CONS, LINE.replace(b"0x1b", b"0x5") + line)], 0)
+    tracker = SessionTracker()
+    tracker.add_answers([said(Command.CONS, LINE.replace(b"0x1b", b"0x5") + line)], 0)
     assert list(tracker.by_id) == [5]
 
 
@@ -102,8 +102,8 @@ def test_count_of_expired_sessions_is_read(body: bytes | dict[str, Any], count: 
 def parse_nonsense() -> None:
     endless_time = b"1 expire at " + b"1" * LONG + b":1:" + b"1" * LONG + b"x" * LONG + b"\n"
     endless_id = b" /h:1(recved=1,sent=1,sid=0x" + b"1," * LONG
-    KnownSessions().add([said(Command.DUMP, endless_time), said(Command.CONS, endless_id)], 0)
-    servers_in("server.1=[\n" * LONG)
+    SessionTracker().add_answers([said(Command.DUMP, endless_time), said(Command.CONS, endless_id)], 0)
+    parse_quorum_addresses("server.1=[\n" * LONG)
 
 
 def test_nonsense_is_parsed_within_the_limits_of_a_process() -> None:

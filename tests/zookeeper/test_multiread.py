@@ -17,8 +17,8 @@ from tests.support.reading import reading
 from tests.support.scripted_server import Wire, scripted_server
 from tests.support.until import until
 from zkdash.zookeeper import InvalidReply, ReplyTooLarge
-from zkdash.zookeeper.admin.stats import version_in
-from zkdash.zookeeper.frames import FRAMES_A_TURN, Frames
+from zkdash.zookeeper.admin.stats import find_zookeeper_version
+from zkdash.zookeeper.frames import MAX_FRAMES_PER_TURN, Frames
 from zkdash.zookeeper.frontier import CHILDREN, Frontier
 from zkdash.zookeeper.protocol import (
     END,
@@ -137,7 +137,7 @@ def test_hostile_reply_to_a_crawl_is_parsed_or_raises_invalid_reply(first: bytes
     with contextlib.suppress(InvalidReply):
         for reply in (first, second):
             if segments := frontier.take():
-                frontier.absorb(segments, reply, 0)
+                frontier.process_reply(segments, reply, 0)
 
 
 def test_list_longer_than_its_reply_is_rejected() -> None:
@@ -152,7 +152,7 @@ def test_impossible_name_ends_a_crawl(name: bytes) -> None:
     reply = HEADER.pack(CHILDREN, False, 0) + INT.pack(1) + INT.pack(len(name)) + name + END
     leaf = HEADER.pack(CHILDREN, False, 0) + INT.pack(0) + END
     with pytest.raises(InvalidReply):
-        frontier.absorb(frontier.take(), reply, 0) and frontier.absorb(frontier.take(), leaf, 0)
+        frontier.process_reply(frontier.take(), reply, 0) and frontier.process_reply(frontier.take(), leaf, 0)
 
 
 @pytest.mark.slow
@@ -182,7 +182,7 @@ def test_frames_are_the_same_however_the_bytes_arrive(sent: list[bytes], cuts: l
 
 
 async def test_short_frame_after_many_long_ones_is_not_delayed() -> None:
-    frames = [b"long" * 10] * FRAMES_A_TURN + [b"short"]
+    frames = [b"long" * 10] * MAX_FRAMES_PER_TURN + [b"short"]
     reader = Frames(lambda: None)
     reader.data_received(b"".join(INT.pack(len(frame)) + frame for frame in frames))
     await until(lambda: not reader._is_continuation_scheduled)
@@ -259,4 +259,4 @@ async def test_only_reads_without_watchers_go_into_one_request() -> None:
     ],
 )
 def test_the_version_is_what_the_server_says(answer: str, version: tuple[int, int, int] | None) -> None:
-    assert version_in(answer) == version
+    assert find_zookeeper_version(answer) == version

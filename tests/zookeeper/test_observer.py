@@ -24,9 +24,9 @@ from zkdash.zookeeper.observer import (
     choose_unused_id,
     is_recent,
     listen,
+    parse_quorum_addresses,
     parse_transaction,
     serialize_packet,
-    servers_in,
 )
 
 OWN = OWN_IDS[7]
@@ -67,7 +67,7 @@ def test_quorum_ports_are_read_from_the_configuration() -> None:
 server.2=[2001:db8::2]:2889:3888:observer;2181
 server.3=a:1:2|b:3:4:participant
 version=100000003"""
-    assert servers_in(config) == {1: ("zk1", 2888), 2: ("2001:db8::2", 2889), 3: ("a", 1)}
+    assert parse_quorum_addresses(config) == {1: ("zk1", 2888), 2: ("2001:db8::2", 2889), 3: ("a", 1)}
 
 
 def test_only_what_leaders_have_in_memory_is_requested() -> None:

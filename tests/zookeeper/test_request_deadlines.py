@@ -66,7 +66,7 @@ async def test_long_reply_counts_as_arriving_until_it_stalls(monkeypatch: pytest
 
     async with scripted_server(talk) as server, reading(f"127.0.0.1:{server.port}", session_timeout_s=20.0) as client:
         assert not client.connection.arriving()
-        asked = client.ask(protocol.request("/wide"))
+        asked = client.ask(protocol.build_get_children_request("/wide"))
         await until(client.connection.arriving, what="a long reply is arriving")
         monkeypatch.setattr("zkdash.zookeeper.frames.STALLED_S", 0.0)
         assert not client.connection.arriving()

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.verdicts import NOW, ensemble, readings
 from zkdash.ensemble.samples import Counters
-from zkdash.ensemble.verdict import EnsembleStatus, Health, judge, with_writes
+from zkdash.ensemble.verdict import EnsembleStatus, Health, account_for_stuck_writes, assess_ensemble
 from zkdash.zookeeper.states import NOT_CHECKED, CheckStatus, Severity, WriteStatus
 
 NEW = CheckStatus()
@@ -40,11 +40,13 @@ def test_lost_connection_proves_nothing_about_writes() -> None:
 
 def test_cluster_with_stuck_writes_is_not_healthy() -> None:
     servers, samples = ensemble(("leader", "follower", "follower"))
-    well = judge(servers, samples, NOW)
-    stuck = with_writes(well, WriteStatus(sync=NEW.unanswered(NOW)))
+    well = assess_ensemble(servers, samples, NOW)
+    stuck = account_for_stuck_writes(well, WriteStatus(sync=NEW.unanswered(NOW)))
     assert (well.health, stuck.health) == (Health.HEALTHY, Health.NO_WRITES)
     assert stuck.sentence == f"nothing can be written; {well.sentence}"
-    assert with_writes(well, WriteStatus(NEW.confirmed(NOW, 5.0), NEW.unknown("connection refused"))) == well
+    assert (
+        account_for_stuck_writes(well, WriteStatus(NEW.confirmed(NOW, 5.0), NEW.unknown("connection refused"))) == well
+    )
 
 
 @pytest.mark.slow
@@ -52,8 +54,8 @@ def test_each_check_has_a_critical_rule_and_both_together_are_one_incident() -> 
     def rules(writes: WriteStatus) -> dict[str, bool | None]:
         found = readings(EnsembleStatus("c", writes=writes), Counters(()), NOW)
         both = {name: found[name, ""] for name in ("sync-timeout", "commit-timeout")}
-        assert {one.severity for one in both.values() if one.true} <= {Severity.CRITICAL}
-        return {name: one.true for name, one in both.items()}
+        assert {one.severity for one in both.values() if one.is_true} <= {Severity.CRITICAL}
+        return {name: one.is_true for name, one in both.items()}
 
     well, silent = NEW.confirmed(NOW, 5.0), NEW.unanswered(NOW)
     assert rules(WriteStatus(well, well)) == {"sync-timeout": False, "commit-timeout": False}

@@ -16,7 +16,7 @@ from zkdash.store import Store, access, schema
 from zkdash.store.access import AuditFilter
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.queries import insert_one
-from zkdash.store.rows import new_row, of_row
+from zkdash.store.rows import from_row, to_row_without_id
 
 L = get_logger(__name__)
 BATCH = 500
@@ -84,7 +84,7 @@ class AuditLog:
             address=address,
             at=now_ms(),
         )
-        row = new_row(entry) | {"details": orjson.dumps(details).decode()}
+        row = to_row_without_id(entry) | {"details": orjson.dumps(details).decode()}
         try:
             await self._store.write(insert_one, schema.audit, row)
         except StoreUnavailable as error:
@@ -93,7 +93,7 @@ class AuditLog:
     async def entries(self, audit_filter: AuditFilter, limit: int) -> list[AuditEntry]:
         """Return audit entries, newest first. Raises StoreUnavailable."""
         rows = await self._store.read(access.find_audit_entries, audit_filter, limit)
-        return [of_row(AuditEntry, row, details=orjson.loads(row["details"])) for row in rows]
+        return [from_row(AuditEntry, row, details=orjson.loads(row["details"])) for row in rows]
 
     async def all(self, audit_filter: AuditFilter) -> AsyncIterator[AuditEntry]:
         """Yield every entry, newest first. Raises StoreUnavailable."""

@@ -17,7 +17,7 @@ from urllib.parse import quote, urlencode, urlsplit
 import aiohttp
 import orjson
 
-from zkdash.alerts.notifiers.http import proxy_for
+from zkdash.alerts.notifiers.http import find_proxy
 from zkdash.common.bodies import read_body
 from zkdash.common.tasks import TimedCache
 from zkdash.config.access import OidcConfig
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from joserfc.jwk import KeySet
 
 MAX_NAME_CHARS = 200
-GROUPS = 500
+MAX_GROUPS = 500
 TIMEOUT_S = 10.0
 MAX_RESPONSE_BYTES = 1 << 20
 METADATA_TTL_S = 600.0
@@ -37,7 +37,7 @@ CODES_PER_MINUTE = 100
 """The maximum number of rejected codes per minute, from each address and in total."""
 KEYS_MIN_INTERVAL_S = 10.0
 """The minimum interval between requests for the provider's keys when a token is signed with an unknown key."""
-FLOW_S = 600
+SIGN_IN_TIMEOUT_S = 600
 """How long a user may take to sign in at the provider, in seconds."""
 ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "Ed25519")
 """Only signatures with the provider's own keys: neither "none" nor HMAC with the client secret."""
@@ -64,7 +64,7 @@ class Identity:
     groups: tuple[str, ...]
 
 
-def identity(claims: Mapping[str, Any], config: OidcConfig) -> Identity:
+def read_identity(claims: Mapping[str, Any], config: OidcConfig) -> Identity:
     """Return the user from the claims.
 
     Raises UnusableClaims without a valid name or with an unverified email. The same goes for incomplete groups, because
@@ -92,7 +92,7 @@ def _read_groups(claims: Mapping[str, Any], config: OidcConfig) -> tuple[str, ..
     groups = clean_group_names(name for name in names if isinstance(name, str) and name.isprintable())
 
     are_left_out = value is None and (config.groups_claim in claims.get("_claim_names", ()) or "hasgroups" in claims)
-    if config.groups_claim and (are_left_out or len(groups) > GROUPS):
+    if config.groups_claim and (are_left_out or len(groups) > MAX_GROUPS):
         raise UnusableClaims("you are in more groups than the provider sends, so an admin has to limit them for zkdash")
     return groups
 
@@ -128,15 +128,15 @@ class Flow:
     verifier: str = field(default_factory=lambda: secrets.token_urlsafe(48))
     at: int = field(default_factory=lambda: int(time.time()))
 
-    def packed(self) -> str:
+    def to_cookie(self) -> str:
         return base64.urlsafe_b64encode(orjson.dumps(asdict(self))).decode()
 
     @classmethod
-    def unpacked(cls, text: str) -> Flow:
+    def from_cookie(cls, text: str) -> Flow:
         """Read a flow from its cookie. Raises SignInRejected if it's invalid or too old."""
         try:
             flow = cls(**orjson.loads(base64.urlsafe_b64decode(text)))
-            is_fresh = 0 <= time.time() - flow.at < FLOW_S
+            is_fresh = 0 <= time.time() - flow.at < SIGN_IN_TIMEOUT_S
         except (ValueError, TypeError, binascii.Error):
             raise SignInRejected("this browser didn't start the sign-in, or it has expired") from None
         if not is_fresh:
@@ -163,7 +163,7 @@ class Provider:
         self._keys: KeySet | None = None
         self._keys_fetched_at = 0.0
 
-    async def address(self, flow: Flow, redirect_uri: str) -> str:
+    async def build_sign_in_url(self, flow: Flow, redirect_uri: str) -> str:
         """Return the URL where the browser signs in."""
         metadata = await self._get_metadata()
         challenge = base64.urlsafe_b64encode(hashlib.sha256(flow.verifier.encode()).digest()).rstrip(b"=").decode()
@@ -198,7 +198,7 @@ class Provider:
             if userinfo.get("sub") != claims["sub"]:
                 raise SignInRejected("the userinfo belongs to another user")
             claims = userinfo | claims
-        return identity(claims, self.config)
+        return read_identity(claims, self.config)
 
     async def _exchange(self, code: str, flow: Flow, redirect_uri: str) -> dict[str, Any]:
         metadata = await self._get_metadata()
@@ -228,11 +228,11 @@ class Provider:
         issuer = (await self._get_metadata())["issuer"]
         keys = self._keys or await self._fetch_keys()
         try:
-            return verified(id_token, keys, issuer, self.config.client_id, nonce)
+            return verify_id_token(id_token, keys, issuer, self.config.client_id, nonce)
         except UnknownKey as error:
             if time.monotonic() - self._keys_fetched_at < KEYS_MIN_INTERVAL_S:
                 raise SignInRejected(str(error)) from None
-        return verified(id_token, await self._fetch_keys(), issuer, self.config.client_id, nonce)
+        return verify_id_token(id_token, await self._fetch_keys(), issuer, self.config.client_id, nonce)
 
     async def _fetch_keys(self) -> KeySet:
         """Fetch the provider's current keys (RFC 7517). Those of unknown types and curves are ignored."""
@@ -284,7 +284,7 @@ class Provider:
                     data=form,
                     headers=headers,
                     allow_redirects=form is None,
-                    proxy=proxy_for(url),
+                    proxy=find_proxy(url),
                 ) as answer,
             ):
                 if not all(_is_secure_url(f"{response.url}") for response in (*answer.history, answer)):
@@ -311,7 +311,7 @@ def _is_secure_url(url: object) -> bool:
     return parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.hostname or ""))
 
 
-def verified(id_token: str, keys: KeySet, issuer: str, client_id: str, nonce: str) -> dict[str, Any]:
+def verify_id_token(id_token: str, keys: KeySet, issuer: str, client_id: str, nonce: str) -> dict[str, Any]:
     """Return the claims of a valid ID token. Raises SignInRejected."""
     from joserfc import jwt
     from joserfc.errors import InvalidKeyIdError, JoseError

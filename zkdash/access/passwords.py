@@ -19,9 +19,9 @@ from zkdash.common.clock import now_ms
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.config.access import AccessConfig, User, read_users
 
-SHORTEST = 8
-LONGEST = 1024
-MOST_WAITING = 16
+MIN_PASSWORD_CHARS = 8
+MAX_PASSWORD_CHARS = 1024
+MAX_WAITING_PASSWORDS = 16
 """The maximum number of passwords that wait in one lane. Further ones are rejected."""
 SETTLED_MS = 10_000
 """How long the users file must be unchanged before a missing user counts as removed: it may be half-written."""
@@ -30,7 +30,7 @@ _CHECKERS = ThreadPoolExecutor(3, thread_name_prefix="passwords")
 L = get_logger(__name__)
 
 
-class Lane(enum.Enum):
+class PasswordQueue(enum.Enum):
     """A queue of passwords to check, so that a flood of attempts in one lane doesn't delay the others.
 
     Each lane checks one password at a time, which briefly uses a CPU core and 64 MiB.
@@ -46,12 +46,12 @@ class TooManySignIns(Exception):
     """Too many passwords are waiting to be checked, or zkdash is stopping."""
 
 
-def hashed(password: str) -> str:
+def hash_password(password: str) -> str:
     """Return the hash of a password."""
     return HASHER.hash(password)
 
 
-def stamp(user: User) -> str:
+def fingerprint_password(user: User) -> str:
     """Return a fingerprint of a password, which doesn't reveal it. Sessions end when the fingerprint changes."""
     return hashlib.sha256(user.hash.encode()).hexdigest()[:16]
 
@@ -60,26 +60,28 @@ class Passwords:
     """Checks passwords in dedicated threads, outside the event loop."""
 
     def __init__(self) -> None:
-        self._semaphores = {lane: asyncio.Semaphore() for lane in Lane}
-        self._waiting = Counter[Lane]()
+        self._semaphores = {lane: asyncio.Semaphore() for lane in PasswordQueue}
+        self._waiting = Counter[PasswordQueue]()
         self._closed = False
 
     def close(self) -> None:
         """Reject the waiting passwords, because zkdash is stopping."""
         self._closed = True
 
-    def is_full(self, lane: Lane) -> bool:
+    def is_full(self, lane: PasswordQueue) -> bool:
         """Return whether the queue is full, so that another password would be rejected."""
-        return self._waiting[lane] >= MOST_WAITING
+        return self._waiting[lane] >= MAX_WAITING_PASSWORDS
 
-    async def check(self, users: Mapping[str, User], name: str, password: str, lane: Lane = Lane.NEW) -> User | None:
+    async def check(
+        self, users: Mapping[str, User], name: str, password: str, lane: PasswordQueue = PasswordQueue.NEW
+    ) -> User | None:
         """Return the user with this name and password, or None if either is wrong. Raises TooManySignIns."""
         user = users.get(name)
         password_hash = user.hash if user else ""
         is_correct = await self.matches(password_hash, password, lane)
         return user if is_correct else None
 
-    async def matches(self, password_hash: str, password: str, lane: Lane) -> bool:
+    async def matches(self, password_hash: str, password: str, lane: PasswordQueue) -> bool:
         """Return whether the password matches the hash. Raises TooManySignIns.
 
         Without a hash (""), the check takes just as long, so that timing doesn't reveal which users exist.
@@ -101,7 +103,7 @@ class Passwords:
 
 def _verify_password(password_hash: str, password: str) -> bool:
     try:
-        return HASHER.verify(password_hash or _hash_random_password(), password[:LONGEST])
+        return HASHER.verify(password_hash or _hash_random_password(), password[:MAX_PASSWORD_CHARS])
     except (VerificationError, InvalidHashError):
         return False
 
@@ -111,7 +113,7 @@ def _hash_random_password() -> str:
     """Return the hash of a random password. It's checked if a user doesn't exist, to take the same time."""
     import secrets
 
-    return hashed(secrets.token_urlsafe(32))
+    return hash_password(secrets.token_urlsafe(32))
 
 
 class _FileState(NamedTuple):
@@ -149,7 +151,7 @@ class Users:
         """Why the changed file couldn't be loaded; empty if there is no error."""
         self._reload_lock = asyncio.Lock()
 
-    def take(self, config: AccessConfig) -> None:
+    def apply_config(self, config: AccessConfig) -> None:
         """Replace all users with those from a new configuration."""
         self._normalize = config.normalize
         self._path = config.users_file
@@ -159,10 +161,10 @@ class Users:
     def get(self, name: str) -> User | None:
         return self.by_name.get(self._normalize(name))
 
-    def stamp_of(self, name: str) -> str | None:
+    def get_password_stamp(self, name: str) -> str | None:
         """Return the stamp of somebody's password; None if there is no such user."""
         user = self.get(name)
-        return None if user is None else stamp(user)
+        return None if user is None else fingerprint_password(user)
 
     def settled_at(self) -> int | None:
         """Return the time (UTC ms) of the file's last change; None if it's too recent or hasn't been loaded."""
@@ -172,7 +174,7 @@ class Users:
         changed_at = state.ctime_ns // 1_000_000
         return changed_at if now_ms() - changed_at >= SETTLED_MS else None
 
-    async def look(self) -> bool:
+    async def reload_if_changed(self) -> bool:
         """Reload the file if it changed, and return whether the users changed. An invalid file sets `trouble`.
 
         If the file is already being reloaded, this waits until the new users are known.

@@ -78,7 +78,7 @@ class Scope:
     path: str = "/"
 
 
-def restricted_to(permissions: Permissions, scope: Scope) -> Permissions:
+def restrict_to_scope(permissions: Permissions, scope: Scope) -> Permissions:
     """Limit permissions to viewing a scope with secrets masked. Denied znodes stay denied."""
     grants = set()
     for grant in permissions.grants:
@@ -94,7 +94,7 @@ def restricted_to(permissions: Permissions, scope: Scope) -> Permissions:
         if paths := _intersect_subtrees(grant.paths, scope.path):
             grants.add(replace(grant, clusters=clusters, paths=paths, unmask=False))
 
-    return Permissions(frozenset(grants), permissions.ceiling).under(Role.VIEWER)
+    return Permissions(frozenset(grants), permissions.ceiling).capped_at(Role.VIEWER)
 
 
 def covers(permissions: Permissions, scope: Scope, clusters: Collection[str] = ()) -> bool:
@@ -102,7 +102,7 @@ def covers(permissions: Permissions, scope: Scope, clusters: Collection[str] = (
     if not all(permissions.sees_cluster(name) for name in (*scope.clusters, *clusters)):
         return False
     if scope.path != "/":
-        return all(permissions.passes(name, scope.path) for name in scope.clusters)
+        return all(permissions.sees_name(name, scope.path) for name in scope.clusters)
     return permissions.role_anywhere is not None
 
 
@@ -212,7 +212,7 @@ class Permissions:
         """
         target = quota_target(path)
         if target is not None:
-            may_see = self.sees_whole if path.endswith(QUOTA_VALUES) else self.passes
+            may_see = self.sees_whole if path.endswith(QUOTA_VALUES) else self.sees_name
             if not may_see(cluster, target):
                 return None
 
@@ -268,7 +268,7 @@ class Permissions:
         """Return whether the person may see this znode's content."""
         return self.role(cluster, path) is not None
 
-    def passes(self, cluster: str, path: str) -> bool:
+    def sees_name(self, cluster: str, path: str) -> bool:
         """Return whether the person may see this znode's name, because the znode or one below it is visible."""
         return self.sees(cluster, path) or any(
             is_within(granted, path) and self.sees(cluster, granted) for granted in self.paths(cluster)
@@ -330,7 +330,7 @@ class Permissions:
             return NO_PERMISSIONS
         return Permissions(frozenset(grant for grant in self.grants if grant.role is None or grant.role >= role))
 
-    def under(self, ceiling: Role) -> Permissions:
+    def capped_at(self, ceiling: Role) -> Permissions:
         """Return these permissions, capped at the given role."""
         return Permissions(self.grants, min(ceiling, self.ceiling))
 
@@ -388,7 +388,7 @@ class Person:
 
 ANONYMOUS = Person()
 """The `Person` for every visitor when sign-in is off."""
-ANONYMOUS_VIEWER = Person(OPERATOR_OF_ALL.under(Role.VIEWER))
+ANONYMOUS_VIEWER = Person(OPERATOR_OF_ALL.capped_at(Role.VIEWER))
 """The `Person` for every visitor when sign-in is off and anonymous visitors may only view."""
 
 
@@ -429,18 +429,18 @@ class ZnodePermissions:
         """Return whether the content of this znode is visible."""
         return self.level.sees(self.cluster, path)
 
-    def passes(self, path: str) -> bool:
+    def sees_name(self, path: str) -> bool:
         """Return whether this znode's name is visible, because the znode or one below it is visible."""
-        return self.level.passes(self.cluster, path)
+        return self.level.sees_name(self.cluster, path)
 
-    def whole(self, path: str) -> bool:
+    def sees_whole(self, path: str) -> bool:
         """Return whether this znode and its subtree are visible."""
         return self.level.sees_whole(self.cluster, path)
 
     def hides_a_child(self, path: str) -> bool:
         """Return whether any children of a znode may be hidden, so that their number must not be revealed."""
         prefix = path.rstrip("/")
-        if is_within(path, QUOTAS) and not self.whole(path):
+        if is_within(path, QUOTAS) and not self.sees_whole(path):
             return True
         return any(denied.rpartition("/")[0] == prefix for denied in self.level.denied(self.cluster))
 
@@ -453,7 +453,7 @@ class ZnodePermissions:
         return self.level.unmasks(self.cluster, path)
 
 
-def may_silence(permissions: Permissions, clusters: Collection[str]) -> str:
+def find_reason_against_silencing(permissions: Permissions, clusters: Collection[str]) -> str:
     """Return the reason why somebody may not silence clusters matching these patterns; "" if they may.
 
     Without patterns, this is about all clusters.

@@ -13,7 +13,7 @@ from aiohttp import web
 
 from zkdash.access.audit import AuditLog
 from zkdash.access.oidc import CODES_PER_ADDRESS, CODES_PER_MINUTE, Provider, clean_group_names
-from zkdash.access.passwords import Lane, Passwords, TooManySignIns, Users, stamp
+from zkdash.access.passwords import PasswordQueue, Passwords, TooManySignIns, Users, fingerprint_password
 from zkdash.access.permissions import (
     ANONYMOUS,
     ANONYMOUS_VIEWER,
@@ -24,7 +24,7 @@ from zkdash.access.permissions import (
     Role,
     permissions_for,
 )
-from zkdash.access.sessions import PREFIX, Session, Sessions, Token, Tokens
+from zkdash.access.sessions import TOKEN_PREFIX, Session, Sessions, Token, Tokens
 from zkdash.access.throttle import RateLimit, Throttle
 from zkdash.access.topics import ACCESS_CHANGED, USERS_TROUBLE
 from zkdash.common import StartError
@@ -38,11 +38,11 @@ from zkdash.config.access import AccessConfig, GrantConfig, Network
 from zkdash.config.lists import add_unlikely
 from zkdash.config.values import is_loopback
 from zkdash.store import Store
-from zkdash.store.access import change_groups, revoke_share, valid_shares
+from zkdash.store.access import change_groups, find_valid_shares, revoke_share
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import Row
 
-MOST_SESSIONS = 50
+MAX_SESSIONS_PER_PERSON = 50
 """The maximum number of sessions per person. Beyond that, the least recently used ones end."""
 MAX_PROXY_NAME_CHARS = 200
 L = get_logger(__name__)
@@ -78,25 +78,25 @@ async def sign_in_with_password(
     if (wait_s := access.throttle.wait_s(name, address)) > 0:
         raise RetryLater(wait_s)
 
-    lane = Lane.KNOWN if access.throttle.trusts(name, address) else Lane.NEW
+    lane = PasswordQueue.KNOWN if access.throttle.trusts(name, address) else PasswordQueue.NEW
     if access.passwords.is_full(lane):
         raise TooManySignIns  # before the attempt counts as a failure of this user
 
-    access.throttle.begin(name, address)
+    access.throttle.record_attempt(name, address)
     user = await access.passwords.check(access.users.by_name, name, password, lane)
     if user is None:
         await access.audit.record("sign-in-failed", None, _shorten_typed_name(name), address=address)
         return None
 
-    access.throttle.passed(name, address)
-    return await start_session(access, user.name, user.groups, "basic", request, stamp=stamp(user))
+    access.throttle.record_success(name, address)
+    return await start_session(access, user.name, user.groups, "basic", request, stamp=fingerprint_password(user))
 
 
 async def start_session(
     access: AccessService, name: str, groups: tuple[str, ...], via: str, request: web.Request, *, stamp: str = ""
 ) -> tuple[Session, str]:
     """Start a session for an authenticated user, and end this browser's previous one."""
-    previous_session = access.session_of(request)
+    previous_session = access.find_valid_session(request)
     address = request.remote or ""
     session, cookie = await access.sessions.begin(
         who=name,
@@ -108,14 +108,14 @@ async def start_session(
         lifetime_s=access.config.lifetime_s,
     )
 
-    sessions_to_end = access.sessions.of(session.who)[MOST_SESSIONS:]
+    sessions_to_end = access.sessions.list_entries(session.who)[MAX_SESSIONS_PER_PERSON:]
     if previous_session is not None:
         sessions_to_end.append(previous_session)
     if sessions_to_end:
         await access.end(sessions_to_end)
 
-    await access.regroup(session.who, via, groups)
-    await access.audit.record("sign-in", access.person_of(session), address=address)
+    await access.update_groups(session.who, via, groups)
+    await access.audit.record("sign-in", access.get_session_owner(session), address=address)
     return session, cookie
 
 
@@ -125,13 +125,13 @@ def _shorten_typed_name(name: str) -> str:
     return name if len(name) <= 64 else f"{name[:63]}…"
 
 
-def peer_of(request: web.Request) -> str:
+def get_peer_address(request: web.Request) -> str:
     """Return the address at the other end of the connection, ignoring headers; "" if the connection is closed."""
     peer = request.transport.get_extra_info("peername") if request.transport is not None else None
     return str(peer[0]) if isinstance(peer, tuple) and peer else ""
 
 
-def is_among(address: str, networks: Collection[Network]) -> bool:
+def is_in_networks(address: str, networks: Collection[Network]) -> bool:
     """Return whether an address is in one of the networks. IPv4-mapped IPv6 addresses count as IPv4."""
     if not networks:
         return False
@@ -149,7 +149,7 @@ def _read_proxy_headers(request: web.Request, config: AccessConfig) -> tuple[str
 
     None if the request isn't from a trusted proxy, or doesn't name exactly one valid user.
     """
-    if not is_among(peer_of(request), config.proxies):
+    if not is_in_networks(get_peer_address(request), config.proxies):
         return None
 
     names = request.headers.getall(config.user_header, [])
@@ -168,7 +168,7 @@ def _read_bearer_token(request: web.Request) -> str:
     header = request.headers.get("Authorization", "")
     scheme = header[: len(BEARER)]
     credentials = header[len(BEARER) :]
-    if scheme.lower() == BEARER and credentials.startswith(PREFIX):
+    if scheme.lower() == BEARER and credentials.startswith(TOKEN_PREFIX):
         return credentials.strip()
     return ""
 
@@ -209,7 +209,7 @@ class AccessService(Service):
         try:
             await self.sessions.refresh()
             await self.tokens.refresh()
-            for session in self.sessions.of():
+            for session in self.sessions.list_entries():
                 self.throttle.trust(session.who, session.address)
         except StoreUnavailable as error:
             raise StartError(f"can't read the sessions: {error}") from error
@@ -230,9 +230,9 @@ class AccessService(Service):
         self.config = config
         grants = tuple(map(self._build_grant, config.grants))
         self._cached_permissions = lru_cache(MAX_CACHED_PEOPLE)(partial(permissions_for, grants))
-        self.users.take(config)
-        self.sessions.take(config.normalize)
-        self.tokens.take(config.normalize)
+        self.users.apply_config(config)
+        self.sessions.set_normalizer(config.normalize)
+        self.tokens.set_normalizer(config.normalize)
         if self.provider is None or self.provider.config != config.oidc:
             self.provider = Provider(config.oidc) if config.oidc is not None else None
 
@@ -271,7 +271,7 @@ class AccessService(Service):
         """Return a user's name in the spelling that the current configuration compares."""
         return self.config.normalize(name)
 
-    def again(self, user: str, groups: tuple[str, ...], via: str) -> Permissions:
+    def get_creator_permissions(self, user: str, groups: tuple[str, ...], via: str) -> Permissions:
         """Return the current permissions of the person who created a share link or similar object.
 
         Tokens could create links before 1.0. These have their owner's permissions.
@@ -306,7 +306,7 @@ class AccessService(Service):
         if token is None:
             return None
 
-        person = self._person_of_token(token)
+        person = self._get_token_owner(token)
         if person is not None:
             self.tokens.touch(token, address)
         return person
@@ -314,13 +314,13 @@ class AccessService(Service):
     async def _identify_by_cookie(self, request: web.Request) -> Person | None:
         if cookie := request.cookies.get(self.cookie_name(request)):
             await self.sessions.look_up(cookie)
-        session = self.session_of(request)
+        session = self.find_valid_session(request)
         if session is None:
             return None
 
         if not request.path.endswith(LIVE_PATH_SUFFIX):
             self.sessions.touch(session)
-        return self.person_of(session)
+        return self.get_session_owner(session)
 
     async def _identify_by_headers(self, request: web.Request) -> Person | None:
         """Return the person named by the proxy, and update the groups of their tokens and share links."""
@@ -335,24 +335,24 @@ class AccessService(Service):
                 self._proxy_groups_by_user.clear()
             self._proxy_groups_by_user[name] = groups
             try:
-                await self.regroup(name, "proxy", groups)
+                await self.update_groups(name, "proxy", groups)
             except StoreUnavailable as error:
                 del self._proxy_groups_by_user[name]
                 L.warning("Can't write down a user's groups.", struct_data={"user": name, "error": f"{error}"})
         return Person(self.permissions(name, groups), name, groups, "proxy")
 
-    async def regroup(self, user: str, via: str, groups: tuple[str, ...]) -> None:
+    async def update_groups(self, user: str, via: str, groups: tuple[str, ...]) -> None:
         """Update the groups in somebody's sessions, tokens and share links.
 
         Raises StoreUnavailable, but the sessions and tokens in memory are updated even then.
         """
-        owned: list[Session | Token] = [*self.sessions.of(user), *self.tokens.of(user)]
+        owned: list[Session | Token] = [*self.sessions.list_entries(user), *self.tokens.list_entries(user)]
         for entry in owned:
             if entry.via == via:
                 entry.groups = groups
         await self._store.write(change_groups, user, via, orjson.dumps(groups).decode(), self.config.normalize)
 
-    def session_of(self, request: web.Request) -> Session | None:
+    def find_valid_session(self, request: web.Request) -> Session | None:
         """Return the session of a request if it's valid, otherwise None."""
         secret = request.cookies.get(self.cookie_name(request))
         session = self.sessions.find(secret) if secret else None
@@ -375,7 +375,7 @@ class AccessService(Service):
         listens_only_locally = all(is_loopback(host) for host, _ in self._config().web.listen)
         return listens_only_locally and person.role >= Role.OPERATOR
 
-    def holds(self, person: Person) -> bool:
+    def is_still_valid(self, person: Person) -> bool:
         """Return whether a person is still signed in and has the same permissions as when they were identified."""
         if person.via == "share":
             return True
@@ -387,13 +387,15 @@ class AccessService(Service):
 
         if person.via == "token":
             token = self.tokens.get(person.session)
-            current = None if token is None else self._person_of_token(token)
+            current = None if token is None else self._get_token_owner(token)
         else:
             session = self.sessions.get(person.session)
-            current = self.person_of(session) if session is not None and self._is_session_valid(session) else None
+            current = (
+                self.get_session_owner(session) if session is not None and self._is_session_valid(session) else None
+            )
         return current is not None and current.permissions == person.permissions
 
-    def person_of(self, session: Session) -> Person:
+    def get_session_owner(self, session: Session) -> Person:
         """Return the signed-in person with their current groups."""
         groups = self.current_groups(session.who, session.groups, session.via)
         permissions = NO_PERMISSIONS if groups is None else self.permissions(session.who, groups)
@@ -406,15 +408,15 @@ class AccessService(Service):
             session.via == self.config.sign_in
             and now < session.ends_at
             and now - session.seen_at < self.config.idle_s * 1000
-            and (session.via != "basic" or self.users.stamp_of(session.who) == session.stamp)
+            and (session.via != "basic" or self.users.get_password_stamp(session.who) == session.stamp)
         )
 
-    def _person_of_token(self, token: Token) -> Person | None:
+    def _get_token_owner(self, token: Token) -> Person | None:
         groups = self.current_groups(token.who, token.groups, token.via)
         if groups is None or token.ends_at <= now_ms():
             return None
 
-        permissions = self.permissions(token.who, groups).under(token.ceiling)
+        permissions = self.permissions(token.who, groups).capped_at(token.ceiling)
         if token.clusters:
             permissions = permissions.within(token.clusters)
         if not token.unmask:
@@ -455,7 +457,7 @@ class AccessService(Service):
 
     async def _revoke_ownerless_tokens(self, created_before: int) -> list[Token]:
         tokens = []
-        for token in self.tokens.of():
+        for token in self.tokens.list_entries():
             if token.via == "basic" and token.created_at < created_before and self.users.get(token.who) is None:
                 tokens.append(token)
         await self.tokens.end(tokens)
@@ -464,7 +466,7 @@ class AccessService(Service):
     async def _revoke_ownerless_shares(self, created_before: int) -> list[Row]:
         revoked = []
         async with self._store.begin() as connection:
-            for share in await valid_shares(connection, "basic", created_before, now_ms()):
+            for share in await find_valid_shares(connection, "basic", created_before, now_ms()):
                 is_ownerless = self.users.get(share["made_by"]) is None
                 if is_ownerless and await revoke_share(connection, share["id"], now_ms(), ""):
                     revoked.append(share)
@@ -480,7 +482,7 @@ class AccessService(Service):
     async def sweep(self) -> None:
         """Reload the users file if it changed, remove ended sessions, and save when the others were last used."""
         previous_error = self.users.trouble
-        if await self.users.look():
+        if await self.users.reload_if_changed():
             config = self.config.with_users(self.users.all)
             if config.apart != self.config.apart:
                 self._apply_config(config)
@@ -502,7 +504,7 @@ class AccessService(Service):
             L.warning("Sessions can't be saved.", struct_data={"error": f"{error}"})
 
     async def _load_changes_of_replicas(self) -> None:
-        if self._store.is_file:
+        if self._store.is_sqlite:
             return
         have_sessions_ended = await self.sessions.refresh()
         have_tokens_ended = await self.tokens.refresh()
@@ -510,14 +512,14 @@ class AccessService(Service):
             self._bus.publish(ACCESS_CHANGED)
 
     async def _end_invalid_sessions(self) -> None:
-        invalid = [session for session in self.sessions.of() if not self._is_session_valid(session)]
-        if invalid and not self._store.is_file:
+        invalid = [session for session in self.sessions.list_entries() if not self._is_session_valid(session)]
+        if invalid and not self._store.is_sqlite:
             # They may be in use at another replica, or it may have read a newer users file.
-            invalid = await self.sessions.over(invalid, self.config.idle_s)
+            invalid = await self.sessions.select_ended_everywhere(invalid, self.config.idle_s)
         if invalid:
             await self.end(invalid)
 
     async def _remove_long_expired_tokens(self) -> None:
-        for token in self.tokens.of():
+        for token in self.tokens.list_entries():
             if token.ends_at + KEEP_EXPIRED_MS < now_ms():
                 await self.tokens.end([token])

@@ -19,13 +19,13 @@ from zkdash.access.permissions import Role
 from zkdash.common.clock import now_ms
 from zkdash.store import Store, access, schema
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.queries import change, get
-from zkdash.store.rows import Row, of_row, words
+from zkdash.store.queries import find_row, update_row
+from zkdash.store.rows import Row, from_row, to_row
 
-SEEN_MS = 60_000
+LAST_USE_SAVE_INTERVAL_MS = 60_000
 """The minimum interval between writes of an entry's last use to the store."""
 MAX_AGENT_CHARS = 200
-PREFIX = "zkd_"
+TOKEN_PREFIX = "zkd_"  # noqa: S105 - it only marks a token
 """The prefix of all tokens, by which secret scanners can recognise leaked ones."""
 
 
@@ -34,7 +34,7 @@ def new_secret() -> str:
     return secrets.token_urlsafe(32)
 
 
-def digest(secret: str) -> str:
+def hash_secret(secret: str) -> str:
     """Return the hash of a secret for the store. A fast hash is enough, because secrets have 256 random bits."""
     return hashlib.sha256(secret.encode(errors="replace")).hexdigest()
 
@@ -109,18 +109,18 @@ class _Entries(Generic[Entry]):
 
     async def look_up(self, secret: str) -> None:
         """Load the entry for an unknown secret, in case another replica created it."""
-        key = digest(secret)
-        if self._store.is_file or self._store.is_away or key in self._by_key:
+        key = hash_secret(secret)
+        if self._store.is_sqlite or self._store.is_unavailable or key in self._by_key:
             return
         try:
             async with self._look_up_lock, self._store.connect() as connection:
-                row = await get(connection, self.TABLE, key=key)
+                row = await find_row(connection, self.TABLE, key=key)
         except StoreUnavailable:
             return  # the secret stays unknown for now
         if row is not None and row["id"] not in self._ids_to_delete:
             self._cache(self._from_row(row))
 
-    def take(self, normalize: Callable[[str], str]) -> None:
+    def set_normalizer(self, normalize: Callable[[str], str]) -> None:
         """Compare names of users as `normalize` returns them. The store keeps their spelling."""
         self._normalize = normalize
         for entry in self._by_key.values():
@@ -153,13 +153,13 @@ class _Entries(Generic[Entry]):
 
     def _from_row(self, row: Row) -> Entry:
         lists = {name: tuple(orjson.loads(row[name])) for name in ("groups", "clusters") if name in row}
-        return cast(Entry, of_row(self.ENTRY_CLASS, row, **lists))
+        return cast(Entry, from_row(self.ENTRY_CLASS, row, **lists))
 
     def find(self, secret: str) -> Entry | None:
         """Return the entry for the secret in a cookie or token. It may have expired."""
-        return self._by_key.get(digest(secret))
+        return self._by_key.get(hash_secret(secret))
 
-    def of(self, who: str | None = None) -> list[Entry]:
+    def list_entries(self, who: str | None = None) -> list[Entry]:
         """Return one person's or everybody's entries: the most recently used sessions or the newest tokens first."""
         entries = (entry for entry in self._by_key.values() if who is None or entry.who == who)
         return sorted(entries, key=lambda entry: -getattr(entry, self.SORT_FIELD))
@@ -182,20 +182,20 @@ class _Entries(Generic[Entry]):
         unsaved = [
             entry
             for entry in self._by_key.values()
-            if self._last_use(entry) - self._saved_last_use[entry.id] >= SEEN_MS
+            if self._last_use(entry) - self._saved_last_use[entry.id] >= LAST_USE_SAVE_INTERVAL_MS
         ]
         if unsaved:
             async with self._store.begin() as connection:
                 for entry in unsaved:
                     values = {name: getattr(entry, name) for name in self.LAST_USE_COLUMNS}
-                    await change(connection, self.TABLE, entry.id, **values)
+                    await update_row(connection, self.TABLE, entry.id, **values)
             self._saved_last_use.update((entry.id, self._last_use(entry)) for entry in unsaved)
 
     async def _add(self, entry: Entry) -> None:
         json_columns = {
-            name: orjson.dumps(value).decode() for name, value in words(entry).items() if isinstance(value, tuple)
+            name: orjson.dumps(value).decode() for name, value in to_row(entry).items() if isinstance(value, tuple)
         }
-        await self._store.write(access.add_row, self.TABLE, words(entry) | json_columns)
+        await self._store.write(access.add_row, self.TABLE, to_row(entry) | json_columns)
         self._cache(entry)
 
     async def _delete_ended(self) -> None:
@@ -238,7 +238,7 @@ class Sessions(_Entries[Session]):
         now = self._clock()
         session = Session(
             id=secrets.token_hex(8),
-            key=digest(secret),
+            key=hash_secret(secret),
             who=who,
             groups=groups,
             via=via,
@@ -256,15 +256,15 @@ class Sessions(_Entries[Session]):
         """Record that the session was used now."""
         session.seen_at = self._clock()
 
-    async def over(self, sessions: Iterable[Session], idle_s: float) -> list[Session]:
+    async def select_ended_everywhere(self, sessions: Iterable[Session], idle_s: float) -> list[Session]:
         """Return the sessions that have expired, or have been idle for too long at every replica.
 
         Replicas only save a session's last use once a minute, so two more minutes are allowed.
         """
         now = self._clock()
         by_id = {session.id: session for session in sessions}
-        unused_since = now - round(idle_s * 1000) - 2 * SEEN_MS
-        ended_ids = await self._store.read(access.sessions_over, by_id, now, unused_since)
+        unused_since = now - round(idle_s * 1000) - 2 * LAST_USE_SAVE_INTERVAL_MS
+        ended_ids = await self._store.read(access.find_ended_sessions, by_id, now, unused_since)
         return [by_id[session_id] for session_id in ended_ids]
 
 
@@ -289,11 +289,11 @@ class Tokens(_Entries[Token]):
         unmask: bool = False,
     ) -> tuple[Token, str]:
         """Create a token. Returns it with its secret text, which isn't stored."""
-        secret = PREFIX + new_secret()
+        secret = TOKEN_PREFIX + new_secret()
         now = self._clock()
         token = Token(
             id=secrets.token_hex(8),
-            key=digest(secret),
+            key=hash_secret(secret),
             name=name,
             who=who,
             groups=groups,

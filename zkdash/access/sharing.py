@@ -11,18 +11,18 @@ from functools import lru_cache
 
 import orjson
 
-from zkdash.access.passwords import hashed
+from zkdash.access.passwords import hash_password
 from zkdash.access.permissions import NO_PERMISSIONS, Grant, Permissions, Person, Role, sees_no_less
-from zkdash.access.sessions import digest, new_secret
+from zkdash.access.sessions import hash_secret, new_secret
 from zkdash.common import released_texts
 from zkdash.common.clock import now_ms
 from zkdash.config.masking import MaskingConfig
 from zkdash.store import Store, access, schema
-from zkdash.store.queries import change, get, insert_one
-from zkdash.store.rows import Row, of_row
+from zkdash.store.queries import find_row, insert_one, update_row
+from zkdash.store.rows import Row, from_row
 
 MAX_VIEWS_LISTED = 500
-MOST = 200
+MAX_VIEWS_PER_OWNER = 200
 """The maximum number of saved views per person, and for the team."""
 MAX_LINKS_LISTED = 500
 UPGRADE = "zkdash"
@@ -56,28 +56,28 @@ class SavedViews:
         rows = await self._store.read(access.find_views, user, MAX_VIEWS_LISTED, self._normalize)
         return list(map(self._from_row, rows))
 
-    async def of_everybody(self, limit: int) -> list[SavedView]:
+    async def list_for_everybody(self, limit: int) -> list[SavedView]:
         """Return the views of all owners, pinned ones first, then sorted by name."""
         rows = await self._store.read(access.find_views_of_everybody, limit)
         return list(map(self._from_row, rows))
 
     async def get(self, view_id: int) -> SavedView | None:
-        row = await self._store.read(get, schema.saved_views, id=view_id)
+        row = await self._store.read(find_row, schema.saved_views, id=view_id)
         return None if row is None else self._from_row(row)
 
     def _from_row(self, row: Row) -> SavedView:
-        return of_row(SavedView, row, owner=self._normalize(row["owner"]))
+        return from_row(SavedView, row, owner=self._normalize(row["owner"]))
 
     async def save(self, name: str, address: str, owner: str, made_by: str, *, pinned: bool) -> int:
         """Save a view and return its id. Raises ValueError if the owner has too many."""
         row = {"name": name, "address": address, "owner": owner, "pinned": pinned, "made_by": made_by}
         async with self._store.begin() as connection:
-            if await access.count_views(connection, owner, self._normalize) >= MOST:
-                raise ValueError(f"there are already {MOST} saved views; remove one first")
+            if await access.count_views(connection, owner, self._normalize) >= MAX_VIEWS_PER_OWNER:
+                raise ValueError(f"there are already {MAX_VIEWS_PER_OWNER} saved views; remove one first")
             return await insert_one(connection, schema.saved_views, row | {"made_at": now_ms()})
 
     async def change(self, view_id: int, name: str, *, pinned: bool) -> None:
-        await self._store.write(change, schema.saved_views, view_id, name=name, pinned=pinned)
+        await self._store.write(update_row, schema.saved_views, view_id, name=name, pinned=pinned)
 
     async def remove(self, view_id: int) -> None:
         await self._store.write(access.remove_rows, schema.saved_views, [view_id])
@@ -140,7 +140,9 @@ class ShareLink:
         """
         if not self.seen:
             return not self.is_held and all(map(now.sees_whole, self.clusters))
-        return self.masking == digest_of(masking) and sees_no_less(now, _parse_permissions(self.seen), self.clusters)
+        return self.masking == hash_masking_rules(masking) and sees_no_less(
+            now, _parse_permissions(self.seen), self.clusters
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +176,7 @@ class ShareLinks:
         token = new_secret()
         now = now_ms()
         row = {
-            "token_hash": digest(token),
+            "token_hash": hash_secret(token),
             "title": draft.title,
             "title_follows_outage": draft.title_follows_outage,
             "address": draft.address,
@@ -183,12 +185,12 @@ class ShareLinks:
             "via": maker.via,
             "groups": orjson.dumps(maker.groups).decode(),
             "expires_at": now + draft.lasts_ms,
-            "password_hash": await asyncio.to_thread(hashed, draft.password) if draft.password else "",
+            "password_hash": await asyncio.to_thread(hash_password, draft.password) if draft.password else "",
             "fixed": draft.content is not None,
             "clusters": orjson.dumps(draft.clusters).decode(),
             "content": draft.content or "",
             "seen": _serialize_permissions(draft.seen),
-            "masking": digest_of(draft.masking),
+            "masking": hash_masking_rules(draft.masking),
             "revoked_by": "",
             "opened": 0,
         }
@@ -196,11 +198,11 @@ class ShareLinks:
 
     async def by_token(self, token: str) -> ShareLink | None:
         """Return the link with this token, even if it has expired or been revoked."""
-        row = await self._store.read(get, schema.shares, token_hash=digest(token))
+        row = await self._store.read(find_row, schema.shares, token_hash=hash_secret(token))
         return None if row is None else self._from_row(row)
 
     async def get(self, share_id: int) -> ShareLink | None:
-        row = await self._store.read(get, schema.shares, id=share_id)
+        row = await self._store.read(find_row, schema.shares, id=share_id)
         return None if row is None else self._from_row(row)
 
     async def all(self, made_by: str | None = None) -> list[ShareLink]:
@@ -218,15 +220,17 @@ class ShareLinks:
 
     async def release(self, share_id: int, seen: Permissions, masking: MaskingConfig) -> None:
         """Let a link that is held back work again, within the creator's current permissions."""
-        await self._store.write(access.release_share, share_id, _serialize_permissions(seen), digest_of(masking))
+        await self._store.write(
+            access.release_share, share_id, _serialize_permissions(seen), hash_masking_rules(masking)
+        )
 
     def _from_row(self, row: Row) -> ShareLink:
         lists = {name: tuple(orjson.loads(row[name])) for name in ("groups", "clusters")}
-        return of_row(ShareLink, row, made_by=self._normalize(row["made_by"]), **lists)
+        return from_row(ShareLink, row, made_by=self._normalize(row["made_by"]), **lists)
 
 
 @lru_cache(maxsize=16)
-def digest_of(masking: MaskingConfig) -> str:
+def hash_masking_rules(masking: MaskingConfig) -> str:
     """Return a hash of the masking rules. It ignores settings that don't change what is masked."""
     return hashlib.sha256(repr(replace(masking, unmask_without_sign_in=False)).encode()).hexdigest()
 

@@ -16,9 +16,9 @@ K = TypeVar("K")
 V = TypeVar("V")
 MAX_WAITING_GUESSES = 10
 """The maximum number of guesses from one source that wait for an answer. Further ones are rejected."""
-FREE = 3
+FAILURES_WITHOUT_DELAY = 3
 """The number of failures before there is a delay. The delay then doubles with each further failure."""
-MOST = 10_000
+MAX_REMEMBERED = 10_000
 """The number of accounts and addresses for which failures are remembered. The oldest are forgotten first."""
 MAX_NAME_CHARS = 200
 
@@ -55,10 +55,10 @@ class Failures:
 
 
 def _remember(entries: OrderedDict[K, V], key: K, value: V) -> None:
-    """Store a value as the newest entry, and remove the oldest one if there are more than MOST."""
+    """Store a value as the newest entry, and remove the oldest one if there are more than MAX_REMEMBERED."""
     entries[key] = value
     entries.move_to_end(key)
-    if len(entries) > MOST:
+    if len(entries) > MAX_REMEMBERED:
         entries.popitem(last=False)
 
 
@@ -92,10 +92,10 @@ class FailureCounter:
     def delay_s(self, key: FailureKey) -> float:
         """Return the required delay between the last failure and the next attempt, in seconds."""
         count = self._get_recent(key).count
-        if count < FREE:
+        if count < FAILURES_WITHOUT_DELAY:
             return 0.0
 
-        doublings = min(count - FREE, 30)  # so that the power can't overflow
+        doublings = min(count - FAILURES_WITHOUT_DELAY, 30)  # so that the power can't overflow
         return min(key.delays.first_s * 2.0**doublings, key.delays.longest_s)
 
     def wait_s(self, key: FailureKey) -> float:
@@ -136,11 +136,11 @@ class GuessThrottle:
             if not self._waiting[source]:
                 del self._waiting[source], self._locks[source]
 
-    def wrong(self, source: str) -> None:
+    def record_failure(self, source: str) -> None:
         """Count a wrong guess."""
         self._failures.add(FailureKey(SHARE_LINK, source))
 
-    def right(self, source: str) -> None:
+    def record_success(self, source: str) -> None:
         """Forget the wrong guesses after a correct one."""
         self._failures.forget(FailureKey(SHARE_LINK, source))
 
@@ -158,26 +158,26 @@ class Throttle:
 
     def trust(self, user: str, address: str) -> None:
         """Remember that this user has signed in from this address."""
-        _remember(self._trusted, (user[:MAX_NAME_CHARS], network_of(address)), None)
+        _remember(self._trusted, (user[:MAX_NAME_CHARS], to_network_key(address)), None)
 
     def trusts(self, user: str, address: str) -> bool:
         """Return whether this user has signed in from this address before."""
-        return (user[:MAX_NAME_CHARS], network_of(address)) in self._trusted
+        return (user[:MAX_NAME_CHARS], to_network_key(address)) in self._trusted
 
     def is_known(self, address: str) -> bool:
         """Return whether anybody has signed in from this address before."""
-        return network_of(address) in (trusted for _, trusted in self._trusted)
+        return to_network_key(address) in (trusted for _, trusted in self._trusted)
 
     def wait_s(self, user: str, address: str) -> float:
         """Return how many seconds the user must wait before the next attempt; 0 if there is no delay."""
         return max(self._failures.wait_s(key) for key in self._list_failure_keys(user, address))
 
-    def begin(self, user: str, address: str) -> None:
+    def record_attempt(self, user: str, address: str) -> None:
         """Count an attempt as failed until it succeeds, so that simultaneous attempts can't avoid the delay."""
         for key in self._list_failure_keys(user, address):
             self._failures.add(key)
 
-    def passed(self, user: str, address: str) -> None:
+    def record_success(self, user: str, address: str) -> None:
         """Forget the account's failures after a successful sign-in, and don't count this attempt for the address."""
         account_key, *address_keys = self._list_failure_keys(user, address)
         self._failures.forget(account_key)
@@ -191,7 +191,7 @@ class Throttle:
     def _list_failure_keys(self, user: str, address: str) -> tuple[FailureKey, ...]:
         """Return the keys by which failures are counted, the account first."""
         name = user[:MAX_NAME_CHARS]
-        network = network_of(address)
+        network = to_network_key(address)
         if self.trusts(user, address):
             return (FailureKey(SIGN_IN_BY_USER, f"{name} at {network}"),)
         return FailureKey(SIGN_IN_BY_USER, name), FailureKey(SIGN_IN_BY_ADDRESS, network)
@@ -227,7 +227,7 @@ class RateLimit:
             self._ends_at = now + self._period_s
             self._counts.clear()
 
-        network = network_of(address)
+        network = to_network_key(address)
         if self._counts[network] >= self._per_address:
             return False
         if self._counts.total() >= self._in_total and not self._is_known(address):
@@ -237,12 +237,12 @@ class RateLimit:
 
     def forgive(self, address: str) -> None:
         """Subtract an event that was counted earlier."""
-        network = network_of(address)
+        network = to_network_key(address)
         if self._counts[network] > 0:
             self._counts[network] -= 1
 
 
-def network_of(address: str) -> str:
+def to_network_key(address: str) -> str:
     """Return the key for rate limits: the IPv4 address, or the /64 network of an IPv6 address."""
     try:
         ip = ipaddress.ip_address(address)

@@ -12,15 +12,15 @@ from urllib.parse import quote
 
 from zkdash.alerts.causes import is_covered
 from zkdash.alerts.deliveries import WEEKLY_PREFIX, Delivery, DeliveryKind, DeliveryState, new_delivery, new_delivery_id
-from zkdash.alerts.incidents import ClusterNames, Incident
-from zkdash.alerts.processing import delivery_of_test
+from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.processing import build_test_delivery
 from zkdash.alerts.silences import clean_line
 from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store import schema
-from zkdash.store.events import serialize
-from zkdash.store.queries import get
-from zkdash.store.rows import of_row
+from zkdash.store.events import take_event_lock
+from zkdash.store.queries import find_row
+from zkdash.store.rows import from_row
 from zkdash.store.schema import Connection
 
 
@@ -38,7 +38,7 @@ async def set_acknowledgement(
     incident_id: int,
     acknowledgement: Acknowledgement | None,
     *,
-    names: ClusterNames,
+    names: ClusterLookup,
     may_operate: Callable[[str], bool],
 ) -> list[Incident]:
     """Acknowledge an incident, or remove its acknowledgement (None). Raises LookupError.
@@ -46,11 +46,11 @@ async def set_acknowledgement(
     This also covers open incidents with the same cause that aren't more severe, if the person may operate one of their
     clusters. Returns the changed incidents, this one first.
     """
-    await serialize(connection)  # an event may just change the same incidents
-    row = await get(connection, schema.incidents, id=incident_id)
+    await take_event_lock(connection)  # an event may just change the same incidents
+    row = await find_row(connection, schema.incidents, id=incident_id)
     if row is None or row["resolved_at"] is not None:
         raise LookupError(f"there is no open incident {incident_id}")
-    incident = of_row(Incident, row)
+    incident = from_row(Incident, row)
 
     ids = {incident_id}
     for other in await _find_covered_incidents(connection, incident, names):
@@ -58,7 +58,7 @@ async def set_acknowledgement(
             would_change = other.is_acknowledged
         else:  # an acknowledgement of its own stays
             would_change = not other.is_acknowledged or other.acknowledged_at == incident.acknowledged_at
-        if would_change and any(may_operate(cluster) for cluster in names.of(other)):
+        if would_change and any(may_operate(cluster) for cluster in names.affected_clusters(other)):
             ids.add(other.id)
 
     if acknowledgement is None:
@@ -70,13 +70,13 @@ async def set_acknowledgement(
     await incident_rows.make_notifications_due(connection, ids)
 
     rows.sort(key=lambda row: (row["id"] != incident_id, row["id"]))
-    return [of_row(Incident, row) for row in rows]
+    return [from_row(Incident, row) for row in rows]
 
 
-async def _find_covered_incidents(connection: Connection, incident: Incident, names: ClusterNames) -> list[Incident]:
-    clusters = {incident.cluster, *names.together(incident.cluster)}
+async def _find_covered_incidents(connection: Connection, incident: Incident, names: ClusterLookup) -> list[Incident]:
+    clusters = {incident.cluster, *names.clusters_on_same_ensemble(incident.cluster)}
     _conditions, open_rows = await incident_rows.find_conditions_and_open(connection, clusters)
-    open_incidents = [of_row(Incident, row) for row in open_rows]
+    open_incidents = [from_row(Incident, row) for row in open_rows]
     return [other for other in open_incidents if is_covered(other, by=incident, names=names)]
 
 
@@ -84,7 +84,7 @@ async def queue_test_message(connection: Connection, route: str, *, by: str, now
     """Create a test delivery for a route. Raises ValueError."""
     number = await delivery_rows.find_next_number(connection)
     sender = clean_line(by, "who sends it")
-    delivery = delivery_of_test(route, by=sender, now=now, public_url=public_url, number=number)
+    delivery = build_test_delivery(route, by=sender, now=now, public_url=public_url, number=number)
     await delivery_rows.add(connection, [delivery.to_row()])
     return delivery
 
@@ -111,7 +111,7 @@ async def resend_delivery(
     rows = await delivery_rows.find_by_ids(connection, [delivery_id])
     if not rows:
         raise LookupError(f"there is no delivery {delivery_id}")
-    original = of_row(Delivery, rows[0])
+    original = from_row(Delivery, rows[0])
     if original.route not in routes:
         raise LookupError(f"the route {original.route} no longer exists")
 

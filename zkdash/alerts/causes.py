@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER, STATE_RULES, ClusterNames, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER, STATE_RULES, ClusterLookup, Incident
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import incident_types, is_about_data
 
@@ -19,7 +19,7 @@ JOIN_WINDOW_MS = 60_000
 """How long after a group's last incident a new one, such as a restart, still joins the group."""
 
 
-def cause_of(rule: str, subject: str = "") -> str:
+def get_cause_name(rule: str, subject: str = "") -> str:
     """Return the name of a rule's cause, which is the rule itself if no other rule shares the cause.
 
     For rules about the content of a cluster, each application and each `[rule:NAME]` is a cause of its own. It's named
@@ -42,26 +42,26 @@ def _get_rank_in_cause(rule: str) -> int:
     return 0 if incident_type is None else incident_type.rank_in_cause
 
 
-def group_of(incident: Incident, names: ClusterNames) -> str:
+def get_group_key(incident: Incident, names: ClusterLookup) -> str:
     """Return the key that open incidents with the same cause share, such as "prod/outage".
 
     Clusters that are paths of one ensemble share the key, except for rules about a cluster's content.
     """
     cluster = incident.cluster
     if not is_about_data(incident.rule):
-        paths = names.together(cluster)
+        paths = names.clusters_on_same_ensemble(cluster)
         cluster = paths[0] if paths else cluster
-    return f"{cluster}/{cause_of(incident.rule, incident.subject)}"
+    return f"{cluster}/{get_cause_name(incident.rule, incident.subject)}"
 
 
-def is_covered(incident: Incident, by: Incident, names: ClusterNames) -> bool:
+def is_covered(incident: Incident, by: Incident, names: ClusterLookup) -> bool:
     """Return whether acknowledging `by` also acknowledges an open incident."""
-    has_same_cause = group_of(incident, names) == group_of(by, names)
+    has_same_cause = get_group_key(incident, names) == get_group_key(by, names)
     is_more_severe = incident.severity.rank < by.severity.rank
     return has_same_cause and not is_more_severe
 
 
-def follows_from(incident: Incident, other: Incident, names: ClusterNames) -> bool:
+def follows_from(incident: Incident, other: Incident, names: ClusterLookup) -> bool:
     """Return whether an incident only follows from another open one with the same cause, which is more significant.
 
     So a dead broker needs one message and one acknowledgement, although its rules fire minutes apart. Another server
@@ -73,7 +73,7 @@ def follows_from(incident: Incident, other: Incident, names: ClusterNames) -> bo
     return incident.subject in ("", other.subject) or other.rule in CLUSTER_IS_GONE
 
 
-def inherit_acknowledgement(incident: Incident, others: Iterable[Incident], names: ClusterNames) -> Incident:
+def inherit_acknowledgement(incident: Incident, others: Iterable[Incident], names: ClusterLookup) -> Incident:
     """Return a new incident, acknowledged if it only follows from another one that somebody has acknowledged."""
     for other in others:
         if other.is_acknowledged and follows_from(incident, other, names):
@@ -144,14 +144,14 @@ class _GrowingGroup:
             self.joinable_until = max(self.joinable_until, incident.resolved_at + JOIN_WINDOW_MS)
 
 
-def by_cause(incidents: Iterable[Incident], names: ClusterNames) -> list[IncidentGroup]:
+def group_by_cause(incidents: Iterable[Incident], names: ClusterLookup) -> list[IncidentGroup]:
     """Group incidents with the same cause that were open at the same time. The groups keep the incidents' order."""
     incidents = list(incidents)
 
     groups: list[_GrowingGroup] = []
     newest_by_key: dict[str, _GrowingGroup] = {}
     for incident in sorted(incidents, key=lambda incident: (incident.opened_at, incident.id)):
-        key = group_of(incident, names)
+        key = get_group_key(incident, names)
         if key not in newest_by_key or incident.opened_at > newest_by_key[key].joinable_until:
             newest_by_key[key] = _GrowingGroup()
             groups.append(newest_by_key[key])

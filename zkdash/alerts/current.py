@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from zkdash.alerts.causes import IncidentGroup, by_cause, cause_of, inherit_acknowledgement
+from zkdash.alerts.causes import IncidentGroup, get_cause_name, group_by_cause, inherit_acknowledgement
 from zkdash.alerts.deliveries import Notification, NotificationState
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterNames, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
 from zkdash.alerts.muting import PlanningContext
 from zkdash.alerts.planner import IncidentNotification, get_group_wait_ms, predict_sending_times, route_matches_incident
 from zkdash.alerts.processing import AlertSettings
@@ -45,13 +45,13 @@ class ClusterAlerts:
     progress: Mapping[tuple[int, str], DeliveryProgress] = field(default_factory=dict)
     silence: Silence | None = None
     expected: tuple[ExpectedNotification, ...] = ()
-    partly: tuple[Silence, ...] = ()
-    worsens: bool = False
+    partial_silences: tuple[Silence, ...] = ()
+    is_about_to_worsen: bool = False
     """Whether a critical incident will open if nothing changes, and nobody has acknowledged its cause yet."""
 
-    def expected_of(self, group: IncidentGroup) -> tuple[ExpectedNotification, ...]:
+    def get_expected_notifications(self, group: IncidentGroup) -> tuple[ExpectedNotification, ...]:
         """Return the notifications that will be sent if these incidents last."""
-        cause = cause_of(group.first.rule, group.first.subject)
+        cause = get_cause_name(group.first.rule, group.first.subject)
         return tuple(expected for expected in self.expected if expected.cause == cause)
 
 
@@ -84,7 +84,7 @@ def summarize_by_cluster(
     names = context.names
     incidents_by_cluster: dict[str, list[Incident]] = {cluster: [] for cluster in clusters}
     for incident in alerts.incidents:
-        for cluster in names.of(incident):
+        for cluster in names.affected_clusters(incident):
             incidents_by_cluster.setdefault(cluster, []).append(replace(incident, cluster=cluster))
 
     expected_by_cluster = {}
@@ -100,14 +100,14 @@ def summarize_by_cluster(
         full_silences, partial_silences = _split_silences(active_silences, cluster, incidents, names=names)
         summary = ClusterAlerts(
             silence=full_silences[0] if full_silences else None,
-            partly=tuple(partial_silences),
-            worsens=cluster in worsening_clusters,
+            partial_silences=tuple(partial_silences),
+            is_about_to_worsen=cluster in worsening_clusters,
         )
         if incidents:
             incident_ids = {incident.id for incident in incidents}
             summary = replace(
                 summary,
-                groups=tuple(sorted(by_cause(incidents, names), key=lambda group: group.rank)),
+                groups=tuple(sorted(group_by_cause(incidents, names), key=lambda group: group.rank)),
                 notifications=_select_notifications(alerts, incident_ids),
                 progress=_select_progress(alerts, incident_ids),
                 expected=expected_by_cluster.get(cluster, ()),
@@ -135,7 +135,7 @@ def _select_progress(alerts: OpenAlerts, incident_ids: Collection[int]) -> dict[
 
 
 def _split_silences(
-    silences: Iterable[Silence], cluster: str, incidents: Collection[Incident], *, names: ClusterNames
+    silences: Iterable[Silence], cluster: str, incidents: Collection[Incident], *, names: ClusterLookup
 ) -> tuple[list[Silence], list[Silence]]:
     """Return the silences that cover all of a cluster, and those that were made for it but cover only a part."""
     full = []
@@ -149,7 +149,7 @@ def _split_silences(
 
 
 def _covers_whole_cluster(
-    silence: Silence, cluster: str, incidents: Collection[Incident], *, names: ClusterNames
+    silence: Silence, cluster: str, incidents: Collection[Incident], *, names: ClusterLookup
 ) -> bool:
     """Return whether a silence covers every open incident of a cluster or, if there is none, every possible one.
 
@@ -161,15 +161,15 @@ def _covers_whole_cluster(
             return False
 
     if incidents:
-        return all(matchers.match(incident, names) for incident in incidents)
-    paths = {cluster, *names.together(cluster)}
-    return all(matchers.covers(path, names.label(path)) for path in paths)
+        return all(matchers.matches_incident(incident, names) for incident in incidents)
+    paths = {cluster, *names.clusters_on_same_ensemble(cluster)}
+    return all(matchers.matches_cluster(path, names.label(path)) for path in paths)
 
 
-def _is_meant_for(silence: Silence, cluster: str, names: ClusterNames) -> bool:
+def _is_meant_for(silence: Silence, cluster: str, names: ClusterLookup) -> bool:
     """Return whether a silence was created for certain clusters, and this is one of them."""
     matchers = silence.matchers
-    return bool(matchers.clusters or matchers.labels) and matchers.covers(cluster, names.label(cluster))
+    return bool(matchers.clusters or matchers.labels) and matchers.matches_cluster(cluster, names.label(cluster))
 
 
 def _hide_reason_if_shared(silence: Silence, cluster: str) -> Silence:
@@ -208,9 +208,9 @@ def predict_notifications(
             if at < context.now - _MAX_OVERDUE_MS:
                 continue
             incident = incidents_by_id[incident_id]
-            cause = cause_of(incident.rule, incident.subject)
+            cause = get_cause_name(incident.rule, incident.subject)
             expected = ExpectedNotification(route=route.name, at=max(at, context.now), cause=cause, rule=incident.rule)
-            for cluster in settings.names.of(incident):
+            for cluster in settings.names.affected_clusters(incident):
                 expected_by_cluster[cluster].append(expected)
 
     return {cluster: _keep_earliest(expected) for cluster, expected in expected_by_cluster.items()}
@@ -255,7 +255,7 @@ def _keep_earliest(notifications: Iterable[ExpectedNotification]) -> tuple[Expec
 
 
 def find_worsening_clusters(
-    coming: Iterable[Incident], open_incidents: Collection[Incident], names: ClusterNames
+    coming: Iterable[Incident], open_incidents: Collection[Incident], names: ClusterLookup
 ) -> set[str]:
     """Return the clusters with a critical incident that is `coming`, unless somebody has acknowledged its cause."""
     open_keys = {incident.key for incident in open_incidents}
@@ -265,9 +265,9 @@ def find_worsening_clusters(
         if incident.severity is not Severity.CRITICAL or incident.key in open_keys:
             continue
         if not inherit_acknowledgement(incident, open_incidents, names).is_acknowledged:
-            clusters.update(names.of(incident))
+            clusters.update(names.affected_clusters(incident))
 
     for incident in open_incidents:
         if incident.rule in CLUSTER_IS_GONE:  # a loss inhibits everything else
-            clusters.difference_update(names.of(incident))
+            clusters.difference_update(names.affected_clusters(incident))
     return clusters

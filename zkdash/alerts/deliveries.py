@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from zkdash.common import released_texts
-from zkdash.store.rows import Row, words
+from zkdash.store.rows import Row, to_row
 
 
 class MessageType(enum.StrEnum):
@@ -86,7 +86,7 @@ class Delivery:
     def to_row(self) -> Row:
         """Return the delivery as a row. Version 1.0 must be able to read it, and doesn't know acknowledgements."""
         kind = DeliveryKind.REPEAT if self.kind is DeliveryKind.ACKNOWLEDGED else self.kind
-        return {**words(self), "kind": kind.value}
+        return {**to_row(self), "kind": kind.value}
 
     @property
     def is_weekly(self) -> bool:

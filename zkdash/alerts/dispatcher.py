@@ -10,9 +10,15 @@ from functools import partial
 from zkdash.alerts import processing
 from zkdash.alerts.deliveries import Delivery, Notification, new_delivery_id
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, Incident
-from zkdash.alerts.message import Context, build_message, find_single_outage, get_reported_event_id
+from zkdash.alerts.message import MessageContext, build_message, find_single_outage, get_reported_event_id
 from zkdash.alerts.muting import MAX_HOLD_MS, PlanningContext
-from zkdash.alerts.planner import IncidentNotification, PlannedMessage, RouteRateLimits, plan_messages, selects
+from zkdash.alerts.planner import (
+    IncidentNotification,
+    PlannedMessage,
+    RouteRateLimits,
+    plan_messages,
+    route_matches_cluster,
+)
 from zkdash.alerts.processing import AlertSettings, build_planning_context, put_notifications
 from zkdash.alerts.silences import sync_configured_silences
 from zkdash.common import crashpoints
@@ -23,10 +29,10 @@ from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store import silences as silence_rows
 from zkdash.store.queries import save
-from zkdash.store.rows import Row, of_row
+from zkdash.store.rows import Row, from_row
 from zkdash.store.schema import Connection
 from zkdash.store.workers import MAX_WAIT_S, Worker
-from zkdash.timeline.events import event_of
+from zkdash.timeline.events import event_from_row
 
 _BATCH_WINDOW_S = 0.03
 """Changes within this time are planned together."""
@@ -170,10 +176,10 @@ class Dispatcher:
             run.created_deliveries = await self._plan_all_routes(connection, planning_input, run.rate_limits)
             next_run_at = await self._find_next_run_time(connection, run)
             if run.created_deliveries:
-                crashpoints.reached("before-delivery-commit")
+                crashpoints.crash_if_enabled("before-delivery-commit")
 
         if run.created_deliveries:
-            crashpoints.reached("after-delivery-commit")
+            crashpoints.crash_if_enabled("after-delivery-commit")
         self._finish(run)
 
         self._next_run_at = next_run_at
@@ -307,7 +313,7 @@ class Dispatcher:
 
     async def _read_message_context(
         self, connection: Connection, messages: Sequence[_RoutedMessage], now: int
-    ) -> tuple[int, Context]:
+    ) -> tuple[int, MessageContext]:
         """Return the next delivery's number, and the data that the messages need besides their incidents."""
         outage_event_ids = set()
         open_incidents = {}
@@ -330,14 +336,14 @@ class Dispatcher:
 
         settings = self.settings
         histories = {
-            incident.id: settings.redactor.redact_history(event_of(row) for row in history)
+            incident.id: settings.redactor.redact_history(event_from_row(row) for row in history)
             for incident, history in zip(incidents_with_history, rows.histories, strict=True)
         }
         doubt = ""
         if settings.hold is not None and now >= settings.hold.since + MAX_HOLD_MS:
             doubt = settings.hold.reason
-        context = Context(
-            events={row["id"]: event_of(row) for row in rows.events},
+        context = MessageContext(
+            events={row["id"]: event_from_row(row) for row in rows.events},
             histories=histories,
             names=settings.names,
             public_url=settings.public_url,
@@ -345,19 +351,19 @@ class Dispatcher:
         )
         return rows.next_number, context
 
-    def _build_delivery(self, routed: _RoutedMessage, context: Context, *, number: int, now: int) -> Delivery:
+    def _build_delivery(self, routed: _RoutedMessage, context: MessageContext, *, number: int, now: int) -> Delivery:
         message = routed.message
         incidents = [self.settings.redactor.redact_incident(incident) for incident in message.incidents]
         context = replace(
             context,
             threads=message.threads,
             recurred_ids=message.recurred_ids,
-            route_matches_cluster=partial(selects, routed.route, context.names),
+            route_matches_cluster=partial(route_matches_cluster, routed.route, context.names),
         )
 
         affected_clusters: set[str] = set()
         for incident in incidents:
-            affected_clusters.update(context.names.of(incident))
+            affected_clusters.update(context.names.affected_clusters(incident))
 
         first_incident = incidents[0]
         return Delivery(
@@ -397,7 +403,7 @@ async def _read_planning_input(
 
     notifications_by_route: dict[str, list[IncidentNotification]] = {}
     for notification_row, incident_row in rows.notifications_with_incidents:
-        pair = IncidentNotification(of_row(Notification, notification_row), of_row(Incident, incident_row))
+        pair = IncidentNotification(from_row(Notification, notification_row), from_row(Incident, incident_row))
         notifications_by_route.setdefault(pair.notification.route, []).append(pair)
 
     return _PlanningInput(

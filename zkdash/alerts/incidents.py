@@ -110,11 +110,11 @@ def is_about_one_cluster(rule: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterNames:
+class ClusterLookup:
     """What alerts need to know about clusters. Each field is a function of a cluster's name."""
 
     label: Callable[[str], str] = str
-    together: Callable[[str], Sequence[str]] = lambda cluster: (cluster,)
+    clusters_on_same_ensemble: Callable[[str], Sequence[str]] = lambda cluster: (cluster,)
     """All clusters that are paths of the same ensemble, including this one."""
     is_connected: Callable[[str], bool] = lambda _cluster: False
     """Whether zkdash has a session with it now."""
@@ -128,15 +128,15 @@ class ClusterNames:
     quorum_loss: Callable[[str], QuorumLoss | None] = lambda _cluster: None
     """What probes know now, if it has no quorum."""
 
-    def of(self, incident: Incident) -> Sequence[str]:
+    def affected_clusters(self, incident: Incident) -> Sequence[str]:
         """Return the clusters that an incident affects. A problem with servers affects all paths to them."""
         if is_about_one_cluster(incident.rule) and not incident.all_paths:
             return (incident.cluster,)
-        return self.together(incident.cluster)
+        return self.clusters_on_same_ensemble(incident.cluster)
 
     def describe_affected(self, incident: Incident) -> str:
         """Return what is affected, as a singular noun: "Orders (orders)", "the ensemble of billing and search"."""
-        clusters = self.of(incident)
+        clusters = self.affected_clusters(incident)
         labels = self.join_labels(clusters, _MAX_CLUSTERS_IN_HEADLINE)
         return f"the ensemble of {labels}" if len(clusters) > 1 else labels
 

@@ -10,12 +10,12 @@ from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from zkdash.alerts.causes import IncidentGroup, by_cause, group_of
+from zkdash.alerts.causes import IncidentGroup, get_group_key, group_by_cause
 from zkdash.alerts.deliveries import DeliveryKind
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, SESSION_REPLACED, SUSPENDED, ClusterNames, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, SESSION_REPLACED, SUSPENDED, ClusterLookup, Incident
 from zkdash.alerts.paragraphs import MessageWriter, Problem
-from zkdash.alerts.wording import advice, describe_impact, format_events, format_headline
-from zkdash.common.clock import iso
+from zkdash.alerts.wording import describe_impact, find_advice, format_events, format_headline
+from zkdash.common.clock import format_iso_time
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import State
 
@@ -38,14 +38,14 @@ _OUTAGE_RULES = (*CLUSTER_IS_GONE, SESSION_REPLACED)
 
 
 @dataclass(frozen=True, slots=True)
-class Context:
+class MessageContext:
     """The data that a message needs besides its incidents."""
 
     events: Mapping[int, Event] = field(default_factory=dict)
     """By their ids."""
     histories: Mapping[int, list[Event]] = field(default_factory=dict)
     """The events before each incident, newest first, by the incident's id."""
-    names: ClusterNames = field(default_factory=ClusterNames)
+    names: ClusterLookup = field(default_factory=ClusterLookup)
     public_url: str = ""
     doubt: str = ""
     """Why zkdash itself may have a problem; empty if it doesn't."""
@@ -56,13 +56,15 @@ class Context:
     """The resolved incidents whose problem has already come back."""
 
 
-def build_message(kind: DeliveryKind, incidents: Sequence[Incident], route: str, now: int, context: Context) -> str:
+def build_message(
+    kind: DeliveryKind, incidents: Sequence[Incident], route: str, now: int, context: MessageContext
+) -> str:
     """Return the message as JSON, as sent with every attempt. `now` is the time (UTC ms) when it was created."""
     # Incidents are grouped in the same way for every route, but a message only names the route's own clusters.
     unfiltered_names = context.names
     context = replace(context, names=_limit_to_route(context))
     incidents = [_prepare_incident(incident, kind, context.names) for incident in incidents]
-    groups = by_cause(incidents, unfiltered_names)
+    groups = group_by_cause(incidents, unfiltered_names)
     groups.sort(key=lambda group: (group.rank.severity, group.rank.is_not_a_loss))
     problems = [_build_problem(group, context) for group in groups]
 
@@ -76,8 +78,8 @@ def build_message(kind: DeliveryKind, incidents: Sequence[Incident], route: str,
     incidents_json = []
     for problem in problems:
         for incident in problem.group.incidents:
-            clusters.update(context.names.of(incident))
-            group_key = group_of(incident, unfiltered_names)
+            clusters.update(context.names.affected_clusters(incident))
+            group_key = get_group_key(incident, unfiltered_names)
             fields = _incident_to_json(incident, kind, context)
             fields["group"] = group_key
             fields["thread"] = context.threads.get(incident.id, group_key)
@@ -103,7 +105,7 @@ def build_message(kind: DeliveryKind, incidents: Sequence[Incident], route: str,
     return _wrap_in_envelope(_TYPE_BY_KIND[kind], now, data)
 
 
-def payload_of_test(route: str, by: str, now: int, public_url: str) -> str:
+def build_test_message(route: str, by: str, now: int, public_url: str) -> str:
     """Return a test message as JSON."""
     data: dict[str, Any] = {
         "kind": DeliveryKind.TEST.value,
@@ -149,26 +151,26 @@ def find_single_outage(incidents: Sequence[Incident]) -> Incident | None:
     return incident if incident.rule in _OUTAGE_RULES else None
 
 
-def _limit_to_route(context: Context) -> ClusterNames:
+def _limit_to_route(context: MessageContext) -> ClusterLookup:
     """Return the names, with only those clusters of each ensemble that the route matches, if it matches any."""
 
     def find_matching_paths(cluster: str) -> Sequence[str]:
-        paths = context.names.together(cluster)
+        paths = context.names.clusters_on_same_ensemble(cluster)
         return [path for path in paths if context.route_matches_cluster(path)] or paths
 
-    return replace(context.names, together=find_matching_paths)
+    return replace(context.names, clusters_on_same_ensemble=find_matching_paths)
 
 
-def _prepare_incident(incident: Incident, kind: DeliveryKind, names: ClusterNames) -> Incident:
+def _prepare_incident(incident: Incident, kind: DeliveryKind, names: ClusterLookup) -> Incident:
     """Return an incident as a message reports it, for the first of the route's clusters that it affects."""
-    incident = replace(incident, cluster=names.of(incident)[0])
+    incident = replace(incident, cluster=names.affected_clusters(incident)[0])
     if kind is DeliveryKind.RESOLVED or incident.is_open:
         return incident
     # A loss that resolved before its first message is still sent as firing, followed by the resolved notice.
     return replace(incident, resolved_at=None, resolved_event_id=None, resolved_why="", firing=True)
 
 
-def _build_problem(group: IncidentGroup, context: Context) -> Problem:
+def _build_problem(group: IncidentGroup, context: MessageContext) -> Problem:
     incident_id = group.first.id
     return Problem(
         group=group,
@@ -178,13 +180,13 @@ def _build_problem(group: IncidentGroup, context: Context) -> Problem:
     )
 
 
-def _incident_to_json(incident: Incident, kind: DeliveryKind, context: Context) -> dict[str, Any]:
+def _incident_to_json(incident: Incident, kind: DeliveryKind, context: MessageContext) -> dict[str, Any]:
     resolved_at = incident.resolved_at
     return {
         "id": incident.id,
         "cluster": incident.cluster,
         "label": context.names.label(incident.cluster),
-        "clusters": list(context.names.of(incident)),
+        "clusters": list(context.names.affected_clusters(incident)),
         "rule": incident.rule,
         "subject": incident.subject,
         "severity": incident.severity.value,
@@ -192,15 +194,15 @@ def _incident_to_json(incident: Incident, kind: DeliveryKind, context: Context) 
         "cause": incident.cause.value,
         "reason": incident.reason,
         "headline": format_headline(incident, context.names, has_recurred=incident.id in context.recurred_ids),
-        "opened_at": iso(incident.opened_at),
-        "last_seen_at": iso(incident.last_seen_at),
-        "resolved_at": None if resolved_at is None else iso(resolved_at),
+        "opened_at": format_iso_time(incident.opened_at),
+        "last_seen_at": format_iso_time(incident.last_seen_at),
+        "resolved_at": None if resolved_at is None else format_iso_time(resolved_at),
         "resolved_why": incident.resolved_why,
         "lasted_ms": None if resolved_at is None else max(resolved_at - incident.opened_at, 0),
         "acknowledged_by": incident.acknowledged_by or None,
         "changed_before": format_events(context.histories.get(incident.id, [])),
         "affected": describe_impact(incident, context.names),
-        "look_at": advice(incident, context.names),
+        "look_at": find_advice(incident, context.names),
         "event_id": get_reported_event_id(kind, incident),
         "url": _build_url(context.public_url, f"/alerts/incidents/{incident.id}"),
     }
@@ -212,7 +214,9 @@ def _describe_status(incident: Incident) -> str:
     return "firing" if incident.is_open else "resolved"
 
 
-def _outage_to_json(incident: Incident, event: Event, context: Context, *, has_recovered: bool) -> dict[str, Any]:
+def _outage_to_json(
+    incident: Incident, event: Event, context: MessageContext, *, has_recovered: bool
+) -> dict[str, Any]:
     """Return the details of a cluster that was lost or has recovered.
 
     `since` is when the reported state began. `lasted_ms` is the duration of the previous state or, for a
@@ -226,7 +230,7 @@ def _outage_to_json(incident: Incident, event: Event, context: Context, *, has_r
         "state": state.value,
         "cause": event.cause.value,
         "reason": event.reason,
-        "since": iso(event.at),
+        "since": format_iso_time(event.at),
         "lasted_ms": lasted_ms,
         "server": event.server,
         "session_id": None if event.session_id is None else f"0x{event.session_id % 2**64:x}",
@@ -237,7 +241,7 @@ def _outage_to_json(incident: Incident, event: Event, context: Context, *, has_r
 
 
 def _wrap_in_envelope(message_type: str, at: int, data: Mapping[str, Any]) -> str:
-    return json.dumps({"type": message_type, "timestamp": iso(at), "data": data})
+    return json.dumps({"type": message_type, "timestamp": format_iso_time(at), "data": data})
 
 
 def _build_url(public_url: str, path: str) -> str | None:

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from zkdash.alerts import wording
-from zkdash.alerts.causes import IncidentGroup, cause_of
+from zkdash.alerts.causes import IncidentGroup, get_cause_name
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import (
     CLUSTER_IS_GONE,
@@ -20,13 +20,13 @@ from zkdash.alerts.incidents import (
     LOST,
     NOTIFIED_LATE,
     SUSPENDED,
-    ClusterNames,
+    ClusterLookup,
     Incident,
 )
-from zkdash.common.clock import duration, iso
+from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.words import as_sentence, count
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import drop_timing, statement
+from zkdash.timeline.wording import drop_timing, format_rule_statement
 from zkdash.zookeeper.states import Cause, Severity, explain
 
 _MAX_FULL_PARAGRAPHS = 20
@@ -73,7 +73,7 @@ class MessageWriter:
     """
 
     kind: DeliveryKind
-    names: ClusterNames
+    names: ClusterLookup
     now: int
     alerts_url: str | None
 
@@ -128,13 +128,13 @@ class MessageWriter:
         headline = wording.format_headline(incident, self.names, has_recurred=problem.has_recurred)
 
         clusters = self._find_affected_clusters(similar)
-        other_clusters = [cluster for cluster in clusters if cluster not in self.names.of(incident)]
+        other_clusters = [cluster for cluster in clusters if cluster not in self.names.affected_clusters(incident)]
         if not other_clusters:
             return headline
         if incident.rule not in CLUSTER_IS_GONE or problem.has_recurred or incident.is_flapping:
             return f"{headline} (also in {self.names.join_labels(other_clusters, _MAX_CLUSTERS_IN_TITLE)})"
 
-        without_labels = ClusterNames().join_labels(clusters, _MAX_CLUSTERS_IN_TITLE)
+        without_labels = ClusterLookup().join_labels(clusters, _MAX_CLUSTERS_IN_TITLE)
         if not incident.is_open:
             return f"{len(clusters)} clusters are connected again ({without_labels})"
         if incident.rule == LOST:
@@ -158,7 +158,7 @@ class MessageWriter:
                 return f"The outage of {labels} {period}."
             return f"The problem in {labels} {period}."
 
-        began = iso(min(incident.began_at for incident in incidents))
+        began = format_iso_time(min(incident.began_at for incident in incidents))
         since = f" since {began}" if is_simultaneous else ""
         if first.is_flapping:
             return f"The problem in {labels} has come and gone{since}."
@@ -181,14 +181,14 @@ class MessageWriter:
     def _describe_period(self, incidents: Sequence[Incident]) -> str:
         began_at = min(incident.began_at for incident in incidents)
         if incidents[0].is_open:
-            return f"began at {iso(began_at)}"
+            return f"began at {format_iso_time(began_at)}"
 
         ended_at = max(incident.resolved_at or 0 for incident in incidents)
-        length = duration(max(ended_at - began_at, 0))
-        start = self._shorten_times(iso(began_at)).removesuffix(" UTC")
+        length = format_duration(max(ended_at - began_at, 0))
+        start = self._shorten_times(format_iso_time(began_at)).removesuffix(" UTC")
         if len(incidents) > 1:
-            return f"lasted about {length}, from {start} to {iso(ended_at)}"
-        return f"lasted {length}, from {start} to {iso(ended_at)}"
+            return f"lasted about {length}, from {start} to {format_iso_time(ended_at)}"
+        return f"lasted {length}, from {start} to {format_iso_time(ended_at)}"
 
     def _explain_why_sent(self, similar: Sequence[Problem]) -> str:
         """Say why people get this message, if they have heard of the problem before or aren't the first to."""
@@ -201,7 +201,7 @@ class MessageWriter:
 
         newest_began_at = max(problem.incident.began_at for problem in similar)
         age_s = max(self.now - newest_began_at, 0) // 1000
-        age = duration(age_s * 1000)
+        age = format_duration(age_s * 1000)
         if self.kind is DeliveryKind.ESCALATION:
             return f"It's still unacknowledged after {age}, so it's escalated to you."
         return f"It's still unacknowledged after {age}."
@@ -218,7 +218,7 @@ class MessageWriter:
 
         incidents = [problem.incident for problem in similar]
         if incidents[0].is_open:
-            lines.append(self._find_common_text(incidents, wording.harm))
+            lines.append(self._find_common_text(incidents, wording.describe_known_impact))
             lines.append(self._find_common_text(incidents, wording.format_advice_as_instruction))
             lines += self._write_help_lines(incidents)
 
@@ -262,7 +262,7 @@ class MessageWriter:
 
     def _describe_observation(self, incident: Incident, *, is_one_of_several: bool) -> list[str]:
         if not incident.firing:
-            return [f"It isn't there at the moment. Last time: {wording.observation(incident)}"]
+            return [f"It isn't there at the moment. Last time: {wording.describe_observation(incident)}"]
 
         quorum_loss = wording.find_quorum_loss(incident, self.names)
         if quorum_loss is not None:
@@ -271,7 +271,7 @@ class MessageWriter:
         if is_one_of_several and incident.cause is not Cause.FIRING and incident.reason:
             # The cause of a loss gets its own sentence, so that clusters can share it.
             return [explain(incident.cause, ""), f"{as_sentence(incident.reason).rstrip('.')}."]
-        return [as_sentence(wording.observation(incident))]
+        return [as_sentence(wording.describe_observation(incident))]
 
     def _describe_zones(self, incident: Incident) -> str:
         if incident.rule not in CLUSTER_IS_GONE:
@@ -280,10 +280,10 @@ class MessageWriter:
         return f"The cluster is {disagreement}." if disagreement else ""
 
     def _find_common_text(
-        self, incidents: Sequence[Incident], describe: Callable[[Incident, ClusterNames], str]
+        self, incidents: Sequence[Incident], describe: Callable[[Incident, ClusterLookup], str]
     ) -> str:
         """Return what holds for all incidents: what is known of each, or else what their rule says in general."""
-        knows_nothing = ClusterNames()
+        knows_nothing = ClusterLookup()
         for names in (self.names, knows_nothing):
             texts = {describe(incident, names) for incident in incidents}
             if len(texts) == 1:
@@ -311,10 +311,12 @@ class MessageWriter:
         clusters: list[str] = []
         for problem in problems:
             main, *related = problem.group.incidents
-            clusters += self.names.of(main)
+            clusters += self.names.affected_clusters(main)
             for incident in related:
                 if main.rule in CLUSTER_IS_GONE and incident.rule in CLUSTER_IS_GONE:
-                    clusters += self.names.of(incident)  # paths of an ensemble may have been lost one by one
+                    clusters += self.names.affected_clusters(
+                        incident
+                    )  # paths of an ensemble may have been lost one by one
         return list(dict.fromkeys(clusters))
 
     def _name_clusters(self, problems: Iterable[Problem]) -> str:
@@ -327,7 +329,7 @@ class MessageWriter:
 
     def _shorten_times(self, text: str) -> str:
         """Shorten times for people, and leave out the date if it's today's: "01:23:17 UTC"."""
-        today = iso(self.now).partition("T")[0]
+        today = format_iso_time(self.now).partition("T")[0]
 
         def shorten(match: re.Match[str]) -> str:
             if match["date"] == today:
@@ -344,7 +346,7 @@ def _group_similar(problems: Iterable[Problem]) -> list[list[Problem]]:
         incident = problem.incident
         key = (
             incident.rule,
-            cause_of(incident.rule, incident.subject),
+            get_cause_name(incident.rule, incident.subject),
             incident.severity,
             incident.is_open,
             incident.is_flapping,
@@ -372,7 +374,7 @@ def _describe_related_incidents(problem: Problem) -> str:
     if not related:
         return ""
 
-    clauses = [statement(incident.rule, incident.subject, is_open=incident.is_open) for incident in related]
+    clauses = [format_rule_statement(incident.rule, incident.subject, is_open=incident.is_open) for incident in related]
     unique_clauses = dict.fromkeys(clauses)
     return f"Also, {'; '.join(unique_clauses)}."
 

@@ -17,13 +17,13 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any
 
-from zkdash.alerts.causes import follows_from, group_of
+from zkdash.alerts.causes import follows_from, get_group_key
 from zkdash.alerts.deliveries import OPEN_STATES, DeliveryKind, Notification, NotificationState
 from zkdash.alerts.incidents import (
     CLUSTER_IS_GONE,
     NOTIFIED_LATE,
     SESSION_REPLACED,
-    ClusterNames,
+    ClusterLookup,
     Incident,
     IncidentKey,
 )
@@ -253,7 +253,7 @@ def _decide_individually(
     for candidate in candidates:
         sent_at = _reset_future_times(candidate.notification, context.now).last_told_at
         if sent_at is not None and candidate.incident.is_open:
-            group = group_of(candidate.incident, context.names)
+            group = get_group_key(candidate.incident, context.names)
             sent.last_message_at[group] = max(sent_at, sent.last_message_at.get(group, 0))
             sent.incidents.append(candidate.incident)
 
@@ -294,7 +294,7 @@ def _hold_back(candidate: _Candidate, mute: Mute) -> _Candidate:
     return candidate.update_notification(muted=mute.kind, why=mute.reason, next_at=mute.until or NEVER)
 
 
-def _is_explained_by_sent_incident(candidate: _Candidate, sent: _SentSoFar, names: ClusterNames) -> bool:
+def _is_explained_by_sent_incident(candidate: _Candidate, sent: _SentSoFar, names: ClusterLookup) -> bool:
     """One dead broker is one message, although its rules fire minutes apart."""
     incident = candidate.incident
     if candidate.notification.escalation or not incident.is_open or not is_about_data(incident.rule):
@@ -402,7 +402,7 @@ def _decide_follow_up(
 
     repeat_at = NEVER
     if route.repeat_interval_s is not None:
-        group = group_of(incident, context.names)
+        group = get_group_key(incident, context.names)
         last_message_at = sent.last_message_at.get(group, notification.last_told_at or notification.since)
         repeat_at = last_message_at + round(route.repeat_interval_s * 1000)
     if repeat_at <= now:
@@ -540,7 +540,7 @@ def _create_message(
     ready: Sequence[_Candidate],
     *,
     all_candidates: Iterable[_Candidate],
-    names: ClusterNames,
+    names: ClusterLookup,
 ) -> PlannedMessage:
     still_open = [candidate for candidate in all_candidates if candidate.incident.is_open]
     open_keys = _find_open_keys(still_open)
@@ -557,22 +557,23 @@ def _create_message(
 
 
 def _assign_threads(
-    message_id: str, ready: Sequence[_Candidate], *, still_open: Iterable[_Candidate], names: ClusterNames
+    message_id: str, ready: Sequence[_Candidate], *, still_open: Iterable[_Candidate], names: ClusterLookup
 ) -> dict[int, str]:
     """Return the thread of each incident. One that has none yet joins an open incident with the same cause."""
     thread_by_group = {
-        group_of(candidate.incident, names): candidate.notification.thread
+        get_group_key(candidate.incident, names): candidate.notification.thread
         for candidate in still_open
         if candidate.notification.thread
     }
 
-    groups = [group_of(candidate.incident, names) for candidate in ready if not candidate.notification.thread]
+    groups = [get_group_key(candidate.incident, names) for candidate in ready if not candidate.notification.thread]
     new_groups = dict.fromkeys(group for group in groups if group not in thread_by_group)
     for number, group in enumerate(new_groups):
         thread_by_group[group] = message_id if len(new_groups) > _MAX_NEW_THREADS else f"{message_id}.{number}"
 
     return {
-        candidate.incident.id: candidate.notification.thread or thread_by_group[group_of(candidate.incident, names)]
+        candidate.incident.id: candidate.notification.thread
+        or thread_by_group[get_group_key(candidate.incident, names)]
         for candidate in ready
     }
 
@@ -604,9 +605,9 @@ def _mark_as_sent(candidate: _Candidate, kind: DeliveryKind, *, message: Planned
 # A route's filters
 
 
-def route_matches_incident(route: AlertConfig, incident: Incident, names: ClusterNames) -> bool:
+def route_matches_incident(route: AlertConfig, incident: Incident, names: ClusterLookup) -> bool:
     """Return whether an incident matches a route's filters for any of the affected clusters."""
-    if not any(selects(route, names, cluster) for cluster in names.of(incident)):
+    if not any(route_matches_cluster(route, names, cluster) for cluster in names.affected_clusters(incident)):
         return False
     if not _matches_severity(route, incident):
         return False
@@ -616,7 +617,7 @@ def route_matches_incident(route: AlertConfig, incident: Incident, names: Cluste
     return incident.severity.name in route.on or _matches_any(incident.rule, route.on - _KEYWORDS)
 
 
-def selects(route: AlertConfig, names: ClusterNames, cluster: str) -> bool:
+def route_matches_cluster(route: AlertConfig, names: ClusterLookup, cluster: str) -> bool:
     """Return whether a route's filters match a cluster."""
     if not _matches_any(cluster, route.clusters):
         return False

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 
 from zkdash.alerts.causes import inherit_acknowledgement
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, Notification, NotificationState, new_delivery
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterNames, Incident
-from zkdash.alerts.message import payload_of_test
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
+from zkdash.alerts.message import build_test_message
 from zkdash.alerts.muting import AlertHold, PlanningContext
 from zkdash.alerts.planner import route_matches_incident
 from zkdash.alerts.redaction import Redactor
@@ -23,10 +23,10 @@ from zkdash.config.alerts import AlertConfig, AlertingConfig, SilenceConfig
 from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store import schema
-from zkdash.store.events import serialize
+from zkdash.store.events import take_event_lock
 from zkdash.store.incidents import MutingRows
 from zkdash.store.queries import Put, save
-from zkdash.store.rows import Row, new_row, of_row, words
+from zkdash.store.rows import Row, from_row, to_row, to_row_without_id
 from zkdash.store.schema import Connection
 from zkdash.timeline.events import Event
 
@@ -39,7 +39,7 @@ class AlertSettings:
     alerting: AlertingConfig = field(default_factory=AlertingConfig)
     silences: tuple[SilenceConfig, ...] = ()
     public_url: str = ""
-    names: ClusterNames = field(default_factory=ClusterNames)
+    names: ClusterLookup = field(default_factory=ClusterLookup)
     redactor: Redactor = field(default_factory=Redactor)
     hold: AlertHold | None = None
     recovered_at: int | None = None
@@ -103,7 +103,7 @@ async def process_due_conditions(
 
 async def reset_waiting_conditions(connection: Connection, settings: AlertSettings, now: int) -> None:
     """Let conditions that must last for a while start over, because zkdash wasn't watching in the meantime."""
-    clusters = {row["cluster"] for row in await incident_rows.firing_conditions(connection)}
+    clusters = {row["cluster"] for row in await incident_rows.find_firing_conditions(connection)}
     if not clusters:
         return
 
@@ -119,21 +119,21 @@ async def close_unwatched_incidents(connection: Connection, watched: Collection[
     """
     reason = "its cluster is no longer watched"
     rows = await incident_rows.close_for_other_clusters(connection, watched, at=now, reason=reason)
-    return [of_row(Incident, row) for row in rows]
+    return [from_row(Incident, row) for row in rows]
 
 
 async def _load_tracker(connection: Connection, clusters: Iterable[str], settings: AlertSettings) -> IncidentTracker:
     """Return a tracker for these clusters and all others on their ensembles."""
     all_paths: set[str] = set()
     for cluster in clusters:
-        all_paths.update(settings.names.together(cluster))
+        all_paths.update(settings.names.clusters_on_same_ensemble(cluster))
 
     condition_rows, open_rows = await incident_rows.find_conditions_and_open(connection, all_paths)
     return IncidentTracker(
         settings.alerting,
         names=settings.names,
         conditions=[_condition_from_row(row) for row in condition_rows],
-        incidents=[of_row(Incident, row) for row in open_rows],
+        incidents=[from_row(Incident, row) for row in open_rows],
     )
 
 
@@ -153,7 +153,7 @@ async def _save_tracker(
     await save(
         connection,
         Put(schema.conditions, [_condition_to_row(condition) for condition in conditions]),
-        Put(schema.incidents, [words(incident) for incident in updated]),
+        Put(schema.incidents, [to_row(incident) for incident in updated]),
         *put_notifications(notifications),
     )
 
@@ -174,7 +174,7 @@ def _build_first_notifications(incident: Incident, settings: AlertSettings, *, n
 
 
 async def _insert_new_incidents(
-    connection: Connection, tracker: IncidentTracker, names: ClusterNames
+    connection: Connection, tracker: IncidentTracker, names: ClusterLookup
 ) -> list[Incident]:
     """Store the incidents that still have negative ids, and return them with their real ones."""
     incidents = [
@@ -182,16 +182,16 @@ async def _insert_new_incidents(
         for incident in tracker.changed_incidents.values()
         if incident.id < 0
     ]
-    ids = await incident_rows.add(connection, [new_row(incident) for incident in incidents])
+    ids = await incident_rows.add(connection, [to_row_without_id(incident) for incident in incidents])
     return [replace(incident, id=incident_id) for incident, incident_id in zip(incidents, ids, strict=True)]
 
 
 def _condition_from_row(row: Row) -> Condition:
-    return of_row(Condition, row, changes=tuple(json.loads(row["changes"])))
+    return from_row(Condition, row, changes=tuple(json.loads(row["changes"])))
 
 
 def _condition_to_row(condition: Condition) -> Row:
-    return {**words(condition), "changes": json.dumps(condition.changes)}
+    return {**to_row(condition), "changes": json.dumps(condition.changes)}
 
 
 # Notifications
@@ -206,7 +206,7 @@ async def apply_routes(connection: Connection, settings: AlertSettings, now: int
     may still have the route.
     """
     open_rows = await incident_rows.find_open(connection)
-    incidents = [of_row(Incident, row) for row in open_rows if settings.is_watched(row["cluster"])]
+    incidents = [from_row(Incident, row) for row in open_rows if settings.is_watched(row["cluster"])]
     notifications = await _match_routes_again(connection, incidents, settings, now=now)
     await save(connection, *put_notifications(notifications))
 
@@ -214,7 +214,7 @@ async def apply_routes(connection: Connection, settings: AlertSettings, now: int
         return []
     reason = "its route is no longer configured"
     dropped_rows = await incident_rows.drop_for_other_routes(connection, settings.route_names, reason)
-    return [of_row(Delivery, row) for row in dropped_rows]
+    return [from_row(Delivery, row) for row in dropped_rows]
 
 
 async def _match_routes_again(
@@ -266,8 +266,8 @@ async def retract_outdated_escalation(connection: Connection, delivery: Delivery
 
     Other incidents in it are escalated again. Returns the dropped deliveries, none if the escalation is still needed.
     """
-    await serialize(connection)  # a message about the same incidents may just be planned
-    incidents = [of_row(Incident, row) for row in await delivery_rows.find_incidents(connection, delivery.id)]
+    await take_event_lock(connection)  # a message about the same incidents may just be planned
+    incidents = [from_row(Incident, row) for row in await delivery_rows.find_incidents(connection, delivery.id)]
     settled = [incident for incident in incidents if incident.is_acknowledged or not incident.is_open]
     if not settled:
         return []
@@ -275,18 +275,18 @@ async def retract_outdated_escalation(connection: Connection, delivery: Delivery
     acknowledged_by = next((incident.acknowledged_by for incident in settled if incident.is_open), "")
     dropped_rows = await incident_rows.retract_escalation(
         connection,
-        words(delivery),
+        to_row(delivery),
         incident_ids=[incident.id for incident in incidents],
         settled_ids=[incident.id for incident in settled],
         reason=f"{acknowledged_by} acknowledged it first" if acknowledged_by else "it resolved first",
     )
-    return [of_row(Delivery, row) for row in dropped_rows]
+    return [from_row(Delivery, row) for row in dropped_rows]
 
 
 def put_notifications(notifications: Collection[Notification]) -> tuple[Put, Put]:
     """Return the statements that insert the notifications without an id, and update the others."""
-    new_rows = [new_row(notification) for notification in notifications if not notification.id]
-    updated_rows = [words(notification) for notification in notifications if notification.id]
+    new_rows = [to_row_without_id(notification) for notification in notifications if not notification.id]
+    updated_rows = [to_row(notification) for notification in notifications if notification.id]
     return Put(schema.notifications, new_rows), Put(schema.notifications, updated_rows)
 
 
@@ -303,10 +303,10 @@ async def _load_notifications(
     if not incidents:
         return {}
     rows = await incident_rows.find_notifications(connection, [incident.id for incident in incidents])
-    return {(row["route"], row["incident_id"]): of_row(Notification, row) for row in rows}
+    return {(row["route"], row["incident_id"]): from_row(Notification, row) for row in rows}
 
 
-def delivery_of_test(route: str, by: str, now: int, public_url: str, number: int = 0) -> Delivery:
+def build_test_delivery(route: str, by: str, now: int, public_url: str, number: int = 0) -> Delivery:
     """Return a test delivery for a route, due now."""
-    payload = payload_of_test(route, by, now, public_url)
+    payload = build_test_message(route, by, now, public_url)
     return new_delivery(number=number, kind=DeliveryKind.TEST, route=route, payload=payload, now=now)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryState, Notification
-from zkdash.alerts.incidents import ClusterNames, Incident, is_about_one_cluster
+from zkdash.alerts.incidents import ClusterLookup, Incident, is_about_one_cluster
 from zkdash.alerts.silences import Silence
 from zkdash.common.clock import now_ms
 from zkdash.rules.catalog import incident_types
@@ -18,7 +18,7 @@ from zkdash.store import silences as silence_rows
 from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.queries import insert_one
-from zkdash.store.rows import Row, of_row, words
+from zkdash.store.rows import Row, from_row, to_row
 from zkdash.store.schema import public_notes
 
 
@@ -72,14 +72,14 @@ class AlertQueries:
     _store: Store
 
     @property
-    def names(self) -> ClusterNames:
+    def names(self) -> ClusterLookup:
         """The clusters' names, and which clusters belong to the same ensemble."""
         raise NotImplementedError
 
     async def _read_as(
         self, result_type: type[T], query: Callable[..., Awaitable[Sequence[Row]]], *arguments: object
     ) -> list[T]:
-        return [of_row(result_type, row) for row in await self._store.read(query, *arguments)]
+        return [from_row(result_type, row) for row in await self._store.read(query, *arguments)]
 
     async def incidents(
         self, filters: IncidentFilter = _ALL_INCIDENTS, limit: int = 200, *, open_first: bool = True
@@ -92,11 +92,11 @@ class AlertQueries:
             incident_rows.find_page,
             filters,
             limit,
-            clusters_on_same_ensemble=self.names.together,
+            clusters_on_same_ensemble=self.names.clusters_on_same_ensemble,
             single_cluster_rules=[rule for rule in incident_types() if is_about_one_cluster(rule)],
             open_first=open_first,
         )
-        return [_assign_to_matching_cluster(of_row(Incident, row), filters, self.names) for row in rows]
+        return [_assign_to_matching_cluster(from_row(Incident, row), filters, self.names) for row in rows]
 
     async def incident(self, incident_id: int) -> Incident | None:
         incidents = await self._read_as(Incident, incident_rows.find_by_ids, [incident_id])
@@ -106,15 +106,15 @@ class AlertQueries:
         """Return the clusters and rules that have had incidents, optionally limited to some clusters."""
         return await self._store.read(incident_rows.find_cluster_and_rule_names, within)
 
-    async def of_event(self, event_id: int) -> list[Incident]:
+    async def find_incidents_of_event(self, event_id: int) -> list[Incident]:
         """Return the incidents that an event opened or resolved."""
         return await self._read_as(Incident, incident_rows.find_by_event, event_id)
 
-    async def opened_by(self, event_ids: Collection[int]) -> list[Incident]:
+    async def find_incidents_opened_by(self, event_ids: Collection[int]) -> list[Incident]:
         """Return the incidents that any of these events opened."""
         return await self._read_as(Incident, incident_rows.find_opened_by, event_ids)
 
-    async def muted_by(self, silence_id: int) -> list[Incident]:
+    async def find_incidents_muted_by(self, silence_id: int) -> list[Incident]:
         """Return the incidents that a silence held back, newest first."""
         return await self._read_as(Incident, silence_rows.find_muted_incidents, silence_id)
 
@@ -123,9 +123,9 @@ class AlertQueries:
         if not incident_ids:
             return {}
         notifications = await self._read_as(Notification, incident_rows.find_notifications, incident_ids)
-        return by_incident(incident_ids, notifications)
+        return group_by_incident(incident_ids, notifications)
 
-    async def progress_of(self, incident_ids: Collection[int]) -> dict[tuple[int, str], DeliveryProgress]:
+    async def read_delivery_progress(self, incident_ids: Collection[int]) -> dict[tuple[int, str], DeliveryProgress]:
         """Return the progress of the newest delivery, keyed by incident id and route."""
         if not incident_ids:
             return {}
@@ -142,18 +142,18 @@ class AlertQueries:
         for row in await self._store.read(silence_rows.find_mutes, incident_ids):
             has_expired = bool(row["ends_at"]) and row["ends_at"] <= now
             was_ended = row["ended_at"] is not None
-            mutes.append(of_row(SilencedIncident, row, over=has_expired or was_ended))
-        return by_incident(incident_ids, mutes)
+            mutes.append(from_row(SilencedIncident, row, over=has_expired or was_ended))
+        return group_by_incident(incident_ids, mutes)
 
     async def public_notes(self, incident_ids: Collection[int]) -> dict[int, list[PublicNote]]:
         """Return the notes on these incidents, oldest first."""
         notes = await self._read_as(PublicNote, incident_rows.find_public_notes, incident_ids)
-        return by_incident(incident_ids, notes)
+        return group_by_incident(incident_ids, notes)
 
     async def add_public_note(self, incident_id: int, by: str, text: str) -> None:
         """Add a note about an incident."""
         note = PublicNote(incident_id=incident_id, at=now_ms(), by=by, text=text)
-        await self._store.write(insert_one, public_notes, words(note))
+        await self._store.write(insert_one, public_notes, to_row(note))
 
     async def deliveries(self, filters: DeliveryFilter = _ALL_DELIVERIES, limit: int = 200) -> list[Delivery]:
         """Return deliveries, newest first."""
@@ -167,7 +167,7 @@ class AlertQueries:
         deliveries = await self._read_as(Delivery, delivery_rows.find_by_ids, [delivery_id])
         return deliveries[0] if deliveries else None
 
-    async def incidents_of(self, delivery_id: str) -> list[int]:
+    async def find_incident_ids(self, delivery_id: str) -> list[int]:
         """Return the ids of the incidents in a delivery."""
         return [row["id"] for row in await self._store.read(delivery_rows.find_incidents, delivery_id)]
 
@@ -192,8 +192,8 @@ def _advance_progress(earlier: DeliveryProgress, delivery: Row) -> DeliveryProgr
     )
 
 
-def _assign_to_matching_cluster(incident: Incident, filters: IncidentFilter, names: ClusterNames) -> Incident:
-    for cluster in (incident.cluster, *names.of(incident)):
+def _assign_to_matching_cluster(incident: Incident, filters: IncidentFilter, names: ClusterLookup) -> Incident:
+    for cluster in (incident.cluster, *names.affected_clusters(incident)):
         is_requested = not filters.clusters or cluster in filters.clusters
         is_visible = filters.within is None or cluster in filters.within
         if is_requested and is_visible:
@@ -201,7 +201,7 @@ def _assign_to_matching_cluster(incident: Incident, filters: IncidentFilter, nam
     return incident
 
 
-def by_incident(ids: Iterable[int], items: Iterable[AboutIncident]) -> dict[int, list[AboutIncident]]:
+def group_by_incident(ids: Iterable[int], items: Iterable[AboutIncident]) -> dict[int, list[AboutIncident]]:
     """Group items by incident. Incidents without any get an empty list."""
     grouped: dict[int, list[AboutIncident]] = {incident_id: [] for incident_id in ids}
     for item in items:

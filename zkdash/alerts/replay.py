@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from zkdash.alerts.deliveries import OPEN_STATES, DeliveryKind, Notification, NotificationState
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterNames, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
 from zkdash.alerts.muting import AlertHold, PlanningContext
 from zkdash.alerts.planner import IncidentNotification, Plan, RouteRateLimits, plan_messages, route_matches_incident
 from zkdash.alerts.silences import Silence
@@ -16,13 +16,13 @@ from zkdash.config.alerts import AlertConfig, AlertingConfig
 from zkdash.store import Store
 from zkdash.store import events as event_rows
 from zkdash.store import silences as silence_rows
-from zkdash.timeline.events import Event, event_of
+from zkdash.timeline.events import Event, event_from_row
 from zkdash.zookeeper.states import State
 
 _PAGE_SIZE = 1000
 
 
-async def events_since(
+async def read_events_since(
     store: Store, since: int, max_events: int, clusters: Collection[str] | None = None
 ) -> tuple[list[Event], bool]:
     """Return the events of some clusters (None: all) since a time (UTC ms), oldest first.
@@ -35,7 +35,7 @@ async def events_since(
         while len(newest_first) <= max_events:  # one more shows that there are more
             limit = min(_PAGE_SIZE, max_events + 1 - len(newest_first))
             page = await event_rows.find(connection, clusters=clusters, since=since, before=before_id, limit=limit)
-            newest_first += [event_of(row) for row in page]
+            newest_first += [event_from_row(row) for row in page]
             if len(page) < _PAGE_SIZE:
                 break
             before_id = newest_first[-1].id
@@ -64,13 +64,13 @@ def replay(
     silences: Sequence[Silence],
     now: int,
     alerting: AlertingConfig,
-    names: ClusterNames,
+    names: ClusterLookup,
 ) -> list[PastMessage]:
     """Return the messages that a route would have received for these events until now, oldest first."""
     engine = ReplayEngine(routes=[route], silences=silences, alerting=alerting, names=names)
     for event in events:
         engine.run_until(min(event.at, now))
-        engine.take(event)
+        engine.apply_event(event)
     engine.run_until(now)
     return engine.messages
 
@@ -79,7 +79,7 @@ class ReplayEngine:
     """The tracker and the planner in memory, on a simulated clock. `at` is its current time (UTC ms)."""
 
     def __init__(
-        self, routes: Iterable[AlertConfig], silences: Sequence[Silence], alerting: AlertingConfig, names: ClusterNames
+        self, routes: Iterable[AlertConfig], silences: Sequence[Silence], alerting: AlertingConfig, names: ClusterLookup
     ) -> None:
         self.at = 0
         self.silences = list(silences)
@@ -96,12 +96,14 @@ class ReplayEngine:
         self._rate_limits: dict[str, RouteRateLimits] = {}
         self._ids = itertools.count(1)
         self._connected_clusters: set[str] = set()
-        self._names = ClusterNames(
-            label=names.label, together=names.together, is_connected=lambda cluster: cluster in self._connected_clusters
+        self._names = ClusterLookup(
+            label=names.label,
+            clusters_on_same_ensemble=names.clusters_on_same_ensemble,
+            is_connected=lambda cluster: cluster in self._connected_clusters,
         )
         self.tracker = IncidentTracker(alerting, names=self._names)
 
-    def take(self, event: Event) -> None:
+    def apply_event(self, event: Event) -> None:
         """Apply an event at its own time. The clock never goes back."""
         self.at = max(self.at, event.at)
         if event.to_state is State.CONNECTED:
@@ -117,10 +119,10 @@ class ReplayEngine:
         """Advance the clock, and process everything that becomes due in the meantime."""
         while (check_at := self._find_next_check_time()) is not None and check_at <= at:
             self.at = check_at
-            self.look()
+            self.check_everything()
         self.at = max(self.at, at)
 
-    def look(self) -> None:
+    def check_everything(self) -> None:
         """Check the conditions that are due, and every open notification."""
         self.tracker.check_due_conditions(self.at)
         self._collect_changed_incidents()

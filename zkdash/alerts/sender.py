@@ -25,7 +25,7 @@ from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
 from zkdash.store import deliveries as delivery_rows
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.rows import Row, of_row, storable, words
+from zkdash.store.rows import Row, from_row, to_row, to_storable_text
 from zkdash.store.schema import Connection
 from zkdash.store.workers import MAX_WAIT_S, STORE_RETRY_DELAY_S, BatchWriter, Worker
 from zkdash.zookeeper.states import Severity
@@ -133,7 +133,7 @@ class Sender:
                 wait_s = (row["next_try_at"] - now) / 1000
                 clock_was_set_back = wait_s > _MAX_RETRY_AFTER_S + MAX_WAIT_S  # no delay is that long
                 if wait_s <= 0 or clock_was_set_back:
-                    await self._start_attempt(of_row(Delivery, row), route)
+                    await self._start_attempt(from_row(Delivery, row), route)
                 else:
                     shortest_wait_s = min(shortest_wait_s, wait_s)
         return shortest_wait_s
@@ -187,7 +187,7 @@ class Sender:
         return bool(incidents) and all(incident["resolved_at"] is not None for incident in incidents)
 
     async def _send(self, delivery: Delivery, route: AlertConfig, *, special_threads: Set[str], is_over: bool) -> None:
-        crashpoints.reached("before-send")
+        crashpoints.crash_if_enabled("before-send")
         if not self._may_send():
             self._free_slot(delivery)
             return
@@ -198,7 +198,7 @@ class Sender:
         except Exception as error:
             L.exception("Sending an alert failed.", struct_data={"route": route.name})
             result = SendResult(error=f"zkdash failed to send it: {type(error).__name__}")
-        crashpoints.reached("after-send")
+        crashpoints.crash_if_enabled("after-send")
 
         attempt = Attempt(
             delivery_id=delivery.id,
@@ -207,8 +207,8 @@ class Sender:
             took_ms=max(self._now() - started_at, 0),
             status=result.status,
             error=result.error or result.note,
-            request=storable(result.request),
-            response=storable(result.response),
+            request=to_storable_text(result.request),
+            response=to_storable_text(result.response),
         )
         # The delivery stays in flight, and so isn't sent again, until this is saved.
         self._results.add([_FinishedAttempt(delivery, result, attempt)])
@@ -217,7 +217,7 @@ class Sender:
         try:
             async with self._store.begin() as connection:
                 deliveries = await self._write_attempts(connection, batch)
-                crashpoints.reached("before-sent-commit")
+                crashpoints.crash_if_enabled("before-sent-commit")
         except StoreUnavailable:
             raise
         except Exception:
@@ -235,8 +235,8 @@ class Sender:
         deliveries = [_apply_attempt(finished, now=now, chance=self._chance()) for finished in batch]
         await delivery_rows.record_attempts(
             connection,
-            delivery_rows=[words(delivery) for delivery in deliveries],
-            attempt_rows=[words(finished.attempt) for finished in batch],
+            delivery_rows=[to_row(delivery) for delivery in deliveries],
+            attempt_rows=[to_row(finished.attempt) for finished in batch],
         )
 
         # A receiver that works again gets its other pending deliveries immediately.
@@ -245,7 +245,7 @@ class Sender:
             await delivery_rows.retry_now(connection, route, now)
 
         rows = await delivery_rows.find_by_ids(connection, [delivery.id for delivery in deliveries])
-        return [of_row(Delivery, row) for row in rows]
+        return [from_row(Delivery, row) for row in rows]
 
     def _free_slot(self, delivery: Delivery) -> None:
         self._in_flight.pop(delivery.id, None)

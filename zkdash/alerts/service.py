@@ -18,7 +18,7 @@ from zkdash.alerts.actions import Acknowledgement
 from zkdash.alerts.current import NO_ALERTS, ClusterAlerts, OpenAlerts, summarize_by_cluster
 from zkdash.alerts.deliveries import Delivery, DeliveryState
 from zkdash.alerts.dispatcher import Dispatcher
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, ClusterNames, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, ClusterLookup, Incident
 from zkdash.alerts.message import build_weekly_message
 from zkdash.alerts.muting import AlertHold
 from zkdash.alerts.planner import NEVER
@@ -39,7 +39,7 @@ from zkdash.common.tasks import Later, later
 from zkdash.config import Config
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.clusters import ClusterConfig
-from zkdash.ensemble.failures import quorum_loss
+from zkdash.ensemble.failures import describe_quorum_loss
 from zkdash.ensemble.notifications import may_send_names
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.service import EnsembleService
@@ -49,7 +49,7 @@ from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store import silences as silence_rows
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.rows import of_row
+from zkdash.store.rows import from_row
 from zkdash.store.schema import Connection
 from zkdash.store.workers import Worker
 from zkdash.timeline.events import Event
@@ -162,7 +162,7 @@ class AlertService(AlertQueries, Service):
         self._sender.start()
         self._refresher.worker.start()
 
-    async def read(self, incident_ids: Collection[int]) -> list[Incident]:
+    async def reload_and_find_incidents(self, incident_ids: Collection[int]) -> list[Incident]:
         """Reload what another replica may have changed, and return the incidents with these ids."""
         await self._reload_delivery_state()
         if not incident_ids:
@@ -174,7 +174,7 @@ class AlertService(AlertQueries, Service):
         self._failing_since = await self._store.read(delivery_rows.find_first_failure_times, failing_routes)
         self._delivery_counts = Counter(counts)
 
-    def changed_elsewhere(self, incidents: list[Incident]) -> None:
+    def on_changed_by_other_replica(self, incidents: list[Incident]) -> None:
         """Publish the changes that another replica made to these incidents, and recheck everything that may be sent."""
         self._dispatcher.request_full_check()
         self._on_incidents_changed(incidents)
@@ -198,15 +198,15 @@ class AlertService(AlertQueries, Service):
         Pending deliveries of removed routes are dropped, and new routes are notified of open incidents.
         """
         config = self._config()
-        names = ClusterNames(
+        names = ClusterLookup(
             label=self._get_label,
-            together=self._clusters.together,
+            clusters_on_same_ensemble=self._clusters.together,
             is_connected=self._is_connected,
             has_single_server=self._has_single_server,
             counts_as_lost=self._replicas.counts_as_lost,
             describe_zone_disagreement=self._replicas.describe_disagreement,
             help_lines=self._build_help_lines,
-            quorum_loss=lambda cluster: quorum_loss(self._ensemble.latest(cluster)),
+            quorum_loss=lambda cluster: describe_quorum_loss(self._ensemble.latest(cluster)),
         )
         settings = replace(
             self.settings,
@@ -215,7 +215,7 @@ class AlertService(AlertQueries, Service):
             silences=config.silences,
             public_url=config.web.public_url,
             names=names,
-            redactor=Redactor(partial(may_send_names, config.access), names.together),
+            redactor=Redactor(partial(may_send_names, config.access), names.clusters_on_same_ensemble),
             replicas_differ=lambda: self._replicas.differed_lately,
             is_watched=self._is_watched,
         )
@@ -246,7 +246,7 @@ class AlertService(AlertQueries, Service):
     # State
 
     @property
-    def names(self) -> ClusterNames:
+    def names(self) -> ClusterLookup:
         """The clusters' names, and which clusters belong to the same ensemble."""
         return self.settings.names
 
@@ -259,7 +259,7 @@ class AlertService(AlertQueries, Service):
         """Return a cluster's open incidents, notifications and silence, from memory."""
         return self._alerts_by_cluster.get(cluster, NO_ALERTS)
 
-    def failing(self) -> list[str]:
+    def list_failing_routes(self) -> list[str]:
         """Return the routes whose last attempt failed, in the configured order."""
         return list(self.failing_since)
 
@@ -268,12 +268,12 @@ class AlertService(AlertQueries, Service):
         """When each of these routes began to fail (UTC ms)."""
         return {name: self._failing_since[name] for name in self.settings.route_names if name in self._failing_since}
 
-    def counts(self) -> dict[str, int]:
+    def count_deliveries(self) -> dict[str, int]:
         """Return the number of deliveries in each state, from memory."""
         return {state.value: self._delivery_counts[state.value] for state in DeliveryState}
 
     @property
-    def held(self) -> str:
+    def hold_reason(self) -> str:
         """The possible problem of zkdash itself that holds back all alerts; empty if they aren't held back."""
         return "" if self.settings.hold is None else self.settings.hold.reason
 
@@ -363,7 +363,7 @@ class AlertService(AlertQueries, Service):
         self._on_delivery_created(queued)
         return queued
 
-    def hold(self, problem: OwnProblem | None) -> None:
+    def set_hold(self, problem: OwnProblem | None) -> None:
         """Hold back all alerts for at most 5 minutes, because zkdash may have a problem. None ends the hold."""
         settings = self.settings
         previous = settings.hold
@@ -378,7 +378,7 @@ class AlertService(AlertQueries, Service):
         self._dispatcher.configure(settings)
         self._bus.publish(HOLD_CHANGED)
 
-    def expect(self, cluster: str, tracker: object, pending: tuple[PendingRule, ...]) -> None:
+    def set_pending_rules(self, cluster: str, tracker: object, pending: tuple[PendingRule, ...]) -> None:
         """Remember which of a tracker's rules will fire if nothing changes, to show who will be notified."""
         self._pending_rules[cluster, tracker] = pending
         self._reloader.wake()
@@ -445,12 +445,12 @@ class AlertService(AlertQueries, Service):
         open_rows, muting_rows = await self._store.read(incident_rows.find_open_with_muting, now, CLUSTER_IS_GONE)
         context = build_planning_context(settings, muting_rows, now)
 
-        incidents = [of_row(Incident, row) for row in open_rows]
+        incidents = [from_row(Incident, row) for row in open_rows]
         incident_ids = [incident.id for incident in incidents]
         open_alerts = OpenAlerts(
             incidents=incidents,
             notifications=await self.notifications(incident_ids),
-            progress=await self.progress_of(incident_ids),
+            progress=await self.read_delivery_progress(incident_ids),
         )
 
         alerts_by_cluster = summarize_by_cluster(

@@ -8,11 +8,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, fields, replace
 from fnmatch import fnmatchcase
 
-from zkdash.alerts.incidents import ClusterNames, Incident
+from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.config.alerts import SilenceConfig
-from zkdash.config.windows import Windows, windows
+from zkdash.config.windows import Windows, parse_windows
 from zkdash.store import silences as silence_rows
-from zkdash.store.rows import Row, new_row, of_row
+from zkdash.store.rows import Row, from_row, to_row_without_id
 from zkdash.store.schema import Connection
 
 MAX_TEXT_LENGTH = 500
@@ -43,16 +43,18 @@ class Matchers:
     labels: tuple[str, ...] = ()
     subjects: tuple[str, ...] = ()
 
-    def match(self, incident: Incident, names: ClusterNames) -> bool:
+    def matches_incident(self, incident: Incident, names: ClusterLookup) -> bool:
         """Return whether an incident and all clusters that it affects match."""
         return (
             _passes_filter(incident.rule, self.rules)
             and _passes_filter(incident.severity.value, self.severities)
             and _passes_filter(incident.subject, self.subjects)
-            and all(self.covers(cluster, names.label(cluster)) for cluster in names.of(incident))
+            and all(
+                self.matches_cluster(cluster, names.label(cluster)) for cluster in names.affected_clusters(incident)
+            )
         )
 
-    def covers(self, cluster: str, label: str) -> bool:
+    def matches_cluster(self, cluster: str, label: str) -> bool:
         """Return whether the filters of clusters and labels match a cluster."""
         return _passes_filter(cluster, self.clusters) and _passes_filter(label, self.labels)
 
@@ -103,11 +105,11 @@ class Silence:
     def from_row(cls, row: Row) -> Silence:
         patterns = json.loads(row["matchers"])
         matchers = Matchers(**{field.name: tuple(patterns.get(field.name, ())) for field in fields(Matchers)})
-        return of_row(cls, row, matchers=matchers)
+        return from_row(cls, row, matchers=matchers)
 
     @property
     def windows(self) -> Windows | None:
-        return windows(self.window) if self.window else None
+        return parse_windows(self.window) if self.window else None
 
     def is_over(self, now: int) -> bool:
         """Return whether the silence has ended for good."""
@@ -117,11 +119,11 @@ class Silence:
         """Return whether the silence is active at this time."""
         if self.is_over(now) or now < self.starts_at:
             return False
-        return not self.window or windows(self.window).contains(now)
+        return not self.window or parse_windows(self.window).contains(now)
 
     def until(self, now: int) -> int | None:
         """Return the time (UTC ms) when an active silence pauses or ends, None for never. Users may end it earlier."""
-        window_ends_at = windows(self.window).next_edge(now) if self.window else None
+        window_ends_at = parse_windows(self.window).next_edge(now) if self.window else None
         end_times = [at for at in (self.ends_at, window_ends_at) if at is not None]
         return min(end_times, default=None)
 
@@ -150,7 +152,7 @@ async def create_silence(connection: Connection, draft: SilenceDraft, now: int, 
         created_at=now,
         name=name,
     )
-    row = {**new_row(silence), "matchers": json.dumps(asdict(silence.matchers))}
+    row = {**to_row_without_id(silence), "matchers": json.dumps(asdict(silence.matchers))}
     return replace(silence, id=await silence_rows.add(connection, row))
 
 
@@ -170,7 +172,7 @@ def validate_draft(draft: SilenceDraft, starts_at: int, now: int) -> None:
     _validate_matchers(draft.matchers)
 
     if draft.window:
-        windows(draft.window)  # raises ValueError
+        parse_windows(draft.window)  # raises ValueError
     elif draft.ends_at is None:
         raise ValueError("set when it ends")
 

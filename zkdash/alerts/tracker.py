@@ -22,7 +22,7 @@ from zkdash.alerts.incidents import (
     SESSION_REPLACED,
     STATE_RULES,
     SUSPENDED,
-    ClusterNames,
+    ClusterLookup,
     Incident,
     IncidentKey,
     is_about_one_cluster,
@@ -138,7 +138,7 @@ class IncidentTracker:
         self,
         config: AlertingConfig,
         *,
-        names: ClusterNames,
+        names: ClusterLookup,
         conditions: Iterable[Condition] = (),
         incidents: Iterable[Incident] = (),
     ) -> None:
@@ -411,18 +411,18 @@ class IncidentTracker:
 
         for rule in _equivalent_rules(key.rule):
             owners = self._owners_of_shared[rule, key.subject]
-            for path in self._names.together(key.cluster):
+            for path in self._names.clusters_on_same_ensemble(key.cluster):
                 if path not in owners or path == key.cluster:
                     continue
                 incident = self.open.get(IncidentKey(path, rule, key.subject))
-                if incident is not None and key.cluster in self._names.of(incident):
+                if incident is not None and key.cluster in self._names.affected_clusters(incident):
                     return incident
         return None
 
     def _find_other_conditions(self, condition: Condition, incident: Incident) -> list[Condition]:
         """Return the incident's other conditions, including those of other paths."""
         others = []
-        for path in self._names.of(incident):
+        for path in self._names.affected_clusters(incident):
             for rule in _equivalent_rules(incident.rule):
                 key = IncidentKey(path, rule, incident.subject)
                 has_another_incident = key in self.open and key != incident.key
@@ -447,7 +447,7 @@ class IncidentTracker:
                 self._set_condition(replace(condition, cluster=path, look_at=None))
 
     def _find_other_paths(self, cluster: str) -> list[str]:
-        return [path for path in self._names.together(cluster) if path != cluster]
+        return [path for path in self._names.clusters_on_same_ensemble(cluster) if path != cluster]
 
     # Bookkeeping
 

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from zkdash.alerts.causes import IncidentGroup
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER, ClusterNames, Incident
-from zkdash.common.clock import iso
-from zkdash.common.words import capitalised
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER, ClusterLookup, Incident
+from zkdash.common.clock import format_iso_time
+from zkdash.common.words import capitalise
 from zkdash.ensemble.failures import QuorumLoss
 from zkdash.rules.catalog import incident_types
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import drop_timing, statement
+from zkdash.timeline.wording import drop_timing, format_rule_statement
 from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, explain
 
 COMES_AND_GOES = "It comes and goes, and isn't there at the moment. Last time: "
@@ -29,12 +29,12 @@ class Wording:
     affected: str
 
 
-def wording(incident: Incident) -> Wording:
+def describe_in_general(incident: Incident) -> Wording:
     """Return what the rule of an incident says in general, without what probes know now."""
-    return Wording(affected=describe_impact(incident, ClusterNames()))
+    return Wording(affected=describe_impact(incident, ClusterLookup()))
 
 
-def find_quorum_loss(incident: Incident, names: ClusterNames) -> QuorumLoss | None:
+def find_quorum_loss(incident: Incident, names: ClusterLookup) -> QuorumLoss | None:
     """Return what probes know now about the lost quorum behind an open incident."""
     is_outage = incident.rule in (*CLUSTER_IS_GONE, "no-leader")
     if is_outage and incident.is_open:
@@ -42,12 +42,12 @@ def find_quorum_loss(incident: Incident, names: ClusterNames) -> QuorumLoss | No
     return None
 
 
-def describe_impact(incident: Incident, names: ClusterNames) -> str:
+def describe_impact(incident: Incident, names: ClusterLookup) -> str:
     """Return what an incident means for clients or, if that isn't known, which clients it affects. Never empty."""
-    return harm(incident, names) or f"Clients of {incident.subject or 'the cluster'}."
+    return describe_known_impact(incident, names) or f"Clients of {incident.subject or 'the cluster'}."
 
 
-def harm(incident: Incident, names: ClusterNames) -> str:
+def describe_known_impact(incident: Incident, names: ClusterLookup) -> str:
     """Return what an incident means for clients as a sentence; empty if nothing specific is known."""
     loss = find_quorum_loss(incident, names)
     if loss is not None:
@@ -57,13 +57,13 @@ def harm(incident: Incident, names: ClusterNames) -> str:
     return "" if incident_type is None else incident_type.affected
 
 
-def advice(incident: Incident, names: ClusterNames) -> str:
+def find_advice(incident: Incident, names: ClusterLookup) -> str:
     """Return what to check first: "The server's log." Never empty."""
     _observation, advice_in_reason = incident.split_reason()
-    return _find_advice_for_rule(incident, names) or capitalised(advice_in_reason) or _DEFAULT_ADVICE
+    return _find_advice_for_rule(incident, names) or capitalise(advice_in_reason) or _DEFAULT_ADVICE
 
 
-def format_advice_as_instruction(incident: Incident, names: ClusterNames) -> str:
+def format_advice_as_instruction(incident: Incident, names: ClusterLookup) -> str:
     """Return the advice as a sentence: "Check the server's log."; empty if there is none."""
     advice_for_rule = _find_advice_for_rule(incident, names)
     if advice_for_rule:
@@ -73,7 +73,7 @@ def format_advice_as_instruction(incident: Incident, names: ClusterNames) -> str
     return f"Check {advice_in_reason}" if advice_in_reason else ""
 
 
-def _find_advice_for_rule(incident: Incident, names: ClusterNames) -> str:
+def _find_advice_for_rule(incident: Incident, names: ClusterLookup) -> str:
     loss = find_quorum_loss(incident, names)
     if loss is not None:
         return loss.look_at
@@ -90,14 +90,14 @@ def _decapitalise(text: str) -> str:
     return text[0].lower() + text[1:] if first_word.istitle() else text
 
 
-def format_headline(incident: Incident, names: ClusterNames, *, has_recurred: bool = False) -> str:
+def format_headline(incident: Incident, names: ClusterLookup, *, has_recurred: bool = False) -> str:
     """Describe an incident in one line. `has_recurred`: it has resolved, but the problem has already come back."""
     affected = names.describe_affected(incident)
     is_problem = incident.is_open or incident.is_flapping or has_recurred
     if incident.rule == "no-leader" and names.has_single_server(incident.cluster):
         headline = f"{affected} isn't serving" if is_problem else f"{affected} is serving again"
     else:
-        headline = statement(incident.rule, incident.subject, is_open=is_problem, where=affected)
+        headline = format_rule_statement(incident.rule, incident.subject, is_open=is_problem, where=affected)
 
     if incident.is_flapping:
         return f"{headline}, on and off"
@@ -118,7 +118,7 @@ def describe_reason(incident: Incident) -> str:
     return description
 
 
-def observation(incident: Incident) -> str:
+def describe_observation(incident: Incident) -> str:
     """Describe what was last seen of an incident, without when it began and what to check."""
     if incident.cause is not Cause.FIRING:
         return explain(incident.cause, incident.reason)
@@ -129,7 +129,7 @@ def observation(incident: Incident) -> str:
 
 def format_events(events: Sequence[Event]) -> str:
     """List events with their times; empty without events."""
-    return "; ".join(f"{_describe_event(event)} ({iso(event.at)})" for event in events)
+    return "; ".join(f"{_describe_event(event)} ({format_iso_time(event.at)})" for event in events)
 
 
 def describe_preceding_changes(group: IncidentGroup, history: Sequence[Event]) -> str:
@@ -159,6 +159,6 @@ def _describe_event(event: Event) -> str:
         case EventKind.STATE | EventKind.NOTICE:
             return CAUSE_WORDS[event.cause]
         case EventKind.RULE:
-            return statement(event.rule, event.subject, is_open=event.cause is Cause.FIRING)
+            return format_rule_statement(event.rule, event.subject, is_open=event.cause is Cause.FIRING)
         case EventKind.APPLICATION:
             return event.reason.rstrip(".")

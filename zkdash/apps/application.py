@@ -12,8 +12,9 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 from zkdash.apps.model import Model, Problem, Reading, Unclear
-from zkdash.common.clock import duration, iso
-from zkdash.common.files import read_table
+from zkdash.common.clock import format_duration, format_iso_time
+from zkdash.common.files import read_toml
+from zkdash.common.paths import to_relative_path
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
@@ -106,7 +107,7 @@ class Place:
         """Return the names on the way from the root to a znode; none if it isn't below the root."""
         if path == self.path:
             return []
-        relative_path = paths.relative(path, self.path) or ""
+        relative_path = to_relative_path(path, self.path) or ""
         return relative_path.split("/")[1:]
 
 
@@ -174,7 +175,7 @@ def application_type(
 
     `fits` is the signature of a form that has no `known_by`. For `more` see ApplicationType.
     """
-    table = read_table(module, Path(module).with_suffix(".toml").name)
+    table = read_toml(module, Path(module).with_suffix(".toml").name)
     is_lasting = bool(table.get("lasting"))
     forms = tuple(_parse_form(form, fits, is_lasting=is_lasting) for form in table.pop("forms"))
     meanings = tuple(Meaning(path, *texts) for path, texts in table.pop("meanings").items())
@@ -248,7 +249,7 @@ class ZnodeDescription(NamedTuple):
     holder: str
 
 
-def meaning_of(application: Application, path: str) -> ZnodeDescription | None:
+def describe_znode(application: Application, path: str) -> ZnodeDescription | None:
     """Return what a znode means in an application; None if it has no description."""
     for place in application.places:
         if not place.has(path):
@@ -312,9 +313,9 @@ class ApplicationStatus:
         text = self.summary
         if self.model is not None and self.model.since is not None:
             until = self.at if self.outdated else now
-            text += f" {duration(max(0, until - self.model.since))}"
+            text += f" {format_duration(max(0, until - self.model.since))}"
         if self.outdated:
-            text += f", as of {iso(self.at)}"
+            text += f", as of {format_iso_time(self.at)}"
         return text
 
     @property

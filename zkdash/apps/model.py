@@ -384,7 +384,9 @@ class Reading:
         return tuple(Unclear(path, reason) for path, reason in self.notes.items())
 
 
-def reading_of(places: Sequence[str], snapshot: Snapshot, before: Model | None = None, before_at: int = 0) -> Reading:
+def build_reading(
+    places: Sequence[str], snapshot: Snapshot, before: Model | None = None, before_at: int = 0
+) -> Reading:
     """Build the input for an application's module from a snapshot of its znodes."""
     notes: dict[str, str] = {}
     subtrees = tuple(Znodes(path, snapshot, notes) for path in sorted(places))

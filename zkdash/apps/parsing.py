@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from zkdash.apps.application import Application, ApplicationStatus
-from zkdash.apps.model import Snapshot, reading_of
+from zkdash.apps.model import Snapshot, build_reading
 from zkdash.common.log import get_logger
 from zkdash.zookeeper import paths
 
@@ -28,9 +28,9 @@ async def build_status(
 
     roots = [place.path for place in application.places]
     if previous is None:
-        reading = reading_of(roots, snapshot)
+        reading = build_reading(roots, snapshot)
     else:
-        reading = reading_of(roots, snapshot, before=previous.model, before_at=previous.at)
+        reading = build_reading(roots, snapshot, before=previous.model, before_at=previous.at)
 
     try:
         if len(snapshot.znodes) > MAX_ZNODES_IN_EVENT_LOOP:

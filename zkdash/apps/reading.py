@@ -15,7 +15,7 @@ from zkdash.apps.application import Application, Place
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
-from zkdash.common.tasks import Wakeup, later, rest_after
+from zkdash.common.tasks import Wakeup, later, pause_after_work
 from zkdash.znodes.stat import SEQUENTIAL
 from zkdash.znodes.walk import DENIED
 from zkdash.zookeeper import ClusterUnavailable, paths
@@ -270,7 +270,7 @@ class Follower:
             if container.is_connected():  # a timeout: retry; otherwise a GAP follows after the reconnect
                 self._changes = [*changes, *self._changes]
                 self._changed.wake()
-        await rest_after(began, REST_FACTOR, MIN_REST_S)
+        await pause_after_work(began, REST_FACTOR, MIN_REST_S)
 
     async def _collect_changes(self, subscription: Subscription) -> None:
         async for change in subscription:

@@ -11,19 +11,19 @@ from typing import Any
 from zkdash.apps.application import ApplicationStatus, ClusterApplications
 from zkdash.apps.changes import describe_changes
 from zkdash.apps.model import Rule
-from zkdash.apps.rules import APPLICATION_RULES, ApplicationEvidence, DataReading, pick_worst, subject_of
+from zkdash.apps.rules import APPLICATION_RULES, ApplicationEvidence, DataReading, pick_worst, to_incident_subject
 from zkdash.apps.service import ApplicationService
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Bus, Subscriber
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.common.log import get_logger
 from zkdash.common.sentences import Phrase, to_phrases
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work
 from zkdash.ensemble.notifications import may_send_names
 from zkdash.rules.engine import RuleEngine, RuleTracker
-from zkdash.rules.firing import Key, RuleState
-from zkdash.rules.rule import RuleReading
+from zkdash.rules.firing import RuleKey, RuleState
+from zkdash.rules.rule import Evaluation
 from zkdash.znodes.walk import DENIED
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import ClusterService
@@ -43,8 +43,8 @@ EVALUATION_INTERVAL_S = 5.0
 
 
 def _carry_over_renamed(
-    states: Mapping[Key, RuleState], readings: Mapping[Key, RuleReading], *, may_name_paths: bool, now: int
-) -> tuple[dict[Key, RuleState], dict[Key, RuleReading]]:
+    states: Mapping[RuleKey, RuleState], readings: Mapping[RuleKey, Evaluation], *, may_name_paths: bool, now: int
+) -> tuple[dict[RuleKey, RuleState], dict[RuleKey, Evaluation]]:
     """Rename conditions after the grants have changed: "kafka /prod/kafka" is now "kafka", or vice versa.
 
     Return the states, in which renamed conditions keep their start time, and the readings of the old names. An old
@@ -60,14 +60,14 @@ def _carry_over_renamed(
             continue
 
         worst = pick_worst([readings[key] for key in new_keys])
-        old_readings[old_key] = RuleReading(False, saw=RENAMED) if worst.true else worst
+        old_readings[old_key] = Evaluation(False, summary=RENAMED) if worst.is_true else worst
         for key in new_keys:
-            if readings[key].true:
+            if readings[key].is_true:
                 new_states.setdefault(key, RuleState(states[old_key].since, now))
     return new_states, old_readings
 
 
-def _is_renamed(old_key: Key, new_key: Key, *, may_name_paths: bool) -> bool:
+def _is_renamed(old_key: RuleKey, new_key: RuleKey, *, may_name_paths: bool) -> bool:
     """Return whether two keys only differ by the path, which the new one has if paths may be named."""
     old_rule, old_subject = old_key
     new_rule, new_subject = new_key
@@ -87,7 +87,7 @@ class ContentRules(Service, ABC):
         self._engine = engine
         self._log = engine.log
         self.tracker = tracker
-        self._last_false_at: dict[tuple[str, Key], int] = {}
+        self._last_false_at: dict[tuple[str, RuleKey], int] = {}
         """When the data was last read in which a condition was false (UTC ms)."""
 
     def _may_name_paths(self, cluster: str) -> bool:
@@ -110,40 +110,49 @@ class ContentRules(Service, ABC):
     def _check_cluster(self, container: ClusterContainer) -> None:
         """Evaluate the rules of a cluster if it's connected."""
 
-    def _report(self, cluster: str, readings: Mapping[Key, RuleReading], explain_absence: Callable[[Key], str]) -> None:
+    def _report(
+        self, cluster: str, readings: Mapping[RuleKey, Evaluation], explain_absence: Callable[[RuleKey], str]
+    ) -> None:
         """Log which rules fire or resolve.
 
         `explain_absence` returns why a condition without a reading has resolved, "" if that's unknown.
         """
         now = self._log.now()
         states, readings_of_old_names = _carry_over_renamed(
-            self.tracker.held.get(cluster, {}), readings, may_name_paths=self._may_name_paths(cluster), now=now
+            self.tracker.states_by_cluster.get(cluster, {}),
+            readings,
+            may_name_paths=self._may_name_paths(cluster),
+            now=now,
         )
-        self.tracker.held[cluster] = states
+        self.tracker.states_by_cluster[cluster] = states
 
         resolved = {}
         for key in states.keys() - readings.keys():
             if reason := explain_absence(key):
-                resolved[key] = RuleReading(False, saw=reason)
+                resolved[key] = Evaluation(False, summary=reason)
 
         confirmed = self._mark_confirmed(cluster, readings, now)
         self.tracker.report(cluster, {**confirmed, **resolved, **readings_of_old_names}, now)
 
-    def _mark_confirmed(self, cluster: str, readings: Mapping[Key, RuleReading], now: int) -> Mapping[Key, RuleReading]:
+    def _mark_confirmed(
+        self, cluster: str, readings: Mapping[RuleKey, Evaluation], now: int
+    ) -> Mapping[RuleKey, Evaluation]:
         """Let a rule fire only if data that was read after its delay still shows the problem."""
-        get_settings = self.tracker.settings_in(cluster)
+        get_settings = self.tracker.get_settings_lookup(cluster)
         marked = dict(readings)
 
         for key, reading in readings.items():
             if not isinstance(reading, DataReading) or (settings := get_settings(key)) is None:
                 continue
 
-            if reading.true is False:
+            if reading.is_true is False:
                 self._last_false_at[cluster, key] = reading.at
-            elif reading.true:
+            elif reading.is_true:
                 began_at = max(reading.since or reading.at, self._last_false_at.get((cluster, key), 0))
-                state = self.tracker.held[cluster].setdefault(key, RuleState(min(began_at, reading.at), now))
-                marked[key] = replace(reading, sure=reading.at - state.since >= 1000 * settings.for_s)
+                state = self.tracker.states_by_cluster[cluster].setdefault(
+                    key, RuleState(min(began_at, reading.at), now)
+                )
+                marked[key] = replace(reading, is_confirmed=reading.at - state.since >= 1000 * settings.for_s)
         return marked
 
 
@@ -172,8 +181,8 @@ class ApplicationRules(ContentRules):
     def _has_pending_rule(self, cluster: str) -> bool:
         """Return whether a condition was true just now, but its rule isn't firing yet."""
         cutoff = self._log.now() - 1000 * EVALUATION_INTERVAL_S
-        states = self.tracker.held.get(cluster, {}).values()
-        return any(state.firing is None and state.seen >= cutoff for state in states)
+        states = self.tracker.states_by_cluster.get(cluster, {}).values()
+        return any(state.firing is None and state.last_seen_at >= cutoff for state in states)
 
     def judge(self, cluster: str, applications: ClusterApplications) -> None:
         """Evaluate the rules of a cluster, and log changes."""
@@ -181,7 +190,7 @@ class ApplicationRules(ContentRules):
             return  # without current data, nothing can be evaluated
 
         evidence = ApplicationEvidence(applications, self._log.now(), may_name_paths=self._may_name_paths(cluster))
-        readings = self.tracker.read(cluster, evidence)
+        readings = self.tracker.check_conditions(cluster, evidence)
 
         if applications.complete:
             self._note_vanished(cluster, applications)
@@ -196,13 +205,13 @@ class ApplicationRules(ContentRules):
         """
         present_subjects = set()
         for status in applications.statuses:
-            present_subjects.add(subject_of(status.application, named=True))
-            present_subjects.add(subject_of(status.application, named=False))
+            present_subjects.add(to_incident_subject(status.application, named=True))
+            present_subjects.add(to_incident_subject(status.application, named=False))
 
         vanished_earlier = self._vanished_at.get(cluster, {})
         vanished_at = self._vanished_at[cluster] = {}
         now = self._log.now()
-        for (rule, subject), state in self.tracker.held.get(cluster, {}).items():
+        for (rule, subject), state in self.tracker.states_by_cluster.get(cluster, {}).items():
             if rule != Rule.UNAVAILABLE or state.firing is None or subject in present_subjects:
                 continue
             vanished_at[subject] = vanished_earlier.get(subject, now)
@@ -210,7 +219,7 @@ class ApplicationRules(ContentRules):
                 event = Observation(cluster, now, EventKind.APPLICATION, Cause.APPLICATION, subject=subject)
                 self._engine.record(event, VANISHED)
 
-    def _explain_absence(self, cluster: str, key: Key) -> str:
+    def _explain_absence(self, cluster: str, key: RuleKey) -> str:
         """Return why a rule about an application that is no longer found resolves; "" if it doesn't yet."""
         _, subject = key
         vanished_at = self._vanished_at[cluster].get(subject)
@@ -240,8 +249,8 @@ class ApplicationRules(ContentRules):
 
         title = current.application.type.title
         what = Phrase(f"{title}: {'; '.join(changes)}", f"{title} has changed", path="/")
-        when = f", at some time after {iso(previous.at)}" if previous.outdated else ""
+        when = f", at some time after {format_iso_time(previous.at)}" if previous.outdated else ""
 
-        subject = subject_of(current.application, named=self._may_name_paths(cluster))
+        subject = to_incident_subject(current.application, named=self._may_name_paths(cluster))
         event = Observation(cluster, self._log.now(), EventKind.APPLICATION, Cause.APPLICATION, subject=subject)
         self._engine.record(event, to_phrases(what, when))

@@ -7,26 +7,26 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
-from zkdash.common.clock import duration
+from zkdash.common.clock import format_duration
 from zkdash.common.sentences import Phrase
 from zkdash.common.words import count
 from zkdash.config.rules import RuleConfig, Unit
-from zkdash.rules.rule import CauseGroup, IncidentType, Readings, Rule, RuleReading
+from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, IncidentType, Rule
 from zkdash.zookeeper.states import Severity
 
 if TYPE_CHECKING:
     from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications
 
-R = TypeVar("R", bound=RuleReading)
+R = TypeVar("R", bound=Evaluation)
 
 
-def subject_of(application: Application, *, named: bool = True) -> str:
+def to_incident_subject(application: Application, *, named: bool = True) -> str:
     """Return an application's name in incidents: "kafka /prod/kafka", or only its type if paths may not be `named`."""
     return f"{application.type.name} {application.root}" if named else application.type.name
 
 
 @dataclass(frozen=True, slots=True)
-class DataReading(RuleReading):
+class DataReading(Evaluation):
     """A reading of data that was read `at` this time. The condition is true `since` then, 0 if unknown (UTC ms)."""
 
     at: int = 0
@@ -48,10 +48,10 @@ class _Finding:
     text: str
 
 
-def _evaluate_applications(rule: str, evidence: ApplicationEvidence, settings: RuleConfig) -> Readings:
+def _evaluate_applications(rule: str, evidence: ApplicationEvidence, settings: RuleConfig) -> Evaluations:
     by_subject: dict[str, list[DataReading]] = defaultdict(list)
     for status in evidence.applications.statuses:
-        subject = subject_of(status.application, named=evidence.may_name_paths)
+        subject = to_incident_subject(status.application, named=evidence.may_name_paths)
         by_subject[subject].append(_evaluate_application(status, rule=rule, settings=settings, now=evidence.now))
     return {subject: pick_worst(readings) for subject, readings in by_subject.items()}
 
@@ -59,7 +59,7 @@ def _evaluate_applications(rule: str, evidence: ApplicationEvidence, settings: R
 def pick_worst(readings: list[R]) -> R:
     """Return the first reading that is true. If there is none, prefer an unknown reading to a false one."""
     rank_by_result = {True: 0, None: 1, False: 2}
-    return min(readings, key=lambda reading: rank_by_result[reading.true])
+    return min(readings, key=lambda reading: rank_by_result[reading.is_true])
 
 
 def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: RuleConfig, now: int) -> DataReading:
@@ -72,7 +72,7 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
     timed_problems = [timed for timed in status.model.lasting() if timed.rule == rule]
     for timed in sorted(timed_problems, key=lambda timed: timed.since):
         if severity := _rate_duration(now - timed.since, settings):
-            findings.append(_Finding(severity, f"{timed.text} {duration(now - timed.since)}"))
+            findings.append(_Finding(severity, f"{timed.text} {format_duration(now - timed.since)}"))
 
     title = status.application.type.title
     if findings:
@@ -81,8 +81,10 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
         return DataReading(
             True,
             severity=worst.severity,
-            saw=Phrase(f"{title}: {worst.text}{others}", f"{title} has {count(len(findings), 'problem')}", path="/"),
-            next="the application's page",
+            summary=Phrase(
+                f"{title}: {worst.text}{others}", f"{title} has {count(len(findings), 'problem')}", path="/"
+            ),
+            advice="the application's page",
             at=status.at,
             since=min((problem.since for problem in problems if problem.since), default=0),
         )
@@ -91,7 +93,7 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
         return DataReading(None, at=status.at)  # zkdash hasn't watched for long enough to know
 
     summary = Phrase(f"{title}: {status.summary_at(now)}", f"{title} has recovered", path="/")
-    return DataReading(False, saw=summary, at=status.at)
+    return DataReading(False, summary=summary, at=status.at)
 
 
 def _rate_duration(duration_ms: int, settings: RuleConfig) -> Severity | None:

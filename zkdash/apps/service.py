@@ -32,7 +32,7 @@ from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath
 from zkdash.zookeeper.bulk_reads import BulkReads
-from zkdash.zookeeper.container import features_of, watch
+from zkdash.zookeeper.container import fetch_features, watch
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.moments import MomentContainer
 from zkdash.zookeeper.service import ClusterService
@@ -123,15 +123,15 @@ class ApplicationService(Service):
     def latest(self, cluster: str) -> ClusterApplications:
         """Return the last known applications of a cluster, without sending any requests."""
         container = self._clusters.get(cluster)
-        return ClusterApplications() if container is None else self._of(container).known
+        return ClusterApplications() if container is None else self._get_state(container).known
 
-    async def look(self, cluster: str, max_age_s: float = 0.0) -> ClusterApplications:
+    async def refresh_if_older(self, cluster: str, max_age_s: float = 0.0) -> ClusterApplications:
         """Find and read a cluster's applications, or return data up to `max_age_s` old. `trouble` has any error."""
         container = self._clusters.get(cluster)
         if container is None:
             return ClusterApplications()
 
-        state = self._of(container)
+        state = self._get_state(container)
         async with state.lock:
             if time.monotonic() - state.looked > max_age_s:
                 await self._refresh(container, state)
@@ -141,7 +141,7 @@ class ApplicationService(Service):
         statuses = self.latest(cluster).statuses
         return next((status for status in statuses if status.application.key == (type_name, root)), None)
 
-    def _of(self, container: ClusterContainer) -> _Cluster:
+    def _get_state(self, container: ClusterContainer) -> _Cluster:
         """Return a cluster's state, which begins anew when its configuration changes."""
         state = self._states.get(container.name)
         if state is None or state.config != container.config:
@@ -188,7 +188,7 @@ class ApplicationService(Service):
             self._states = {name: state for name, state in self._states.items() if self._clusters.get(name) is not None}
 
     def _start_read_if_due(self, container: ClusterContainer, slots: asyncio.Semaphore) -> None:
-        state = self._of(container)
+        state = self._get_state(container)
         now = time.monotonic()
         if state.take_member_changes():
             state.next_read_at = min(state.next_read_at, now + MEMBER_CHANGE_DELAY_S)
@@ -210,7 +210,7 @@ class ApplicationService(Service):
 
         try:
             async with slots:
-                await self.look(cluster)
+                await self.refresh_if_older(cluster)
         except Exception:  # the task must end with a log entry, and the next one read the cluster again
             L.exception("Reading applications failed.", struct_data={"cluster": cluster})
         finally:
@@ -275,7 +275,7 @@ class ApplicationService(Service):
         self, container: ClusterContainer, application: Application, snapshot: Snapshot
     ) -> ApplicationStatus | None:
         """Build an application's status, with what is known about the server and the application's last status."""
-        features = await features_of(container)
+        features = await fetch_features(container)
         snapshot = replace(snapshot, pzxid_counts_deletions=features.is_apache)
         if isinstance(container, MomentContainer):
             return await _build_past_status(application, snapshot, container.time)

@@ -17,14 +17,14 @@ from zkdash.apps.rule_service import RENAMED, ContentRules
 from zkdash.apps.rules import pick_worst
 from zkdash.apps.service import ApplicationService
 from zkdash.common.bus import Bus, Subscriber
-from zkdash.common.clock import duration
+from zkdash.common.clock import format_duration
 from zkdash.common.sentences import Phrase, to_full_text, to_phrases
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count
 from zkdash.config.rules import ZNODE_RULE, RuleConfig, ZnodeCondition, ZnodeRuleConfig
 from zkdash.rules.engine import RuleEngine, RuleTracker
-from zkdash.rules.firing import Key, RuleTransition, Settings
-from zkdash.rules.rule import RuleReading
+from zkdash.rules.firing import RuleKey, RuleTransition, SettingsLookup
+from zkdash.rules.rule import Evaluation
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.states import Severity
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
@@ -61,7 +61,7 @@ def _is_pattern(name: str) -> bool:
     return any(character in name for character in "*?[")
 
 
-def evaluate_znode_rule(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> dict[str, RuleReading]:
+def evaluate_znode_rule(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> dict[str, Evaluation]:
     """Return a rule's readings by path: one for each matching znode, or a single one for "missing" and "scarce"."""
     patterns = rule.path.split("/")
     matching = [path for path in snapshot.znodes if _matches_patterns(path, patterns)]
@@ -72,7 +72,7 @@ def evaluate_znode_rule(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> 
     readings = {}
     for path in sorted(matching)[:MAX_MATCHES]:
         is_true, description = _check_condition(rule.condition, snapshot.znodes[path], now)
-        readings[path] = RuleReading(is_true, Severity(rule.severity), f"{path} {description}")
+        readings[path] = Evaluation(is_true, Severity(rule.severity), f"{path} {description}")
     return readings
 
 
@@ -81,7 +81,7 @@ def _matches_patterns(path: str, patterns: list[str]) -> bool:
     return len(names) == len(patterns) and all(map(fnmatchcase, names, patterns))
 
 
-def _check_match_count(rule: ZnodeRuleConfig, matches: int, *, may_have_missed_some: bool) -> RuleReading:
+def _check_match_count(rule: ZnodeRuleConfig, matches: int, *, may_have_missed_some: bool) -> Evaluation:
     needed = int(rule.condition.limit) or 1
     has_too_few = matches < needed
 
@@ -93,7 +93,7 @@ def _check_match_count(rule: ZnodeRuleConfig, matches: int, *, may_have_missed_s
         text = f"{rule.path} exists"
 
     is_true = None if has_too_few and may_have_missed_some else has_too_few
-    return RuleReading(is_true, Severity(rule.severity), text)
+    return Evaluation(is_true, Severity(rule.severity), text)
 
 
 def _check_condition(condition: ZnodeCondition, znode: Znode, now: int) -> tuple[bool | None, str]:
@@ -119,7 +119,7 @@ def _check_condition(condition: ZnodeCondition, znode: Znode, now: int) -> tuple
             return stat.numChildren > condition.limit, description
 
         case "older":
-            age = duration(age_ms // MINUTE_MS * MINUTE_MS)
+            age = format_duration(age_ms // MINUTE_MS * MINUTE_MS)
             if age_ms > 1000 * condition.limit:
                 return True, f"was last changed {age} ago"
             return False, f"was changed {age} ago"
@@ -144,7 +144,7 @@ def to_subject(rule: str, path: str) -> str:
     return f"{rule} {path}".rstrip()
 
 
-def _extract_rule_name(key: Key) -> str:
+def _extract_rule_name(key: RuleKey) -> str:
     _, subject = key
     return subject.partition(" ")[0]
 
@@ -159,8 +159,8 @@ class _ZnodeTracker(RuleTracker[None]):
     def tracks(self, name: str) -> bool:
         return name == ZNODE_RULE
 
-    def settings_in(self, cluster: str) -> Settings:
-        def get_settings(key: Key) -> RuleConfig | None:
+    def get_settings_lookup(self, cluster: str) -> SettingsLookup:
+        def get_settings(key: RuleKey) -> RuleConfig | None:
             watched = self._watched.get((cluster, _extract_rule_name(key)))
             return None if watched is None else RuleConfig(for_s=watched.rule.for_s)
 
@@ -252,7 +252,7 @@ class ZnodeRules(ContentRules):
     def judge(self, cluster: str) -> None:
         """Evaluate the rules of a cluster, and log changes."""
         now = self._log.now()
-        readings: dict[Key, RuleReading] = {}
+        readings: dict[RuleKey, Evaluation] = {}
         evaluated_rules = set()
 
         for watched in self._list_watched(cluster):
@@ -266,11 +266,11 @@ class ZnodeRules(ContentRules):
             for path, reading in by_path.items():
                 readings[ZNODE_RULE, to_subject(watched.rule.name, path)] = reading
 
-        def explain_absence(key: Key) -> str:
+        def explain_absence(key: RuleKey) -> str:
             return ZNODE_GONE if _extract_rule_name(key) in evaluated_rules else ""
 
         self._report(cluster, readings, explain_absence)
 
 
-def _merge_readings(readings: list[RuleReading]) -> RuleReading:
-    return pick_worst(readings) if readings else RuleReading(False, saw=ZNODE_GONE)
+def _merge_readings(readings: list[Evaluation]) -> Evaluation:
+    return pick_worst(readings) if readings else Evaluation(False, summary=ZNODE_GONE)

@@ -17,7 +17,7 @@ from zkdash.common import StartError
 from zkdash.common.files import write_file
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.ini import ConfigError, file_text
-from zkdash.ensemble.trial import section, try_cluster
+from zkdash.ensemble.trial import format_config_section, try_cluster
 
 
 def parser() -> Parser:
@@ -41,7 +41,7 @@ def run(options: argparse.Namespace) -> int:
     for line in (*trial.found, *trial.problems):
         say(line)
 
-    lines = section(cluster, options.label)
+    lines = format_config_section(cluster, options.label)
     say(f"\n{lines}")
     if path is not None and (options.yes or _confirm(f"Add these lines to {path}?")):
         _append_section(path, lines)

@@ -8,13 +8,13 @@ import getpass
 import logging
 from collections.abc import Sequence
 
-from zkdash.alerts.incidents import ClusterNames
+from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.notifiers import send
-from zkdash.alerts.processing import delivery_of_test
-from zkdash.alerts.replay import PastMessage, events_since, replay, silences
+from zkdash.alerts.processing import build_test_delivery
+from zkdash.alerts.replay import PastMessage, read_events_since, replay, silences
 from zkdash.cli.program import EXIT_FAILED, Parser, add_config_arguments, find_by_name, load_config, say
 from zkdash.common import StartError
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.words import count
 from zkdash.config import Config
 from zkdash.config.alerts import AlertConfig
@@ -86,7 +86,7 @@ def run(options: argparse.Namespace) -> int:
 async def _send_test(route: AlertConfig, public_url: str) -> int:
     """Send a test message, print the result, and return the exit code."""
     now = now_ms()
-    delivery = delivery_of_test(route.name, getpass.getuser(), now, public_url)
+    delivery = build_test_delivery(route.name, getpass.getuser(), now, public_url)
     result = await send(delivery, route, now)
 
     if result.error:
@@ -103,9 +103,9 @@ async def _send_test(route: AlertConfig, public_url: str) -> int:
 async def _replay(config: Config, routes: Sequence[AlertConfig], span_ms: int) -> None:
     now = now_ms()
     store = Store(config.store.url)
-    await store.look()
+    await store.open_read_only()
     try:
-        events, is_truncated = await events_since(store, now - span_ms, MAX_REPLAYED_EVENTS)
+        events, is_truncated = await read_events_since(store, now - span_ms, MAX_REPLAYED_EVENTS)
         past_silences = await silences(store)
     except StoreUnavailable as error:
         raise StartError(f"{error}") from None
@@ -115,7 +115,7 @@ async def _replay(config: Config, routes: Sequence[AlertConfig], span_ms: int) -
         say(f"There are more than {MAX_REPLAYED_EVENTS:,} events in this period. Only the newest are used.")
 
     labels = {cluster.name: cluster.label for cluster in config.clusters if cluster.label}
-    names = ClusterNames(lambda name: labels.get(name, name))
+    names = ClusterLookup(lambda name: labels.get(name, name))
     for route in routes:
         messages = replay(route, events, past_silences, now, config.alerting, names)
         _print_messages(route, messages, len(events))
@@ -125,7 +125,7 @@ def _print_messages(route: AlertConfig, messages: Sequence[PastMessage], event_c
     """Print the messages that would have been sent through a route."""
     for at, _, kind, incidents in messages:
         names = [" ".join(filter(None, incident.key)) for incident in incidents]
-        line = f"{iso(at)}  {route.name}  {kind}: {', '.join(names[:MAX_SHOWN_INCIDENTS])}"
+        line = f"{format_iso_time(at)}  {route.name}  {kind}: {', '.join(names[:MAX_SHOWN_INCIDENTS])}"
         if len(names) > MAX_SHOWN_INCIDENTS:
             line += f", and {len(names) - MAX_SHOWN_INCIDENTS} more"
         say(line)

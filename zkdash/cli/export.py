@@ -17,8 +17,8 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from zkdash.cli.program import Parser, add_config_arguments, find_by_name, load_config, make_number_parser
 from zkdash.common import StartError
-from zkdash.common.clock import iso
-from zkdash.common.invisible import visible
+from zkdash.common.clock import format_iso_time
+from zkdash.common.invisible import escape_invisible
 from zkdash.config import Config
 from zkdash.config.alerts import parse_time
 from zkdash.config.clusters import ClusterConfig
@@ -120,21 +120,23 @@ async def _export_past(config: Config, request: ExportOptions, at: int, output: 
     """Export a past state of a subtree, reconstructed from recorded changes. Raises StartError."""
     store = Store(config.store.url)
     recorded = RecordedChanges(store)
-    await store.look()
+    await store.open_read_only()
     try:
         if reason := await recorded.unknown_at(request.cluster, request.path, at):
             raise StartError(reason.rstrip("."))
-        changes = await recorded.at(request.cluster, request.path, at)
-        counted_znodes = await recorded.counted_at(request.cluster, request.path, at, changes)
+        changes = await recorded.read_subtree_at(request.cluster, request.path, at)
+        counted_znodes = await recorded.find_counted_parents(request.cluster, request.path, at, changes)
         znodes = past_znodes(changes)
-        deletion = await recorded.last_deletion(request.cluster, request.path, at)
+        deletion = await recorded.find_last_deletion(request.cluster, request.path, at)
     except StoreUnavailable as error:
         raise StartError(f"{error}") from None
     finally:
         await store.close()
 
     deletion_hint = (
-        "" if deletion is None else f"; for what was deleted shortly before, use --at {iso(deletion.before)}"
+        ""
+        if deletion is None
+        else f"; for what was deleted shortly before, use --at {format_iso_time(deletion.before)}"
     )
     if not znodes:
         reason = only_counted(counted_znodes).rstrip(".") if counted_znodes else f"{request.path} didn't exist then"
@@ -181,8 +183,8 @@ def _describe_progress(walk: TreeWalk) -> str:
     if not walk.seen:
         return ""
     return (
-        f"; the last znode was {visible(walk.at)}, after {walk.seen:,} znodes; with --wait the export continues "
-        "when the cluster is back"
+        f"; the last znode was {escape_invisible(walk.at)}, after {walk.seen:,} znodes; "
+        "with --wait the export continues when the cluster is back"
     )
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from zkdash.cli.backup import add_store_options
 from zkdash.cli.program import Parser, load_config, say
-from zkdash.common.invisible import visible
+from zkdash.common.invisible import escape_invisible
 from zkdash.common.words import count
 from zkdash.store.backup import database_file, restore
 from zkdash.store.revocations import Credential, RestoredAccess
@@ -42,8 +42,8 @@ def _report_access(access: RestoredAccess) -> None:
 
     say("These work again, even if they were revoked after the backup, because no replaced database could tell:")
     for credential in access.unverified:
-        name = f' "{visible(credential.name)}"' if credential.name else ""
-        owner = f" of {visible(credential.owner)}" if credential.owner else ""
+        name = f' "{escape_invisible(credential.name)}"' if credential.name else ""
+        owner = f" of {escape_invisible(credential.owner)}" if credential.owner else ""
         say(f"  {credential.kind}{name}{owner}")
     say("Revoke those that shouldn't work: tokens and sessions on /account/everybody, and share links on /shares.")
 

@@ -33,11 +33,11 @@ from pathlib import Path
 
 from zkdash import __version__
 from zkdash.cli.program import Parser, add_config_arguments, make_config_reader, read_or_report
-from zkdash.common.docstrings import docstring
+from zkdash.common.docstrings import read_docstring
 
 
 def parser() -> Parser:
-    description, examples = docstring(sys.modules[__name__]).split("\n\n", 1)
+    description, examples = read_docstring(sys.modules[__name__]).split("\n\n", 1)
     parser = Parser(
         prog="zkdash",
         usage="zkdash [check] [-c FILE] [--listen ADDRESS] [--store URL] [-v] [NAME=SERVERS ...]",

@@ -131,7 +131,7 @@ def _parse_groups(text: str) -> tuple[str, ...]:
 
 def _read_password_hash() -> str:
     """Read a password, typed twice or from the first line of standard input, and return its hash."""
-    from zkdash.access.passwords import LONGEST, SHORTEST, hashed
+    from zkdash.access.passwords import MAX_PASSWORD_CHARS, MIN_PASSWORD_CHARS, hash_password
 
     if sys.stdin.isatty():
         password = getpass.getpass("Password: ")
@@ -141,9 +141,9 @@ def _read_password_hash() -> str:
         password = sys.stdin.readline()
 
     password = password.strip()
-    if not SHORTEST <= len(password) <= LONGEST:
-        raise StartError(f"a password has {SHORTEST} to {LONGEST} characters")
-    return hashed(password)
+    if not MIN_PASSWORD_CHARS <= len(password) <= MAX_PASSWORD_CHARS:
+        raise StartError(f"a password has {MIN_PASSWORD_CHARS} to {MAX_PASSWORD_CHARS} characters")
+    return hash_password(password)
 
 
 def _find_users_file(options: argparse.Namespace) -> Path:

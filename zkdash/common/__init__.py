@@ -12,7 +12,7 @@ class StartError(Exception):
     """zkdash or a command can't start. The message says why and what to do, in one line."""
 
 
-def local_shortage(error: OSError) -> str:
+def describe_local_shortage(error: OSError) -> str:
     """Return a message if this machine has run out of a resource, such as open files; "" for any other error."""
     if error.errno not in _SHORTAGES:
         return ""

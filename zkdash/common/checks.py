@@ -53,14 +53,16 @@ class CheckResult:
         result = self.not_checked(f"the command {word} isn't allowed on {listed(servers)}")
         return replace(result, missing_words=(word,))
 
-    def after(self, previous: CheckResult | None, now: int) -> CheckResult:
+    def with_since_from(self, previous: CheckResult | None, now: int) -> CheckResult:
         """Return this result with `since`: that of the previous one if the outcome is the same, or else `now`."""
         if previous is not None and previous.outcome is self.outcome:
             return replace(self, since=previous.since)
         return replace(self, since=now)
 
 
-def with_since(results: Iterable[CheckResult], previous: Iterable[CheckResult], now: int) -> tuple[CheckResult, ...]:
+def carry_over_since(
+    results: Iterable[CheckResult], previous: Iterable[CheckResult], now: int
+) -> tuple[CheckResult, ...]:
     """Apply `CheckResult.after` to several results."""
     previous_by_check = {result.check: result for result in previous}
-    return tuple(result.after(previous_by_check.get(result.check), now) for result in results)
+    return tuple(result.with_since_from(previous_by_check.get(result.check), now) for result in results)

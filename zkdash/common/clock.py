@@ -33,7 +33,7 @@ def next_tick(at: float) -> float:
     return math.ceil(at / TICK_S) * TICK_S
 
 
-async def tick(at: float) -> None:
+async def wait_for_tick(at: float) -> None:
     """Wait for the first tick after `at` (time.monotonic())."""
     await asyncio.sleep(max(0.0, next_tick(at) - time.monotonic()))
 
@@ -43,16 +43,16 @@ class ClockWatch(Service):
 
     def __init__(self, was_set: Callable[[int], None]) -> None:
         self._was_set = was_set
-        self._began = self._measure_offset_ms()
+        self._offset_ms = self._measure_offset_ms()
 
     def background(self) -> Iterable[Work]:
         return (self._check_forever,)
 
-    def look(self) -> None:
+    def check_for_jump(self) -> None:
         """Report a change if the wall clock and the monotonic clock have diverged by more than a second."""
         offset_ms = self._measure_offset_ms()
-        moved_ms = offset_ms - self._began
-        self._began = offset_ms
+        moved_ms = offset_ms - self._offset_ms
+        self._offset_ms = offset_ms
         if abs(moved_ms) > _MIN_JUMP_MS:
             self._was_set(moved_ms)
 
@@ -68,10 +68,10 @@ class ClockWatch(Service):
     async def _check_forever(self) -> None:
         while True:
             await asyncio.sleep(_CHECK_INTERVAL_S)
-            self.look()
+            self.check_for_jump()
 
 
-def iso(ms: int) -> str:
+def format_iso_time(ms: int) -> str:
     """Format UTC ms as ISO 8601 with milliseconds and Z, or as a number if it's outside datetime's range."""
     try:
         return f"{(_EPOCH + timedelta(milliseconds=ms)).isoformat(timespec='milliseconds')}Z"
@@ -79,7 +79,7 @@ def iso(ms: int) -> str:
         return str(ms)
 
 
-def duration(ms: float | None) -> str:
+def format_duration(ms: float | None) -> str:
     """Format milliseconds for people: "40 ms", "0.4 s", "4 min", "2 h 5 min", "12 d"; "–" for None.
 
     A smaller unit is only added to numbers below 10. static/js/time.js formats running times in the same way.

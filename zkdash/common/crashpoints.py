@@ -13,7 +13,7 @@ from pathlib import Path
 ARMED, _, FILE = os.environ.get("ZKDASH_CRASH_AT", "").partition("@")
 
 
-def reached(name: str) -> None:
+def crash_if_enabled(name: str) -> None:
     """Kill the process with SIGKILL if the crash point `name` is enabled."""
     if ARMED and name == ARMED and (not FILE or Path(FILE).exists()):
         os.kill(os.getpid(), signal.SIGKILL)

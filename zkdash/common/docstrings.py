@@ -9,7 +9,7 @@ import textwrap
 from types import ModuleType
 
 
-def docstring(described: type | ModuleType) -> str:
+def read_docstring(described: type | ModuleType) -> str:
     """Return the docstring of a class or module. With `python -OO`, which drops them, it's read from the source."""
     if sys.flags.optimize < 2:
         return inspect.cleandoc(described.__doc__ or "")

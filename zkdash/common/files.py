@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 
-def read_table(module: str, name: str) -> Any:
+def read_toml(module: str, name: str) -> Any:
     """Return the content of a TOML file beside a module: `read_table(__file__, "texts.toml")`."""
     return tomllib.loads(Path(module).with_name(name).read_text(encoding="utf-8"))
 
@@ -26,7 +26,7 @@ def write_file(path: Path, text: str, mode: int = 0o600) -> None:
             file.flush()
             os.fsync(file.fileno())
         try:
-            take_owner(Path(temporary), target, mode)
+            copy_owner_and_mode(Path(temporary), target, mode)
             Path(temporary).replace(target)
         except OSError:
             if not target.exists():
@@ -36,7 +36,7 @@ def write_file(path: Path, text: str, mode: int = 0o600) -> None:
         Path(temporary).unlink(missing_ok=True)
 
 
-def take_owner(new: Path, target: Path, mode: int) -> None:
+def copy_owner_and_mode(new: Path, target: Path, mode: int) -> None:
     """Give `new` the owner, group and mode of `target`, which it replaces. Raises OSError.
 
     If there is no target yet, it gets `mode`. If root creates it, it belongs to the folder's owner and group, and the

@@ -12,19 +12,19 @@ from typing import NamedTuple
 
 from zkdash.common.services import Service
 
-SETTLED_S = 20.0
+BASELINE_DELAY_S = 20.0
 """How long after the start the baseline for growth is measured."""
-LOOKED_S = 600.0
+GROWTH_CHECK_INTERVAL_S = 600.0
 """The minimum interval between checks for growth, because counting a million frozen objects takes 10 ms."""
-GROWN = 1.25
+GROWTH_FACTOR = 1.25
 """The growth factor of frozen objects or memory after which frozen objects are collected too."""
-FULL = 2
+OLDEST_GENERATION = 2
 """The oldest generation. Collecting it is a full collection."""
-OFTEN = 2
+FULL_COLLECTION_THRESHOLD = 2
 """Run a full collection after this many collections of the next younger generation. Python's default is 10."""
 
 
-def resident() -> int:
+def read_resident_bytes() -> int:
     """Return this process's resident memory in bytes; 0 if the system doesn't report it."""
     with contextlib.suppress(OSError):
         return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
@@ -43,7 +43,9 @@ class GarbageTuner(Service):
     seconds, and `memory` returns bytes.
     """
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic, memory: Callable[[], int] = resident) -> None:
+    def __init__(
+        self, clock: Callable[[], float] = time.monotonic, memory: Callable[[], int] = read_resident_bytes
+    ) -> None:
         self._clock = clock
         self._memory = memory
         self._next_check_at = float("inf")
@@ -55,11 +57,11 @@ class GarbageTuner(Service):
         self.begin()
 
     def begin(self) -> None:
-        """Freeze all existing objects, and let Python collect new ones. The baseline is taken SETTLED_S later."""
+        """Freeze existing objects, and let Python collect new ones. The baseline is taken BASELINE_DELAY_S later."""
         gc.freeze()
         gc.enable()
-        self._next_check_at = self._clock() + SETTLED_S
-        gc.set_threshold(self._thresholds[0], self._thresholds[1], OFTEN)
+        self._next_check_at = self._clock() + BASELINE_DELAY_S
+        gc.set_threshold(self._thresholds[0], self._thresholds[1], FULL_COLLECTION_THRESHOLD)
         if self._on_collection not in gc.callbacks:
             gc.callbacks.append(self._on_collection)
         # Python skips full collections until there are enough new objects: a quarter of those that survived the last
@@ -73,7 +75,7 @@ class GarbageTuner(Service):
         gc.set_threshold(*self._thresholds)
 
     def _on_collection(self, phase: str, info: dict[str, int]) -> None:
-        if info["generation"] != FULL:
+        if info["generation"] != OLDEST_GENERATION:
             return
         if phase == "start":
             self._collects_frozen = self._clock() >= self._next_check_at and self._has_grown()
@@ -85,12 +87,12 @@ class GarbageTuner(Service):
             self._baseline = self._measure_usage()
 
     def _has_grown(self) -> bool:
-        """Return whether objects or memory have grown by GROWN since the baseline, which the first call sets."""
-        self._next_check_at = self._clock() + LOOKED_S
+        """Return whether objects or memory have grown by GROWTH_FACTOR since the baseline. The first call sets it."""
+        self._next_check_at = self._clock() + GROWTH_CHECK_INTERVAL_S
         usage = self._measure_usage()
         if self._baseline is None:
             self._baseline = usage
-        return any(now > GROWN * before for now, before in zip(usage, self._baseline, strict=True))
+        return any(now > GROWTH_FACTOR * before for now, before in zip(usage, self._baseline, strict=True))
 
     def _measure_usage(self) -> _Usage:
         return _Usage(frozen_objects=gc.get_freeze_count(), memory_bytes=self._memory())

@@ -13,9 +13,9 @@ _INVISIBLE = (
     "\ud800-\udfff"  # surrogates, which represent bytes that aren't UTF-8
     "\ue000-\uf8ff\U000e0000-\U000e0fff\U000f0000-\U0010ffff"  # private use and tags, which fonts don't show
 )
-UNSEEN = re.compile(f"[{_INVISIBLE}]+")
-UNSEEN_IN_NAMES = re.compile(f"[{_INVISIBLE}\t\n]+")
-SHORT = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}
+INVISIBLE_CHARACTERS = re.compile(f"[{_INVISIBLE}]+")
+INVISIBLE_IN_NAMES = re.compile(f"[{_INVISIBLE}\t\n]+")
+SHORT_ESCAPES = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,9 @@ class Piece:
     marked: bool = False
 
 
-def pieces(text: str, limit: int = MAX_PIECES, unseen: re.Pattern[str] = UNSEEN) -> tuple[tuple[Piece, ...], int]:
+def split_at_invisible(
+    text: str, limit: int = MAX_PIECES, unseen: re.Pattern[str] = INVISIBLE_CHARACTERS
+) -> tuple[tuple[Piece, ...], int]:
     """Split a text into pieces, at most `limit` of them marked. Also returns how many characters they cover."""
     parts: list[Piece] = []
     position = 0
@@ -44,17 +46,17 @@ def pieces(text: str, limit: int = MAX_PIECES, unseen: re.Pattern[str] = UNSEEN)
 
 def is_plain(name: str) -> bool:
     """Return whether a znode's name has no invisible characters."""
-    return not UNSEEN_IN_NAMES.search(name)
+    return not INVISIBLE_IN_NAMES.search(name)
 
 
-def name_pieces(name: str) -> tuple[Piece, ...]:
+def split_name_at_invisible(name: str) -> tuple[Piece, ...]:
     """Split a znode's name into pieces; tabs and line breaks are marked as well."""
-    return pieces(name, unseen=UNSEEN_IN_NAMES)[0]
+    return split_at_invisible(name, unseen=INVISIBLE_IN_NAMES)[0]
 
 
-def visible(name: str) -> str:
+def escape_invisible(name: str) -> str:
     """Return the name with invisible characters escaped, for titles and messages but not for links."""
-    return "".join(piece.text for piece in name_pieces(name))
+    return "".join(piece.text for piece in split_name_at_invisible(name))
 
 
 def _escape_character(character: str) -> str:
@@ -63,5 +65,5 @@ def _escape_character(character: str) -> str:
     if 0xDC80 <= code <= 0xDCFF:
         return f"\\x{code - 0xDC00:02x}"
     if code < 0x80:
-        return SHORT.get(character, f"\\x{code:02x}")
+        return SHORT_ESCAPES.get(character, f"\\x{code:02x}")
     return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"

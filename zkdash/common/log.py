@@ -11,12 +11,12 @@ from typing import Protocol, TextIO, cast
 
 import asab.log
 
-from zkdash.common.invisible import visible
+from zkdash.common.invisible import escape_invisible
 
 NOTICE: int = asab.log.LOG_NOTICE
 """The log level for messages that operators should see although nothing is wrong."""
 
-REPEAT_S = 60.0
+WARNING_MIN_INTERVAL_S = 60.0
 
 
 class Logger(Protocol):
@@ -45,7 +45,7 @@ def _escape_struct_data(record: logging.LogRecord) -> bool:
     escaped = {}
     for key, value in struct_data.items():
         text = str(value)
-        escaped[key] = value if text.isprintable() else visible(text)
+        escaped[key] = value if text.isprintable() else escape_invisible(text)
     record.__dict__["_struct_data"] = escaped or None
     return True
 
@@ -76,5 +76,5 @@ class RepeatedWarning:
             self._logger.warning(
                 self._message, struct_data={**struct_data, "times": self._times}, exc_info=self._with_traceback
             )
-            self._next_at = now + REPEAT_S
+            self._next_at = now + WARNING_MIN_INTERVAL_S
             self._times = 0

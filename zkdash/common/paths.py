@@ -8,7 +8,7 @@ def is_within(path: str, root: str) -> bool:
     return root == "/" or path == root or path.startswith(f"{root}/")
 
 
-def relative(path: str, root: str) -> str | None:
+def to_relative_path(path: str, root: str) -> str | None:
     """Return a path as seen from `root`, which is "/" there; None if it's outside."""
     if root == "/":
         return path

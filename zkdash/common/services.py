@@ -11,7 +11,7 @@ from zkdash.common.log import get_logger
 from zkdash.common.tasks import Work, cancel
 
 L = get_logger("zkdash.common.tasks")  # its name in released versions
-AGAIN_S = 10.0
+RESTART_DELAY_S = 10.0
 """How long a service waits before it starts failed background work again."""
 Stop = Callable[[], Awaitable[object]]
 
@@ -41,7 +41,7 @@ class Service:
                 return await work()
             except Exception:
                 L.exception("Background work failed, and starts again.", struct_data={"service": type(self).__name__})
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RESTART_DELAY_S)
 
     async def stop(self) -> None:
         for subscriber in self.subscribers():
@@ -52,7 +52,7 @@ class Service:
 S = TypeVar("S", bound=Service)
 
 
-class Running:
+class RunningServices:
     """What has been started. It's stopped in reverse order."""
 
     def __init__(self) -> None:

@@ -26,7 +26,7 @@ STEP_S = 0.0002
 """The estimated time that a task runs after `TimeSlicedQueue.turn` returns."""
 SLICE_S = 0.005
 """How long queued functions may run before other work on the event loop gets a turn."""
-BATCH = 10
+NAMES_PER_BATCH = 10
 """How many names are rendered before other work on the event loop gets a turn."""
 
 
@@ -61,7 +61,7 @@ async def cancel(*tasks: asyncio.Task[Any], at_most_s: float | None = None) -> N
         await asyncio.wait(tasks, timeout=at_most_s)
 
 
-async def rest_after(began: float, times: float, at_least_s: float = 0.0, at_most_s: float = math.inf) -> None:
+async def pause_after_work(began: float, times: float, at_least_s: float = 0.0, at_most_s: float = math.inf) -> None:
     """Wait `times` as long as the work took since `began` (time.monotonic()), so that other tasks can run.
 
     That includes what the work has waited for, such as a timeout. Set `at_most_s` if an open page depends on it.
@@ -149,7 +149,7 @@ class Version:
         self._changed.set()
         self._changed = asyncio.Event()
 
-    async def after(self, number: int, at_most_s: float | None = None) -> int:
+    async def wait_for_change(self, number: int, at_most_s: float | None = None) -> int:
         """Wait until the number is no longer `number`, or for `at_most_s` seconds. Returns the current number."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(at_most_s):
@@ -165,7 +165,7 @@ class MinInterval:
         self._apart_s = apart_s
         self._next_start_at = float("-inf")
 
-    async def turn(self) -> None:
+    async def wait(self) -> None:
         """Wait until the next run may start. It can then include work that arrived in the meantime."""
         loop = asyncio.get_running_loop()
         if self._next_start_at > loop.time():
@@ -186,7 +186,7 @@ class TimeSlicedQueue:
         self._waiting.append(call)
         self._run_waiting_calls()
 
-    async def turn(self) -> None:
+    async def wait_for_turn(self) -> None:
         """Wait for the caller's turn in the queue. Returns immediately if few functions are waiting."""
         future = asyncio.get_running_loop().create_future()
         self.do(partial(self._resume_waiter, future))
@@ -217,11 +217,11 @@ class TimeSlicedQueue:
             self._run_waiting_calls()
 
 
-async def few_at_a_time(names: Iterable[str], function: Callable[[str], object]) -> None:
+async def for_each_yielding(names: Iterable[str], function: Callable[[str], object]) -> None:
     """Call `function` with each name, and let other work run after each batch."""
     for index, name in enumerate(names, 1):
         function(name)
-        if index % BATCH == 0:
+        if index % NAMES_PER_BATCH == 0:
             await asyncio.sleep(0)
 
 

@@ -14,7 +14,7 @@ def count(number: int, singular: str, plural: str = "") -> str:
     return f"{number:,} {plural or singular + 's'}"
 
 
-def size_in_words(size: float) -> str:
+def format_size(size: float) -> str:
     """Format a number of bytes: "1 byte", "999 bytes", "1.5 KiB", "51 GiB"."""
     highest_bit = max(int(size).bit_length() - 1, 0)
     power = min(highest_bit // 10, len(SIZE_UNITS))
@@ -25,19 +25,19 @@ def size_in_words(size: float) -> str:
     return f"{number:,.{digits}g} {units[power]}"
 
 
-def exact_size(size: int) -> str:
+def format_exact_size(size: int) -> str:
     """Format a number of bytes with all its digits: "999 bytes", "1.5 KiB (1,536 bytes)"."""
-    return size_in_words(size) if size < 1024 else f"{size_in_words(size)} ({size:,} bytes)"
+    return format_size(size) if size < 1024 else f"{format_size(size)} ({size:,} bytes)"
 
 
-def capitalised(text: str) -> str:
+def capitalise(text: str) -> str:
     """Capitalise the first letter of a text, unless it begins with "zkdash"."""
     return text if text.startswith("zkdash") else text[:1].upper() + text[1:]
 
 
 def as_sentence(text: str) -> str:
     """Capitalise a text, unless its first word isn't purely letters, such as a server's address."""
-    return capitalised(text) if text.partition(" ")[0].rstrip(",;").isalpha() else text
+    return capitalise(text) if text.partition(" ")[0].rstrip(",;").isalpha() else text
 
 
 def listed(names: Iterable[object], most: int | None = None) -> str:

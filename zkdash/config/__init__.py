@@ -25,10 +25,10 @@ from zkdash.config.discovery import Answers, look_up_servers, resolve_srv_record
 from zkdash.config.folders import FolderConfig, read_folder_configs
 from zkdash.config.includes import Includes, read_file_states
 from zkdash.config.ini import ConfigError, ConfigProblem, Document, read
-from zkdash.config.kubernetes import KUBERNETES_POLL_INTERVAL_S, Kubernetes, add_listed_clusters, kubernetes_config
+from zkdash.config.kubernetes import KUBERNETES_POLL_INTERVAL_S, Kubernetes, add_listed_clusters, read_kubernetes
 from zkdash.config.masking import MaskingConfig, read_masking
 from zkdash.config.options import read_section
-from zkdash.config.rules import RulesConfig, ZnodeRuleConfig, defaults, read_znode_rules, rules_config
+from zkdash.config.rules import RulesConfig, ZnodeRuleConfig, default_rule_settings, read_rules, read_znode_rules
 from zkdash.config.sections import SECTIONS, check_names, check_references, find_forms, is_valid_section
 from zkdash.config.store import ReplicasConfig, StoreConfig, find_state_folder, read_store
 from zkdash.config.web import SharingConfig, WebConfig, read_sharing, read_web
@@ -59,7 +59,7 @@ class Config:
     alerts: tuple[AlertConfig, ...] = ()
     alerting: AlertingConfig = field(default_factory=AlertingConfig)
     silences: tuple[SilenceConfig, ...] = ()
-    rules: RulesConfig = field(default_factory=lambda: RulesConfig(defaults(), {}))
+    rules: RulesConfig = field(default_factory=lambda: RulesConfig(default_rule_settings(), {}))
     znode_rules: tuple[ZnodeRuleConfig, ...] = ()
     folders: tuple[FolderConfig, ...] = ()
     replicas: ReplicasConfig = field(default_factory=ReplicasConfig)
@@ -97,7 +97,7 @@ def load(
     add_command_line_clusters(document, arguments)
 
     kubernetes = kubernetes or Kubernetes()
-    kubernetes_settings = kubernetes_config(document)
+    kubernetes_settings = read_kubernetes(document)
     if not document.errors:
         listed_clusters = kubernetes.read(kubernetes_settings, find_state_folder(environ))
         add_listed_clusters(document, listed_clusters)
@@ -117,7 +117,7 @@ def load(
         alerts=read_routes(document),
         alerting=read_section(document, "alerts", AlertingConfig),
         silences=read_silences(document),
-        rules=rules_config(document, cluster_names),
+        rules=read_rules(document, cluster_names),
         znode_rules=read_znode_rules(document),
         folders=read_folder_configs(document, cluster_names),
         replicas=read_section(document, "replicas", ReplicasConfig),
@@ -199,7 +199,9 @@ class SourceWatch(Service):
     def background(self) -> Iterable[Work]:
         yield partial(self._reload_when_changed, FILE_POLL_INTERVAL_S, self._have_files_changed)
         yield partial(self._reload_when_changed, DNS_POLL_INTERVAL_S, self._have_servers_moved)
-        yield partial(self._reload_when_changed, KUBERNETES_POLL_INTERVAL_S, lambda: self._config().kubernetes.ask())
+        yield partial(
+            self._reload_when_changed, KUBERNETES_POLL_INTERVAL_S, lambda: self._config().kubernetes.refresh()
+        )
 
     async def _reload_when_changed(self, interval_s: float, has_changed: Callable[[], Awaitable[bool]]) -> None:
         """Call `has_changed` every `interval_s` seconds, and reload the configuration if it returns True."""

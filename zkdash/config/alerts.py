@@ -17,7 +17,7 @@ from zkdash.config.cleaning import Form
 from zkdash.config.ini import Document
 from zkdash.config.options import Option, SectionReader, combined, option, options_of
 from zkdash.config.values import yes_no
-from zkdash.config.windows import Windows, time_zone, windows
+from zkdash.config.windows import Windows, parse_windows, time_zone
 
 ALERT_PREFIX = "alert:"
 SILENCE_PREFIX = "silence:"
@@ -70,7 +70,7 @@ def notifier_types() -> Mapping[str, NotifierType]:
     return {name: types[name] for name in names}
 
 
-def notifier_type(section: Mapping[str, str | None]) -> NotifierType | None:
+def find_notifier_type(section: Mapping[str, str | None]) -> NotifierType | None:
     """Return the notifier type of an `[alert:NAME]`, from `type` or else from its URL; None if it doesn't exist."""
     types = notifier_types()
     if "type" in section:
@@ -176,7 +176,7 @@ class AlertConfig:
     """Also notify escalate_to if nobody has acknowledged the incident after this time, such as 15m."""
     escalate_to: str = option("escalate_to", "", str, form=Form.WORD)
     """NAME of another [alert:NAME]. Its own filters don't apply to escalated incidents."""
-    hours: Windows | None = option("active", "", _optional(windows), form=Form.LIST)
+    hours: Windows | None = option("active", "", _optional(parse_windows), form=Form.LIST)
     """Active hours, such as Mon-Fri 08:00-18:00 Europe/Prague, several separated by ; incidents that are still open
     when they begin are sent then. Empty: always."""
     settings: Settings | None = field(default=None, repr=False)
@@ -218,7 +218,7 @@ def _read_route(document: Document, section: str) -> AlertConfig | None:
         missing = "escalate_to" if reader.has("escalate_after") else "escalate_after"
         reader.error(missing, "escalate_after and escalate_to go together")
 
-    notifier = notifier_type(document.section(section))
+    notifier = find_notifier_type(document.section(section))
     if notifier is None:
         return None
     if notifier.name in (DEFAULT_TYPE, "apprise") and _MAIL_WITHOUT_APPRISE.fullmatch(reader.text("url")):
@@ -326,7 +326,7 @@ class SilenceConfig:
     """When it starts, such as 2026-01-31T22:00+01:00. Empty: when zkdash reads it."""
     ends_at: int | None = option("ends", "", parse_time)
     """When it ends. Required unless there is a window."""
-    window: str = option("window", "", lambda text: windows(text).text, unset="", form=Form.LIST)
+    window: str = option("window", "", lambda text: parse_windows(text).text, unset="", form=Form.LIST)
     """When it recurs, such as Sat,Sun 02:00-04:00 Europe/Prague, several separated by ;"""
     reason: str = option("reason", "", values.one_line)
     """Why. Needed."""

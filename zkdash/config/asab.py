@@ -12,7 +12,7 @@ from typing import Any
 
 import asab.config
 
-from zkdash.common.files import read_table
+from zkdash.common.files import read_toml
 from zkdash.config import values
 from zkdash.config.cleaning import Form
 from zkdash.config.ini import Document
@@ -99,7 +99,7 @@ FORM_BY_KIND = {"format": Form.TEXT, "levels": Form.LIST, "list": Form.LIST}
 def _load_options(group: str) -> Mapping[str, tuple[Option, ...]]:
     """Return the options of each section in a group of asab.toml."""
     options_by_section = {}
-    for section, declarations in read_table(__file__, "asab.toml")[group].items():
+    for section, declarations in read_toml(__file__, "asab.toml")[group].items():
         options_by_section[section] = tuple(_to_option(key, *fields) for key, fields in declarations.items())
     return options_by_section
 
@@ -139,7 +139,7 @@ def read_asab_options(document: Document) -> tuple[tuple[str, str, str], ...]:
     return tuple(settings)
 
 
-def hand_over(options: Iterable[tuple[str, str, str]], *, verbose: bool = False) -> None:
+def pass_options_to_asab(options: Iterable[tuple[str, str, str]], *, verbose: bool = False) -> None:
     """Pass asab its options, as read_asab_options() returns them.
 
     Call this before creating asab.Application, which then doesn't read any file itself.

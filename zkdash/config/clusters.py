@@ -577,7 +577,7 @@ def _warn_of_patterns(reader: SectionReader) -> None:
 def _read_tls(reader: SectionReader) -> TlsConfig | None:
     """Return the TLS settings; None if neither the sessions nor the observer use TLS."""
     if reader.read("tls") or reader.read("observer_tls"):
-        return tls_files(reader)
+        return read_tls_files(reader)
     reader.fields(TlsConfig)  # only to report errors
     if reader.section != DEFAULTS:
         _reject_unused_tls_options(reader)
@@ -596,7 +596,7 @@ def _reject_unused_tls_options(reader: SectionReader) -> None:
         reader.error("verify", "verify does nothing without tls = yes")
 
 
-def tls_files(reader: SectionReader) -> TlsConfig:
+def read_tls_files(reader: SectionReader) -> TlsConfig:
     """Read a section's TLS settings. Load the certificate files once to check them, and note any errors."""
     tls = TlsConfig(**reader.fields(TlsConfig))
     for key, other in (("cert", "key"), ("key", "cert")):
@@ -622,7 +622,7 @@ def tls_files(reader: SectionReader) -> TlsConfig:
     return tls
 
 
-def tls_context(config: TlsConfig) -> ssl.SSLContext:
+def create_tls_context(config: TlsConfig) -> ssl.SSLContext:
     """Create an SSL context with the current certificates. This reads files, so don't call it in the event loop."""
     context = ssl.create_default_context(cafile=config.ca)
     if not config.verify:

@@ -91,7 +91,7 @@ class KubernetesConfig:
     tls: bool = False
 
 
-def kubernetes_config(document: Document) -> KubernetesConfig:
+def read_kubernetes(document: Document) -> KubernetesConfig:
     reader = SectionReader(document, SECTION, options_of(KubernetesConfig))
     tls = SectionReader(document, DEFAULTS, OPTIONS).read("tls")
     return KubernetesConfig(**reader.fields(KubernetesConfig), tls=tls)
@@ -133,10 +133,10 @@ class Kubernetes:
         if not self.clusters:
             self.clusters = self._load_saved_list()
             self.is_known = bool(self.clusters)
-        asyncio.run(self.ask())
+        asyncio.run(self.refresh())
         return self.clusters
 
-    async def ask(self) -> bool:
+    async def refresh(self) -> bool:
         """Query Kubernetes for clusters. Return whether the list or `trouble` has changed."""
         config = self._config
         if not config.labels:

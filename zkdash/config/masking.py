@@ -9,8 +9,8 @@ from typing import Any
 
 import re2
 
-from zkdash.common.files import read_table
-from zkdash.common.globs import glob_body
+from zkdash.common.files import read_toml
+from zkdash.common.globs import glob_to_regex
 from zkdash.config import released
 from zkdash.config.cleaning import Form
 from zkdash.config.grammar import Item
@@ -36,7 +36,7 @@ def _parse_masked_path(item: Item) -> str:
     if ("/" in text and not text.startswith("/")) or len(text) > _MAX_PATH_CHARS:
         raise ValueError("write paths such as /secrets/*, beginning with /, or names of znodes such as *api_key*")
     try:
-        _compile(glob_body(text, {}))
+        _compile(glob_to_regex(text, {}))
     except ValueError:
         raise ValueError("[ and ] enclose a set of characters, such as [a-z]; write [[] for a [") from None
     return text
@@ -112,7 +112,7 @@ class MaskingConfig:
     enabled: bool = option("enabled", "yes", yes_no)
     """Hide secrets in the data of znodes: yes or no."""
     fields: tuple[str, ...] = option(
-        "fields", ", ".join(read_table(__file__, "masking.toml")["fields"]), _parse_fields, form=Form.NAMES
+        "fields", ", ".join(read_toml(__file__, "masking.toml")["fields"]), _parse_fields, form=Form.NAMES
     )
     """Fields whose values are hidden in JSON, YAML, XML, properties and other text: patterns with * and ?, separated by
     commas, ignoring case. camelCase and kebab-case are treated as snake_case, a.b.c also matches c, and plurals match,

@@ -99,11 +99,11 @@ class RulesConfig:
     common: Mapping[str, RuleConfig | None]
     clusters: Mapping[str, Mapping[str, RuleConfig | None]]
 
-    def of(self, cluster: str) -> Mapping[str, RuleConfig | None]:
+    def for_cluster(self, cluster: str) -> Mapping[str, RuleConfig | None]:
         return self.clusters.get(cluster, self.common)
 
 
-def rules_config(document: Document, clusters: Iterable[str]) -> RulesConfig:
+def read_rules(document: Document, clusters: Iterable[str]) -> RulesConfig:
     """Read `[rules]` and all `[rules:CLUSTER]` sections. `clusters` are the names of all configured clusters."""
     names = list(dict.fromkeys(clusters))
     options = list_section_options()
@@ -123,7 +123,7 @@ def _read_rule_settings(reader: SectionReader) -> dict[str, RuleConfig | None]:
     return {rule.name: reader.read(rule.key) for rule in rule_options().values()}
 
 
-def defaults() -> dict[str, RuleConfig | None]:
+def default_rule_settings() -> dict[str, RuleConfig | None]:
     """Return the default settings of all rules, keyed by name."""
     return {rule.name: parse(rule, rule.default) for rule in rule_options().values()}
 
@@ -192,7 +192,7 @@ def list_section_options() -> tuple[Option, ...]:
     return tuple(Option(rule.key, rule.default, partial(parse, rule), rule.words) for rule in rule_options().values())
 
 
-def condition_of(text: str) -> ZnodeCondition:
+def parse_znode_condition(text: str) -> ZnodeCondition:
     """Parse the condition of a znode rule. Raises ValueError with the allowed forms."""
     text = " ".join(text.split())
     if text in ("missing", "exists", "changed"):
@@ -224,7 +224,7 @@ class ZnodeRuleConfig:
     name: str
     path: str = option("path", "", values.znode_path, form=Form.PATH)
     """The znode, or a pattern in which * and ? stand for parts of a name. Required."""
-    condition: ZnodeCondition = option("when", "missing", condition_of)
+    condition: ZnodeCondition = option("when", "missing", parse_znode_condition)
     """missing, exists, changed (in the last 5 minutes), znodes < 2 (fewer than that match the path), children < 2,
     children > 1000, age > 1h (since its data was changed), or data matches EXPRESSION (RE2)."""
     clusters: tuple[str, ...] = option("clusters", "*", values.patterns, unset=("*",))

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from asab.utils import convert_to_seconds, string_to_boolean
 
-from zkdash.common.words import size_in_words
+from zkdash.common.words import format_size
 from zkdash.config.ini import printable
 
 T = TypeVar("T")
@@ -112,7 +112,7 @@ def size(text: str, low: int, high: int) -> int:
         size_bytes = round(float(match["number"]) * _BYTES_PER_UNIT[match["unit"].lower()])
         if low <= size_bytes <= high:
             return size_bytes
-    raise ValueError(f"write a size from {size_in_words(low)} to {size_in_words(high)}, such as 500 MiB or 2 GiB")
+    raise ValueError(f"write a size from {format_size(low)} to {format_size(high)}, such as 500 MiB or 2 GiB")
 
 
 def one_line(text: str) -> str:

@@ -78,7 +78,7 @@ class Windows:
 
 
 @functools.lru_cache(maxsize=256)
-def windows(text: str) -> Windows:
+def parse_windows(text: str) -> Windows:
     """Parse recurring time windows. Raises ValueError with the allowed form."""
     text = _COMMA_AFTER_WINDOW.sub(r"\1;", text.replace("–", "-"))
     parts = [part.strip() for part in re.split("[;\n]", text) if part.strip()]

@@ -55,7 +55,7 @@ def spawn(
     try:
         return forking.result()
     except KeyboardInterrupt:
-        end(forking.result(), sign=signal.SIGKILL)  # the caller never gets it, so it couldn't stop it
+        stop_process(forking.result(), sign=signal.SIGKILL)  # the caller never gets it, so it couldn't stop it
         raise
 
 
@@ -63,7 +63,9 @@ def _die_with_parent() -> None:
     _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
-def end(process: subprocess.Popen[bytes], *, sign: signal.Signals = signal.SIGTERM, deadline_s: float = 10.0) -> None:
+def stop_process(
+    process: subprocess.Popen[bytes], *, sign: signal.Signals = signal.SIGTERM, deadline_s: float = 10.0
+) -> None:
     """Signal a child and wait until it has ended; kill it after `deadline_s` seconds."""
     if process.poll() is not None:
         return
@@ -85,13 +87,13 @@ def python_environment(**variables: str) -> dict[str, str]:
 def free_port() -> int:
     """Return a free loopback port that this function hasn't returned before."""
     for port in random.sample(PORTS, 500):
-        if port not in _given_ports and is_free(port):
+        if port not in _given_ports and is_port_free(port):
             _given_ports.add(port)
             return port
     raise StartError(f"no free port on {LOOPBACK} between {PORTS.start} and {PORTS.stop}")
 
 
-def is_free(port: int) -> bool:
+def is_port_free(port: int) -> bool:
     """Return whether a server could listen on this loopback port."""
     with socket.socket() as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -48,7 +48,7 @@ def _measure_servers(servers: Iterable[ZooKeeperServer]) -> dict[str, Measuremen
 
 
 def _read_mntr(server: ZooKeeperServer) -> dict[str, str]:
-    lines = (line.partition("\t") for line in server.four_letter("mntr").splitlines())
+    lines = (line.partition("\t") for line in server.send_four_letter_word("mntr").splitlines())
     return {name.removeprefix("zk_"): value for name, _, value in lines}
 
 

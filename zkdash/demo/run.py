@@ -26,21 +26,21 @@ from zkdash.common import StartError
 from zkdash.common.words import count
 from zkdash.demo import (
     LOOPBACK,
-    end,
     free_port,
     freezing_client,
-    is_free,
+    is_port_free,
     python_environment,
     sample_data,
     spawn,
+    stop_process,
     wait_until,
 )
 from zkdash.demo.measuring import Measurement, measure_clusters
-from zkdash.demo.servers import SERVES_WITHIN_S, Ensemble, ZooKeeperServer
+from zkdash.demo.servers import START_TIMEOUT_S, Ensemble, ZooKeeperServer
 
 DEFAULT_PORT = 2180
 SESSION_TIMEOUT_S = 6.0
-FIRST_S = 8.0
+PAUSE_BEFORE_FIRST_OUTAGE_S = 8.0
 """The time before the first outage."""
 PAUSE_BETWEEN_OUTAGES_S = 20.0
 PAUSE_AFTER_FIRST_OUTAGE_S = 120.0
@@ -190,7 +190,7 @@ class Demo:
 
         _print_line(f"\n  open  {self.url}\n")
         _print_line(f"somebody has deleted {sample_data.SYNONYMS_PATH} in Search prod: its page leads to past moments")
-        _print_line(f"the first outage starts in {FIRST_S:g} s; press Ctrl-C to stop\n")
+        _print_line(f"the first outage starts in {PAUSE_BEFORE_FIRST_OUTAGE_S:g} s; press Ctrl-C to stop\n")
 
     def _start_servers(self) -> None:
         ensembles = dict.fromkeys(cluster.ensemble for cluster in self.clusters.values())
@@ -208,11 +208,13 @@ class Demo:
                 root_client.ensure_path(self.clusters[name].path)
 
         orders_client = sample_data.connect(self.clusters["orders"].hosts, PLANTING_SESSION_TIMEOUT_S)
-        sample_data.plant(orders_client, sample_data.orders())
+        sample_data.create_znodes(orders_client, sample_data.build_orders_znodes())
         sample_data.create_unusual_znodes(orders_client)
 
         search_client = sample_data.connect(self.clusters["search"].hosts, PLANTING_SESSION_TIMEOUT_S)
-        sample_data.plant(search_client, {**sample_data.search(), **sample_data.solr_collections()})
+        sample_data.create_znodes(
+            search_client, {**sample_data.build_search_znodes(), **sample_data.build_solr_collections()}
+        )
         sample_data.create_documents(search_client)
 
     def _back_up_after_deletion(self) -> None:
@@ -223,17 +225,19 @@ class Demo:
     def _start_clients(self) -> None:
         sessions = []
         for name in ("orders", "search"):
-            for ephemerals in sample_data.registrations(name):
+            for ephemerals in sample_data.list_ephemerals_by_session(name):
                 client = sample_data.connect(self.clusters[name].hosts)
-                sample_data.keep_registered(client, ephemerals)
+                sample_data.create_missing_ephemerals(client, ephemerals)
                 sessions.append((client, ephemerals))
-        sample_data.stay_registered(sessions)
+        sample_data.start_renewing_ephemerals(sessions)
 
         orders_hosts = self.clusters["orders"].hosts
         search_hosts = self.clusters["search"].hosts
         sample_data.queue_for_lock(orders_hosts)
-        sample_data.start_traffic(orders_hosts, list(sample_data.orders()), "/apps/shop/last-order", requests_per_s=80)
-        sample_data.start_traffic(search_hosts, list(sample_data.solr_collections()), "/index/generation")
+        sample_data.start_traffic(
+            orders_hosts, list(sample_data.build_orders_znodes()), "/apps/shop/last-order", requests_per_s=80
+        )
+        sample_data.start_traffic(search_hosts, list(sample_data.build_solr_collections()), "/index/generation")
 
         for service in sample_data.SERVICES:
             sample_data.run_service(self.clusters[service.name].hosts, service)
@@ -274,7 +278,7 @@ class Demo:
                 output=log,
                 environment=python_environment(PYTHONPATH=str(Path(__file__).parents[2])),
             )
-        self.stack.callback(end, self.process, deadline_s=5.0)
+        self.stack.callback(stop_process, self.process, deadline_s=5.0)
 
         def find_address() -> re.Match[str] | None:
             return re.search(r"^zkdash: (http://\S+)", self._read_log_or_raise(log_file), re.MULTILINE)
@@ -283,8 +287,8 @@ class Demo:
             self._read_log_or_raise(log_file)
             return self._are_all_clusters_connected()
 
-        self.url = wait_until(find_address, SERVES_WITHIN_S, "zkdash to say its address")[1]
-        wait_until(is_ready, SERVES_WITHIN_S, "zkdash to connect to the clusters")
+        self.url = wait_until(find_address, START_TIMEOUT_S, "zkdash to say its address")[1]
+        wait_until(is_ready, START_TIMEOUT_S, "zkdash to connect to the clusters")
 
     def _read_log_or_raise(self, log_file: Path) -> str:
         """Return what zkdash has printed. Raises StartError if it has ended."""
@@ -296,39 +300,41 @@ class Demo:
 
     def cause_outages(self) -> None:
         """Cause each type of outage once, with a pause before each."""
-        self._wait(FIRST_S)
+        self._wait(PAUSE_BEFORE_FIRST_OUTAGE_S)
         if self.small:
             self._cause_outages_of_only_server()
         else:
             self._cause_outages_of_orders_and_search()
 
     def _cause_outages_of_only_server(self) -> None:
-        self._outage([self.search], ZooKeeperServer.kill, LOST_QUORUM_S, "all clusters: their only server is killed")
-        self._outage([self.search], ZooKeeperServer.freeze, OUTAGE_S, "all clusters: their only server is frozen")
-        self._outage([self.search], ZooKeeperServer.stop, RESTART_S, "all clusters: their only server is stopped")
+        self._cause_outage(
+            [self.search], ZooKeeperServer.kill, LOST_QUORUM_S, "all clusters: their only server is killed"
+        )
+        self._cause_outage([self.search], ZooKeeperServer.freeze, OUTAGE_S, "all clusters: their only server is frozen")
+        self._cause_outage([self.search], ZooKeeperServer.stop, RESTART_S, "all clusters: their only server is stopped")
 
     def _cause_outages_of_orders_and_search(self) -> None:
         connected = self._find_connected_orders_server()
         others = [server for server in self.orders.servers if server is not connected]
         message = "orders: two of three servers are killed, there is no quorum"
-        self._outage(others, ZooKeeperServer.kill, LOST_QUORUM_S, message)
+        self._cause_outage(others, ZooKeeperServer.kill, LOST_QUORUM_S, message)
         self._wait(PAUSE_AFTER_FIRST_OUTAGE_S)
 
         connected = self._find_connected_orders_server()
         message = f"orders: {connected.address} is frozen; zkdash was connected to it"
-        self._outage([connected], ZooKeeperServer.freeze, SHORT_FREEZE_S, message)
+        self._cause_outage([connected], ZooKeeperServer.freeze, SHORT_FREEZE_S, message)
 
         message = "search and catalogue: their only server is killed"
-        self._outage([self.search], ZooKeeperServer.kill, OUTAGE_S, message)
+        self._cause_outage([self.search], ZooKeeperServer.kill, OUTAGE_S, message)
 
         connected = self._find_connected_orders_server()
         message = f"orders: {connected.address} is stopped; zkdash was connected to it"
-        self._outage([connected], ZooKeeperServer.stop, RESTART_S, message)
+        self._cause_outage([connected], ZooKeeperServer.stop, RESTART_S, message)
 
         message = "search and catalogue: their only server is frozen"
-        self._outage([self.search], ZooKeeperServer.freeze, OUTAGE_S, message)
+        self._cause_outage([self.search], ZooKeeperServer.freeze, OUTAGE_S, message)
 
-    def _outage(
+    def _cause_outage(
         self, servers: list[ZooKeeperServer], fail: Callable[[ZooKeeperServer], None], duration_s: float, message: str
     ) -> None:
         """Call `fail` on one server after another, and restore them after `duration_s`.
@@ -379,7 +385,7 @@ def _choose_port(preferred: int) -> int:
     """Return `preferred`, or a free port if it's 0 or taken. Messages have links, so zkdash must know its address."""
     if not preferred:
         return free_port()
-    if is_free(preferred):
+    if is_port_free(preferred):
         return preferred
     _print_line(f"port {preferred} is taken, so zkdash gets another one")
     return free_port()

@@ -21,7 +21,7 @@ from kazoo.recipe.lock import Lock
 from kazoo.retry import KazooRetry
 from kazoo.security import make_digest_acl
 
-from zkdash.demo.servers import SERVES_WITHIN_S
+from zkdash.demo.servers import START_TIMEOUT_S
 
 DOCUMENTS = 20_000
 LOCK_PATH = "/locks/checkout"
@@ -60,7 +60,7 @@ SERVICES = (
 )
 
 
-def orders() -> Tree:
+def build_orders_znodes() -> Tree:
     """Return the persistent znodes of a Kafka cluster and a shop application: path -> value."""
     tree = _encode_values(_ZNODES["orders"])
     tree["/apps/shop/logo.png"] = b"\x89PNG\r\n\x1a\n" + bytes(range(256)) * 8
@@ -75,12 +75,12 @@ def orders() -> Tree:
     return tree
 
 
-def search() -> Tree:
+def build_search_znodes() -> Tree:
     """Return the persistent znodes of a SolrCloud cluster: path -> value."""
     return _encode_values(_ZNODES["search"])
 
 
-def solr_collections() -> Tree:
+def build_solr_collections() -> Tree:
     """Return the states of Solr's collections, with two replicas of each shard on the nodes that are registered."""
     tree = {}
     for name, shard_count in SHARDS_BY_COLLECTION.items():
@@ -120,9 +120,9 @@ def run_service(hosts: str, service: Service) -> None:
     """Create a service's znodes, and start its instances and its traffic. They run until the process ends."""
     clients = [connect(hosts) for _ in range(service.instances)]
     tree = _build_service_znodes(service)
-    plant(clients[0], tree)
+    create_znodes(clients[0], tree)
 
-    stay_registered([(client, _build_registration(service, number)) for number, client in enumerate(clients)])
+    start_renewing_ephemerals([(client, _build_registration(service, number)) for number, client in enumerate(clients)])
     start_traffic(hosts, list(tree), "/state/last-job", requests_per_s=service.requests_per_s)
 
 
@@ -143,7 +143,7 @@ def _build_registration(service: Service, number: int) -> Tree:
     return {f"/services/{name}/{address}:8080": _to_json({"name": name, "address": address, "port": 8080})}
 
 
-def registrations(cluster: str) -> list[Tree]:
+def list_ephemerals_by_session(cluster: str) -> list[Tree]:
     """Return the ephemeral znodes of live sessions, one tree (path -> value) for each session."""
     return list(map(_encode_values, _ZNODES["sessions"][cluster]))
 
@@ -159,11 +159,11 @@ def _to_json(value: object) -> bytes:
 def connect(hosts: str, session_timeout_s: float = 10.0) -> KazooClient:
     """Return a connected client, which is back within seconds after an outage of any length."""
     client = KazooClient(hosts, timeout=session_timeout_s, connection_retry=KazooRetry(max_tries=-1, max_delay=1.0))
-    client.start(timeout=SERVES_WITHIN_S)
+    client.start(timeout=START_TIMEOUT_S)
     return client
 
 
-def plant(client: KazooClient, tree: Tree) -> None:
+def create_znodes(client: KazooClient, tree: Tree) -> None:
     """Create persistent znodes, and missing parents."""
     for path in sorted(tree):
         client.create(path, tree[path], makepath=True)
@@ -180,7 +180,7 @@ def create_and_delete_synonyms(hosts: str, session_timeout_s: float) -> None:
     """Let one session create a subtree, and another one delete it."""
     synonyms = {f"{SYNONYMS_PATH}/{language}": words for language, words in SYNONYMS_BY_LANGUAGE.items()}
     author = connect(hosts, session_timeout_s)
-    plant(author, synonyms)
+    create_znodes(author, synonyms)
     author.stop()
 
     culprit = connect(hosts, session_timeout_s)
@@ -197,7 +197,7 @@ def create_documents(client: KazooClient, count: int = DOCUMENTS) -> None:
         transaction.commit()  # one at a time, or a slow server's answers to pings would wait behind them
 
 
-def keep_registered(client: KazooClient, tree: Tree) -> None:
+def create_missing_ephemerals(client: KazooClient, tree: Tree) -> None:
     """Create the missing ephemeral znodes of a session. Does nothing while the client is disconnected."""
     if client.state != KazooState.CONNECTED:
         return
@@ -211,7 +211,7 @@ def keep_registered(client: KazooClient, tree: Tree) -> None:
             return
 
 
-def stay_registered(sessions: Sequence[tuple[KazooClient, Tree]]) -> None:
+def start_renewing_ephemerals(sessions: Sequence[tuple[KazooClient, Tree]]) -> None:
     """Register sessions again whenever their znodes are gone, as real brokers do, until the process ends.
 
     Once after an outage isn't enough: the znodes of an old session remain until the servers expire it.
@@ -220,7 +220,7 @@ def stay_registered(sessions: Sequence[tuple[KazooClient, Tree]]) -> None:
     def register() -> NoReturn:
         while True:
             for client, tree in sessions:
-                keep_registered(client, tree)
+                create_missing_ephemerals(client, tree)
             time.sleep(2.0)
 
     threading.Thread(target=register, name="registrations", daemon=True).start()

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Self
 
 from zkdash.common import StartError
-from zkdash.demo import LOOPBACK, end, free_port, is_free, spawn, wait_until
+from zkdash.demo import LOOPBACK, free_port, is_port_free, spawn, stop_process, wait_until
 
 DEBIAN_JARS = Path("/usr/share/java")
 DEBIAN_JAR_NAMES = ("zookeeper.jar", "slf4j-simple.jar", "servlet-api.jar", "netty-codec.jar", "netty-resolver.jar")
@@ -30,9 +30,9 @@ WHAT_TO_INSTALL = (
 MAIN_CLASS = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 MAX_START_ATTEMPTS = 5
 TICK_MS = 500
-ANSWERS_WITHIN_S = 30.0
+ANSWER_TIMEOUT_S = 30.0
 """How long a running server may take to answer a four-letter word on a very busy machine."""
-SERVES_WITHIN_S = 300.0
+START_TIMEOUT_S = 300.0
 """How long a server may take to start on a very busy machine. If it exits instead, that's noticed immediately."""
 JVM_OPTIONS = (
     "-Xmx128m",
@@ -72,7 +72,7 @@ def _find_java() -> str:
 
 def _find_classpath() -> str:
     if home := os.environ.get("ZOOKEEPER_HOME"):
-        if classpath := of_home(Path(home)):
+        if classpath := find_classpath_in_release(Path(home)):
             return classpath
         raise StartError(f"ZOOKEEPER_HOME={home} has no zookeeper-*.jar in it or in its lib folder: {WHAT_TO_INSTALL}")
 
@@ -80,13 +80,15 @@ def _find_classpath() -> str:
         # The manifest of zookeeper.jar lists its dependencies, except those for logging, AdminServer and TLS.
         return os.pathsep.join(str(DEBIAN_JARS / name) for name in DEBIAN_JAR_NAMES)
 
-    if (script := shutil.which("zkServer.sh")) and (classpath := of_home(Path(script).resolve().parent.parent)):
+    if (script := shutil.which("zkServer.sh")) and (
+        classpath := find_classpath_in_release(Path(script).resolve().parent.parent)
+    ):
         return classpath
 
     raise StartError(f"there is no ZooKeeper on this machine: {WHAT_TO_INSTALL}")
 
 
-def of_home(home: Path) -> str:
+def find_classpath_in_release(home: Path) -> str:
     """Return the class path of an unpacked release; "" if there is none.
 
     The jars are in lib/, and in older releases partly in the top directory.
@@ -107,7 +109,7 @@ class _Servers:
     folder: Path
     servers: list[ZooKeeperServer]
 
-    def start(self, deadline_s: float = SERVES_WITHIN_S) -> Self:
+    def start(self, deadline_s: float = START_TIMEOUT_S) -> Self:
         """Start all servers, and wait until each of them serves clients.
 
         If another program has taken a port, the first start chooses new ports. Later starts raise PortTaken.
@@ -128,7 +130,7 @@ class _Servers:
                 return self
         raise StartError(f"no free port found for ZooKeeper; its log is in {self.folder}")
 
-    def wait_ready(self, deadline_s: float = SERVES_WITHIN_S) -> None:
+    def wait_ready(self, deadline_s: float = START_TIMEOUT_S) -> None:
         """Wait until every server serves clients."""
         for server in self.servers:
             server.wait_ready(deadline_s)
@@ -214,7 +216,7 @@ class ZooKeeperServer(_Servers):
         if self.running:
             raise RuntimeError(f"{self.address} is already running")
         ports = (self.client_port, self.quorum_port, self.election_port, self.admin_port)
-        if not all(is_free(port) for port in ports):
+        if not all(is_port_free(port) for port in ports):
             raise PortTaken(self.address)
 
         zoo_cfg = self._write_configuration()
@@ -268,7 +270,7 @@ class ZooKeeperServer(_Servers):
         )
         return [self.installation.java, *JVM_OPTIONS, *(f"-D{assignment}" for assignment in properties)]
 
-    def wait_ready(self, deadline_s: float = SERVES_WITHIN_S) -> None:
+    def wait_ready(self, deadline_s: float = START_TIMEOUT_S) -> None:
         """Wait until the server serves clients, which needs a quorum in an ensemble.
 
         Raises PortTaken or StartError if the process ends instead, and TimeoutError after `deadline_s`.
@@ -278,7 +280,9 @@ class ZooKeeperServer(_Servers):
 
     def _is_serving(self) -> bool:
         if self.running:
-            answer = self.four_letter("srvr", 2.0)  # a server that is still starting may never answer this connection
+            answer = self.send_four_letter_word(
+                "srvr", 2.0
+            )  # a server that is still starting may never answer this connection
             return "Mode: " in answer or "not in the whitelist" in answer
 
         log = self.log_file.read_bytes()[self._log_start :].decode(errors="replace")
@@ -286,7 +290,7 @@ class ZooKeeperServer(_Servers):
             raise PortTaken(self.address)
         raise StartError(f"ZooKeeper at {self.address} did not start: {_find_exit_reason(log)} (log: {self.log_file})")
 
-    def four_letter(self, word: str, timeout_s: float = ANSWERS_WITHIN_S) -> str:
+    def send_four_letter_word(self, word: str, timeout_s: float = ANSWER_TIMEOUT_S) -> str:
         """Return the response to a four-letter word; "" if there is none."""
         answer = b""
         with (
@@ -308,7 +312,7 @@ class ZooKeeperServer(_Servers):
 
     def _end(self, sign: signal.Signals) -> None:
         if self.process is not None:
-            end(self.process, sign=sign)
+            stop_process(self.process, sign=sign)
             self.process = None
 
     def freeze(self) -> None:

@@ -16,14 +16,14 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
 from zkdash.common.clock import now_ms
-from zkdash.common.paths import relative
-from zkdash.znodes.holders import Holders, MissingAnswer, ServersReport, gaps_of
+from zkdash.common.paths import to_relative_path
+from zkdash.znodes.holders import Holders, MissingAnswer, ServersReport, find_missing_answers
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, CommandTarget, Transport
 from zkdash.zookeeper.admin.answers import (
     ClientConnection,
-    all_ephemerals,
-    max_client_connections,
-    watch_counts,
+    count_watches,
+    parse_all_ephemerals,
+    parse_connection_limit,
 )
 from zkdash.zookeeper.admin.commands import ask
 from zkdash.zookeeper.admin.sessions import parse_listed_connections, parse_received_counts
@@ -36,14 +36,14 @@ NEAR_LIMIT = 0.85
 """An address is near its limit if it uses at least this share of maxClientCnxns."""
 KEEP_ALIVE = frozenset({"PING", "SESS"})
 """Requests that open a session or keep it open."""
-PATHS = 20
+MAX_PATHS_PER_SESSION = 20
 """The maximum number of ephemeral znodes per session whose paths are used."""
-COUNTED_S = 1.0
+REQUEST_COUNTING_S = 1.0
 """How long requests are counted when somebody opens the list of clients, unless they have been counted lately."""
-LATELY_MS = 10_000
+REQUEST_COUNT_MAX_AGE_MS = 10_000
 Connection = tuple[str, str]
 """(server, "address:port" of the client)."""
-Received = tuple[int, Mapping[Connection, int]]
+PacketCounts = tuple[int, Mapping[Connection, int]]
 """The packets received from each connection so far, at a time (UTC ms)."""
 
 
@@ -56,10 +56,10 @@ async def fetch_clients(
     longer, to count the requests of each client.
     """
     members = await holders.members(container)
-    if rates and not counts.knows_requests(container.name):
-        first_count = await asyncio.to_thread(received, await ask_all(members.targets))
-        await asyncio.to_thread(counts.rates, container.name, first_count)
-        await asyncio.sleep(COUNTED_S)
+    if rates and not counts.has_recent_rates(container.name):
+        first_count = await asyncio.to_thread(count_received_packets, await ask_for_connections(members.targets))
+        await asyncio.to_thread(counts.update_rates, container.name, first_count)
+        await asyncio.sleep(REQUEST_COUNTING_S)
     commands = (Command.CONS, Command.CONF, *((Command.WCHP,) if watches else ()))
     ephemerals, (connections, limits, *watched) = await asyncio.gather(
         holders.dump(container, members.targets),
@@ -68,18 +68,18 @@ async def fetch_clients(
     answers = ServerAnswers(connections, ephemerals, limits, watched[0] if watched else None)
 
     def combine() -> ConnectedClients:
-        by_connection = counts.rates(container.name, answers.count_received())
-        return census(answers, gaps_of(members, ()), container.config.path, by_connection)
+        by_connection = counts.update_rates(container.name, answers.count_received())
+        return build_client_list(answers, find_missing_answers(members, ()), container.config.path, by_connection)
 
     return await asyncio.to_thread(combine)
 
 
-async def ask_all(targets: Iterable[CommandTarget]) -> Sequence[CommandAnswer | CommandFailure]:
+async def ask_for_connections(targets: Iterable[CommandTarget]) -> Sequence[CommandAnswer | CommandFailure]:
     """Ask these servers for their connections now."""
     return await asyncio.gather(*(ask(target, Command.CONS) for target in targets))
 
 
-def received(answers: Sequence[CommandAnswer | CommandFailure]) -> Received:
+def count_received_packets(answers: Sequence[CommandAnswer | CommandFailure]) -> PacketCounts:
     """Return how many packets each connection has sent, according to the servers' answers to `cons`."""
     counts: dict[Connection, int] = {}
     for answer in _drop_failures(answers):
@@ -87,7 +87,7 @@ def received(answers: Sequence[CommandAnswer | CommandFailure]) -> Received:
     return max((answer.at for answer in _drop_failures(answers)), default=0), counts
 
 
-def request_rates(before: Received, after: Received) -> dict[Connection, float]:
+def compute_request_rates(before: PacketCounts, after: PacketCounts) -> dict[Connection, float]:
     """Return the requests per second of each connection between two counts. New connections count from 0."""
     earlier_at, earlier_counts = before
     later_at, later_counts = after
@@ -188,7 +188,7 @@ class ServerAnswers:
         """Each server with its connections. Parsing them is most of the work, so it's only done once."""
         return [(answer.server, parse_listed_connections(answer)) for answer in _drop_failures(self.connections)]
 
-    def count_received(self) -> Received:
+    def count_received(self) -> PacketCounts:
         """Return how many packets each connection has sent."""
         counts: dict[Connection, int] = {}
         for server, listed in self.listed:
@@ -220,19 +220,19 @@ class ConnectedClients(ServersReport):
     @property
     def near(self) -> tuple[Client, ...]:
         """The clients that are near a connection limit, sorted by how close they are."""
-        return tuple(ordered((client for client in self.clients if client.near_limit), ClientSort.CONNECTIONS))
+        return tuple(sort_clients((client for client in self.clients if client.near_limit), ClientSort.CONNECTIONS))
 
-    def paths_of(self, sessions: Iterable[ClientSession]) -> list[str]:
-        """Return up to PATHS ephemeral znodes of each session, within the cluster's path."""
+    def list_ephemeral_paths(self, sessions: Iterable[ClientSession]) -> list[str]:
+        """Return up to MAX_PATHS_PER_SESSION ephemeral znodes of each session, within the cluster's path."""
         paths: list[str] = []
         for session in sessions:
             owned_paths = self.server_paths.get(session.connection.session, ())
-            inside = filter(None, (relative(path, self.base) for path in owned_paths))
-            paths += islice(inside, PATHS)
+            inside = filter(None, (to_relative_path(path, self.base) for path in owned_paths))
+            paths += islice(inside, MAX_PATHS_PER_SESSION)
         return paths
 
 
-def census(
+def build_client_list(
     answers: ServerAnswers,
     unknown: Iterable[MissingAnswer],
     base: str = "/",
@@ -245,12 +245,12 @@ def census(
     connection_lists = _drop_failures(answers.connections)
     dumps = _drop_failures(answers.ephemerals)
     owned_paths = _group_ephemerals(dumps[0]) if dumps else {}
-    watched = [watch_counts(answer) for answer in _drop_failures(answers.watches or ())]
+    watched = [count_watches(answer) for answer in _drop_failures(answers.watches or ())]
     watches = sum(watched, Counter[int]()) if watched else None
     limits = {
         answer.server: limit
         for answer in _drop_failures(answers.limits)
-        if (limit := max_client_connections(answer)) is not None
+        if (limit := parse_connection_limit(answer)) is not None
     }
 
     by_address: dict[str, list[ClientSession]] = defaultdict(list)
@@ -259,7 +259,7 @@ def census(
         for connection in sorted(listed, key=lambda connection: connection.since or 0):
             ephemerals = len(owned_paths.get(connection.session, ())) if dumps else None
             watching = None if watches is None else watches[connection.session]
-            by_address[address_of(connection)].append(ClientSession(server, connection, ephemerals, watching))
+            by_address[get_client_address(connection)].append(ClientSession(server, connection, ephemerals, watching))
             away.pop(connection.session, None)
 
     all_answers = [*answers.connections, *answers.ephemerals, *answers.limits, *(answers.watches or ())]
@@ -268,7 +268,10 @@ def census(
             _summarize_client(address, sessions, limits, rates) for address, sessions in sorted(by_address.items())
         ),
         heard=tuple(answer.server for answer in connection_lists),
-        gaps=(*unknown, *(MissingAnswer.of(failure) for failure in all_answers if isinstance(failure, CommandFailure))),
+        gaps=(
+            *unknown,
+            *(MissingAnswer.from_failure(failure) for failure in all_answers if isinstance(failure, CommandFailure)),
+        ),
         limits=limits,
         server_paths=owned_paths,
         base=base,
@@ -279,7 +282,7 @@ def census(
     )
 
 
-def ordered(clients: Iterable[Client], order: ClientSort) -> list[Client]:
+def sort_clients(clients: Iterable[Client], order: ClientSort) -> list[Client]:
     """Sort the clients. Those without a value come last, and those with equal values are sorted by address."""
     by_address = sorted(clients, key=lambda client: _address_key(client.address))
     match order:
@@ -294,12 +297,12 @@ def ordered(clients: Iterable[Client], order: ClientSort) -> list[Client]:
     return sorted(by_address, key=lambda client: -1 if value_of(client) is None else value_of(client), reverse=True)
 
 
-def address_of(connection: ClientConnection) -> str:
+def get_client_address(connection: ClientConnection) -> str:
     """Return the client's address without its port. ZooKeeper writes IPv6 addresses without brackets."""
     return connection.client.rpartition(":")[0].strip("[]") or connection.client
 
 
-def as_listed(address: str) -> str:
+def to_zookeeper_notation(address: str) -> str:
     """Return an address as ZooKeeper writes it, which never shortens IPv6 addresses: 2001:db8:0:0:0:0:0:1."""
     with suppress(ValueError):
         address = ":".join(f"{int(part, 16):x}" for part in ipaddress.IPv6Address(address).exploded.split(":"))
@@ -333,7 +336,7 @@ def _summarize_client(
 
 def _group_ephemerals(dump: CommandAnswer) -> dict[int, list[str]]:
     paths: dict[int, list[str]] = {}
-    for session, path in all_ephemerals(dump):
+    for session, path in parse_all_ephemerals(dump):
         paths.setdefault(session, []).append(path)
     return paths
 
@@ -360,19 +363,19 @@ class RequestCounts:
     """The latest count of requests of each cluster's clients."""
 
     def __init__(self) -> None:
-        self._received: dict[str, tuple[Received, dict[Connection, float]]] = {}
+        self._received: dict[str, tuple[PacketCounts, dict[Connection, float]]] = {}
         """The last count of each connection's requests, and their rates at that time."""
 
-    def knows_requests(self, cluster: str) -> bool:
+    def has_recent_rates(self, cluster: str) -> bool:
         """Return whether a cluster's requests were counted twice, and lately."""
         (at, _), rates = self._received.get(cluster, ((0, {}), {}))
-        return bool(rates) and now_ms() - at < LATELY_MS
+        return bool(rates) and now_ms() - at < REQUEST_COUNT_MAX_AGE_MS
 
-    def rates(self, cluster: str, count: Received) -> dict[Connection, float]:
+    def update_rates(self, cluster: str, count: PacketCounts) -> dict[Connection, float]:
         """Add a count of requests. Return each connection's requests per second since the previous count."""
         kept, rates = self._received.get(cluster, (count, {}))
         before, after = sorted((kept, count), key=lambda received: received[0])
         if 0 < before[0] < after[0]:
-            rates = request_rates(before, after)
+            rates = compute_request_rates(before, after)
         self._received[cluster] = after, rates
         return rates

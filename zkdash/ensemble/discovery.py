@@ -19,7 +19,15 @@ from typing import TYPE_CHECKING
 
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.values import is_loopback
-from zkdash.ensemble.identity import ANSWER_S, PATIENT_S, Identities, Place, contradicts, identify, place_of
+from zkdash.ensemble.identity import (
+    ANSWER_TIMEOUT_S,
+    LONG_ANSWER_TIMEOUT_S,
+    Endpoint,
+    Identities,
+    identify_servers,
+    may_be_from_different_servers,
+    to_endpoint,
+)
 from zkdash.ensemble.probe import is_silent
 from zkdash.ensemble.samples import MemberType, Sample, Server
 from zkdash.zookeeper.addresses import Address, normalize_host, server_name
@@ -29,12 +37,12 @@ from zkdash.zookeeper.members import (
     ANY_ADDRESS,
     MAX_TARGETS,
     Member,
-    addresses_of,
-    addresses_of_member,
-    is_own,
+    build_command_targets,
+    is_local_only,
     parse_dynamic_config,
     read_dynamic_config,
-    targets_at,
+    resolve_member,
+    resolve_servers,
     uses_majority_quorum,
 )
 
@@ -43,20 +51,20 @@ if TYPE_CHECKING:
 
 NO_CLIENT_PORT = "their client ports aren't known"
 NOT_REACHABLE = "not reachable from zkdash"
-NOTHING_KNOWN = Identities()
-GONE_S = 10.0
+NO_IDENTITIES = Identities()
+GONE_AFTER_S = 10.0
 """A server that hasn't answered for this long may have been replaced."""
-LOOKUP_S = 60.0
+MAX_LOOKUP_INTERVAL_S = 60.0
 """How often host names are looked up again."""
-SOONEST_LOOKUP_S = 5.0
+MIN_LOOKUP_INTERVAL_S = 5.0
 """The shortest interval while a server doesn't answer, because it may have a new address."""
 Lookup = Sequence[Address | tuple[str, str]]
 """The addresses of a name, or (name, the reason why there are none)."""
-Listed = tuple[Member, Lookup]
+ListedMember = tuple[Member, Lookup]
 """A member that the ensemble lists, and the addresses of its host."""
 Unnamed = tuple[str, str]
 """(description, reason) of members that can't be identified or probed."""
-ServerKey = Member | Place
+ServerKey = Member | Endpoint
 """What all addresses of one server share: its member, or else the first of its addresses."""
 
 
@@ -80,47 +88,47 @@ class DiscoveredServers:
     majority: bool = True
     doubtful: tuple[CommandTarget, ...] = ()
     pending: frozenset[str] = frozenset()
-    outsiders: Mapping[str, tuple[Place, ...]] = field(default_factory=dict)
+    outsiders: Mapping[str, tuple[Endpoint, ...]] = field(default_factory=dict)
     outsider_targets: Mapping[str, Sequence[CommandTarget]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
-class KnownServers:
+class ServerKnowledge:
     """Facts about the servers, learned from their earlier answers.
 
-    `numbers` are the servers' ids by address, `identities` which server answers at which address, and `reached` the
+    `server_ids` are by address, `identities` which server answers at which address, and `reached` the
     names of servers that have ever answered. `suspects` are addresses that may now belong to a different server.
     `foreign_servers` are the names of servers of other ensembles. `gone` are the addresses of servers that no longer
     answer, or were no members lately, with the ids of the members that the ensemble listed there.
     """
 
-    numbers: Mapping[Place, int] = field(default_factory=dict)
-    identities: Identities = NOTHING_KNOWN
+    server_ids: Mapping[Endpoint, int] = field(default_factory=dict)
+    identities: Identities = NO_IDENTITIES
     reached: Collection[str] = ()
-    suspects: Collection[Place] = ()
+    suspects: Collection[Endpoint] = ()
     foreign_servers: Collection[str] = ()
-    gone: Mapping[Place, int] = field(default_factory=dict)
+    gone: Mapping[Endpoint, int] = field(default_factory=dict)
 
 
 class ServerSearch:
     """Finds the servers of an ensemble, repeatedly. `discovered` is the last result, None before the first.
 
-    `has_asked` is whether the ensemble could be asked for its list of members. Until then, it may have others.
+    `has_asked_for_members` is whether the ensemble could be asked for its list. Until then, it may have others.
     """
 
     def __init__(self, client: ProbeClient) -> None:
         self.discovered: DiscoveredServers | None = None
-        self.has_asked = False
+        self.has_asked_for_members = False
         self._client = client
         self._searched_at = 0.0
         self._dynamic_config = b""
         self._last_member_list = b""
-        self._last_knowledge = KnownServers()
-        self._suspects: set[Place] = set()
-        self._member_id_at: dict[Place, int] = {}
+        self._last_knowledge = ServerKnowledge()
+        self._suspects: set[Endpoint] = set()
+        self._member_id_at: dict[Endpoint, int] = {}
         """The ids of members that have been listed at their configured address, even if they aren't any more."""
         self._silent_since: dict[str, float] = {}
-        self._unidentified_since: dict[Place, float] = {}
+        self._unidentified_since: dict[Endpoint, float] = {}
 
     def note_samples(
         self, previous: Mapping[str, Sample], samples: Mapping[str, Sample], targets: Mapping[str, CommandTarget]
@@ -135,12 +143,12 @@ class ServerSearch:
 
         identities = self._last_knowledge.identities
         for name, sample in samples.items():
-            endpoint = place_of(targets[name])
+            endpoint = to_endpoint(targets[name])
             if endpoint in identities.balanced:
                 continue
             # An address that answers for the first time may be a known server's second address.
             is_first_answer = sample.ok and endpoint in self._unidentified_since and endpoint not in identities.unsure
-            if is_first_answer or contradicts(previous.get(name), sample):
+            if is_first_answer or may_be_from_different_servers(previous.get(name), sample):
                 self._suspects.add(endpoint)
 
     def is_due(self, foreign_servers: Collection[str]) -> bool:
@@ -158,30 +166,30 @@ class ServerSearch:
         now = time.monotonic()
         last_fell_silent_at = max([*self._silent_since.values(), *self._unidentified_since.values()], default=0.0)
         silent_s = now - last_fell_silent_at
-        interval_s = min(LOOKUP_S, max(SOONEST_LOOKUP_S, silent_s / 4))
+        interval_s = min(MAX_LOOKUP_INTERVAL_S, max(MIN_LOOKUP_INTERVAL_S, silent_s / 4))
         return now - self._searched_at > interval_s
 
     async def run(
-        self, cluster: ClusterContainer, voters_by_admin: bytes, knowledge: KnownServers
+        self, cluster: ClusterContainer, voters_by_admin: bytes, knowledge: ServerKnowledge
     ) -> DiscoveredServers | None:
         """Return the current servers, or None if no new search is needed. Raises nothing.
 
         `voters_by_admin` is the AdminServers' list of members, which is used until the ensemble's own has been read.
         """
-        self.has_asked |= cluster.is_connected()
+        self.has_asked_for_members |= cluster.is_connected()
         dynamic_config = await read_dynamic_config(cluster)
         if dynamic_config is not None:
             self._dynamic_config = dynamic_config
         member_list = self._dynamic_config or voters_by_admin
 
         knowledge = self._add_own_knowledge(knowledge)
-        is_unchanged = member_list == self._last_member_list and knowledge.numbers == self._last_knowledge.numbers
+        is_unchanged = member_list == self._last_member_list and knowledge.server_ids == self._last_knowledge.server_ids
         if is_unchanged and not self.is_due(knowledge.foreign_servers):
             return None
 
         # The first search has a shorter timeout, because the first round waits for it.
-        timeout_s = ANSWER_S if self.discovered is None else PATIENT_S
-        discovered, identities = await discover(cluster.config, member_list, knowledge, self._client, timeout_s)
+        timeout_s = ANSWER_TIMEOUT_S if self.discovered is None else LONG_ANSWER_TIMEOUT_S
+        discovered, identities = await discover_servers(cluster.config, member_list, knowledge, self._client, timeout_s)
 
         self._last_member_list = member_list
         self._last_knowledge = replace(knowledge, identities=identities)
@@ -189,12 +197,12 @@ class ServerSearch:
         self._remember_result(discovered, identities)
         return discovered
 
-    def _add_own_knowledge(self, knowledge: KnownServers) -> KnownServers:
+    def _add_own_knowledge(self, knowledge: ServerKnowledge) -> ServerKnowledge:
         gone = self._find_gone_endpoints()
         return replace(
             knowledge,
             # Another server may have the id of one that is gone.
-            numbers={endpoint: number for endpoint, number in knowledge.numbers.items() if endpoint not in gone},
+            server_ids={endpoint: number for endpoint, number in knowledge.server_ids.items() if endpoint not in gone},
             identities=self._last_knowledge.identities,
             suspects=frozenset(self._suspects),
             gone={endpoint: number for endpoint, number in self._member_id_at.items() if endpoint in gone},
@@ -208,45 +216,45 @@ class ServerSearch:
         for server in discovered.servers:
             if server.confirmed and server.number is not None:
                 for target in discovered.targets.get(server.name, ()):
-                    self._member_id_at[place_of(target)] = server.number
+                    self._member_id_at[to_endpoint(target)] = server.number
 
-        unidentified = {place_of(target) for target in discovered.doubtful} - identities.identified
+        unidentified = {to_endpoint(target) for target in discovered.doubtful} - identities.identified
         self._unidentified_since = {endpoint: self._unidentified_since.get(endpoint, now) for endpoint in unidentified}
 
-    def _find_gone_endpoints(self) -> set[Place]:
-        """Return the addresses of servers that haven't answered for GONE_S, or aren't members any more."""
+    def _find_gone_endpoints(self) -> set[Endpoint]:
+        """Return the addresses of servers that haven't answered for GONE_AFTER_S, or aren't members any more."""
         if self.discovered is None:
             return set()
 
-        gone: set[Place] = set()
-        cutoff = time.monotonic() - GONE_S
+        gone: set[Endpoint] = set()
+        cutoff = time.monotonic() - GONE_AFTER_S
         for name, silent_since in self._silent_since.items():
             if silent_since < cutoff:
-                gone.update(place_of(target) for target in self.discovered.targets.get(name, ()))
+                gone.update(to_endpoint(target) for target in self.discovered.targets.get(name, ()))
         for endpoints in self.discovered.outsiders.values():
             gone.update(endpoints)
         return gone
 
 
-async def discover(
+async def discover_servers(
     config: ClusterConfig,
     dynamic_config: bytes,
-    knowledge: KnownServers,
+    knowledge: ServerKnowledge,
     client: ProbeClient,
-    timeout_s: float = ANSWER_S,
+    timeout_s: float = ANSWER_TIMEOUT_S,
 ) -> tuple[DiscoveredServers, Identities]:
     """Find a cluster's servers, and identify the server at each address. `dynamic_config` is b"" if unknown."""
     members = _replace_loopback_hosts(config, parse_dynamic_config(dynamic_config))
-    configured_lookups = await asyncio.gather(*(addresses_of([server]) for server in config.servers))
-    member_lookups = await asyncio.gather(*map(addresses_of_member, members))
+    configured_lookups = await asyncio.gather(*(resolve_servers([server]) for server in config.servers))
+    member_lookups = await asyncio.gather(*map(resolve_member, members))
     listed = list(zip(members, member_lookups, strict=True))
     majority = uses_majority_quorum(dynamic_config)
 
-    servers = join(config, configured_lookups, listed, knowledge, majority=majority)
+    servers = match_servers_with_members(config, configured_lookups, listed, knowledge, majority=majority)
     if servers.doubtful:
-        new_identities = await identify(client, servers.doubtful, timeout_s)
-        knowledge = replace(knowledge, identities=knowledge.identities.updated(new_identities))
-        servers = join(config, configured_lookups, listed, knowledge, majority=majority)
+        new_identities = await identify_servers(client, servers.doubtful, timeout_s)
+        knowledge = replace(knowledge, identities=knowledge.identities.merge_newer(new_identities))
+        servers = match_servers_with_members(config, configured_lookups, listed, knowledge, majority=majority)
     return servers, knowledge.identities
 
 
@@ -257,7 +265,7 @@ def _replace_loopback_hosts(config: ClusterConfig, members: Sequence[Member]) ->
         return members
 
     have_own_ports = len({member.port for member in members}) == len(members)
-    if not have_own_ports or not all(is_own(member.host) for member in members):
+    if not have_own_ports or not all(is_local_only(member.host) for member in members):
         return members
 
     host = configured_hosts.pop()
@@ -296,8 +304,8 @@ class _Candidate:
         return self.own_name or self.host_and_port
 
     @property
-    def endpoints(self) -> list[Place]:
-        return [place_of(address) for address in self.addresses]
+    def endpoints(self) -> list[Endpoint]:
+        return [to_endpoint(address) for address in self.addresses]
 
     def has_any_ip(self, ips: Collection[str]) -> bool:
         return any(address.ip in ips for address in self.addresses)
@@ -318,11 +326,11 @@ class _Candidate:
         )
 
 
-def join(
+def match_servers_with_members(
     config: ClusterConfig,
     configured_lookups: Sequence[Lookup],
-    listed: Sequence[Listed],
-    knowledge: KnownServers,
+    listed: Sequence[ListedMember],
+    knowledge: ServerKnowledge,
     *,
     majority: bool = True,
 ) -> DiscoveredServers:
@@ -345,7 +353,7 @@ def join(
 class _Matching:
     """The state of one matching of configured servers with members. Each public method is a step, in this order."""
 
-    def __init__(self, config: ClusterConfig, listed: Sequence[Listed], knowledge: KnownServers) -> None:
+    def __init__(self, config: ClusterConfig, listed: Sequence[ListedMember], knowledge: ServerKnowledge) -> None:
         if config.tls is not None:
             # The client ports that the ensemble lists are usually the ones without TLS.
             listed = [(replace(member, port=None), lookup) for member, lookup in listed]
@@ -362,7 +370,7 @@ class _Matching:
         self._unnamed: list[Unnamed] = []
         self._doubtful: list[Address] = []
         """Addresses that must be probed to find out which server they belong to."""
-        self._member_at: dict[Place, Member] = {}
+        self._member_at: dict[Endpoint, Member] = {}
         self._candidate_by_key: dict[ServerKey, _Candidate] = {}
 
     # The configured servers, matched by id or address
@@ -382,20 +390,22 @@ class _Matching:
 
     def _locate_members(self, configured_lookups: Sequence[Lookup]) -> None:
         """Find the member at each address. The id that a server has reported counts more than the list."""
-        configured: set[Place] = set()
+        configured: set[Endpoint] = set()
         for lookup in configured_lookups:
-            configured.update(place_of(address) for address in _get_addresses(lookup))
+            configured.update(to_endpoint(address) for address in _get_addresses(lookup))
 
         for member, lookup in self._listed:
             for endpoint in self._find_member_endpoints(member, _get_ips(lookup), configured):
                 self._member_at.setdefault(endpoint, member)
 
         member_by_id = {member.number: member for member, _ in self._listed}
-        for endpoint, server_id in self._knowledge.numbers.items():
+        for endpoint, server_id in self._knowledge.server_ids.items():
             if endpoint in configured and server_id in member_by_id:
                 self._member_at[endpoint] = member_by_id[server_id]
 
-    def _find_member_endpoints(self, member: Member, ips: frozenset[str], configured: Collection[Place]) -> list[Place]:
+    def _find_member_endpoints(
+        self, member: Member, ips: frozenset[str], configured: Collection[Endpoint]
+    ) -> list[Endpoint]:
         if member.port is not None:
             return [(ip, member.port) for ip in ips]
 
@@ -425,7 +435,7 @@ class _Matching:
         for key, server_addresses in addresses_by_server.items():
             existing = self._candidate_by_key.get(key)
             if existing is not None:
-                existing.addresses += [new for new in server_addresses if place_of(new) not in existing.endpoints]
+                existing.addresses += [new for new in server_addresses if to_endpoint(new) not in existing.endpoints]
                 continue
 
             candidate = _Candidate(host, port, server_addresses)
@@ -433,7 +443,7 @@ class _Matching:
                 candidate.own_name = f"{candidate.host_and_port} ({server_addresses[0].ip})"
             self._add_configured_candidate(key, candidate)
 
-    def _needs_identification(self, endpoints: Sequence[Place]) -> bool:
+    def _needs_identification(self, endpoints: Sequence[Endpoint]) -> bool:
         if len(endpoints) > 1 and any(endpoint not in self._member_at for endpoint in endpoints):
             return True
         return any(
@@ -453,7 +463,7 @@ class _Matching:
         only_key = next(iter(addresses_by_server), (addresses[0].ip, port))
         return {only_key: addresses}
 
-    def _find_server_key(self, endpoint: Place) -> ServerKey | None:
+    def _find_server_key(self, endpoint: Endpoint) -> ServerKey | None:
         """Return None if nothing is known about the server at this address."""
         if endpoint in self._member_at:
             return self._member_at[endpoint]
@@ -475,7 +485,7 @@ class _Matching:
         candidate.assign_member(member)
         is_port_known = member.port is not None or self._common_port is not None
         candidate.confirmed = is_port_known and any(endpoint in self._member_at for endpoint in candidate.endpoints)
-        if candidate.own_name and not is_own(member.host):
+        if candidate.own_name and not is_local_only(member.host):
             # The member's host is a better name than one that several servers share.
             candidate.own_name = ""
             candidate.host = member.host
@@ -524,7 +534,7 @@ class _Matching:
             if not candidate.listed and candidate.endpoints and former_endpoints.issuperset(candidate.endpoints):
                 self._outsiders.append(candidate)
 
-    def _find_former_endpoints(self) -> set[Place]:
+    def _find_former_endpoints(self) -> set[Endpoint]:
         """Return the addresses of members that are gone, because they were removed or replaced.
 
         A member is replaced if it answers at another address, where the ensemble lists it now.
@@ -585,14 +595,14 @@ class _Matching:
 
         Several members on loopback are servers on one machine. If zkdash runs there too, it can use these addresses.
         """
-        hosts = [member.host for member, _ in self._listed if is_own(member.host)]
+        hosts = [member.host for member, _ in self._listed if is_local_only(member.host)]
         if len(hosts) > 1 and any(is_loopback(ip) for ip, _ in _collect_endpoints(self._candidates)):
             return {host for host in hosts if host in ANY_ADDRESS}
         return set(hosts)
 
     def _split_into_answering_and_hidden(
-        self, listed: Iterable[Listed], unlisted: Iterable[_Candidate]
-    ) -> tuple[list[Listed], list[Listed]]:
+        self, listed: Iterable[ListedMember], unlisted: Iterable[_Candidate]
+    ) -> tuple[list[ListedMember], list[ListedMember]]:
         # A slow server may be any of the members until it has been compared with them.
         is_any_server_unsure = not self._identities.unsure.isdisjoint(_collect_endpoints(unlisted))
 
@@ -606,7 +616,7 @@ class _Matching:
         return answering, hidden
 
     def _answers_at_listed_address(self, member: Member, lookup: Lookup) -> bool:
-        endpoints = {place_of(address) for address in self._get_client_addresses(member, lookup)}
+        endpoints = {to_endpoint(address) for address in self._get_client_addresses(member, lookup)}
         if endpoints & self._identities.unsure:
             return False
 
@@ -662,7 +672,7 @@ class _Matching:
             port = member.port or self._common_port
             addresses = [Address(address.host, port or 0, address.ip) for address in _get_addresses(lookup)]
             taken_endpoints = _collect_endpoints(self._get_servers())
-            is_taken = any(place_of(address) in taken_endpoints for address in addresses)
+            is_taken = any(to_endpoint(address) in taken_endpoints for address in addresses)
             if port is None or member.host in ANY_ADDRESS or is_taken:
                 self._unnamed.append((f"1 more of the ensemble, on {member.host}", NO_CLIENT_PORT))
                 continue
@@ -706,10 +716,12 @@ class _Matching:
             unnamed=tuple(self._unnamed),
             voters=voter_count or None,
             majority=majority,
-            doubtful=tuple(targets_at(self._config, doubtful_addresses)),
+            doubtful=tuple(build_command_targets(self._config, doubtful_addresses)),
             pending=frozenset(pending),
             outsiders={server.name: tuple(server.endpoints) for server in self._outsiders},
-            outsider_targets={server.name: targets_at(self._config, server.addresses) for server in self._outsiders},
+            outsider_targets={
+                server.name: build_command_targets(self._config, server.addresses) for server in self._outsiders
+            },
         )
 
     def _build_targets(
@@ -723,7 +735,7 @@ class _Matching:
                 names.append(name)
 
         targets: dict[str, tuple[CommandTarget, ...]] = {}
-        for target in targets_at(self._config, addresses, names):
+        for target in build_command_targets(self._config, addresses, names):
             targets[target.name] = (*targets.get(target.name, ()), target)
         return targets
 
@@ -733,8 +745,8 @@ def _has_same_name(candidate: _Candidate, member: Member) -> bool:
     return normalize_host(candidate.host).rstrip(".") in member_hosts and member.port in (None, candidate.port)
 
 
-def _collect_endpoints(candidates: Iterable[_Candidate]) -> set[Place]:
-    endpoints: set[Place] = set()
+def _collect_endpoints(candidates: Iterable[_Candidate]) -> set[Endpoint]:
+    endpoints: set[Endpoint] = set()
     for candidate in candidates:
         endpoints.update(candidate.endpoints)
     return endpoints

@@ -60,7 +60,7 @@ class ServerConfig:
     refuses_conf: bool = False
 
 
-def facts_of(answers: Mapping[Command, Mapping[str, Any]], zxid: int | None = None) -> ServerConfig:
+def parse_server_config(answers: Mapping[Command, Mapping[str, Any]], zxid: int | None = None) -> ServerConfig:
     """Parse AdminServer's answers to these commands, each {} if missing. `zxid` is the server's last transaction."""
     configuration = answers.get(Command.CONF, {})
     server_id = configuration.get("server_id")
@@ -85,14 +85,14 @@ def facts_of(answers: Mapping[Command, Mapping[str, Any]], zxid: int | None = No
     )
 
 
-def settings_of_conf(answer: bytes) -> dict[str, str]:
+def parse_conf_settings(answer: bytes) -> dict[str, str]:
     """Return the settings in an answer to the four-letter word `conf`, under AdminServer's names."""
     pairs = (line.partition(b"=") for line in answer.splitlines())
     numbers = {key: value for key, _, value in pairs if value.isdigit() and len(value) <= _MAX_DIGITS}
     return {_SETTING_BY_CONF_KEY[key]: value.decode() for key, value in numbers.items() if key in _SETTING_BY_CONF_KEY}
 
 
-def with_conf(facts: ServerConfig, answer: bytes) -> ServerConfig:
+def add_conf_answer(facts: ServerConfig, answer: bytes) -> ServerConfig:
     """Add an answer to the four-letter word `conf`, which has the sizes and the election port without AdminServer."""
     values = {}
     for line in answer.splitlines():
@@ -101,7 +101,7 @@ def with_conf(facts: ServerConfig, answer: bytes) -> ServerConfig:
 
     return replace(
         facts,
-        settings={**(facts.settings or {}), **settings_of_conf(answer)},
+        settings={**(facts.settings or {}), **parse_conf_settings(answer)},
         disk_bytes=_parse_conf_disk_bytes(values) or facts.disk_bytes,
         election_port=_parse_conf_election_port(values) or facts.election_port,
         refuses_conf=False,
@@ -138,7 +138,7 @@ def _sum_disk_bytes(sizes: Mapping[str, Any], configuration: Mapping[str, Any]) 
     return data if configuration.get("data_dir") == configuration.get("data_log_dir") else data + log
 
 
-def metrics_of(facts: ServerConfig, at: int) -> dict[str, float]:
+def to_config_metrics(facts: ServerConfig, at: int) -> dict[str, float]:
     """Return the known facts about a server as metrics at a time (UTC ms)."""
     metrics = {
         "transactions_since_snapshot": facts.since_snapshot,
@@ -187,7 +187,7 @@ def _is_integer(value: object) -> TypeGuard[int]:
     return isinstance(value, int) and not isinstance(value, bool) and -(1 << 63) <= value < 1 << 64
 
 
-def outdated_voters(configs: Mapping[str, ServerConfig]) -> set[str]:
+def find_outdated_voter_lists(configs: Mapping[str, ServerConfig]) -> set[str]:
     """Return the servers whose list of voters differs from the newest one, but was read long before it."""
     readings = {}
     for name, config in configs.items():
@@ -202,12 +202,12 @@ def outdated_voters(configs: Mapping[str, ServerConfig]) -> set[str]:
     }
 
 
-def drift(facts: Mapping[str, ServerConfig]) -> dict[str, dict[str, tuple[str, ...]]]:
+def find_config_drift(facts: Mapping[str, ServerConfig]) -> dict[str, dict[str, tuple[str, ...]]]:
     """Return the settings that differ between servers: setting -> value -> servers.
 
     The voters can change while the servers run, so only lists that were read at the same time are compared.
     """
-    outdated = outdated_voters(facts)
+    outdated = find_outdated_voter_lists(facts)
     by_setting: dict[str, dict[str, tuple[str, ...]]] = {}
     for server, config in facts.items():
         for name, value in (config.settings or {}).items():
@@ -218,7 +218,7 @@ def drift(facts: Mapping[str, ServerConfig]) -> dict[str, dict[str, tuple[str, .
     return {name: values for name, values in by_setting.items() if len(values) > 1}
 
 
-def diverged(facts: Mapping[str, ServerConfig]) -> dict[str, tuple[str, ...]]:
+def find_diverged_digests(facts: Mapping[str, ServerConfig]) -> dict[str, tuple[str, ...]]:
     """Group the servers by digest at the last zxid where the digests differ. Return {} if they never differ.
 
     Different digests at the same zxid mean that a server has wrong data.

@@ -7,15 +7,15 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from zkdash.common.words import listed
-from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, short_names
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, shorten_server_names
 
-MOST_NAMED = 3
+MAX_NAMED_SERVERS = 3
 STATUS_COMMAND = """ssh -- {host} "systemctl status '*keeper*'\""""
 """Shows whether the service runs, and its last log lines, also for ClickHouse Keeper and other names of the unit."""
-NUMBERS = ("None", "One", "Two", "Three", "Four")
+NUMBER_WORDS = ("None", "One", "Two", "Three", "Four")
 
 
-def failures(verdict: Verdict, short: Mapping[str, str]) -> Iterator[str]:
+def describe_failed_servers(verdict: Verdict, short: Mapping[str, str]) -> Iterator[str]:
     """Yield what is wrong with the servers of each kind: "zk1 and zk2 refuse connections"."""
     for names, singular, plural in (
         (verdict.down, "refuses connections", "refuse connections"),
@@ -28,16 +28,16 @@ def failures(verdict: Verdict, short: Mapping[str, str]) -> Iterator[str]:
             yield f"{listed(short.get(name, name) for name in names)} {singular if len(names) == 1 else plural}"
 
 
-def all_known(verdict: Verdict) -> bool:
+def are_all_members_known(verdict: Verdict) -> bool:
     """Return whether the servers can simply be counted, because all are known to belong to this ensemble."""
     unseen, others = verdict.unreachable or verdict.nameless, verdict.foreign or verdict.outsiders
     return bool(verdict.voters) and not (unseen or others or verdict.diverged or verdict.balanced)
 
 
-def without_quorum(status: EnsembleStatus) -> tuple[str, str, str]:
+def explain_lost_quorum(status: EnsembleStatus) -> tuple[str, str, str]:
     """Return why an ensemble has no quorum, as a sentence in three parts. The second one is what is wrong."""
     verdict = status.verdict
-    wrong = "; ".join(failures(verdict, short_names(status.servers)))
+    wrong = "; ".join(describe_failed_servers(verdict, shorten_server_names(status.servers)))
     if verdict.servers == 1:
         return "Its only server ", wrong.partition(" ")[2] or "doesn't serve", "."
     number = len(verdict.looking) + len(verdict.out_of_quorum)
@@ -46,7 +46,7 @@ def without_quorum(status: EnsembleStatus) -> tuple[str, str, str]:
     return start, wrong or "no server leads", "."
 
 
-def clients_without_quorum(verdict: Verdict) -> str:
+def describe_effect_on_clients(verdict: Verdict) -> str:
     """Return what clients can't do while an ensemble has no quorum."""
     if verdict.out_of_quorum:
         return "Clients can't write, and read only from servers in read-only mode."
@@ -62,13 +62,13 @@ class FirstStep:
     command: str = ""
 
 
-def first_step(status: EnsembleStatus, advice: str, address: tuple[str, int]) -> FirstStep:
+def choose_first_step(status: EnsembleStatus, advice: str, address: tuple[str, int]) -> FirstStep:
     """Return what to check first. If the servers' states don't tell, it's the `advice` of the incident's rule.
 
     `address` is a configured server, for the command if no member is known to have failed.
     """
     verdict = status.verdict
-    labels = short_names(status.servers)
+    labels = shorten_server_names(status.servers)
     failed = verdict.down or verdict.silent or verdict.closing or verdict.looking
     if not failed:
         host, port = address
@@ -77,9 +77,9 @@ def first_step(status: EnsembleStatus, advice: str, address: tuple[str, int]) ->
     addresses = {server.name: (server.host, server.port) for server in status.servers}
     host, port = addresses.get(failed[0], address)
     host = shlex.quote(host)
-    names = " or ".join(labels.get(name, name) for name in failed[:MOST_NAMED])
-    if len(failed) > MOST_NAMED:
-        names += f" or {len(failed) - MOST_NAMED} more"
+    names = " or ".join(labels.get(name, name) for name in failed[:MAX_NAMED_SERVERS])
+    if len(failed) > MAX_NAMED_SERVERS:
+        names += f" or {len(failed) - MAX_NAMED_SERVERS} more"
 
     command = f"echo srvr | nc {host} {port}"
     if verdict.down:
@@ -99,15 +99,15 @@ def first_step(status: EnsembleStatus, advice: str, address: tuple[str, int]) ->
 
 def _say_how_many_are_enough(verdict: Verdict, failed_count: int) -> str:
     """Return a sentence if only some of the failed servers must come back for a quorum, else ""."""
-    missing = (verdict.quorum_size or 0) - answering(verdict)
-    if not 0 < missing < min(failed_count, len(NUMBERS)):
+    missing = (verdict.quorum_size or 0) - count_answering_servers(verdict)
+    if not 0 < missing < min(failed_count, len(NUMBER_WORDS)):
         return ""
     if missing == 1:
         return "One of them is enough for a quorum."
-    return f"{NUMBERS[missing]} of them are enough for a quorum."
+    return f"{NUMBER_WORDS[missing]} of them are enough for a quorum."
 
 
-def answering(verdict: Verdict) -> int:
+def count_answering_servers(verdict: Verdict) -> int:
     """Return how many servers answer, even if they don't serve because there is no quorum."""
     return verdict.serving + len(verdict.looking) + len(verdict.out_of_quorum)
 
@@ -121,10 +121,10 @@ class QuorumLoss:
     look_at: str
 
 
-def quorum_loss(status: EnsembleStatus | None) -> QuorumLoss | None:
+def describe_quorum_loss(status: EnsembleStatus | None) -> QuorumLoss | None:
     """Return what is known if an ensemble has no quorum. None if it has one, or if probes can't tell."""
-    if status is None or status.verdict.health is not Health.NO_QUORUM or not all_known(status.verdict):
+    if status is None or status.verdict.health is not Health.NO_QUORUM or not are_all_members_known(status.verdict):
         return None
-    step = first_step(status, "The logs of the servers.", ("", 0))
+    step = choose_first_step(status, "The logs of the servers.", ("", 0))
     look_at = f"{step.what} {step.why}".rstrip()
-    return QuorumLoss("".join(without_quorum(status)), clients_without_quorum(status.verdict), look_at)
+    return QuorumLoss("".join(explain_lost_quorum(status)), describe_effect_on_clients(status.verdict), look_at)

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.ensemble.samples import Sample, Server
-from zkdash.ensemble.server_states import ServerState, state_of
+from zkdash.ensemble.server_states import ServerState, to_server_state
 
 Names = tuple[str, ...]
 
@@ -109,7 +109,7 @@ def _choose_group(server: Server, sample: Sample | None, *, serves_own_session: 
     if sample is None:
         return Group.UNKNOWN
 
-    state = state_of(sample)
+    state = to_server_state(sample)
     has_reported_status = sample.ok or state is ServerState.NOT_SERVING
     if not has_reported_status:
         if serves_own_session:

@@ -20,24 +20,24 @@ from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin import Command, CommandError, CommandTarget, FailureReason, Transport
 from zkdash.zookeeper.admin.commands import ProbeClient
-from zkdash.zookeeper.admin.four_letter import QuickAnswer, checked
-from zkdash.zookeeper.admin.stats import of_mntr, of_srvr
-from zkdash.zookeeper.members import is_own
+from zkdash.zookeeper.admin.four_letter import QuickAnswer, validate_answer
+from zkdash.zookeeper.admin.stats import parse_mntr, parse_srvr
+from zkdash.zookeeper.members import is_local_only
 
-PASSES = 5
+PASSES_PER_ROUND = 5
 """The number of requests per address and round: more than the number of servers behind most load balancers."""
-ROUNDS = 3
+MAX_ROUNDS = 3
 """The maximum number of rounds. Only addresses that seem to belong to the same server need more than one."""
-ANSWER_S = 1.0
-PATIENT_S = 5.0
+ANSWER_TIMEOUT_S = 1.0
+LONG_ANSWER_TIMEOUT_S = 5.0
 """The timeout for later comparisons, because relays and overloaded machines may take seconds to answer."""
-IN_STEP_S = 30.0
+MAX_MEMBER_LAG_S = 30.0
 """The maximum lag between members of one ensemble: leaders drop followers after syncLimit, which is usually 10 s."""
-REMEMBERED_S = 300.0
+EVIDENCE_TTL_S = 300.0
 """How long a server counts as part of another ensemble after the last evidence."""
-COUNTER = 0xFFFFFFFF
+ZXID_COUNTER_MASK = 0xFFFFFFFF
 """The lower half of a zxid, which counts the transactions of an epoch."""
-Place = tuple[str, int]
+Endpoint = tuple[str, int]
 """(ip, client port)."""
 
 
@@ -59,17 +59,17 @@ class Identities:
     `compared` are the pairs of addresses that have answered at the same time.
     """
 
-    server_at: Mapping[Place, Place] = field(default_factory=dict)
-    balanced: frozenset[Place] = frozenset()
-    unsure: frozenset[Place] = frozenset()
-    compared: frozenset[frozenset[Place]] = frozenset()
+    server_at: Mapping[Endpoint, Endpoint] = field(default_factory=dict)
+    balanced: frozenset[Endpoint] = frozenset()
+    unsure: frozenset[Endpoint] = frozenset()
+    compared: frozenset[frozenset[Endpoint]] = frozenset()
 
     @property
-    def identified(self) -> set[Place]:
+    def identified(self) -> set[Endpoint]:
         """The addresses whose server is known, and has been compared with all others."""
         return self.server_at.keys() - self.unsure
 
-    def updated(self, newer: Identities) -> Identities:
+    def merge_newer(self, newer: Identities) -> Identities:
         """Return these identities, updated with newer ones.
 
         A server that doesn't answer now keeps its identity, but may be a duplicate of any server with which it was
@@ -84,7 +84,7 @@ class Identities:
         server_at.update(newer.server_at)
         compared = self.compared | {frozenset(pair) for pair in itertools.combinations(answering, 2)}
 
-        def is_unsure(endpoint: Place) -> bool:
+        def is_unsure(endpoint: Endpoint) -> bool:
             if endpoint not in server_at or endpoint in self.unsure:
                 return True
             other_servers = [other for other in answering if server_at[other] != server_at[endpoint]]
@@ -99,32 +99,34 @@ class Identities:
         )
 
 
-async def identify(client: ProbeClient, targets: Sequence[CommandTarget], answer_s: float = ANSWER_S) -> Identities:
+async def identify_servers(
+    client: ProbeClient, targets: Sequence[CommandTarget], answer_s: float = ANSWER_TIMEOUT_S
+) -> Identities:
     """Find out which of these addresses belong to the same server. Raises nothing.
 
-    The timeout for each answer is ANSWER_S, or `answer_s` once the connection is established.
+    The timeout for each answer is ANSWER_TIMEOUT_S, or `answer_s` once the connection is established.
     """
-    slow: set[Place] = set()
+    slow: set[Endpoint] = set()
     first_reports = await asyncio.gather(*(_fetch_report(client, target, answer_s, slow) for target in targets))
     answering = [report.target for report in first_reports if report is not None]
     reports = await _collect_reports(client, answering, answer_s, slow)
-    identities = tell_apart(reports)
+    identities = group_addresses_by_server(reports)
 
-    report_counts = Counter(place_of(report.target) for report in reports)
-    reachable = slow.union(map(place_of, answering))
-    unsure = {endpoint for endpoint in reachable if report_counts[endpoint] < PASSES} - identities.balanced
+    report_counts = Counter(to_endpoint(report.target) for report in reports)
+    reachable = slow.union(map(to_endpoint, answering))
+    unsure = {endpoint for endpoint in reachable if report_counts[endpoint] < PASSES_PER_ROUND} - identities.balanced
     server_at = {endpoint: key for endpoint, key in identities.server_at.items() if endpoint not in unsure}
     return Identities(server_at, identities.balanced, frozenset(unsure))
 
 
 async def _collect_reports(
-    client: ProbeClient, targets: Sequence[CommandTarget], answer_s: float, slow: set[Place]
+    client: ProbeClient, targets: Sequence[CommandTarget], answer_s: float, slow: set[Endpoint]
 ) -> list[Report]:
     """Ask the addresses in turn. Further rounds only ask those that still seem to share a server."""
     reports: list[Report] = []
     started_at = time.monotonic()
-    for round_number in range(ROUNDS):
-        for pass_number in range(PASSES):
+    for round_number in range(MAX_ROUNDS):
+        for pass_number in range(PASSES_PER_ROUND):
             # Use a random order after the first pass. Otherwise, servers with similar counts could seem to be one.
             is_first_pass = round_number == pass_number == 0
             order = targets if is_first_pass else random.sample(targets, len(targets))
@@ -132,29 +134,31 @@ async def _collect_reports(
                 if (report := await _fetch_report(client, target, answer_s, slow)) is not None:
                     reports.append(report)
 
-        if time.monotonic() - started_at > ANSWER_S:
+        if time.monotonic() - started_at > ANSWER_TIMEOUT_S:
             break
-        server_at = tell_apart(reports).server_at
+        server_at = group_addresses_by_server(reports).server_at
         address_counts = Counter(server_at.values())
         sharing_a_server = {endpoint for endpoint, key in server_at.items() if address_counts[key] > 1}
-        targets = [target for target in targets if place_of(target) in sharing_a_server]
+        targets = [target for target in targets if to_endpoint(target) in sharing_a_server]
     return reports
 
 
-async def _fetch_report(client: ProbeClient, target: CommandTarget, answer_s: float, slow: set[Place]) -> Report | None:
+async def _fetch_report(
+    client: ProbeClient, target: CommandTarget, answer_s: float, slow: set[Endpoint]
+) -> Report | None:
     """Return the server's report; None if it doesn't answer or isn't serving.
 
     If it refuses the commands, the report is empty. A server that accepts the connection but doesn't answer in time is
     added to `slow`.
     """
-    for command, parse_stats in ((Command.SRVR, of_srvr), (Command.MNTR, of_mntr)):
+    for command, parse_stats in ((Command.SRVR, parse_srvr), (Command.MNTR, parse_mntr)):
         answer = client.word(target, command)
         try:
-            await asyncio.wait({answer}, timeout=ANSWER_S)
+            await asyncio.wait({answer}, timeout=ANSWER_TIMEOUT_S)
             if not answer.done() and isinstance(answer, QuickAnswer) and answer.connected:
-                await asyncio.wait({answer}, timeout=answer_s - ANSWER_S)
+                await asyncio.wait({answer}, timeout=answer_s - ANSWER_TIMEOUT_S)
                 if not answer.done():
-                    slow.add(place_of(target))
+                    slow.add(to_endpoint(target))
             if not answer.done():
                 return None
             body = answer.result()
@@ -163,7 +167,7 @@ async def _fetch_report(client: ProbeClient, target: CommandTarget, answer_s: fl
         finally:
             answer.cancel()
         try:
-            stats = parse_stats(checked(command.word, body))
+            stats = parse_stats(validate_answer(command.word, body))
         except CommandError as failure:
             if failure.trouble is FailureReason.NOT_SERVING:
                 return None
@@ -173,24 +177,24 @@ async def _fetch_report(client: ProbeClient, target: CommandTarget, answer_s: fl
     return Report(target)
 
 
-def tell_apart(reports: Sequence[Report]) -> Identities:
+def group_addresses_by_server(reports: Sequence[Report]) -> Identities:
     """Group addresses by server, based on their reports, which are sorted by request time. Pure."""
-    by_endpoint: dict[Place, list[Report]] = {}
+    by_endpoint: dict[Endpoint, list[Report]] = {}
     for report in reports:
-        by_endpoint.setdefault(place_of(report.target), []).append(report)
+        by_endpoint.setdefault(to_endpoint(report.target), []).append(report)
     balanced = frozenset(endpoint for endpoint in by_endpoint if _are_from_several_servers(by_endpoint[endpoint]))
 
-    def is_same_server(endpoint: Place, other: Place) -> bool:
+    def is_same_server(endpoint: Endpoint, other: Endpoint) -> bool:
         if endpoint in balanced or other in balanced:
             have_same_name = by_endpoint[endpoint][0].target.host == by_endpoint[other][0].target.host
             return endpoint in balanced and other in balanced and have_same_name
         if _have_packet_counts(by_endpoint[endpoint]) and _have_packet_counts(by_endpoint[other]):
             return _may_be_from_one_server(
-                [report for report in reports if place_of(report.target) in (endpoint, other)]
+                [report for report in reports if to_endpoint(report.target) in (endpoint, other)]
             )
         return _look_like_dual_stack_host(endpoint, other, by_endpoint)
 
-    server_at: dict[Place, Place] = {}
+    server_at: dict[Endpoint, Endpoint] = {}
     for endpoint in by_endpoint:
         earlier_servers = dict.fromkeys(server_at.values())
         matches = (server for server in earlier_servers if is_same_server(endpoint, server))
@@ -198,7 +202,7 @@ def tell_apart(reports: Sequence[Report]) -> Identities:
     return Identities(server_at, balanced)
 
 
-def contradicts(before: Sample | None, after: Sample) -> bool:
+def may_be_from_different_servers(before: Sample | None, after: Sample) -> bool:
     """Return whether two successive samples may be from different servers: the role differs, or the count is lower."""
     if before is None or not (before.ok and after.ok and before.way is after.way is Transport.WORD):
         return False
@@ -206,12 +210,14 @@ def contradicts(before: Sample | None, after: Sample) -> bool:
     return before.role is not after.role or after.metrics.get(name, 0.0) < before.metrics.get(name, 0.0)
 
 
-def place_of(target: CommandTarget | Address) -> Place:
+def to_endpoint(target: CommandTarget | Address) -> Endpoint:
     """Return the IP address and client port of a target."""
     return target.ip, target.port
 
 
-def _look_like_dual_stack_host(endpoint: Place, other: Place, by_endpoint: Mapping[Place, Sequence[Report]]) -> bool:
+def _look_like_dual_stack_host(
+    endpoint: Endpoint, other: Endpoint, by_endpoint: Mapping[Endpoint, Sequence[Report]]
+) -> bool:
     """Return whether these are the IPv4 and the IPv6 address of one name, and answer in the same role."""
     host = by_endpoint[endpoint][0].target.host
     if by_endpoint[other][0].target.host != host:
@@ -245,28 +251,28 @@ def _have_packet_counts(reports: Sequence[Report]) -> bool:
 
 
 class ForeignServers:
-    """Remembers which servers belong to another ensemble. `why` maps their names to the evidence."""
+    """Remembers which servers belong to another ensemble. `evidence_by_server` maps their names to the evidence."""
 
     def __init__(self) -> None:
-        self.why: dict[str, str] = {}
+        self.evidence_by_server: dict[str, str] = {}
         self._seen_at: dict[str, float] = {}
         self._members: set[str] = set()
         """Servers that were members at some time. After a removal, their transactions prove nothing."""
         self._earlier: Mapping[str, Sample] = {}
         self._earlier_at = -math.inf
 
-    def look(
+    def check_samples(
         self, servers: Iterable[Server], samples: Mapping[str, Sample], configs: Mapping[str, ServerConfig]
     ) -> None:
         """Check the latest samples for servers of other ensembles. Evidence is kept, because it may disappear."""
         now = time.monotonic()
         servers = tuple(servers)
         earlier_samples: Mapping[str, Sample] = {}
-        if now - self._earlier_at >= IN_STEP_S:
+        if now - self._earlier_at >= MAX_MEMBER_LAG_S:
             earlier_samples = self._earlier
             self._earlier = samples
             self._earlier_at = now
-        new_evidence = foreign_servers(servers, samples, earlier_samples, configs)
+        new_evidence = find_foreign_servers(servers, samples, earlier_samples, configs)
 
         serving = {name for name, sample in samples.items() if sample.ok and name not in new_evidence}
         self._members |= {server.name for server in servers if server.confirmed and server.name in serving}
@@ -274,15 +280,17 @@ class ForeignServers:
         new_evidence = {name: text for name, text in new_evidence.items() if name not in removed_members}
 
         self._seen_at |= dict.fromkeys(new_evidence, now)
-        all_evidence = self.why | new_evidence
-        self.why = {name: text for name, text in all_evidence.items() if now - self._seen_at[name] < REMEMBERED_S}
+        all_evidence = self.evidence_by_server | new_evidence
+        self.evidence_by_server = {
+            name: text for name, text in all_evidence.items() if now - self._seen_at[name] < EVIDENCE_TTL_S
+        }
 
-    def marked(self, servers: Iterable[Server]) -> tuple[Server, ...]:
+    def mark_servers(self, servers: Iterable[Server]) -> tuple[Server, ...]:
         """Return the servers, with `other_ensemble` set on those that belong to another ensemble."""
-        return tuple(replace(server, other_ensemble=self.why.get(server.name, "")) for server in servers)
+        return tuple(replace(server, other_ensemble=self.evidence_by_server.get(server.name, "")) for server in servers)
 
 
-def foreign_servers(
+def find_foreign_servers(
     servers: Iterable[Server],
     samples: Mapping[str, Sample],
     earlier: Mapping[str, Sample],
@@ -290,7 +298,7 @@ def foreign_servers(
 ) -> dict[str, str]:
     """Return the servers that don't belong to the cluster's own ensemble: name -> evidence. Pure.
 
-    `earlier` samples are at least IN_STEP_S old; `configs` are the AdminServers' answers. If the servers form
+    `earlier` samples are at least MAX_MEMBER_LAG_S old; `configs` are the AdminServers' answers. If the servers form
     several ensembles, the cluster's own is the one with the most configured servers, then the most servers, then the
     first.
     """
@@ -364,7 +372,7 @@ def _get_quorum_addresses(config: ServerConfig | None) -> dict[int, str]:
         address = line.partition("=")[2].partition(";")[0]  # server.N=QUORUM_ADDRESS;CLIENT_ADDRESS
         host = address.rpartition(":")[0].strip("[]")
         may_be_itself = config.number in (None, server_id)
-        if not (may_be_itself and is_own(host)):
+        if not (may_be_itself and is_local_only(host)):
             addresses[server_id] = address
     return addresses
 
@@ -372,7 +380,7 @@ def _get_quorum_addresses(config: ServerConfig | None) -> dict[int, str]:
 def _is_out_of_step(
     behind: str, ahead: str, samples: Mapping[str, Sample], earlier: Mapping[str, Sample], *, may_be_slow: bool
 ) -> bool:
-    """Return whether one server still lacks transactions that the other one had IN_STEP_S ago.
+    """Return whether one server still lacks transactions that the other one had MAX_MEMBER_LAG_S ago.
 
     A leader drops followers that don't keep up, but a stuck follower may report an old zxid for longer. So for a server
     that `may_be_slow`, only an older epoch counts, or that it's behind although it leads.
@@ -386,7 +394,7 @@ def _is_out_of_step(
 
     if zxid < earlier_zxid or other_zxid < other_earlier_zxid:
         return False  # one of them was restored from a backup
-    if other_earlier_zxid & COUNTER == 0:
+    if other_earlier_zxid & ZXID_COUNTER_MASK == 0:
         return False  # a leader's own zxid isn't meaningful before its first transaction
     if zxid >= other_earlier_zxid:
         return False

@@ -7,7 +7,7 @@ from functools import lru_cache
 
 
 @lru_cache(20_000)
-def network_of(address: str, v4_bits: int = 24, v6_bits: int = 64) -> str:
+def guess_network(address: str, v4_bits: int = 24, v6_bits: int = 64) -> str:
     """Return the network of an IP address, with a prefix of this length; "" for a host name.
 
     It's a guess that others in it are neighbours, because clouds also place them elsewhere.

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 
 MIN_CLUSTERS = 3
 MIN_HOSTS = 2
-AT_ONCE_MS = 10_000
+SIMULTANEOUS_FAILURE_WINDOW_MS = 10_000
 """Clusters count as failing together if their last answers are within this time of each other."""
-LATE_S = 3.0
+MAX_LOOP_DELAY_S = 3.0
 """If the event loop was delayed by more than this, zkdash may have missed answers."""
-CALM_S = 10.0
+LOOP_DELAY_AFTEREFFECT_S = 10.0
 """How long a delay of the event loop may affect the results."""
 
 
@@ -45,13 +45,13 @@ def find_own_problem(clusters: Collection[Reachability], *, late_s: float, late_
 
     `late_s` is the last long delay of the event loop, which ended `late_ago_s` ago.
     """
-    if late_s > LATE_S and late_ago_s < CALM_S:
+    if late_s > MAX_LOOP_DELAY_S and late_ago_s < LOOP_DELAY_AFTEREFFECT_S:
         return OwnProblem(f"zkdash is overloaded, or was stopped: it was late by {late_s:.0f} s", is_pause=True)
-    reason = connectivity_problem(clusters)
+    reason = find_connectivity_problem(clusters)
     return OwnProblem(reason) if reason else None
 
 
-def connectivity_problem(clusters: Collection[Reachability]) -> str:
+def find_connectivity_problem(clusters: Collection[Reachability]) -> str:
     """Return why zkdash seems to be offline, or "" if it doesn't."""
     if len(clusters) < MIN_CLUSTERS or not all(cluster.silent for cluster in clusters):
         return ""
@@ -68,7 +68,7 @@ def connectivity_problem(clusters: Collection[Reachability]) -> str:
         )
     # Clusters that had stopped answering earlier don't count.
     last_answer_at = max(answer_times)
-    simultaneous = sum(last_answer_at - at <= AT_ONCE_MS for at in answer_times)
+    simultaneous = sum(last_answer_at - at <= SIMULTANEOUS_FAILURE_WINDOW_MS for at in answer_times)
     if simultaneous < MIN_CLUSTERS:
         return ""
     return f"zkdash is offline: all {len(clusters)} clusters are silent, {simultaneous} of them since the same moment"

@@ -11,13 +11,13 @@ import time
 from collections.abc import Mapping, Sequence
 
 from zkdash.common.clock import now_ms
-from zkdash.ensemble.identity import ANSWER_S, IN_STEP_S, compare_with_member
+from zkdash.ensemble.identity import ANSWER_TIMEOUT_S, MAX_MEMBER_LAG_S, compare_with_member
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.zookeeper.admin import Command, CommandError, CommandTarget
 from zkdash.zookeeper.admin.commands import ProbeClient
-from zkdash.zookeeper.admin.four_letter import checked
-from zkdash.zookeeper.admin.stats import of_srvr
+from zkdash.zookeeper.admin.four_letter import validate_answer
+from zkdash.zookeeper.admin.stats import parse_srvr
 
 
 class Outsiders:
@@ -44,7 +44,7 @@ class Outsiders:
             return
 
         samples = {**status.samples, **{sample.server: sample for sample in answers}}
-        is_old_enough = now_s - self._earlier_at >= IN_STEP_S
+        is_old_enough = now_s - self._earlier_at >= MAX_MEMBER_LAG_S
         earlier = self._earlier if is_old_enough else {}
         for sample in answers:
             evidence = compare_with_member(sample.server, member, samples, earlier)
@@ -60,8 +60,8 @@ class Outsiders:
         """Return the first answer from one of a server's addresses; None if it doesn't serve there."""
         for target in targets:
             try:
-                async with asyncio.timeout(ANSWER_S):
-                    stats = of_srvr(checked("srvr", await self._client.word(target, Command.SRVR)))
+                async with asyncio.timeout(ANSWER_TIMEOUT_S):
+                    stats = parse_srvr(validate_answer("srvr", await self._client.word(target, Command.SRVR)))
             except (CommandError, TimeoutError):
                 continue
             if stats is not None and stats.state != ServerRole.READ_ONLY:

@@ -16,10 +16,10 @@ from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from zkdash.common.clock import now_ms
-from zkdash.ensemble.facts import ServerConfig, facts_of, metrics_of, with_conf
-from zkdash.ensemble.networks import network_of
+from zkdash.ensemble.facts import ServerConfig, add_conf_answer, parse_server_config, to_config_metrics
+from zkdash.ensemble.networks import guess_network
 from zkdash.ensemble.samples import Sample, Server, ServerRole
-from zkdash.ensemble.server_states import ServerState, state_of
+from zkdash.ensemble.server_states import ServerState, to_server_state
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin import (
     NO_ANSWER,
@@ -31,48 +31,48 @@ from zkdash.zookeeper.admin import (
     FailureReason,
     LateAnswer,
     Transport,
-    refusal_of,
+    to_command_failure,
 )
-from zkdash.zookeeper.admin.commands import ProbeClient, foreign_admin_server
-from zkdash.zookeeper.admin.four_letter import QuickAnswer, checked
-from zkdash.zookeeper.admin.stats import ServerStats, of_mntr, of_monitor, of_server_stats, of_srvr
+from zkdash.zookeeper.admin.commands import ProbeClient, make_foreign_admin_error
+from zkdash.zookeeper.admin.four_letter import QuickAnswer, validate_answer
+from zkdash.zookeeper.admin.stats import ServerStats, parse_mntr, parse_monitor, parse_server_stats, parse_srvr
 from zkdash.zookeeper.handshake import explain_wrong_server
 
-FACTS_S = 300.0
+CONFIG_READ_INTERVAL_S = 300.0
 """How often rarely changing information is read."""
-CLIENT_PORT_S = 15.0
+CLIENT_PORT_INTERVAL_S = 15.0
 """How often to probe the client port if AdminServer answers: the server logs a line for each four-letter word."""
-QUICK_ADMIN_S = 0.3
+KNOWN_ADMIN_TIMEOUT_S = 0.3
 """The timeout for an AdminServer that has answered before. Then the client port is probed in the same round."""
-ADMIN_S = 0.9
+ADMIN_TIMEOUT_S = 0.9
 ADMIN_SHARE = 0.6
-"""The share of a full probe's timeout that AdminServer may use. ADMIN_S is its timeout (s) in a cheap probe."""
-COUNTED = 3
+"""The share of a full probe's timeout that AdminServer may use. ADMIN_TIMEOUT_S is its timeout (s) in a cheap probe."""
+PROOF_PACKET_COUNT = 3
 """How many packets to a TLS port an AdminServer must count to prove that both belong to the same server."""
 SRVR: Question = (Transport.WORD, Command.SRVR)
 STATS: Question = (Transport.ADMIN, Command.SRVR)
 MNTR: Question = (Transport.WORD, Command.MNTR)
 MONITOR: Question = (Transport.ADMIN, Command.MNTR)
-FACTS = (Command.CONF, Command.VOTING_VIEW, Command.HASH, Command.LAST_SNAPSHOT, Command.DIRS)
-AGAIN_S = (10.0, 60.0, 600.0)
+CONFIG_COMMANDS = (Command.CONF, Command.VOTING_VIEW, Command.HASH, Command.LAST_SNAPSHOT, Command.DIRS)
+RETRY_DELAYS_S = (10.0, 60.0, 600.0)
 """The delays before a failed command is sent again."""
-SETTLED = frozenset({FailureReason.NOT_ALLOWED, FailureReason.FOREIGN_ADMIN_SERVER})
+DELIBERATE_REFUSALS = frozenset({FailureReason.NOT_ALLOWED, FailureReason.FOREIGN_ADMIN_SERVER})
 """Deliberate refusals: the command is only retried after the longest delay."""
-REMEMBERED = SETTLED | {FailureReason.NO_ADMIN_SERVER, FailureReason.NONSENSE, FailureReason.HUNG_UP}
+LASTING_FAILURES = DELIBERATE_REFUSALS | {FailureReason.NO_ADMIN_SERVER, FailureReason.NONSENSE, FailureReason.HUNG_UP}
 Question = tuple[Transport, Command]
 T = TypeVar("T", bytes, dict[str, Any])
 LARGE_BYTES, LARGE_METRICS = 256 * 1024, 5000
-BALANCED = 5
+PARALLEL_BALANCER_REQUESTS = 5
 """How many requests to send to a load balancer at once: more than the number of servers behind most of them."""
-SILENCES = {*NO_ANSWER, FailureReason.NEVER_REACHED}
-LATE = "no complete answer in time"
+FAILURES_WITHOUT_ANSWER = {*NO_ANSWER, FailureReason.NEVER_REACHED}
+TIMEOUT_REASON = "no complete answer in time"
 """The reason of a server that may only be slow."""
 SITE_BITS = 16, 48
 """The prefix length that the IP addresses of one site share: IPv4, IPv6."""
 
 
 class Probe:
-    """Probes one server, at whichever of its addresses answers. `why` is the reason if it has no address, else ""."""
+    """Probes one server, at whichever of its addresses answers. `lookup_error` says why it has no address."""
 
     def __init__(
         self, cluster: str, server: Server, targets: Sequence[CommandTarget], client: ProbeClient, *, why: str = ""
@@ -81,14 +81,14 @@ class Probe:
         self.targets = tuple(targets)
         self.target = targets[0] if targets else CommandTarget(server.name, server.host, server.port, "")
         """The address that answered last."""
-        self.why = why
-        self.facts = ServerConfig()
+        self.lookup_error = why
+        self.server_config = ServerConfig()
         self._cluster = cluster
         self._client = client
         self._refused = RefusedCommands()
         self._first_failure = CommandError(FailureReason.SILENT, "not asked yet")
         """Why the first attempt of the last cheap probe failed."""
-        self.reached = False
+        self.was_reached = False
         """Whether its host has ever accepted a connection. Frozen and slow servers do that, too."""
         self._was_ok = False
         self._has_served = self._hangs_up = False
@@ -105,7 +105,7 @@ class Probe:
     @property
     def refusals(self) -> tuple[CommandFailure, ...]:
         """The commands that this server refuses, with the settings that would allow them."""
-        return self._refused.shown(self.target)
+        return self._refused.list_failures(self.target)
 
     @property
     def known_target(self) -> CommandTarget:
@@ -115,13 +115,13 @@ class Probe:
 
     # The cheap probe
 
-    def begin(self) -> asyncio.Future[bytes] | asyncio.Future[Sample] | None:
-        """Start the cheap probe with the first usable command. Pass the result to `end`, even after a timeout.
+    def start_cheap_probe(self) -> asyncio.Future[bytes] | asyncio.Future[Sample] | None:
+        """Start with the first usable command. Pass the result to `finish_cheap_probe`, even after a timeout.
 
         Returns None if the server has no address.
         """
         self._started_at = time.monotonic()
-        if self.why:
+        if self.lookup_error:
             return None
         questions_to_try = self._list_cheap_questions()
         several = len(self.targets) > 1 and not self._was_ok
@@ -151,31 +151,31 @@ class Probe:
                         return body
         finally:
             for request in asked:
-                self.reached |= isinstance(request, QuickAnswer) and request.connected and not request.done()
-                discard(request)
+                self.was_reached |= isinstance(request, QuickAnswer) and request.connected and not request.done()
+                discard_request(request)
         # A failure after the connection was accepted says more about the server than a refused connection.
         raise next((failure for failure in failures if failure.trouble is not FailureReason.UNREACHABLE), failures[0])
 
-    def end(self, asked: asyncio.Future[Any] | None) -> Sample | None:
-        """Return the result, or None if `other_way` should be tried. A pending task counts as timed out."""
+    def finish_cheap_probe(self, asked: asyncio.Future[Any] | None) -> Sample | None:
+        """Return the result, or None if `probe_with_fallbacks` should be tried. A pending task counts as timed out."""
         if asked is None:
-            return self._note_failure(CommandError(FailureReason.UNREACHABLE, self.why))
+            return self._note_failure(CommandError(FailureReason.UNREACHABLE, self.lookup_error))
         if not asked.done():
             asked.cancel()
-            self.reached |= isinstance(asked, QuickAnswer) and asked.connected
+            self.was_reached |= isinstance(asked, QuickAnswer) and asked.connected
             return self._make_timeout_sample()
         try:
             answer = asked.result()
             if isinstance(answer, Sample):
                 return answer
             answered_at = asked.answered_at if isinstance(asked, QuickAnswer) else 0.0
-            return self._note_success(SRVR, _require_stats(of_srvr(checked("srvr", answer))), answered_at)
+            return self._note_success(SRVR, _require_stats(parse_srvr(validate_answer("srvr", answer))), answered_at)
         except CommandError as failure:
             self._first_failure = failure
             self._refused.add(SRVR, failure)
             return None if self._has_fallback(failure) else self._note_failure(failure)
 
-    async def other_way(self, deadline_s: float) -> Sample:
+    async def probe_with_fallbacks(self, deadline_s: float) -> Sample:
         """Repeat the cheap probe with other commands after the first one has failed."""
         questions_to_try = [question for question in self._list_cheap_questions() if question != SRVR]
         try:
@@ -184,30 +184,32 @@ class Probe:
         except TimeoutError:
             return self._make_timeout_sample()
 
-    async def ask_others(self, deadline_s: float) -> Sample | None:
+    async def ask_other_backends(self, deadline_s: float) -> Sample | None:
         """Send several requests to a load balancer, and return the first answer; None if there is none."""
         question = next((question for question in self._list_cheap_questions() if question in (SRVR, MNTR)), SRVR)
-        asked = [asyncio.ensure_future(self._fetch_stats(question, deadline_s)) for _ in range(BALANCED)]
+        asked = [
+            asyncio.ensure_future(self._fetch_stats(question, deadline_s)) for _ in range(PARALLEL_BALANCER_REQUESTS)
+        ]
         try:
             for answer in asyncio.as_completed(asked, timeout=deadline_s):
                 with contextlib.suppress(CommandError, TimeoutError):
                     return self._note_success(question, await answer)
         finally:
             for request in asked:
-                discard(request)
+                discard_request(request)
         return None
 
-    def waiting(self) -> Sample:
+    def make_pending_sample(self) -> Sample:
         """Return the sample of a server that may just be slow, so that its previous status is kept."""
-        refusal = refusal_of(self.target, Command.SRVR, [CommandError(FailureReason.NOT_ASKED, LATE)])
+        refusal = to_command_failure(self.target, Command.SRVR, [CommandError(FailureReason.NOT_ASKED, TIMEOUT_REASON)])
         return Sample(self._cluster, self.server.name, now_ms(), ok=False, refusal=refusal)
 
     def _make_timeout_sample(self) -> Sample:
         """Return the sample of a server that didn't answer in time."""
-        return self._note_failure(CommandError(FailureReason.SILENT, LATE))
+        return self._note_failure(CommandError(FailureReason.SILENT, TIMEOUT_REASON))
 
     def _list_cheap_questions(self) -> list[Question]:
-        prefers_admin = self._admin_answers and self._started_at - self._last_srvr_at < CLIENT_PORT_S
+        prefers_admin = self._admin_answers and self._started_at - self._last_srvr_at < CLIENT_PORT_INTERVAL_S
         questions_to_try = [STATS, SRVR, MNTR] if prefers_admin else [SRVR, STATS, MNTR]
         return [question for question in questions_to_try if self._may_ask(question)] or [SRVR]
 
@@ -231,7 +233,7 @@ class Probe:
             if is_not_serving and transport is Transport.WORD:
                 break
 
-            admin_timeout_s = QUICK_ADMIN_S if self._admin_answers else ADMIN_S
+            admin_timeout_s = KNOWN_ADMIN_TIMEOUT_S if self._admin_answers else ADMIN_TIMEOUT_S
             try:
                 return self._note_success(question, await self._fetch_stats(question, admin_timeout_s))
             except CommandError as error:
@@ -248,18 +250,18 @@ class Probe:
 
     # The full probe
 
-    async def full(self, cheap: Sample, deadline_s: float) -> Sample:
+    async def run_full_probe(self, cheap: Sample, deadline_s: float) -> Sample:
         """Run a full probe, and return its results combined with the `cheap` sample. Raises nothing."""
         sample = cheap
-        if cheap.ok and not self.why:
+        if cheap.ok and not self.lookup_error:
             sample = await self._add_all_metrics(cheap, deadline_s)
 
         is_zookeeper = sample.ok or self._has_served or sample.role is ServerRole.LOOKING
-        if not is_zookeeper and (self.reached or self._hangs_up):
+        if not is_zookeeper and (self.was_reached or self._hangs_up):
             address = Address(self.target.host, self.target.port, self.target.ip)
             self._wrong_server_reason = await explain_wrong_server(address, uses_tls=self.target.tls is not None)
 
-        config_metrics = metrics_of(self.facts, sample.at) if sample.ok else {}
+        config_metrics = to_config_metrics(self.server_config, sample.at) if sample.ok else {}
         return replace(sample, metrics={**sample.metrics, **config_metrics}, full=True)
 
     async def _add_all_metrics(self, cheap: Sample, deadline_s: float) -> Sample:
@@ -276,7 +278,7 @@ class Probe:
                 continue
 
             self._admin_answers = question is MONITOR
-            if self._admin_answers and not self.facts.read_at:  # it didn't answer when the settings were due
+            if self._admin_answers and not self.server_config.read_at:  # it didn't answer when the settings were due
                 self._config_read_at = -math.inf
             transport, _ = question
             return _merge_stats(cheap, transport, stats, took_ms=(time.monotonic() - started_at) * 1000)
@@ -293,37 +295,39 @@ class Probe:
             self._refused.add(question, failure)
             return None
 
-        self._refused.answered(question)
+        self._refused.note_answer(question)
         return stats
 
-    async def learn(self, deadline_s: float, *, again: bool = False) -> None:
+    async def read_config(self, deadline_s: float, *, again: bool = False) -> None:
         """Read rarely changing information, if it's due or `again`. Raises nothing."""
-        due = again or time.monotonic() - self._config_read_at > FACTS_S
+        due = again or time.monotonic() - self._config_read_at > CONFIG_READ_INTERVAL_S
         if not due or not self._was_ok:
             return
         with contextlib.suppress(TimeoutError, CommandError):
             async with asyncio.timeout(deadline_s):
                 expiry = await self._client.certificate_expiry(self.target)
-                self.facts = replace(self.facts, certificate_expiry=expiry)
+                self.server_config = replace(self.server_config, certificate_expiry=expiry)
                 if self._may_ask(MONITOR) or self._refused.was_late(MONITOR):
                     await self._check_admin()
-                    answers = {command: await self._ask_admin_if_supported(command) for command in FACTS}
-                    facts = facts_of(answers, self._zxid)
-                    self.facts = replace(facts, certificate_expiry=expiry, read_at=time.monotonic())
+                    answers = {command: await self._ask_admin_if_supported(command) for command in CONFIG_COMMANDS}
+                    facts = parse_server_config(answers, self._zxid)
+                    self.server_config = replace(facts, certificate_expiry=expiry, read_at=time.monotonic())
                 else:
-                    self.facts = replace(self.facts, disk_bytes=None)  # an old size must not pass for today's
-                self._config_read_at = time.monotonic() + random.uniform(0, FACTS_S / 10)  # noqa: S311 - jitter, no secret
+                    self.server_config = replace(
+                        self.server_config, disk_bytes=None
+                    )  # an old size must not pass for today's
+                self._config_read_at = time.monotonic() + random.uniform(0, CONFIG_READ_INTERVAL_S / 10)  # noqa: S311 - jitter, no secret
                 await self._read_conf()
 
     async def _read_conf(self) -> None:
         try:
-            answer = checked("conf", await self._client.word(self.target, Command.CONF))
+            answer = validate_answer("conf", await self._client.word(self.target, Command.CONF))
         except CommandError as failure:
-            self.facts = replace(self.facts, refuses_conf=failure.trouble is FailureReason.NOT_ALLOWED)
+            self.server_config = replace(self.server_config, refuses_conf=failure.trouble is FailureReason.NOT_ALLOWED)
         else:
-            self.facts = with_conf(self.facts, answer)
+            self.server_config = add_conf_answer(self.server_config, answer)
 
-    async def leads(self, deadline_s: float) -> bool | None:
+    async def ask_whether_leader(self, deadline_s: float) -> bool | None:
         """Return whether the server is the leader, according to its AdminServer (None: unknown). Raises nothing."""
         if not self._may_ask(MONITOR) or not self._admin_is_its_own:
             return None
@@ -341,13 +345,15 @@ class Probe:
     def _may_ask(self, question: Question) -> bool:
         if question[0] is Transport.ADMIN and not self.target.admin:
             return False
-        return self._refused.may(question)
+        return self._refused.may_ask(question)
 
     async def _fetch_stats(self, question: Question, admin_timeout_s: float) -> ServerStats:
         transport, command = question
         if transport is Transport.WORD:
-            body = checked(command.word, await self._client.word(self.target, command))
-            return _require_stats(await _parse_without_blocking(of_srvr if command is Command.SRVR else of_mntr, body))
+            body = validate_answer(command.word, await self._client.word(self.target, command))
+            return _require_stats(
+                await _parse_without_blocking(parse_srvr if command is Command.SRVR else parse_mntr, body)
+            )
         try:
             async with asyncio.timeout(admin_timeout_s):
                 await self._check_admin()
@@ -356,7 +362,7 @@ class Probe:
             reason = f"its AdminServer at {self.target.admin} gave no complete answer in time"
             raise LateAnswer(FailureReason.NO_ADMIN_SERVER, reason) from None
         return _require_stats(
-            await _parse_without_blocking(of_server_stats if command is Command.SRVR else of_monitor, answer)
+            await _parse_without_blocking(parse_server_stats if command is Command.SRVR else parse_monitor, answer)
         )
 
     async def _check_admin(self) -> None:
@@ -366,7 +372,7 @@ class Probe:
         port = await self._client.admin_port(self.target)
         if port != self.target.port:
             if self.target.tls is None:
-                raise foreign_admin_server(self.target, port)
+                raise make_foreign_admin_error(self.target, port)
             if not await self._does_admin_count_our_packets():  # AdminServer doesn't report the TLS port
                 reason = f"the AdminServer at {self.target.admin} is another server's (check [zookeeper] admin)"
                 raise CommandError(FailureReason.FOREIGN_ADMIN_SERVER, reason)
@@ -376,11 +382,11 @@ class Probe:
         """Return whether the AdminServer counts the packets that the client port receives. Raises CommandError."""
 
         async def fetch_admin_stats() -> ServerStats | None:
-            return of_server_stats(await self._client.admin(self.target, Command.SRVR))
+            return parse_server_stats(await self._client.admin(self.target, Command.SRVR))
 
         stats = [await fetch_admin_stats()]
-        for _ in range(COUNTED):
-            stats.append(of_srvr(checked("srvr", await self._client.word(self.target, Command.SRVR))))
+        for _ in range(PROOF_PACKET_COUNT):
+            stats.append(parse_srvr(validate_answer("srvr", await self._client.word(self.target, Command.SRVR))))
         stats.append(await fetch_admin_stats())
         counts = [answer.metrics.get("packets_received", 0.0) if answer is not None else 0.0 for answer in stats]
         return counts[-2] <= counts[-1] and all(before < after for before, after in itertools.pairwise(counts[:-1]))
@@ -409,13 +415,13 @@ class Probe:
     # Samples
 
     def _note_success(self, question: Question, stats: ServerStats, answered_at: float = 0.0) -> Sample:
-        self.reached = self._has_served = True
+        self.was_reached = self._has_served = True
         if not self._was_ok:
             self._was_ok = True
             self._admin_is_its_own = not self.target.guessed
             self.forget_settings()
         self._note_packets(stats)
-        self._refused.answered(question)
+        self._refused.note_answer(question)
         self._zxid = stats.zxid
         if question == SRVR:
             self._last_srvr_at = time.monotonic()
@@ -440,7 +446,7 @@ class Probe:
         self._hangs_up = failure.trouble is FailureReason.HUNG_UP
         if self._wrong_server_reason and not self._has_served:
             failure = CommandError(FailureReason.NONSENSE, self._wrong_server_reason)
-        self.reached |= failure.trouble not in SILENCES
+        self.was_reached |= failure.trouble not in FAILURES_WITHOUT_ANSWER
         looking = failure.trouble is FailureReason.NOT_SERVING
 
         return Sample(
@@ -450,12 +456,12 @@ class Probe:
             ok=False,
             way=Transport.WORD if looking else None,
             role=ServerRole.LOOKING if looking else ServerRole.UNKNOWN,
-            refusal=refusal_of(self.target, Command.SRVR, [failure]),
+            refusal=to_command_failure(self.target, Command.SRVR, [failure]),
             took_ms=(time.monotonic() - self._started_at) * 1000,
         )
 
 
-def discard(asked: asyncio.Future[Any]) -> None:
+def discard_request(asked: asyncio.Future[Any]) -> None:
     """Cancel a request whose answer is no longer needed."""
     if not asked.cancel() and not asked.cancelled():
         asked.exception()  # otherwise asyncio logs that the exception was never retrieved
@@ -470,14 +476,16 @@ def mark_never_reached(
     network. The exception is a configured server that refuses or closes connections while others at its site answer:
     it has failed.
     """
-    sites = {network_of(probe.target.ip, *SITE_BITS) for probe in probes if not is_silent(samples[probe.server.name])}
+    sites = {
+        guess_network(probe.target.ip, *SITE_BITS) for probe in probes if not is_silent(samples[probe.server.name])
+    }
     marked = []
     for probe in probes:
         sample = samples[probe.server.name]
         refusal = sample.refusal
         if refusal is not None and is_silent(sample) and probe.server.name not in reached:
-            refuses = state_of(sample) in (ServerState.DOWN, ServerState.CLOSING)
-            if not (refuses and probe.server.configured and network_of(probe.target.ip, *SITE_BITS) in sites):
+            refuses = to_server_state(sample) in (ServerState.DOWN, ServerState.CLOSING)
+            if not (refuses and probe.server.configured and guess_network(probe.target.ip, *SITE_BITS) in sites):
                 sample = replace(sample, refusal=replace(refusal, trouble=FailureReason.NEVER_REACHED))
         marked.append(sample)
     return marked
@@ -485,7 +493,7 @@ def mark_never_reached(
 
 def is_silent(sample: Sample) -> bool:
     """Return whether the server sent no answer at all."""
-    return not sample.ok and sample.refusal is not None and sample.refusal.trouble in SILENCES
+    return not sample.ok and sample.refusal is not None and sample.refusal.trouble in FAILURES_WITHOUT_ANSWER
 
 
 async def _parse_without_blocking(parse: Callable[[T], ServerStats | None], answer: T) -> ServerStats | None:
@@ -528,7 +536,7 @@ class RefusedCommands:
         self._monotonic = monotonic
         self._by_question: dict[Question, _Refusal] = {}
 
-    def may(self, question: Question) -> bool:
+    def may_ask(self, question: Question) -> bool:
         """Return whether to send a command: it wasn't refused, or it's time to try again."""
         refusal = self._by_question.get(question)
         return refusal is None or self._monotonic() >= refusal.until
@@ -540,16 +548,16 @@ class RefusedCommands:
 
     def add(self, question: Question, failure: CommandError) -> None:
         """Remember a failed command if it would probably fail again."""
-        if failure.trouble not in REMEMBERED or (question == SRVR and failure.trouble is FailureReason.HUNG_UP):
+        if failure.trouble not in LASTING_FAILURES or (question == SRVR and failure.trouble is FailureReason.HUNG_UP):
             return  # a server that hangs up on srvr may answer again at any time
         before = self._by_question.get(question)
         tries = before.tries + 1 if before else 0
-        last = len(AGAIN_S) - 1
-        delay_s = AGAIN_S[last if failure.trouble in SETTLED else min(tries, last)]
+        last = len(RETRY_DELAYS_S) - 1
+        delay_s = RETRY_DELAYS_S[last if failure.trouble in DELIBERATE_REFUSALS else min(tries, last)]
         until = self._monotonic() + delay_s * random.uniform(0.9, 1.1)  # noqa: S311 - jitter, no secret
         self._by_question[question] = _Refusal(failure, tries, until)
 
-    def answered(self, question: Question) -> None:
+    def note_answer(self, question: Question) -> None:
         """Forget that a command was refused, because the server has now answered it."""
         self._by_question.pop(question, None)
 
@@ -557,10 +565,10 @@ class RefusedCommands:
         """Forget all refusals except those of srvr, because the server may have restarted with other settings."""
         self._by_question = {key: refusal for key, refusal in self._by_question.items() if key[1] is Command.SRVR}
 
-    def shown(self, target: CommandTarget) -> tuple[CommandFailure, ...]:
+    def list_failures(self, target: CommandTarget) -> tuple[CommandFailure, ...]:
         """Return the refused commands, with the settings that would allow them."""
         return tuple(
-            refusal_of(target, command, [refusal.failure])
+            to_command_failure(target, command, [refusal.failure])
             for (transport, command), refusal in self._by_question.items()
             if transport is Transport.WORD or command is not Command.SRVR
         )

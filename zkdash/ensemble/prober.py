@@ -19,50 +19,50 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kazoo.exceptions import KazooException
 
-from zkdash.common.clock import ClockWatch, now_ms, tick
+from zkdash.common.clock import ClockWatch, now_ms, wait_for_tick
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import cancel
-from zkdash.ensemble.discovery import DiscoveredServers, KnownServers, ServerSearch
-from zkdash.ensemble.facts import ServerConfig, outdated_voters
-from zkdash.ensemble.identity import ForeignServers, place_of
+from zkdash.ensemble.discovery import DiscoveredServers, ServerKnowledge, ServerSearch
+from zkdash.ensemble.facts import ServerConfig, find_outdated_voter_lists
+from zkdash.ensemble.identity import ForeignServers, to_endpoint
 from zkdash.ensemble.offline import Reachability
 from zkdash.ensemble.outsiders import Outsiders
-from zkdash.ensemble.probe import Probe, discard, is_silent, mark_never_reached
+from zkdash.ensemble.probe import Probe, discard_request, is_silent, mark_never_reached
 from zkdash.ensemble.samples import (
     Sample,
     Server,
     ServerRole,
-    first_of_process,
-    lag,
+    add_recent_latency,
+    choose_first_sample_of_process,
+    compute_lag,
+    drop_values_of_single_server,
+    has_restarted,
     may_have_restarted,
-    of_one_of_several,
-    restarted,
     serves_as_before,
-    with_recent_latency,
 )
-from zkdash.ensemble.server_states import ServerState, state_of
-from zkdash.ensemble.verdict import EnsembleStatus, Health, judge, with_writes
+from zkdash.ensemble.server_states import ServerState, to_server_state
+from zkdash.ensemble.verdict import EnsembleStatus, Health, account_for_stuck_writes, assess_ensemble
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin import FailureReason, Members
 from zkdash.zookeeper.admin.commands import ProbeClient
-from zkdash.zookeeper.members import is_own, parse_dynamic_config
+from zkdash.zookeeper.members import is_local_only, parse_dynamic_config
 from zkdash.zookeeper.states import WriteStatus
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
 L = get_logger(__name__)
-FULL_S = 4.0
+FULL_PROBE_TIMEOUT_S = 4.0
 """The timeout of a full probe, including all fallbacks."""
-BALANCED_S = 3.0
+BALANCER_TIMEOUT_S = 3.0
 """How long to wait for other servers behind a load balancer after one of them has failed to answer."""
-UNSTEADY_MS = 60_000
+BALANCER_FAILURE_WINDOW_MS = 60_000
 """If several requests to a load balancer fail within this time, one of the servers behind it has failed."""
-MOVE_AGAIN_S = 60.0
+MOVE_TEST_RETRY_DELAY_S = 60.0
 """How long to wait before testing again whether sessions can move to a member."""
-READ_S = 1.0
+PROOF_READ_TIMEOUT_S = 1.0
 """The timeout for a read by zkdash's own session, which proves that there is a quorum."""
-Sampled = Callable[["EnsembleProber", list[Sample], bool], None]
+SampleCallback = Callable[["EnsembleProber", list[Sample], bool], None]
 """Called after each round with the prober, the samples, and whether the verdict has changed."""
 
 
@@ -95,7 +95,7 @@ class EnsembleProber:
     """
 
     def __init__(
-        self, clusters: Sequence[ClusterContainer], client: ProbeClient, sampled: Sampled, *, first_s: float
+        self, clusters: Sequence[ClusterContainer], client: ProbeClient, sampled: SampleCallback, *, first_s: float
     ) -> None:
         config = clusters[0].config
         self.name = config.name
@@ -120,7 +120,7 @@ class EnsembleProber:
         self._overdue_requests: dict[Probe, asyncio.Future[Any]] = {}
         """Requests of the last round that slow servers may still answer in the next one."""
         self._balancer_failures: dict[str, list[Sample]] = {}
-        """For each load balancer, the failures of the last UNSTEADY_MS, if others were answered."""
+        """For each load balancer, the failures of the last BALANCER_FAILURE_WINDOW_MS, if others were answered."""
         self._last_answered_at: dict[str, int] = {}
         """The time (UTC ms) of each server's last answer, without servers that have never answered."""
         self._last_roles: dict[str, ServerRole] = {}
@@ -144,19 +144,19 @@ class EnsembleProber:
             cluster.connection.others = ()
         await cancel(*filter(None, (self._task, self._full_round_task, self._search_task, self._move_test_task)))
         for asked in self._overdue_requests.values():
-            discard(asked)
+            discard_request(asked)
 
-    def reachability(self) -> Reachability | None:
+    def get_reachability(self) -> Reachability | None:
         """Return the reachability of the ensemble's servers, or None before the first round."""
-        self._clock.look()
+        self._clock.check_for_jump()
         if not self.view.samples:
             return None
         hosts = frozenset(probe.target.ip for probe in self._probes)
-        return Reachability(self.answered_at, not self.is_answered(), hosts)
+        return Reachability(self.answered_at, not self.has_any_server_answered(), hosts)
 
-    def is_answered(self) -> bool:
+    def has_any_server_answered(self) -> bool:
         """Return whether any server answered in the last round."""
-        return any(map(answers, self.view.samples.values()))
+        return any(map(is_host_reachable, self.view.samples.values()))
 
     @property
     def writes(self) -> WriteStatus:
@@ -189,10 +189,10 @@ class EnsembleProber:
 
     def _prepare_samples(self, samples: Iterable[Sample]) -> list[Sample]:
         """Return new samples with their recent latency. None is from the future, even if the clock was just set."""
-        self._clock.look()
+        self._clock.check_for_jump()
         now = now_ms()
         not_from_future = (sample if sample.at <= now else replace(sample, at=now) for sample in samples)
-        return [with_recent_latency(sample, self.view.full.get(sample.server)) for sample in not_from_future]
+        return [add_recent_latency(sample, self.view.full.get(sample.server)) for sample in not_from_future]
 
     @property
     def _cluster(self) -> ClusterContainer:
@@ -225,11 +225,11 @@ class EnsembleProber:
                 L.exception("A round of probes failed.", struct_data={"cluster": self.name})
 
             round_due_at = self._schedule_next_round(round_due_at)
-            await tick(round_due_at)
+            await wait_for_tick(round_due_at)
 
     def _is_search_due(self) -> bool:
-        has_just_connected = not self._servers.has_asked and self._cluster.is_connected()
-        return has_just_connected or self._servers.is_due(self._foreign.why)
+        has_just_connected = not self._servers.has_asked_for_members and self._cluster.is_connected()
+        return has_just_connected or self._servers.is_due(self._foreign.evidence_by_server)
 
     def _schedule_next_round(self, last_due_at: float) -> float:
         """Return when (monotonic) the next round is due. After a slow round, the missed ones are skipped."""
@@ -241,10 +241,14 @@ class EnsembleProber:
     async def _find_servers(self) -> None:
         """Search for servers, and update the list of servers to probe."""
         server_ids = {
-            place_of(probe.target): probe.facts.number for probe in self._probes if probe.facts.number is not None
+            to_endpoint(probe.target): probe.server_config.number
+            for probe in self._probes
+            if probe.server_config.number is not None
         }
-        knowledge = KnownServers(
-            server_ids, reached=frozenset(self._last_answered_at), foreign_servers=self._foreign.why.keys()
+        knowledge = ServerKnowledge(
+            server_ids,
+            reached=frozenset(self._last_answered_at),
+            foreign_servers=self._foreign.evidence_by_server.keys(),
         )
         discovered = await self._servers.run(self._cluster, self._merge_voter_lists(), knowledge)
         if discovered is None:
@@ -263,17 +267,17 @@ class EnsembleProber:
         targets = discovered.targets.get(server.name, ())
         lookup_error = discovered.unresolved.get(server.name, "")
         for probe in self._probes:
-            if probe.server.name == server.name and probe.targets == targets and probe.why == lookup_error:
+            if probe.server.name == server.name and probe.targets == targets and probe.lookup_error == lookup_error:
                 probe.server = server
                 return probe
         return Probe(self.name, server, targets, self._client, why=lookup_error)
 
     def _get_server_configs(self, probes: Iterable[Probe]) -> dict[str, ServerConfig]:
-        return {probe.server.name: probe.facts for probe in probes}
+        return {probe.server.name: probe.server_config for probe in probes}
 
     def _update_visible_servers(self, without: Collection[str] = ()) -> None:
         """Update the servers in `view`. Those in `without` are left out, because they may be duplicates."""
-        servers = self._foreign.marked(
+        servers = self._foreign.mark_servers(
             probe.server.last_served_as(self._last_roles.get(probe.server.name))
             for probe in self._probes
             if probe.server.name not in without
@@ -293,11 +297,11 @@ class EnsembleProber:
         """
         lines_by_id: dict[int, list[_VoterLine]] = {}
         for probe in self._probes:
-            for server_id, text in probe.facts.voters.items():
+            for server_id, text in probe.server_config.voters.items():
                 members = parse_dynamic_config(text.encode())
                 line = _VoterLine(
-                    is_usable_from_outside=not any(is_own(member.host) for member in members),
-                    is_from_server_itself=server_id == probe.facts.number,
+                    is_usable_from_outside=not any(is_local_only(member.host) for member in members),
+                    is_from_server_itself=server_id == probe.server_config.number,
                     text=text,
                 )
                 lines_by_id.setdefault(server_id, []).append(line)
@@ -345,9 +349,9 @@ class EnsembleProber:
     def _note_answer(self, probe: Probe, sample: Sample) -> None:
         """Remember when a server last answered. If it has only served a session, its first failure counts instead."""
         for cluster in self.clusters:
-            if any(is_at(probe, address) for address in cluster.connection.addresses):
-                probe.reached = True
-        if not probe.reached:
+            if any(has_address(probe, address) for address in cluster.connection.addresses):
+                probe.was_reached = True
+        if not probe.was_reached:
             return
 
         # A server that accepts connections but has never answered a probe may just be slow, so a timeout doesn't count.
@@ -358,9 +362,9 @@ class EnsembleProber:
 
     def _detect_foreign_servers(self, probes: Sequence[Probe], samples: Mapping[str, Sample]) -> bool:
         """Find out which servers belong to another ensemble. Return whether that has changed."""
-        previous = set(self._foreign.why)
-        self._foreign.look([probe.server for probe in probes], samples, self._get_server_configs(probes))
-        if previous == set(self._foreign.why):
+        previous = set(self._foreign.evidence_by_server)
+        self._foreign.check_samples([probe.server for probe in probes], samples, self._get_server_configs(probes))
+        if previous == set(self._foreign.evidence_by_server):
             return False
 
         self._move_tests = {}  # zkdash's session may have been connected to one of them
@@ -372,7 +376,7 @@ class EnsembleProber:
         self.answered_at = now_ms()
         self._last_answered_at |= {name: sample.at for name, sample in samples.items()}
         verdict = self.view.verdict
-        if (current_lag := lag(verdict.leader, samples)) != verdict.lag:
+        if (current_lag := compute_lag(verdict.leader, samples)) != verdict.lag:
             verdict = replace(verdict, lag=current_lag)
         self.view = self._healthy_status = replace(self.view, samples=samples, verdict=verdict, writes=self.writes)
         self._on_sampled(self, list(samples.values()), False)
@@ -390,9 +394,9 @@ class EnsembleProber:
         overdue = self._overdue_requests
         self._overdue_requests = {}
         for removed_probe in overdue.keys() - set(probes):
-            discard(overdue[removed_probe])
+            discard_request(overdue[removed_probe])
 
-        requests = {probe: overdue[probe] if probe in overdue else probe.begin() for probe in probes}
+        requests = {probe: overdue[probe] if probe in overdue else probe.start_cheap_probe() for probe in probes}
         await _wait_for_requests([request for request in requests.values() if request is not None], self._deadline_s)
 
         samples = []
@@ -400,13 +404,15 @@ class EnsembleProber:
         for probe, request in requests.items():
             if request is not None and not request.done() and probe not in overdue:
                 self._overdue_requests[probe] = request  # it has another round to answer
-                samples.append(probe.waiting())
-            elif (sample := probe.end(request)) is not None:
+                samples.append(probe.make_pending_sample())
+            elif (sample := probe.finish_cheap_probe(request)) is not None:
                 samples.append(sample)
             else:
                 needing_fallback.append(probe)
 
-        fallback_samples = await asyncio.gather(*(probe.other_way(self._deadline_s) for probe in needing_fallback))
+        fallback_samples = await asyncio.gather(
+            *(probe.probe_with_fallbacks(self._deadline_s) for probe in needing_fallback)
+        )
         return samples + fallback_samples
 
     async def _sample_load_balancer(self, probe: Probe, sample: Sample) -> Sample:
@@ -419,17 +425,19 @@ class EnsembleProber:
             return sample
 
         earlier_failures = self._balancer_failures.get(sample.server, ())
-        recent_failures = [failure for failure in earlier_failures if sample.at - failure.at < UNSTEADY_MS]
+        recent_failures = [
+            failure for failure in earlier_failures if sample.at - failure.at < BALANCER_FAILURE_WINDOW_MS
+        ]
         if not sample.ok:
             recent_failures.append(sample)
             previous = self.view.samples.get(sample.server)
             if previous is None or previous.ok:
-                sample = await probe.ask_others(BALANCED_S) or sample
+                sample = await probe.ask_other_backends(BALANCER_TIMEOUT_S) or sample
         self._balancer_failures[sample.server] = recent_failures if sample.ok else []
 
         if len(recent_failures) > 1:
             sample = replace(sample, refusal=recent_failures[-1].refusal)
-        return of_one_of_several(sample)
+        return drop_values_of_single_server(sample)
 
     async def _find_server_by_reading(self) -> str | None:
         """Return the server that zkdash's own session can read from, which proves a quorum; None if it can't read.
@@ -440,12 +448,12 @@ class EnsembleProber:
         if not cluster.is_connected() or cluster.writes.sync.answered is False:
             return None
         try:
-            async with asyncio.timeout(READ_S):
+            async with asyncio.timeout(PROOF_READ_TIMEOUT_S):
                 await cluster.ZooKeeper.Client.exists_async("/")
         except (TimeoutError, KazooException, OSError):
             return None
         address = cluster.connection.address
-        named = (probe.server.name for probe in self._probes if address is not None and is_at(probe, address))
+        named = (probe.server.name for probe in self._probes if address is not None and has_address(probe, address))
         return next(named, cluster.status.server)
 
     async def _run_full_round(self) -> None:
@@ -466,16 +474,20 @@ class EnsembleProber:
             await self._check_outsiders(self._servers.discovered)
 
     async def _collect_full_samples(self, probes: Sequence[Probe]) -> list[Sample]:
-        requests = [probe.full(self.view.samples[probe.server.name], FULL_S) for probe in probes]
+        requests = [
+            probe.run_full_probe(self.view.samples[probe.server.name], FULL_PROBE_TIMEOUT_S) for probe in probes
+        ]
         samples = self._prepare_samples(await asyncio.gather(*requests))
         balancers = {probe.server.name for probe in probes if probe.server.balanced}
-        return [of_one_of_several(sample) if sample.server in balancers else sample for sample in samples]
+        return [drop_values_of_single_server(sample) if sample.server in balancers else sample for sample in samples]
 
     async def _read_server_configs(self, probes: Sequence[Probe]) -> None:
-        await asyncio.gather(*(probe.learn(FULL_S) for probe in probes))
+        await asyncio.gather(*(probe.read_config(FULL_PROBE_TIMEOUT_S) for probe in probes))
 
-        outdated = outdated_voters(self._get_server_configs(probes))
-        await asyncio.gather(*(probe.learn(FULL_S, again=True) for probe in probes if probe.server.name in outdated))
+        outdated = find_outdated_voter_lists(self._get_server_configs(probes))
+        await asyncio.gather(
+            *(probe.read_config(FULL_PROBE_TIMEOUT_S, again=True) for probe in probes if probe.server.name in outdated)
+        )
         self.view = replace(self.view, facts=self._get_server_configs(probes))
 
     async def _check_outsiders(self, discovered: DiscoveredServers) -> None:
@@ -492,10 +504,12 @@ class EnsembleProber:
             if sample.uptime_ms is None:
                 continue
             previous = self._last_uptime_samples.get(sample.server)
-            if restarted(previous, sample):
+            if has_restarted(previous, sample):
                 restarts[sample.server] = sample.at - sample.uptime_ms
                 self._forget_server_settings(sample.server)
-            first_samples[sample.server] = first_of_process(first_samples.get(sample.server), previous, sample)
+            first_samples[sample.server] = choose_first_sample_of_process(
+                first_samples.get(sample.server), previous, sample
+            )
             self._last_uptime_samples[sample.server] = sample
 
         uptime_reported_at = {name: sample.at for name, sample in self._last_uptime_samples.items()}
@@ -510,8 +524,8 @@ class EnsembleProber:
 
     def _avoid_outsiders(self) -> None:
         """Keep zkdash's sessions away from servers that don't belong to the ensemble."""
-        foreign_servers = [probe for probe in self._probes if probe.server.name in self._foreign.why]
-        places = frozenset(place_of(target) for probe in foreign_servers for target in probe.targets)
+        foreign_servers = [probe for probe in self._probes if probe.server.name in self._foreign.evidence_by_server]
+        places = frozenset(to_endpoint(target) for probe in foreign_servers for target in probe.targets)
         if self._servers.discovered is not None:
             places = places.union(*self._servers.discovered.outsiders.values())
         for cluster in self.clusters:
@@ -523,7 +537,9 @@ class EnsembleProber:
         From here, a member's name may resolve to a server of another ensemble. So a member is only used after a test
         has shown that sessions can move to it.
         """
-        serving = {name for name, sample in self.view.samples.items() if sample.ok} - self._foreign.why.keys()
+        serving = {
+            name for name, sample in self.view.samples.items() if sample.ok
+        } - self._foreign.evidence_by_server.keys()
         addresses = [
             Address(probe.target.host, probe.target.port, probe.target.ip)
             for probe in self._probes
@@ -541,7 +557,7 @@ class EnsembleProber:
     async def _test_session_moves(self, addresses: Sequence[Address]) -> None:
         results = await asyncio.gather(*map(self._cluster.can_move_to, addresses))
         for address, can_move in zip(addresses, results, strict=True):
-            repeat_at = math.inf if can_move else time.monotonic() + MOVE_AGAIN_S
+            repeat_at = math.inf if can_move else time.monotonic() + MOVE_TEST_RETRY_DELAY_S
             self._move_tests[address] = _MoveTest(has_passed=bool(can_move), repeat_at=repeat_at)
 
     def _add_write_latency(self, samples: Sequence[Sample]) -> list[Sample]:
@@ -569,7 +585,7 @@ class EnsembleProber:
             sample = samples.get(probe.server.name)
             if sample is not None and sample.never_reached and sample.refusal is not None:
                 unknown.append((probe.server.name, f"{sample.refusal.trouble} ({sample.refusal.reason})"))
-            elif probe.targets and probe.server.name not in self._foreign.why:
+            elif probe.targets and probe.server.name not in self._foreign.evidence_by_server:
                 targets.append(probe.known_target)
         return Members(tuple(targets), tuple(unknown))
 
@@ -587,7 +603,7 @@ class EnsembleProber:
     def update(self, samples: Sequence[Sample], status: EnsembleStatus | None = None) -> None:
         """Process new samples, if there are any, and publish the verdict. Pass `status` if it's already assessed."""
         samples = self._keep_usable_samples(samples)
-        if any(map(answers, samples)):
+        if any(map(is_host_reachable, samples)):
             self.answered_at = now_ms()
 
         previous = self.view
@@ -598,7 +614,7 @@ class EnsembleProber:
 
         status = status or self._assess_status(samples, session=self._session_server)
         writes = self.writes
-        verdict = with_writes(status.verdict, writes)
+        verdict = account_for_stuck_writes(status.verdict, writes)
         if verdict.serving:
             self._was_standalone = bool(verdict.standalone) and verdict.servers == 1
         self.view = replace(status, verdict=verdict, away=away, writes=writes)
@@ -621,7 +637,7 @@ class EnsembleProber:
 
         discovered = self._servers.discovered or NOTHING_DISCOVERED
         names = [server.name for server in status.servers]
-        verdict = judge(
+        verdict = assess_ensemble(
             status.servers,
             status.samples,
             now_ms(),
@@ -645,7 +661,7 @@ class EnsembleProber:
 
         names: set[str] = set()
         for address in addresses:
-            names.update(probe.server.name for probe in self._probes if is_at(probe, address))
+            names.update(probe.server.name for probe in self._probes if has_address(probe, address))
         return names
 
     def _start_background_task(self, work: Callable[[], Coroutine[Any, Any, None]]) -> asyncio.Task[None]:
@@ -675,19 +691,19 @@ async def _wait_for_requests(requests: Sequence[asyncio.Future[Any]], timeout_s:
 async def _ask_admin_servers_who_leads(probes: Sequence[Probe], samples: Sequence[Sample]) -> dict[str, bool]:
     """Return whether the servers that claim to lead do so according to their AdminServers, as far as that's known."""
     claimants = [probe for probe, sample in zip(probes, samples, strict=True) if sample.role is ServerRole.LEADER]
-    replies = await asyncio.gather(*(probe.leads(1.0) for probe in claimants))
+    replies = await asyncio.gather(*(probe.ask_whether_leader(1.0) for probe in claimants))
     return {probe.server.name: leads for probe, leads in zip(claimants, replies, strict=True) if leads is not None}
 
 
-def answers(sample: Sample) -> bool:
+def is_host_reachable(sample: Sample) -> bool:
     """Return whether the server's host can be reached: a refused connection is an answer."""
-    return was_asked(sample) and state_of(sample) not in (ServerState.SILENT, ServerState.NOT_REACHABLE)
+    return was_asked(sample) and to_server_state(sample) not in (ServerState.SILENT, ServerState.NOT_REACHABLE)
 
 
-def is_at(probe: Probe, address: Address) -> bool:
+def has_address(probe: Probe, address: Address) -> bool:
     """Return whether an address belongs to this server, by name or IP address: the name may resolve differently now."""
     place = address.ip, address.port
-    return address.server == probe.server.name or any(place_of(target) == place for target in probe.targets)
+    return address.server == probe.server.name or any(to_endpoint(target) == place for target in probe.targets)
 
 
 def was_asked(sample: Sample) -> bool:

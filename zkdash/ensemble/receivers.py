@@ -9,19 +9,19 @@ from yarl import URL
 
 from zkdash.config.alerts import AlertConfig
 from zkdash.zookeeper.addresses import Address
-from zkdash.zookeeper.members import addresses_of, is_own, takes_connections
+from zkdash.zookeeper.members import accepts_connections, is_local_only, resolve_servers
 
 
 async def any_receiver_answers(alerts: Iterable[AlertConfig]) -> bool:
     """Return whether the host of any receiver accepts a connection. Nothing is sent."""
-    lookups = await addresses_of(receivers_of(alerts))
+    lookups = await resolve_servers(list_receiver_endpoints(alerts))
     addresses = [address for address in lookups if isinstance(address, Address)]
-    return any(await asyncio.gather(*map(takes_connections, addresses)))
+    return any(await asyncio.gather(*map(accepts_connections, addresses)))
 
 
-def receivers_of(alerts: Iterable[AlertConfig]) -> set[tuple[str, int]]:
+def list_receiver_endpoints(alerts: Iterable[AlertConfig]) -> set[tuple[str, int]]:
     """Return host and port of the receivers that have a URL. One on zkdash's own host proves nothing."""
     settings = [alert.settings for alert in alerts]
     texts = (text for receiver in settings for text in (getattr(receiver, "url", ""), *getattr(receiver, "urls", ())))
     urls = [URL(text) for text in texts if text.startswith("http")]
-    return {(url.host, url.port) for url in urls if url.host and url.port and not is_own(url.host)}
+    return {(url.host, url.port) for url in urls if url.host and url.port and not is_local_only(url.host)}

@@ -113,7 +113,7 @@ SHARED_METRICS = ("znode_count", "ephemerals_count", "approximate_data_size")
 """Values that are the same on every server of an ensemble."""
 
 
-def of_one_of_several(sample: Sample) -> Sample:
+def drop_values_of_single_server(sample: Sample) -> Sample:
     """Return a sample from behind a load balancer, without the values that belong to a single server."""
     if not sample.ok:
         return sample
@@ -121,7 +121,7 @@ def of_one_of_several(sample: Sample) -> Sample:
     return replace(sample, role=ServerRole.LOAD_BALANCER, zxid=None, uptime_ms=None, metrics=metrics, paths={})
 
 
-def skew(samples: Mapping[str, Sample]) -> dict[str, tuple[str, ...]]:
+def find_version_skew(samples: Mapping[str, Sample]) -> dict[str, tuple[str, ...]]:
     """Group the servers by version. Return {} if all run the same version."""
     by_version: dict[str, tuple[str, ...]] = {}
     for name, sample in samples.items():
@@ -130,7 +130,7 @@ def skew(samples: Mapping[str, Sample]) -> dict[str, tuple[str, ...]]:
     return by_version if len(by_version) > 1 else {}
 
 
-def lag(leader: str | None, samples: Mapping[str, Sample]) -> dict[str, int]:
+def compute_lag(leader: str | None, samples: Mapping[str, Sample]) -> dict[str, int]:
     """Return the number of transactions that each lagging server is behind. Servers in another epoch are left out."""
     if leader is None:
         return {}
@@ -167,14 +167,14 @@ SUMMED_FROM_START = ("startup_snap_load_time", "dbinittime", "election_time", "u
 """Durations for which the process reports the number of measurements and their sum (ms)."""
 
 
-def shows_restarts(sample: Sample) -> bool:
+def can_show_restarts(sample: Sample) -> bool:
     """Return whether comparing other samples with this one can show a restart of the process."""
     if sample.uptime_ms is None:
         return False
     return sample.role is ServerRole.STANDALONE or any(name in sample.metrics for name in COUNTED_FROM_START)
 
 
-def restarted(before: Sample | None, after: Sample, slack_ms: int = 2_000) -> bool:
+def has_restarted(before: Sample | None, after: Sample, slack_ms: int = 2_000) -> bool:
     """Return whether the process is known to have restarted between two samples.
 
     A lower uptime only proves a restart of a standalone server. In an ensemble, the uptime also starts again with every
@@ -198,19 +198,19 @@ def restarted(before: Sample | None, after: Sample, slack_ms: int = 2_000) -> bo
     return False
 
 
-def first_of_process(first: Sample | None, before: Sample | None, after: Sample) -> Sample:
+def choose_first_sample_of_process(first: Sample | None, before: Sample | None, after: Sample) -> Sample:
     """Return the first known sample of the process that has sent `after`. Of its metrics, only looking_count is kept.
 
     `first` is the result for the previous sample, `before`. There is no slack, because a server that has only just
     started may restart within it, and a sample that wrongly counts as the first one still has the right uptime. For the
     same reason, every sample counts that can't show a restart.
     """
-    if first is not None and shows_restarts(after) and not restarted(before, after, slack_ms=0):
+    if first is not None and can_show_restarts(after) and not has_restarted(before, after, slack_ms=0):
         return first
     return replace(after, metrics={name: value for name, value in after.metrics.items() if name == "looking_count"})
 
 
-def with_recent_latency(sample: Sample, before: Sample | None) -> Sample:
+def add_recent_latency(sample: Sample, before: Sample | None) -> Sample:
     """Return a sample whose `avg_latency` is the average since the full sample `before`, instead of since the start.
 
     `recent_latency` is that of reads or writes, whichever is higher. A sample that isn't full gets the values of
@@ -218,21 +218,21 @@ def with_recent_latency(sample: Sample, before: Sample | None) -> Sample:
     """
     earlier_metrics = before.metrics if before is not None else {}
     latest_metrics = sample.metrics if sample.full else earlier_metrics
-    has_summaries = any(_get_summary(latest_metrics, name) for name in LATENCIES)
+    has_summaries = any(_get_summary(latest_metrics, name) for name in LATENCY_SUMMARIES)
     if not sample.ok or not has_summaries:
         return sample
 
     if sample.full:
         recent = _compute_latencies_between(earlier_metrics, sample.metrics)
     else:
-        recent = {name: earlier_metrics[name] for name in RECENT if name in earlier_metrics}
-    other_metrics = {name: value for name, value in sample.metrics.items() if name not in RECENT}
+        recent = {name: earlier_metrics[name] for name in RECENT_LATENCY_METRICS if name in earlier_metrics}
+    other_metrics = {name: value for name, value in sample.metrics.items() if name not in RECENT_LATENCY_METRICS}
     return replace(sample, metrics=other_metrics | recent)
 
 
 def _compute_latencies_between(earlier: Mapping[str, float], later: Mapping[str, float]) -> dict[str, float]:
     increases = []
-    for name in LATENCIES:
+    for name in LATENCY_SUMMARIES:
         before = _get_summary(earlier, name)
         after = _get_summary(later, name)
         if before and after and not _was_reset(before, after):
@@ -246,8 +246,8 @@ def _compute_latencies_between(earlier: Mapping[str, float], later: Mapping[str,
     return {"recent_latency": max(averages), "avg_latency": total_ms / requests}
 
 
-LATENCIES = ("readlatency", "updatelatency")
-RECENT = ("avg_latency", "recent_latency")
+LATENCY_SUMMARIES = ("readlatency", "updatelatency")
+RECENT_LATENCY_METRICS = ("avg_latency", "recent_latency")
 
 
 class _Summary(NamedTuple):
@@ -256,14 +256,14 @@ class _Summary(NamedTuple):
 
 
 def _get_summary(metrics: Mapping[str, float], name: str) -> _Summary | None:
-    measurements = metric(metrics, f"cnt_{name}")
-    total = metric(metrics, f"sum_{name}")
+    measurements = get_metric(metrics, f"cnt_{name}")
+    total = get_metric(metrics, f"sum_{name}")
     if measurements is None or total is None:
         return None
     return _Summary(measurements, total)
 
 
-def metric(metrics: Mapping[str, float], name: str) -> float | None:
+def get_metric(metrics: Mapping[str, float], name: str) -> float | None:
     """Return a metric, None if unknown. With Prometheus as metrics provider, `sum_x` and `cnt_x` have other names."""
     if name in metrics:
         return metrics[name]
@@ -285,11 +285,11 @@ def _was_reset(before: _Summary | None, after: _Summary | None) -> bool:
 
 MAX_GAP_MS = 300_000
 """After a longer gap, a counter's rate isn't meaningful."""
-KEEP_MS = 420_000
+COUNTER_RETENTION_MS = 420_000
 """A little more than the longest window of a rule."""
 
 
-CHARTED = (
+CHARTED_METRICS = (
     "up", "took_ms", "zxid", "avg_latency", "sync_latency", "commit_latency", "min_latency", "max_latency",
     "outstanding_requests", "packets_received", "packets_sent", "num_alive_connections", "znode_count", "watch_count",
     "ephemerals_count", "approximate_data_size", "sum_fsynctime", "cnt_fsynctime", "sum_snapshottime",
@@ -300,11 +300,11 @@ CHARTED = (
 )  # fmt: skip
 """The metrics with a history. `up` is 1 if the server is serving, else 0, and `zxid` counts transactions."""
 _COUNTED = ("sum_", "cnt_", "packets_", "response_", "zxid")
-COUNTERS = frozenset(name for name in CHARTED if name.startswith(_COUNTED))
+COUNTERS = frozenset(name for name in CHARTED_METRICS if name.startswith(_COUNTED))
 """The metrics that are shown as increases per second."""
 
 
-def increase(before: float, after: float) -> float:
+def compute_counter_increase(before: float, after: float) -> float:
     """Return the increase of a counter. A value lower than before means that the counter was reset to 0."""
     return after - before if after >= before else after
 
@@ -322,7 +322,7 @@ class Counters:
         if history and sample.at <= history[-1][0]:
             return
         history.append((sample.at, {name: sample.metrics[name] for name in self._names if name in sample.metrics}))
-        while history[0][0] < sample.at - KEEP_MS:
+        while history[0][0] < sample.at - COUNTER_RETENTION_MS:
             history.popleft()
 
     def shift_times(self, by_ms: int) -> None:
@@ -338,7 +338,7 @@ class Counters:
             server: history for server, history in self._history_by_server.items() if server in servers
         }
 
-    def growth(self, server: str, name: str, window_ms: int, now: int) -> tuple[float | None, int]:
+    def compute_growth(self, server: str, name: str, window_ms: int, now: int) -> tuple[float | None, int]:
         """Return a counter's growth in the last `window_ms`, None if unknown, and the observed time in ms.
 
         The growth is never negative, because a lower value means that the counter has restarted.
@@ -350,5 +350,5 @@ class Counters:
             return None, 0
 
         times, values = zip(*points, strict=True)
-        total = sum(increase(before, after) for before, after in pairwise(values))
+        total = sum(compute_counter_increase(before, after) for before, after in pairwise(values))
         return total, times[-1] - times[0]

@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from zkdash.ensemble.samples import ServerRole, shows_restarts
-from zkdash.ensemble.samples import restarted as process_restarted
+from zkdash.ensemble.samples import ServerRole, can_show_restarts
+from zkdash.ensemble.samples import has_restarted as process_restarted
 from zkdash.zookeeper.admin import FailureReason
 
 if TYPE_CHECKING:
@@ -84,17 +84,19 @@ class ServerStateChange:
     why: str = ""
 
 
-def status_of(sample: Sample) -> ServerStatus:
+def to_server_status(sample: Sample) -> ServerStatus:
     """Convert a sample to a server status."""
     if not sample.ok:
-        return ServerStatus(state_of(sample))
-    counted = sample if shows_restarts(sample) else None
-    return ServerStatus(state_of(sample), counted, sample.epoch, sample.version)
+        return ServerStatus(to_server_state(sample))
+    counted = sample if can_show_restarts(sample) else None
+    return ServerStatus(to_server_state(sample), counted, sample.epoch, sample.version)
 
 
-def follow(previous: ServerStatus | None, sample: Sample) -> tuple[ServerStatus, ServerStateChange | None]:
+def advance_server_status(
+    previous: ServerStatus | None, sample: Sample
+) -> tuple[ServerStatus, ServerStateChange | None]:
     """Update a server's status with a new sample. Return the new status, and the state change, if any."""
-    current = status_of(sample)
+    current = to_server_status(sample)
     has_restarted = False
     if previous is not None:
         has_restarted = current.counted is not None and process_restarted(previous.counted, current.counted)
@@ -132,7 +134,7 @@ def _has_changed(previous: ServerStatus, current: ServerStatus) -> bool:
     return previous.state is not current.state or has_new_epoch or has_new_version
 
 
-def resumed_leaders(changes: Iterable[ServerStateChange]) -> dict[ServerStateChange, bool]:
+def find_resumed_leaders(changes: Iterable[ServerStateChange]) -> dict[ServerStateChange, bool]:
     """Return the changes in which a server answers as the leader again, in an epoch in which it has led before.
 
     So it wasn't elected then. The value is whether it still leads, as far as known: a frozen leader may notice only
@@ -148,7 +150,7 @@ def resumed_leaders(changes: Iterable[ServerStateChange]) -> dict[ServerStateCha
     return resumed
 
 
-def states_at(changes: Iterable[ServerStateChange], at: int) -> dict[str, ServerState]:
+def find_states_at(changes: Iterable[ServerStateChange], at: int) -> dict[str, ServerState]:
     """Return the state at a time (UTC ms) of each server that was probed then. `changes` are sorted by time."""
     states: dict[str, ServerState] = {}
     for change in changes:
@@ -161,16 +163,20 @@ def states_at(changes: Iterable[ServerStateChange], at: int) -> dict[str, Server
     return states
 
 
-def states_during(changes: Sequence[ServerStateChange], since: int, until: int) -> Mapping[str, frozenset[ServerState]]:
+def find_states_during(
+    changes: Sequence[ServerStateChange], since: int, until: int
+) -> Mapping[str, frozenset[ServerState]]:
     """Return all states that each probed server had in [since, until] (UTC ms)."""
-    by_server: dict[str, set[ServerState]] = {server: {state} for server, state in states_at(changes, since).items()}
+    by_server: dict[str, set[ServerState]] = {
+        server: {state} for server, state in find_states_at(changes, since).items()
+    }
     for change in changes:
         if since < change.at <= until and change.now is not ServerState.NOT_PROBED:
             by_server.setdefault(change.server, set()).add(change.now)
     return {server: frozenset(states) for server, states in by_server.items()}
 
 
-def state_of(sample: Sample) -> ServerState:
+def to_server_state(sample: Sample) -> ServerState:
     """Derive the server's state from a sample."""
     if sample.ok:
         return _STATE_BY_ROLE.get(sample.role, ServerState.ODD)
@@ -205,7 +211,7 @@ class StatePeriod:
     end: int
 
 
-def state_periods(
+def build_state_periods(
     changes: Iterable[ServerStateChange], watched: Sequence[tuple[int, int]], since: int, until: int
 ) -> dict[str, tuple[StatePeriod, ...]]:
     """Return the periods in [since, until] by server.
@@ -229,7 +235,7 @@ def state_periods(
     return periods
 
 
-def elections(periods: Mapping[str, Sequence[StatePeriod]]) -> list[tuple[int, str]]:
+def find_elections(periods: Mapping[str, Sequence[StatePeriod]]) -> list[tuple[int, str]]:
     """Return (time, server) of each change of leader, sorted by time."""
     leads = sorted(
         (period.start, server)
@@ -241,7 +247,7 @@ def elections(periods: Mapping[str, Sequence[StatePeriod]]) -> list[tuple[int, s
     return [(at, server) for (_, before), (at, server) in pairwise(leads) if server != before]
 
 
-def newest(periods: Mapping[str, Sequence[StatePeriod]], limit: int) -> list[tuple[str, StatePeriod]]:
+def list_newest_periods(periods: Mapping[str, Sequence[StatePeriod]], limit: int) -> list[tuple[str, StatePeriod]]:
     """Return up to `limit` (server, period) of all servers, newest first. Adjacent equal periods are merged."""
 
     def get_start_and_server(entry: tuple[str, StatePeriod]) -> tuple[int, str]:

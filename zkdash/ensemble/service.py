@@ -15,18 +15,24 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from zkdash.common import local_shortage
+from zkdash.common import describe_local_shortage
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.services import Service
 from zkdash.common.tasks import TimedCache, Work, add_task
 from zkdash.config import Config
-from zkdash.ensemble.offline import LATE_S, OwnProblem, Reachability, connectivity_problem, find_own_problem
+from zkdash.ensemble.offline import (
+    MAX_LOOP_DELAY_S,
+    OwnProblem,
+    Reachability,
+    find_connectivity_problem,
+    find_own_problem,
+)
 from zkdash.ensemble.prober import EnsembleProber
 from zkdash.ensemble.receivers import any_receiver_answers
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.topics import OFFLINE_CHANGED, SERVERS_SAMPLED, VERDICT_CHANGED
-from zkdash.ensemble.verdict import NOT_PROBED, EnsembleStatus, with_writes
+from zkdash.ensemble.verdict import NOT_PROBED, EnsembleStatus, account_for_stuck_writes
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.states import WriteStatus
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, WRITES_CHECKED
@@ -36,11 +42,11 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.service import ClusterService
 
 L = get_logger(__name__)
-PULSE_S = 1.0
+SELF_CHECK_INTERVAL_S = 1.0
 """How often zkdash checks itself."""
-RECEIVERS_AGAIN_S = 10.0
+RECEIVER_CHECK_INTERVAL_S = 10.0
 """How often to check whether a receiver of alerts can be reached while no cluster answers."""
-SPREAD_S = 0.005
+START_STAGGER_S = 0.005
 """The delay between the first rounds of two clusters, so that a thousand don't all start at once."""
 
 
@@ -106,7 +112,9 @@ class EnsembleService(Service):
             return None
         if container.config.probe:
             return EnsembleStatus(cluster)
-        return EnsembleStatus(cluster, verdict=with_writes(NOT_PROBED, container.writes), writes=container.writes)
+        return EnsembleStatus(
+            cluster, verdict=account_for_stuck_writes(NOT_PROBED, container.writes), writes=container.writes
+        )
 
     def _on_clusters(self, message_type: str) -> None:
         """Start probing new ensembles, and stop probing removed ones."""
@@ -122,7 +130,7 @@ class EnsembleService(Service):
                 self._probers[ensemble].clusters = clusters
                 continue
             # zkdash's session connects first, because it reads the list of servers.
-            first_s = 0.1 + started * SPREAD_S % (clusters[0].config.probe_every_s * 2)
+            first_s = 0.1 + started * START_STAGGER_S % (clusters[0].config.probe_every_s * 2)
             prober = EnsembleProber(clusters, self._client, self._on_sampled, first_s=first_s)
             prober.view = replace(prober.view, restarts=self.earlier_restarts.get(prober.name, {}))
             self._probers[ensemble] = prober
@@ -151,30 +159,32 @@ class EnsembleService(Service):
     async def _check_regularly(self) -> None:
         while True:
             has_started, before = len(self._clusters) > 0, time.monotonic()
-            await asyncio.sleep(PULSE_S)
-            late_s = time.monotonic() - before - PULSE_S if has_started else 0.0  # delays during startup don't matter
-            is_silent = connectivity_problem(self._collect_reachabilities()) != ""
+            await asyncio.sleep(SELF_CHECK_INTERVAL_S)
+            late_s = (
+                time.monotonic() - before - SELF_CHECK_INTERVAL_S if has_started else 0.0
+            )  # delays during startup don't matter
+            is_silent = find_connectivity_problem(self._collect_reachabilities()) != ""
             receivers = partial(any_receiver_answers, self._config().alerts)
-            self.check_itself(late_s, is_silent and await self._receivers.get("", receivers, RECEIVERS_AGAIN_S))
+            self.check_itself(late_s, is_silent and await self._receivers.get("", receivers, RECEIVER_CHECK_INTERVAL_S))
 
     def _collect_reachabilities(self) -> list[Reachability]:
         """Return the reachability of all ensembles, or nothing if any server answers: then zkdash is online."""
-        if any(prober.is_answered() for prober in self._probers.values()):
+        if any(prober.has_any_server_answered() for prober in self._probers.values()):
             return []
         return [
-            reachability for prober in self._probers.values() if (reachability := prober.reachability()) is not None
+            reachability for prober in self._probers.values() if (reachability := prober.get_reachability()) is not None
         ]
 
     def check_itself(self, late_s: float, receiver_answers: bool = False) -> None:
         """Check whether zkdash itself has a problem. `late_s` is the delay of its event loop."""
-        if late_s > LATE_S:
+        if late_s > MAX_LOOP_DELAY_S:
             self._last_loop_delay_s = late_s
             self._last_loop_delay_at = time.monotonic()
 
         reachabilities = [] if receiver_answers else self._collect_reachabilities()
         late_ago_s = time.monotonic() - self._last_loop_delay_at
         problem = find_own_problem(reachabilities, late_s=self._last_loop_delay_s, late_ago_s=late_ago_s)
-        shortage = file_shortage()
+        shortage = check_for_file_shortage()
         if shortage:
             problem = OwnProblem(shortage)
 
@@ -187,10 +197,10 @@ class EnsembleService(Service):
         self._hold(problem)
 
 
-def file_shortage() -> str:
+def check_for_file_shortage() -> str:
     """Return the reason why zkdash can't open more connections, such as too many open files, or "" if it can."""
     try:
         os.close(os.open(os.devnull, os.O_RDONLY))
     except OSError as error:
-        return local_shortage(error)
+        return describe_local_shortage(error)
     return ""

@@ -10,25 +10,25 @@ from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.grammar import write_item
-from zkdash.ensemble.probe import LATE
+from zkdash.ensemble.probe import TIMEOUT_REASON
 from zkdash.ensemble.prober import EnsembleProber
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.addresses import server_name
-from zkdash.zookeeper.admin import ADMIN_SERVER, merged
+from zkdash.zookeeper.admin import ADMIN_SERVER, merge_settings
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import temporary_container
 from zkdash.zookeeper.states import Diagnosis
 
-CONNECT_S = 6.0
-PROBE_S = 6.0
-QUICK_S = 0.5
+CONNECT_TIMEOUT_S = 6.0
+PROBE_TIMEOUT_S = 6.0
+PROBE_INTERVAL_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
-class Trial:
+class ConnectionTest:
     """The result of a trial. `problems` are sentences that say what doesn't work and how to solve it.
 
     `status` is None if zkdash couldn't connect.
@@ -44,11 +44,11 @@ class Trial:
         return self.status is not None
 
 
-async def try_cluster(config: ClusterConfig) -> Trial:
+async def try_cluster(config: ClusterConfig) -> ConnectionTest:
     """Connect to a cluster, read its path and probe its servers. Takes at most about 17 seconds."""
     try:
-        quick = replace(config, probe=True, probe_every_s=QUICK_S, probe_full_every_s=QUICK_S)
-        async with temporary_container(quick, CONNECT_S) as container:
+        quick = replace(config, probe=True, probe_every_s=PROBE_INTERVAL_S, probe_full_every_s=PROBE_INTERVAL_S)
+        async with temporary_container(quick, CONNECT_TIMEOUT_S) as container:
             findings = [f"Connected to {container.status.server}."]
             problems = []
             try:
@@ -70,14 +70,14 @@ async def try_cluster(config: ClusterConfig) -> Trial:
         if error.diagnosis is not Diagnosis.NOT_ZOOKEEPER:
             advice = f"To check the network from this machine, run: nc -vz {host} {port}. "
             advice += f"If {server_name(host, port)} expects TLS or authentication, add the option tls, auth or sasl."
-        return Trial(config, problems=(f"No connection: {reason}.", advice))
-    return Trial(
+        return ConnectionTest(config, problems=(f"No connection: {reason}.", advice))
+    return ConnectionTest(
         config, (*findings, *_describe_servers(status)), (*problems, *_advise_on_refused_commands(status)), status
     )
 
 
 async def _probe_until_complete(container: ClusterContainer) -> EnsembleStatus:
-    """Probe the servers until their status is complete, for at most PROBE_S."""
+    """Probe the servers until their status is complete, for at most PROBE_TIMEOUT_S."""
     done = asyncio.Event()
 
     def sampled(prober: EnsembleProber, _samples: list[Sample], _changed: bool) -> None:
@@ -88,7 +88,7 @@ async def _probe_until_complete(container: ClusterContainer) -> EnsembleStatus:
     prober = EnsembleProber([container], client, sampled, first_s=0)
     try:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(PROBE_S):
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
                 await done.wait()
         return prober.view
     finally:
@@ -100,7 +100,7 @@ def is_complete(status: EnsembleStatus) -> bool:
     """Return whether each server has answered or failed in a full round. A silent one may only be slow for a moment."""
     for server in status.servers:
         for sample in (status.samples.get(server.name), status.full.get(server.name)):
-            if sample is None or (sample.refusal is not None and sample.refusal.reason == LATE):
+            if sample is None or (sample.refusal is not None and sample.refusal.reason == TIMEOUT_REASON):
                 return False
     return bool(status.servers)
 
@@ -115,7 +115,7 @@ def _describe_servers(status: EnsembleStatus) -> list[str]:
 
 def _advise_on_refused_commands(status: EnsembleStatus) -> list[str]:
     """Return a sentence with the server settings that would allow refused commands, if there are any."""
-    settings = merged(
+    settings = merge_settings(
         setting for refused in status.refusals.values() for refusal in refused for setting in refusal.settings
     )
     if not settings:
@@ -128,7 +128,7 @@ def _advise_on_refused_commands(status: EnsembleStatus) -> list[str]:
     return [advice]
 
 
-def section(config: ClusterConfig, label: str = "") -> str:
+def format_config_section(config: ClusterConfig, label: str = "") -> str:
     """Return the cluster's section for a configuration file."""
     lines = [f"[zookeeper:{config.name}]", f"servers = {', '.join(server_name(*server) for server in config.servers)}"]
     if config.path != "/":

@@ -20,10 +20,10 @@ from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from zkdash.ensemble.facts import ServerConfig, diverged, drift
+from zkdash.ensemble.facts import ServerConfig, find_config_drift, find_diverged_digests
 from zkdash.ensemble.groups import AllGroups, Group, Names, ServerGroups, group_servers
-from zkdash.ensemble.networks import network_of
-from zkdash.ensemble.samples import MemberType, Sample, Server, lag, skew
+from zkdash.ensemble.networks import guess_network
+from zkdash.ensemble.samples import MemberType, Sample, Server, compute_lag, find_version_skew
 from zkdash.ensemble.votes import UNKNOWN_TOLERANCE, Evidence, Votes, count_votes
 from zkdash.zookeeper.states import NOT_CHECKED, WriteStatus
 
@@ -147,14 +147,14 @@ class EnsembleStatus:
     facts: Mapping[str, ServerConfig] = field(default_factory=dict, repr=False)
 
 
-def with_writes(verdict: Verdict, writes: WriteStatus) -> Verdict:
+def account_for_stuck_writes(verdict: Verdict, writes: WriteStatus) -> Verdict:
     """Return the verdict, changed to NO_WRITES if writes are stuck, however healthy the servers look."""
     if writes.stuck_since is None or verdict.health is Health.NO_QUORUM:
         return verdict
     return replace(verdict, health=Health.NO_WRITES, sentence=f"nothing can be written; {verdict.sentence}")
 
 
-def judge(
+def assess_ensemble(
     servers: Sequence[Server],
     samples: Mapping[str, Sample],
     now: int,
@@ -315,10 +315,10 @@ def _add_differences_between_servers(
     own_configs = {name: config for name, config in configs.items() if name not in verdict.foreign}
     return replace(
         verdict,
-        skew=skew(own_samples),
-        drift=drift(own_configs),
-        lag=lag(verdict.leader, own_samples),
-        diverged=diverged(own_configs),
+        skew=find_version_skew(own_samples),
+        drift=find_config_drift(own_configs),
+        lag=compute_lag(verdict.leader, own_samples),
+        diverged=find_diverged_digests(own_configs),
     )
 
 
@@ -350,7 +350,7 @@ def _describe_verdict(verdict: Verdict, groups: AllGroups, votes: Votes, evidenc
     if not evidence.samples:
         return NOT_ASKED.sentence
 
-    labels = short_names(evidence.servers)
+    labels = shorten_server_names(evidence.servers)
     own_servers = [server.name for server in evidence.servers if server.name not in verdict.foreign]
     if not own_servers:
         return f"of another ensemble: {_format_names([labels[name] for name in verdict.foreign])}"
@@ -496,12 +496,12 @@ def _describe_non_members(verdict: Verdict, labels: Mapping[str, str]) -> list[s
     return clauses
 
 
-def short_names(servers: Sequence[Server]) -> Mapping[str, str]:
+def shorten_server_names(servers: Sequence[Server]) -> Mapping[str, str]:
     """Return a short name for each server: its host name if that's unique, else its full name."""
     hosts = [server.host for server in servers]
     labels = {}
     for server in servers:
-        is_ip_address = bool(network_of(server.host))  # not a useful name, because several may share 127.0.0.1
+        is_ip_address = bool(guess_network(server.host))  # not a useful name, because several may share 127.0.0.1
         is_host_unique = hosts.count(server.host) == 1
         labels[server.name] = server.host if is_host_unique and not is_ip_address else server.name
     return labels

@@ -14,7 +14,7 @@ from zkdash.common.tasks import GRACE_S, Later, Wakeup, cancel, later
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.history import rollups
 from zkdash.history.rollups import QUARTER_MS
-from zkdash.history.rows import row_of, to_storable_name
+from zkdash.history.rows import sample_to_row, to_storable_name
 from zkdash.history.upkeep import WRITE_DELAY_MS, HistorySize, Upkeep
 from zkdash.store import Store, server_history
 from zkdash.store.errors import StoreUnavailable
@@ -136,7 +136,7 @@ class HistoryService(Service):
             raise ValueError("a range ends after it begins")
 
         async with self._store.connect() as connection:
-            server_rows = await server_history.known_servers(connection, cluster)
+            server_rows = await server_history.find_servers(connection, cluster)
             if servers is not None:
                 server_rows = [row for row in server_rows if row["server"] in servers]
 
@@ -156,7 +156,7 @@ class HistoryService(Service):
         """The size of the history at the last check."""
         return self._upkeep.size
 
-    async def tidy(self) -> None:
+    async def run_upkeep(self) -> None:
         """Roll up samples, delete old data and enforce the size limit now. Raises StoreUnavailable."""
         await self._upkeep.run()
 
@@ -169,7 +169,7 @@ class HistoryService(Service):
                     await self._upkeep.measure()
                     is_measured = True
                 if self._is_recording:
-                    await self.tidy()
+                    await self.run_upkeep()
             except StoreUnavailable as error:
                 L.warning("The servers' history could not be tidied up.", struct_data={"why": str(error)})
             except Exception:
@@ -190,7 +190,7 @@ class HistoryService(Service):
         rows = await asyncio.to_thread(self._build_rows, batch)
         server_keys = [(cluster, to_storable_name(sample.server)) for cluster, sample in batch]
         async with self._store.begin() as connection:
-            server_ids = await server_history.server_ids(connection, set(server_keys))
+            server_ids = await server_history.find_or_create_server_ids(connection, set(server_keys))
             for key, row in zip(server_keys, rows, strict=True):
                 row["server_id"] = server_ids[key]
             await server_history.add_samples(connection, rows)
@@ -203,4 +203,4 @@ class HistoryService(Service):
                 f"{free // _MIB} MiB are free on the store's disk, and {self._keep_free_bytes // _MIB} MiB are kept"
                 " for the log of events ([store] keep_free)"
             )
-        return [row_of(sample) for _, sample in batch]
+        return [sample_to_row(sample) for _, sample in batch]

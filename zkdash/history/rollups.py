@@ -11,7 +11,7 @@ from itertools import groupby, pairwise
 from typing import Any, NamedTuple
 
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
-from zkdash.ensemble.samples import CHARTED, COUNTERS, MAX_GAP_MS, increase
+from zkdash.ensemble.samples import CHARTED_METRICS, COUNTERS, MAX_GAP_MS, compute_counter_increase
 from zkdash.history.blocks import BrokenBlock, Buckets, pack, unpack
 from zkdash.store import server_history
 from zkdash.store.schema import Connection
@@ -37,7 +37,7 @@ def compute_rates(
     known_points = ((at, value) for at, value in points if value is not None)
     for (before_at, before), (at, value) in pairwise(known_points):
         if 0 < at - before_at <= MAX_GAP_MS and (begins_at_0 or value >= before):
-            yield at, increase(before, value) * 1000 / (at - before_at)
+            yield at, compute_counter_increase(before, value) * 1000 / (at - before_at)
 
 
 def _compute_transaction_rates(points: Sequence[tuple[int, int | None]]) -> Iterator[tuple[int, float]]:
@@ -173,7 +173,7 @@ def get_column_name(metric: str) -> str:
     return "ok" if metric == "up" else metric
 
 
-def points_of(metric: str, points: Sequence[tuple[int, Any]]) -> Points:
+def to_chart_points(metric: str, points: Sequence[tuple[int, Any]]) -> Points:
     """Return the values of a metric for charts: the rate per second for a counter, else the value itself.
 
     `points` are (time, the column's value).
@@ -187,7 +187,7 @@ def points_of(metric: str, points: Sequence[tuple[int, Any]]) -> Points:
 
 def _extract_points(metric: str, metric_index: int, rows: Iterable[tuple[Any, ...]]) -> Points:
     """Return the values for charts from rows of (server, at, one column for each metric)."""
-    return points_of(metric, [(row[1], row[2 + metric_index]) for row in rows])
+    return to_chart_points(metric, [(row[1], row[2 + metric_index]) for row in rows])
 
 
 def add_samples_to_block(
@@ -200,7 +200,7 @@ def add_samples_to_block(
     stored = {} if block is None else _unpack_or_ignore(block)
 
     merged: dict[str, Buckets] = {}
-    for index, metric in enumerate(CHARTED):
+    for index, metric in enumerate(CHARTED_METRICS):
         points = [(at, value) for at, value in _extract_points(metric, index, rows) if since <= at < until]
         new_buckets = collect_into_buckets(points, start=block_at, step=resolution.step_ms, count=resolution.count)
         old_buckets = stored.get(metric, new_buckets)
@@ -277,7 +277,9 @@ async def read_series_rows(
     columns = [get_column_name(metric) for metric in query.metrics]
     for start, servers in servers_by_start.items():
         if start < query.until:  # the first rate needs an earlier sample
-            rows.samples += await server_history.read(connection, servers, columns, start - MAX_GAP_MS, query.until)
+            rows.samples += await server_history.read_samples(
+                connection, servers, columns, start - MAX_GAP_MS, query.until
+            )
     return rows
 
 
@@ -327,6 +329,6 @@ def _estimate_sample_interval_ms(samples: Sequence[tuple[Any, ...]]) -> int:
 def validate_metrics(metrics: Collection[str]) -> tuple[str, ...]:
     """Return the requested metrics, each once. Raises ValueError for one without a history."""
     for metric in metrics:
-        if metric not in CHARTED:
-            raise ValueError(f"{metric} has no history; there are {', '.join(CHARTED)}")
+        if metric not in CHARTED_METRICS:
+            raise ValueError(f"{metric} has no history; there are {', '.join(CHARTED_METRICS)}")
     return tuple(dict.fromkeys(metrics))

@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from zkdash.ensemble.samples import Sample, metric
-from zkdash.store.rows import storable
+from zkdash.ensemble.samples import Sample, get_metric
+from zkdash.store.rows import to_storable_text
 from zkdash.store.schema import FRACTIONS, WHOLE
 
 _MAX_INT64 = 2**63 - 1
@@ -16,10 +16,10 @@ _MAX_NAME_LENGTH = 300
 
 def to_storable_name(server: str) -> str:
     """Return a server's name in a form that any store accepts, because it may come from a server."""
-    return storable(server[:_MAX_NAME_LENGTH])
+    return to_storable_text(server[:_MAX_NAME_LENGTH])
 
 
-def row_of(sample: Sample) -> dict[str, Any]:
+def sample_to_row(sample: Sample) -> dict[str, Any]:
     """Return the row of a sample, without `server_id`. Values that the store can't hold are adjusted."""
     metrics = sample.metrics
     return {
@@ -30,7 +30,7 @@ def row_of(sample: Sample) -> dict[str, Any]:
         "took_ms": max(0, min(round(sample.took_ms), _MAX_INT32)),
         "zxid": _to_int64(sample.zxid),
         "uptime_ms": _to_int64(sample.uptime_ms),
-        **{name: _to_int64(metric(metrics, name)) for name in WHOLE},
+        **{name: _to_int64(get_metric(metrics, name)) for name in WHOLE},
         **{name: _to_finite(metrics.get(name)) for name in FRACTIONS},
     }
 

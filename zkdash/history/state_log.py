@@ -12,14 +12,14 @@ from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.services import Service
 from zkdash.common.spans import HOUR_MS
 from zkdash.ensemble.samples import Sample
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, ServerStatus, follow
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, ServerStatus, advance_server_status
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.ensemble.verdict import Health
 from zkdash.history.rows import to_storable_name
 from zkdash.store import Store, events, server_history
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.rows import of_row, storable, words
+from zkdash.store.rows import from_row, to_row, to_storable_text
 from zkdash.store.schema import Connection
 from zkdash.store.workers import BatchWriter
 from zkdash.zookeeper.addresses import server_name
@@ -90,7 +90,7 @@ class ServerStateLog(Service):
     async def between(self, cluster: str, since: int, until: int) -> list[ServerStateChange]:
         """Return the changes for since < time <= until (UTC ms), and each server's last one before, sorted by time."""
         return [
-            of_row(ServerStateChange, row)
+            from_row(ServerStateChange, row)
             for row in await self._store.read(
                 server_history.state_changes_between, cluster, since, until, _MAX_CHANGES_PER_READ
             )
@@ -110,7 +110,7 @@ class ServerStateLog(Service):
         self._statuses = {key: replace(status, counted=None) for key, status in self._statuses.items()}
 
     def _on_sampled(self, message: str, clusters: Sequence[str], samples: Collection[Sample]) -> None:
-        self._clock.look()
+        self._clock.check_for_jump()
         self._update_probed_servers(clusters, min((sample.at for sample in samples), default=self._now()))
         watched_since = max(self._watched_since.get(cluster, 0) for cluster in clusters)
 
@@ -119,9 +119,9 @@ class ServerStateLog(Service):
             if sample.at < self._recorded_at.get(key, 0):
                 continue  # a full probe took so long that the server's state has changed since
 
-            self._statuses[key], change = follow(self._statuses.get(key), sample)
+            self._statuses[key], change = advance_server_status(self._statuses.get(key), sample)
             if change is None and self._recorded_at.get(key, 0) < watched_since:
-                _, change = follow(None, sample)
+                _, change = advance_server_status(None, sample)
             if change is not None and self._writer.running:  # else another replica records it
                 self._writer.add([replace(change, cluster=cluster) for cluster in clusters])
                 self._recorded_at[key] = change.at
@@ -185,7 +185,7 @@ class ServerStateLog(Service):
 
                 await _insert_changes(connection, changes)  # the next query must see them
                 rows = await server_history.last_state_changes(connection, entry.cluster)
-                changes = list(_list_removals(entry, [of_row(ServerStateChange, row) for row in rows]))
+                changes = list(_list_removals(entry, [from_row(ServerStateChange, row) for row in rows]))
             await _insert_changes(connection, changes)
 
 
@@ -203,8 +203,8 @@ def _list_removals(probed: ProbedServers, last: Iterable[ServerStateChange]) -> 
 
 
 def _change_to_row(change: ServerStateChange) -> dict[str, Any]:
-    row = words(change)
+    row = to_row(change)
     row["server"] = to_storable_name(change.server)
-    row["version"] = storable(change.version)
-    row["why"] = storable(change.why[:_MAX_REASON_LENGTH])
+    row["version"] = to_storable_text(change.version)
+    row["why"] = to_storable_text(change.why[:_MAX_REASON_LENGTH])
     return row

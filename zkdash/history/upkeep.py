@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.config.store import SamplesConfig
-from zkdash.ensemble.samples import CHARTED, MAX_GAP_MS
+from zkdash.ensemble.samples import CHARTED_METRICS, MAX_GAP_MS
 from zkdash.history.rollups import (
     MINUTES,
     QUARTER_MS,
@@ -28,7 +28,7 @@ _SAMPLE_ROW_BYTES = 200
 """The estimated size of a sample's row, including its share of half-empty pages."""
 _BLOCK_ROW_BYTES = 160
 """The estimated size of a block's row without its data."""
-_CHARTED_COLUMNS = tuple(get_column_name(metric) for metric in CHARTED)
+_CHARTED_COLUMNS = tuple(get_column_name(metric) for metric in CHARTED_METRICS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +93,9 @@ class Upkeep:
 
         blocks: dict[Resolution, bytes | None] = {}
         async with self._store.connect() as connection:
-            samples = await server_history.read(connection, [server_id], _CHARTED_COLUMNS, hour - MAX_GAP_MS, until)
+            samples = await server_history.read_samples(
+                connection, [server_id], _CHARTED_COLUMNS, hour - MAX_GAP_MS, until
+            )
             for resolution, at in block_starts.items():
                 stored = await server_history.find_blocks(
                     connection, [server_id], resolution.step_s, since=at, until=at + 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from zkdash.common import StartError
 from zkdash.config import Config
-from zkdash.replicas.service import Replica, hash_shared_config, replica_of
+from zkdash.replicas.service import Replica, hash_shared_config, replica_from_row
 from zkdash.store import Store
 from zkdash.store import replicas as rows
 from zkdash.store.errors import StoreUnavailable
@@ -34,15 +34,15 @@ async def unrecorded(config: Config) -> str:
 async def _read_active_replica(store_url: str) -> Replica | None:
     store = Store(store_url)
     try:
-        await store.look()
+        await store.open_read_only()
         async with store.connect() as connection:
-            lease = await rows.lease(connection)
-            now = await rows.clock(connection)
-            replica_rows = await rows.known(connection)
+            lease = await rows.read_lease(connection)
+            now = await rows.read_clock(connection)
+            replica_rows = await rows.find_all(connection)
     finally:
         await store.close()
 
     for row in replica_rows:
         if row["id"] == lease.holder and now - row["seen_at"] < LEASE_MS:
-            return replica_of(row)
+            return replica_from_row(row)
     return None

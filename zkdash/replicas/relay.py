@@ -15,7 +15,7 @@ from zkdash.common.log import get_logger
 from zkdash.common.services import Service
 from zkdash.common.tasks import MinInterval, Wakeup, Work, later
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.notices import LONGEST, NoticeChannel
+from zkdash.store.notices import MAX_NOTICE_LENGTH, NoticeChannel
 from zkdash.timeline.topics import EVENT_RECORDED
 
 if TYPE_CHECKING:
@@ -104,7 +104,7 @@ class Relay(Service):
         has_warned = False
         while True:
             await self._wake.sleep(POLL_S)
-            await batch_window.turn()
+            await batch_window.wait()
             try:
                 await self._send_and_publish()
             except StoreUnavailable as error:
@@ -142,7 +142,7 @@ class Relay(Service):
             raise
 
     async def _publish_new_events(self) -> None:
-        while not self._replicas.records:
+        while not self._replicas.is_active:
             events = await self._events.find(after=self._events.newest_id, limit=MAX_EVENTS_PER_READ)
             for event in events:
                 self._events.newest_id = max(self._events.newest_id, event.id)
@@ -165,9 +165,9 @@ class Relay(Service):
 
         prefix = INCIDENT_CHANGED.name
         incident_ids = [int(change.removeprefix(prefix)) for change in changes if change.startswith(prefix)]
-        incidents = await self._alerts.read(incident_ids)
+        incidents = await self._alerts.reload_and_find_incidents(incident_ids)
         with self._relaying():
-            self._alerts.changed_elsewhere(incidents)
+            self._alerts.on_changed_by_other_replica(incidents)
 
     @contextmanager
     def _relaying(self) -> Iterator[None]:
@@ -183,7 +183,7 @@ def _pack_notices(sender: str, changes: Iterable[str]) -> list[str]:
     """Combine these changes into notices of at most LONGEST characters."""
     notices = [sender]
     for change in changes:
-        if len(notices[-1]) + 1 + len(change) > LONGEST:
+        if len(notices[-1]) + 1 + len(change) > MAX_NOTICE_LENGTH:
             notices.append(sender)
         notices[-1] += f" {change}"
     return [notice for notice in notices if notice != sender]

@@ -30,8 +30,10 @@ class ZoneRules(Service):
 
     def _on_tick(self, _message: str) -> None:
         # Rules belong to the first cluster on an ensemble, but zones may only disagree about another one.
-        disputed_by_first = {self._clusters.together(cluster)[0]: cluster for cluster in self._replicas.divided}
-        with_rule_states = [cluster for cluster, states in self._rules.held.items() if states]
+        disputed_by_first = {
+            self._clusters.together(cluster)[0]: cluster for cluster in self._replicas.zone_disagreements
+        }
+        with_rule_states = [cluster for cluster, states in self._rules.states_by_cluster.items() if states]
 
         for cluster in {*with_rule_states, *disputed_by_first}:
             if self._clusters.get(cluster) is not None:
@@ -39,9 +41,9 @@ class ZoneRules(Service):
                 self._rules.evaluate(cluster, comparison)
 
     def _compare_zones(self, cluster: str) -> ZoneComparison:
-        zones = self._replicas.zones_of(cluster)
+        zones = self._replicas.get_zone_states(cluster)
         return ZoneComparison(
-            disagreement=self._replicas.divided.get(cluster),
+            disagreement=self._replicas.zone_disagreements.get(cluster),
             in_doubt=zones.differ or bool(zones.unknown),
             counts_as_lost=zones.count_as_lost(self._config().alerting.lost_from),
         )

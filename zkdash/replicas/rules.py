@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from zkdash.config.rules import RuleConfig
-from zkdash.rules.rule import CauseGroup, Readings, Rule, RuleReading
+from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Rule
 from zkdash.zookeeper.states import Severity
 
 
@@ -22,14 +22,14 @@ class ZoneComparison:
     counts_as_lost: bool
 
 
-def _evaluate_zones(zones: ZoneComparison, _settings: RuleConfig) -> Readings:
+def _evaluate_zones(zones: ZoneComparison, _settings: RuleConfig) -> Evaluations:
     if zones.disagreement is None:
         is_true = None if zones.in_doubt else False
-        return {"": RuleReading(is_true, saw="The zones no longer disagree")}
+        return {"": Evaluation(is_true, summary="The zones no longer disagree")}
 
     severity = Severity.CRITICAL if zones.counts_as_lost else Severity.WARNING
     summary = f"The cluster is {zones.disagreement}"
-    return {"": RuleReading(True, severity, saw=summary, next="the network between the zones")}
+    return {"": Evaluation(True, severity, summary=summary, advice="the network between the zones")}
 
 
 RULES = (

@@ -43,8 +43,8 @@ from zkdash.replicas.zones import ZoneStates, group_zones_by_state
 from zkdash.store import Store
 from zkdash.store import replicas as rows
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.replicas import NOBODY, Lease
-from zkdash.store.rows import Row, of_row
+from zkdash.store.replicas import NO_LEASE, Lease
+from zkdash.store.rows import Row, from_row
 from zkdash.zookeeper.states import State
 
 L = get_logger(__name__)
@@ -90,12 +90,12 @@ class Replica:
     trouble: str = ""
 
 
-def replica_of(row: Row) -> Replica:
+def replica_from_row(row: Row) -> Replica:
     """Return a database row as a replica. Except in version 1.0, `away` also lists the connected clusters, under ""."""
     disconnected = orjson.loads(row["away"])
     connected = disconnected.pop("", None)
     clusters = [] if connected is None else [*disconnected, *connected]
-    return of_row(Replica, row, away=disconnected, clusters=frozenset(clusters))
+    return from_row(Replica, row, away=disconnected, clusters=frozenset(clusters))
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,16 +125,16 @@ class ReplicaHost(Protocol):
     def recording_trouble(self) -> str:
         """Why this process can't save events; "" if it can."""
 
-    def state_of(self, cluster: str) -> str:
+    def get_cluster_state(self, cluster: str) -> str:
         """Return a cluster's state as seen by this process."""
 
-    async def lead(self, was_standby: bool, /) -> None:
+    async def become_active(self, was_standby: bool, /) -> None:
         """Start recording. `was_standby`: this process was already watching when the previous one last recorded."""
 
-    async def follow(self, flush_pending: bool, /) -> None:
+    async def become_standby(self, flush_pending: bool, /) -> None:
         """Stop recording, because another replica is active. If `flush_pending`, also write the waiting events."""
 
-    async def tidy(self) -> None:
+    async def drop_recorded_events(self) -> None:
         """Drop from memory the events that have been recorded. Called every 2 s."""
 
     async def replicas_changed(self) -> None:
@@ -149,11 +149,11 @@ class ReplicaService(Service):
         self.name = name
         self.present: tuple[Replica, ...] = ()
         """All running replicas, longest running first. Empty with SQLite."""
-        self.recorder = ""
+        self.active_id = ""
         """The id of the active replica; empty if it isn't known."""
         self.ahead_ms = 0
         """How far the log's time, which is the same for all replicas, is ahead of this machine's clock."""
-        self.divided: Mapping[str, str] = {}
+        self.zone_disagreements: Mapping[str, str] = {}
         """Clusters that some zones have lost while others are connected -> a description of which zones."""
 
         self._store = store
@@ -161,7 +161,7 @@ class ReplicaService(Service):
         self._tasks: list[asyncio.Task[None]] = []
         self._takeover: asyncio.Task[None] | None = None
 
-        self._lease = NOBODY
+        self._lease = NO_LEASE
         """The lease, while this replica holds it."""
         self._claimed_term = 0
         """The term of a lease that this replica has tried to take or release without an answer."""
@@ -182,9 +182,9 @@ class ReplicaService(Service):
         self._zones_disagree_since: dict[str, float] = {}
 
     @property
-    def records(self) -> bool:
+    def is_active(self) -> bool:
         """Whether this process records events and sends alerts, and no other one can be doing so."""
-        return self.recorder == self.id and time.monotonic() < self._trusted_until
+        return self.active_id == self.id and time.monotonic() < self._trusted_until
 
     def now(self) -> int:
         """Return the log's time (UTC ms)."""
@@ -193,7 +193,7 @@ class ReplicaService(Service):
     @property
     def trouble(self) -> str:
         """On a standby replica: why the active one can't save events; empty if it can."""
-        active = self._find_replica(self.recorder)
+        active = self._find_replica(self.active_id)
         if active is None or active.id == self.id or not active.trouble:
             return ""
         return f"{active.name}: {active.trouble}"
@@ -201,7 +201,7 @@ class ReplicaService(Service):
     @property
     def unrecorded(self) -> list[str]:
         """The clusters that the active replica doesn't watch, so that nobody is notified about them."""
-        active = self._find_replica(self.recorder)
+        active = self._find_replica(self.active_id)
         if active is None or not active.clusters:
             return []
 
@@ -225,13 +225,13 @@ class ReplicaService(Service):
         return bool(self.difference) or time.monotonic() - self._last_differed_at < RESTART_GRACE_S
 
     @property
-    def blind(self) -> list[Replica]:
+    def offline_replicas(self) -> list[Replica]:
         """The other replicas that can't check the clusters at the moment."""
         return [replica for replica in self.present if replica.offline and replica.id != self.id]
 
     def may_send(self) -> bool:
         """Return whether this replica may send alerts, because no other one can be sending now."""
-        return self.records
+        return self.is_active
 
     def _find_replica(self, replica_id: str) -> Replica | None:
         return next((replica for replica in self.present if replica.id == replica_id), None)
@@ -244,15 +244,15 @@ class ReplicaService(Service):
 
     def describe_disagreement(self, cluster: str) -> str:
         """Say from which zones a cluster is lost and from which it's connected; "" if they agree."""
-        zones = self.zones_of(cluster)
+        zones = self.get_zone_states(cluster)
         return str(zones) if zones.differ else ""
 
-    def zones_of(self, cluster: str, own_state: str | None = None) -> ZoneStates:
+    def get_zone_states(self, cluster: str, own_state: str | None = None) -> ZoneStates:
         """Return the zones by the cluster's state there. `own_state` replaces the state as seen by this replica."""
         states = []
         for replica in self._comparable_replicas():
             if replica.id == self.id:
-                state = own_state or self._host.state_of(cluster)
+                state = own_state or self._host.get_cluster_state(cluster)
             else:
                 state = replica.away.get(cluster, State.CONNECTED)
             states.append((f"zone {replica.zone}", state))
@@ -263,7 +263,7 @@ class ReplicaService(Service):
         lost_from = self._host.config.alerting.lost_from
         if lost_from == "any" or self.now() - at > MAX_COMPARED_OUTAGE_AGE_MS:
             return True
-        return self.zones_of(cluster, own_state=State.LOST).count_as_lost(lost_from)
+        return self.get_zone_states(cluster, own_state=State.LOST).count_as_lost(lost_from)
 
     def _comparable_replicas(self) -> list[Replica]:
         """Return the replicas with a zone that have the same configuration and can check the clusters.
@@ -291,7 +291,7 @@ class ReplicaService(Service):
         disagree_since = {}
         lasting_disagreements = {}
         for cluster in disconnected_somewhere:
-            zones = self.zones_of(cluster)
+            zones = self.get_zone_states(cluster)
             if not zones.differ:
                 continue
             disagree_since[cluster] = self._zones_disagree_since.get(cluster, now)
@@ -299,24 +299,24 @@ class ReplicaService(Service):
                 lasting_disagreements[cluster] = str(zones)
 
         self._zones_disagree_since = disagree_since
-        self.divided = lasting_disagreements
+        self.zone_disagreements = lasting_disagreements
 
     # Starting and stopping
 
     async def start(self) -> None:
         """Become active, or stand by if another replica is. Raises StartError."""
-        if self._store.is_file:
-            self.recorder = self.id
+        if self._store.is_sqlite:
+            self.active_id = self.id
             self._trusted_until = math.inf
-            await self._host.lead(False)
+            await self._host.become_active(False)
             return
 
-        self._store.lease = NOBODY
-        await self._host.follow(False)
+        self._store.lease = NO_LEASE
+        await self._host.become_standby(False)
         try:
             async with asyncio.timeout(LEASE_TRUST_S), self._store.begin() as connection:
-                await rows.forget_gone(connection)
-                self._awake_since = await rows.clock(connection)
+                await rows.delete_stale_replicas(connection)
+                self._awake_since = await rows.read_clock(connection)
             self._clock_ms = now_ms() - self._awake_since
             await self._run_lease_cycle()
         except (StoreUnavailable, TimeoutError) as error:
@@ -336,18 +336,18 @@ class ReplicaService(Service):
         self._tasks = []
         await cancel(*tasks, at_most_s=GRACE_S)
 
-        if was_running and self._lease is not NOBODY and len(self.present) > 1:
+        if was_running and self._lease is not NO_LEASE and len(self.present) > 1:
             await self._step_down(flush_pending=True)  # one that can't check the clusters now is better than none
             await self.stop()
 
     async def stop(self) -> None:
         """Remove this replica and release the lease, so that the next one doesn't have to wait until it expires."""
         await cancel(*self._tasks, at_most_s=GRACE_S)
-        if self._store.is_file:
+        if self._store.is_sqlite:
             return
 
         try:
-            await self._store.write(rows.leave, self.id)
+            await self._store.write(rows.deregister, self.id)
         except StoreUnavailable as error:
             L.warning("The lease can't be released.", struct_data={"why": str(error)})
 
@@ -366,7 +366,7 @@ class ReplicaService(Service):
             except (StoreUnavailable, TimeoutError) as error:
                 # No other replica can take the lease now either. Continue, but stop sending once it may have expired.
                 L.warning("The lease can't be renewed.", struct_data={"why": str(error) or "no answer in time"})
-                self._store.is_away = True
+                self._store.is_unavailable = True
             except Exception:
                 L.exception("Deciding which zkdash records has failed.")
 
@@ -382,7 +382,7 @@ class ReplicaService(Service):
         replicas = [
             replace(replica, clock_ms=0, ahead_ms=0, away={}, trouble=replica.trouble[:40]) for replica in self.present
         ]
-        return self._store.is_away, self.recorder, self.divided, replicas
+        return self._store.is_unavailable, self.active_id, self.zone_disagreements, replicas
 
     async def _notice_pauses(self) -> None:
         """Let another replica become active after this one stood still: it may only have lost its own sessions."""
@@ -398,8 +398,8 @@ class ReplicaService(Service):
 
             self._awake_since = 0
             self._trusted_until = 0.0
-            if self._lease is not NOBODY and self._online_others():
-                self._store.lease = NOBODY  # the next one compares what it has seen with the log
+            if self._lease is not NO_LEASE and self._online_others():
+                self._store.lease = NO_LEASE  # the next one compares what it has seen with the log
 
     # The lease
 
@@ -443,12 +443,12 @@ class ReplicaService(Service):
         async with asyncio.timeout(LEASE_TRUST_S), self._store.begin(lease=True) as connection:
             if was_paused:
                 # Until its own sessions are back, what this replica sees doesn't tell whether clusters were lost.
-                self._awake_since = await rows.clock(connection) + RECONNECT_AFTER_PAUSE_MS
+                self._awake_since = await rows.read_clock(connection) + RECONNECT_AFTER_PAUSE_MS
                 asked_ms = now_ms()
             own_row = self._to_row(offline_reason)
-            database_now_ms, replica_rows, current_lease = await rows.take_turn(connection, own_row, own_lease)
+            database_now_ms, replica_rows, current_lease = await rows.record_heartbeat(connection, own_row, own_lease)
             answered_ms = now_ms()
-            lease = current_lease or await rows.lease(connection)
+            lease = current_lease or await rows.read_lease(connection)
 
         self._clock_ms = (asked_ms + answered_ms) // 2 - database_now_ms
         return _Reading(
@@ -456,7 +456,7 @@ class ReplicaService(Service):
             database_now_ms=database_now_ms,
             replica_rows=replica_rows,
             lease=lease,
-            is_renewed=own_lease is not NOBODY and current_lease is not None,
+            is_renewed=own_lease is not NO_LEASE and current_lease is not None,
         )
 
     def _update_replicas(self, reading: _Reading) -> None:
@@ -467,7 +467,7 @@ class ReplicaService(Service):
             self._signs_of_life, timestamps, database_now_ms=reading.database_now_ms, now_s=reading.started_at
         )
         alive_rows = [row for row in reading.replica_rows if self._silence_s(row["id"], reading) < LEASE_S]
-        self.present = tuple(replica_of(row) for row in alive_rows)
+        self.present = tuple(replica_from_row(row) for row in alive_rows)
 
         if self.difference:
             self._last_differed_at = time.monotonic()
@@ -502,7 +502,7 @@ class ReplicaService(Service):
             return
 
         self._store.lease = reading.lease
-        await self._host.tidy()
+        await self._host.drop_recorded_events()
 
     async def _stand_by(self, reading: _Reading, *, is_offline: bool) -> None:
         """Stop being active if this replica was, and take the lease if it's its turn."""
@@ -510,7 +510,7 @@ class ReplicaService(Service):
         self._adopt_clock(lease.holder)
 
         is_own = self._is_still_own(lease)
-        if self._lease is not NOBODY:
+        if self._lease is not NO_LEASE:
             if is_own:
                 L.log(NOTICE, "PostgreSQL was restarted or restored.")
             else:
@@ -519,20 +519,20 @@ class ReplicaService(Service):
 
         lease_age_s = self._silence_s(_LEASE_KEY, reading)
         if not is_own and lease.holder and lease_age_s < LEASE_S:
-            self.recorder = lease.holder
+            self.active_id = lease.holder
             just_after_expiry_s = LEASE_S - lease_age_s + 0.05
             self._next_cycle_delay_s = min(LEASE_RENEWAL_INTERVAL_S, just_after_expiry_s)
-            await self._host.tidy()
+            await self._host.drop_recorded_events()
             return
 
-        self.recorder = ""
+        self.active_id = ""
         is_abandoned = lease_age_s >= 2 * LEASE_S  # those who come first may be unable to take it
         if is_own or self._is_first_in_line(is_offline=is_offline) or is_abandoned:
             await self._take_lease(lease)
 
     def _is_still_own(self, lease: Lease) -> bool:
         """Return whether a lease that couldn't be renewed belongs to this replica nevertheless."""
-        if self._lease is NOBODY:
+        if self._lease is NO_LEASE:
             return lease.holder == self.id and lease.term == self._claimed_term
         # While this replica can be sure that no other one has the lease, an older lease was restored with the database.
         return lease.holder == self.id or time.monotonic() < self._trusted_until
@@ -551,7 +551,9 @@ class ReplicaService(Service):
     def _is_cut_off(self) -> bool:
         """Return whether this replica has lost all of its clusters (at least two) while another one reaches some."""
         clusters = [cluster.name for cluster in self._host.config.clusters]
-        has_lost_all = all(self._host.state_of(cluster) in (State.SUSPENDED, State.LOST) for cluster in clusters)
+        has_lost_all = all(
+            self._host.get_cluster_state(cluster) in (State.SUSPENDED, State.LOST) for cluster in clusters
+        )
         own = self._find_replica(self.id)
         if len(clusters) < 2 or not has_lost_all or own is None:
             return False
@@ -588,26 +590,26 @@ class ReplicaService(Service):
         self._claimed_term = max(previous.term, 0) + 1
         async with self._store.begin(lease=True) as connection:
             asked_at = time.monotonic()
-            lease = await rows.take(connection, self.id, previous)
+            lease = await rows.take_lease(connection, self.id, previous)
         self._claimed_term = 0
         if lease is None:
             return  # another replica was faster
 
         L.log(NOTICE, "This zkdash records events and sends alerts now.", struct_data={"term": lease.term})
         self._store.lease = self._lease = lease
-        self.recorder = self.id
+        self.active_id = self.id
         self._trusted_until = asked_at + LEASE_TRUST_S
 
         was_awake = 0 < self._awake_since <= previous.renewed_at  # 0 if it was paused during this cycle
         is_starting = not self._tasks
         was_standby = was_awake and not is_starting
         # The lease is renewed meanwhile, because this takes long if the connection is slow.
-        self._takeover = asyncio.create_task(self._host.lead(was_standby), name="zkdash: take over")
+        self._takeover = asyncio.create_task(self._host.become_active(was_standby), name="zkdash: take over")
 
     async def _step_down(self, *, flush_pending: bool = False) -> None:
         """Stop recording and sending. If `flush_pending`, also write the waiting events."""
         if not flush_pending:
-            self._store.lease = NOBODY
+            self._store.lease = NO_LEASE
 
         takeover = self._takeover
         self._takeover = None
@@ -615,20 +617,20 @@ class ReplicaService(Service):
             await asyncio.wait({takeover})
 
         self._trusted_until = 0.0
-        await self._host.follow(flush_pending)
-        self.recorder = ""
-        self._store.lease = self._lease = NOBODY
+        await self._host.become_standby(flush_pending)
+        self.active_id = ""
+        self._store.lease = self._lease = NO_LEASE
 
     async def _release_lease(self) -> None:
         """Release the lease so that another replica can take it immediately."""
         self._claimed_term = self._lease.term  # until it's known that it's released
         await self._step_down()
-        await self._store.write(rows.release, self.id)
+        await self._store.write(rows.release_lease, self.id)
         self._claimed_term = 0
 
     def _to_row(self, offline_reason: str) -> dict[str, object]:
         config = self._host.config
-        states = {cluster.name: self._host.state_of(cluster.name) for cluster in config.clusters}
+        states = {cluster.name: self._host.get_cluster_state(cluster.name) for cluster in config.clusters}
         disconnected = {name: state for name, state in states.items() if state != State.CONNECTED}
         connected = sorted(states.keys() - disconnected.keys())
         return {

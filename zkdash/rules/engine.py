@@ -13,8 +13,16 @@ from zkdash.common.services import Service
 from zkdash.config import Config
 from zkdash.config.rules import RuleConfig
 from zkdash.ensemble.notifications import may_send_names
-from zkdash.rules.firing import Key, PendingRule, RuleState, RuleTransition, Settings, find_pending_rules, step
-from zkdash.rules.rule import Rule, RuleReading
+from zkdash.rules.firing import (
+    PendingRule,
+    RuleKey,
+    RuleState,
+    RuleTransition,
+    SettingsLookup,
+    apply_evaluations,
+    find_pending_rules,
+)
+from zkdash.rules.rule import Evaluation, Rule
 from zkdash.zookeeper.facts import Clusters
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
@@ -45,7 +53,7 @@ class RuleLog:
     record: Callable[[Observation], None]
     offline: Callable[[], str] = str
     now: Callable[[], int] = now_ms
-    expect: Callable[[str, object, tuple[PendingRule, ...]], None] = lambda _cluster, _tracker, _pending: None
+    set_pending: Callable[[str, object, tuple[PendingRule, ...]], None] = lambda _cluster, _tracker, _pending: None
 
 
 class RuleEngine(Service):
@@ -73,10 +81,10 @@ class RuleEngine(Service):
     def load(self, firing: Iterable[FiringRule]) -> None:
         """Take over the rules that fire according to the log. They aren't recorded again, and may have to resolve."""
         for entry in firing:
-            state = RuleState(since=entry.since, seen=entry.since, firing=entry.severity)
+            state = RuleState(since=entry.since, last_seen_at=entry.since, firing=entry.severity)
             for tracker in self._trackers:
                 if tracker.tracks(entry.rule):
-                    states = tracker.held.setdefault(entry.cluster, {})
+                    states = tracker.states_by_cluster.setdefault(entry.cluster, {})
                     states.setdefault((entry.rule, entry.subject), state)
 
     def forget_resolved(self, written: Iterable[Observation]) -> None:
@@ -89,7 +97,7 @@ class RuleEngine(Service):
                 continue
             key = (event.rule, event.subject)
             for tracker in self._trackers:
-                states = tracker.held.get(event.cluster, {})
+                states = tracker.states_by_cluster.get(event.cluster, {})
                 if key in states and states[key].firing is not None:
                     del states[key]
 
@@ -108,8 +116,8 @@ class RuleEngine(Service):
             return  # they may only be missing until Kubernetes answers
         watched = set(self._clusters.names())
         for tracker in self._trackers:
-            for cluster in tracker.held.keys() - watched:
-                del tracker.held[cluster]
+            for cluster in tracker.states_by_cluster.keys() - watched:
+                del tracker.states_by_cluster[cluster]
 
 
 class RuleTracker(Generic[E]):
@@ -120,7 +128,7 @@ class RuleTracker(Generic[E]):
         self._pending_rules: dict[str, tuple[PendingRule, ...]] = {}
         self._clock = ClockWatch(self.shift_times)
         self.rules = list(rules)
-        self.held: dict[str, dict[Key, RuleState]] = {}
+        self.states_by_cluster: dict[str, dict[RuleKey, RuleState]] = {}
         """The rules whose condition is true, by cluster."""
 
     def tracks(self, name: str) -> bool:
@@ -129,11 +137,11 @@ class RuleTracker(Generic[E]):
     def evaluate(self, cluster: str, evidence: E) -> None:
         """Record the rules that fire or resolve, unless zkdash itself has a problem that makes evidence doubtful."""
         if not self._engine.log.offline():
-            self.report(cluster, self.read(cluster, evidence), self._engine.log.now())
+            self.report(cluster, self.check_conditions(cluster, evidence), self._engine.log.now())
 
-    def read(self, cluster: str, evidence: E) -> dict[Key, RuleReading]:
+    def check_conditions(self, cluster: str, evidence: E) -> dict[RuleKey, Evaluation]:
         """Return the readings of the rules that are on."""
-        settings_by_rule = self._engine.config().rules.of(cluster)
+        settings_by_rule = self._engine.config().rules.for_cluster(cluster)
         readings = {}
         for rule in self.rules:
             settings = settings_by_rule.get(rule.name)
@@ -142,28 +150,30 @@ class RuleTracker(Generic[E]):
                     readings[rule.name, subject] = reading
         return readings
 
-    def settings_in(self, cluster: str) -> Settings:
-        settings_by_rule = self._engine.config().rules.of(cluster)
+    def get_settings_lookup(self, cluster: str) -> SettingsLookup:
+        settings_by_rule = self._engine.config().rules.for_cluster(cluster)
 
-        def find_settings(key: Key) -> RuleConfig | None:
+        def find_settings(key: RuleKey) -> RuleConfig | None:
             rule, _subject = key
             return settings_by_rule.get(rule)
 
         return find_settings
 
     def report(
-        self, cluster: str, readings: Mapping[Key, RuleReading], now: int, servers: Collection[str] = ()
+        self, cluster: str, readings: Mapping[RuleKey, Evaluation], now: int, servers: Collection[str] = ()
     ) -> None:
         """Record the rules that fire or resolve, and announce those that will fire."""
-        self._clock.look()
-        find_settings = self.settings_in(cluster)
-        states, transitions = step(self.held.get(cluster, {}), readings, find_settings, servers=servers, now=now)
-        self.held[cluster] = states
+        self._clock.check_for_jump()
+        find_settings = self.get_settings_lookup(cluster)
+        states, transitions = apply_evaluations(
+            self.states_by_cluster.get(cluster, {}), readings, find_settings, servers=servers, now=now
+        )
+        self.states_by_cluster[cluster] = states
 
         pending_rules = find_pending_rules(states, transitions, find_settings, now=now)
         if pending_rules != self._pending_rules.get(cluster, ()):
             self._pending_rules[cluster] = pending_rules
-            self._engine.log.expect(cluster, self, pending_rules)
+            self._engine.log.set_pending(cluster, self, pending_rules)
 
         for transition in transitions:
             self.record_change(cluster, transition, now)
@@ -183,6 +193,6 @@ class RuleTracker(Generic[E]):
 
     def shift_times(self, by_ms: int) -> None:
         """Shift all times after the wall clock was set, so that the rules' delays remain right."""
-        for states in self.held.values():
+        for states in self.states_by_cluster.values():
             for key, state in states.items():
-                states[key] = replace(state, since=state.since + by_ms, seen=state.seen + by_ms)
+                states[key] = replace(state, since=state.since + by_ms, last_seen_at=state.last_seen_at + by_ms)

@@ -10,7 +10,7 @@ from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.interruptions import COUNTED_MS, Interruption, InterruptionKind
 from zkdash.rules.metric import format_amount
 from zkdash.rules.probes import WINDOW_MS, Probes, for_each_server, for_whole_cluster
-from zkdash.rules.rule import UNKNOWN, CauseGroup, Readings, Rule, RuleReading
+from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Rule
 from zkdash.zookeeper.states import CheckStatus, Severity
 
 _SERVER_LOG = "the server's log"
@@ -22,12 +22,12 @@ _MAX_RECOGNITION_MS = 2 * MINUTE_MS
 
 def _build_reading(
     is_true: bool | None, *, problem: str, fine: str, advice: str, severity: Severity = Severity.CRITICAL
-) -> RuleReading:
+) -> Evaluation:
     """Return a reading with the text `problem` if the condition is is_true, else with the text `fine`."""
-    return RuleReading(is_true, severity, problem if is_true else fine, next=advice)
+    return Evaluation(is_true, severity, problem if is_true else fine, advice=advice)
 
 
-def _check_quorum_at_risk(probes: Probes) -> RuleReading:
+def _check_quorum_at_risk(probes: Probes) -> Evaluation:
     verdict = probes.status.verdict
     if not probes.has_verdict or verdict.may_fail is None or verdict.voters is None:
         return UNKNOWN
@@ -36,10 +36,10 @@ def _check_quorum_at_risk(probes: Probes) -> RuleReading:
     if verdict.may_fail:
         summary = f"{count(verdict.may_fail, 'more server')} may fail without losing the quorum"
     is_at_risk = verdict.voters >= 3 and verdict.may_fail <= 0
-    return RuleReading(is_at_risk, saw=summary, next="the servers that don't serve")
+    return Evaluation(is_at_risk, summary=summary, advice="the servers that don't serve")
 
 
-def _check_several_leaders(probes: Probes) -> RuleReading:
+def _check_several_leaders(probes: Probes) -> Evaluation:
     leaders = _find_claimed_leaders(probes.status)
     return _build_reading(
         len(leaders) > 1 if probes.status.samples else None,
@@ -68,7 +68,7 @@ def _find_claimed_leaders(status: EnsembleStatus) -> list[str]:
     return leaders
 
 
-def _check_no_leader(probes: Probes) -> RuleReading:
+def _check_no_leader(probes: Probes) -> Evaluation:
     verdict = probes.status.verdict
     has_several_servers = verdict.servers > 1
 
@@ -79,7 +79,7 @@ def _check_no_leader(probes: Probes) -> RuleReading:
             summary = "there is a quorum again"
         else:
             summary = "the server serves again"
-        return RuleReading(False, Severity.CRITICAL, saw=summary)
+        return Evaluation(False, Severity.CRITICAL, summary=summary)
 
     if verdict.quorum is None and not verdict.losing:
         return UNKNOWN
@@ -92,10 +92,10 @@ def _check_no_leader(probes: Probes) -> RuleReading:
         advice = f"its process, and {_SERVER_LOG}"
     # A leader without followers keeps serving for up to a tick. If it serves for longer, it has a quorum.
     is_confirmed = verdict.quorum is False
-    return RuleReading(True, Severity.CRITICAL, saw=summary, next=advice, sure=is_confirmed)
+    return Evaluation(True, Severity.CRITICAL, summary=summary, advice=advice, is_confirmed=is_confirmed)
 
 
-def _check_sync_timeout(probes: Probes) -> RuleReading:
+def _check_sync_timeout(probes: Probes) -> Evaluation:
     return _check_unanswered(
         probes.status.writes.sync,
         stuck="no server answers a sync, so nothing can be written",
@@ -104,7 +104,7 @@ def _check_sync_timeout(probes: Probes) -> RuleReading:
     )
 
 
-def _check_commit_timeout(probes: Probes) -> RuleReading:
+def _check_commit_timeout(probes: Probes) -> Evaluation:
     writes = probes.status.writes
     if writes.sync.answered is False:
         return UNKNOWN  # sessions can't be opened then either, which is one incident and not two
@@ -116,14 +116,14 @@ def _check_commit_timeout(probes: Probes) -> RuleReading:
     )
 
 
-def _check_unanswered(check: CheckStatus, *, stuck: str, fine: str, advice: str) -> RuleReading:
+def _check_unanswered(check: CheckStatus, *, stuck: str, fine: str, advice: str) -> Evaluation:
     if check.is_switched_off:
-        return RuleReading(False, Severity.CRITICAL, "it's no longer checked")
+        return Evaluation(False, Severity.CRITICAL, "it's no longer checked")
     is_stuck = None if check.answered is None else not check.answered
     return _build_reading(is_stuck, problem=stuck, fine=fine, advice=advice)
 
 
-def _check_followers_behind(probes: Probes) -> RuleReading:
+def _check_followers_behind(probes: Probes) -> Evaluation:
     verdict = probes.status.verdict
     sample = probes.fresh_samples.get(verdict.leader) if verdict.leader else None
     synced = sample.metrics.get("synced_followers") if sample else None
@@ -133,26 +133,26 @@ def _check_followers_behind(probes: Probes) -> RuleReading:
     # Some versions include observers in the followers.
     synced -= sample.metrics.get("synced_non_voting_followers", 0)
     needed = verdict.quorum_size - 1
-    return RuleReading(
+    return Evaluation(
         synced < needed,
-        saw=f"{verdict.leader} has {count(round(synced), 'follower')} in sync, and needs {needed} for a quorum",
-        next="the followers' disks and the network to them",
+        summary=f"{verdict.leader} has {count(round(synced), 'follower')} in sync, and needs {needed} for a quorum",
+        advice="the followers' disks and the network to them",
     )
 
 
-def _check_election(probes: Probes) -> RuleReading:
+def _check_election(probes: Probes) -> Evaluation:
     voters = dict.fromkeys(counter.server for counter in probes.elections if counter.growth > 0)
     if voters:
         summary = f"{', '.join(voters)} took part in an election in the last 5 minutes"
-        return RuleReading(True, Severity.INFO, saw=summary, next="which server stopped leading, and why")
+        return Evaluation(True, Severity.INFO, summary=summary, advice="which server stopped leading, and why")
 
     is_fully_observed = probes.elections and all(
         counter.observed_ms >= WINDOW_MS - MINUTE_MS for counter in probes.elections
     )
-    return RuleReading(False if is_fully_observed else None, saw="the last election was some minutes ago")
+    return Evaluation(False if is_fully_observed else None, summary="the last election was some minutes ago")
 
 
-def _check_unstable(probes: Probes) -> RuleReading:
+def _check_unstable(probes: Probes) -> Evaluation:
     if probes.interruptions is None:
         return UNKNOWN
     counts = probes.interruptions.count()
@@ -165,13 +165,13 @@ def _check_unstable(probes: Probes) -> RuleReading:
         advice = "the logs of these servers for OutOfMemoryError, their liveness probes, and their disks and network"
         if len(worst) == 1:
             advice = f"{_SERVER_LOG} for OutOfMemoryError, its liveness probe, and its disk and network"
-        return RuleReading(True, saw=f"{listed(worst.values())} within 15 minutes", next=advice)
+        return Evaluation(True, summary=f"{listed(worst.values())} within 15 minutes", advice=advice)
 
     if counts or probes.watched_ms < COUNTED_MS:
         return UNKNOWN  # one incident lasts until it's over
     if probes.status.verdict.servers == 1:
-        return RuleReading(False, saw="zkdash has seen no restart for 15 minutes")
-    return RuleReading(False, saw="zkdash has seen no restart and no election for 15 minutes")
+        return Evaluation(False, summary="zkdash has seen no restart for 15 minutes")
+    return Evaluation(False, summary="zkdash has seen no restart and no election for 15 minutes")
 
 
 def _describe_interruption(interruption: Interruption, times: int) -> str:
@@ -185,7 +185,7 @@ def _describe_interruption(interruption: Interruption, times: int) -> str:
             return f"{interruption.server} has stopped leading at least {times} times"
 
 
-def _check_foreign_server(probes: Probes) -> RuleReading:
+def _check_foreign_server(probes: Probes) -> Evaluation:
     verdict = probes.status.verdict
     evidence = dict(verdict.foreign_outsiders)
     for server in probes.status.servers:
@@ -196,18 +196,18 @@ def _check_foreign_server(probes: Probes) -> RuleReading:
     if len(verdict.standalone) > 1:
         findings.append(f"{listed(verdict.standalone)} run standalone, each with its own data")
     if findings:
-        return RuleReading(
+        return Evaluation(
             True,
-            saw="; ".join(findings),
-            next="the addresses that zkdash and the clients use, and that server's zoo.cfg",
+            summary="; ".join(findings),
+            advice="the addresses that zkdash and the clients use, and that server's zoo.cfg",
         )
 
     if not probes.has_verdict or probes.watched_ms < _MAX_RECOGNITION_MS:
         return UNKNOWN
-    return RuleReading(False, saw="no configured server is known to serve another ensemble")
+    return Evaluation(False, summary="no configured server is known to serve another ensemble")
 
 
-def _check_diverged(probes: Probes) -> RuleReading:
+def _check_diverged(probes: Probes) -> Evaluation:
     diverged = probes.status.verdict.diverged
     sides = " against ".join(", ".join(servers) for servers in diverged.values())
     return _build_reading(
@@ -218,7 +218,7 @@ def _check_diverged(probes: Probes) -> RuleReading:
     )
 
 
-def _check_drift(probes: Probes) -> RuleReading:
+def _check_drift(probes: Probes) -> Evaluation:
     verdict = probes.status.verdict
     differences = []
     if verdict.skew:
@@ -234,7 +234,7 @@ def _check_drift(probes: Probes) -> RuleReading:
     )
 
 
-def _check_servers_down(probes: Probes, _settings: RuleConfig) -> Readings:
+def _check_servers_down(probes: Probes, _settings: RuleConfig) -> Evaluations:
     """Judge every server, also the address of a load balancer."""
     return {
         server.name: _check_server_down(probes.status, server.name, votes=server.peer is not MemberType.OBSERVER)
@@ -242,13 +242,13 @@ def _check_servers_down(probes: Probes, _settings: RuleConfig) -> Readings:
     }
 
 
-def _check_server_down(status: EnsembleStatus, server: str, *, votes: bool) -> RuleReading:
+def _check_server_down(status: EnsembleStatus, server: str, *, votes: bool) -> Evaluation:
     verdict = status.verdict
     if server in verdict.unknown or server in verdict.unreachable:
         # zkdash can't see it, but the leader may.
         are_all_voters_synced = verdict.voters and (verdict.synced or 0) >= verdict.voters
         if votes and are_all_voters_synced:
-            return RuleReading(False, saw="All voting servers are in sync with the leader")
+            return Evaluation(False, summary="All voting servers are in sync with the leader")
         return UNKNOWN
 
     sample = status.samples.get(server)
@@ -286,7 +286,7 @@ def _advise_on_down_server(*, closes_connections: bool) -> str:
     return f"the machine of the server: its process, free disk space and network; {_SERVER_LOG}"
 
 
-def _check_restarted(probes: Probes, server: str, _settings: RuleConfig) -> RuleReading:
+def _check_restarted(probes: Probes, server: str, _settings: RuleConfig) -> Evaluation:
     restarted_at = probes.status.restarts.get(server)
     return _build_reading(
         restarted_at is not None and probes.now - restarted_at < WINDOW_MS,
@@ -297,19 +297,19 @@ def _check_restarted(probes: Probes, server: str, _settings: RuleConfig) -> Rule
     )
 
 
-def _check_lag(probes: Probes, server: str, settings: RuleConfig) -> RuleReading:
+def _check_lag(probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
     status = probes.status
     if status.verdict.leader is None or server not in status.samples or not status.samples[server].ok:
         return UNKNOWN
 
     transactions_behind = status.verdict.lag.get(server, 0)
     limit = settings.critical if settings.warning is None else settings.warning
-    return RuleReading(
+    return Evaluation(
         limit is not None and transactions_behind > limit,
         severity=Severity.INFO,
-        saw=f"{server} is {count(transactions_behind, 'transaction')} behind the leader",
+        summary=f"{server} is {count(transactions_behind, 'transaction')} behind the leader",
         limit="" if limit is None else format_amount(limit, ""),
-        next="the server's disk and the network to the leader",
+        advice="the server's disk and the network to the leader",
     )
 
 

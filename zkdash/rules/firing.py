@@ -9,19 +9,19 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from zkdash.common.clock import duration, iso
+from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.sentences import Phrase, Text, to_phrases
 from zkdash.config.rules import RuleConfig
-from zkdash.rules.rule import RuleReading
+from zkdash.rules.rule import Evaluation
 from zkdash.zookeeper.states import Severity
 
 STALE_MS = 60_000
 """If a condition has been unknown for longer than this, its delay starts again."""
 _GROWTH_REPORT_INTERVAL_MS = 30_000
 """How often a firing rule is recorded again while its number grows."""
-Key = tuple[str, str]
+RuleKey = tuple[str, str]
 """(rule, subject): the subject is a server, or "" for the whole cluster."""
-Settings = Callable[[Key], RuleConfig | None]
+SettingsLookup = Callable[[RuleKey], RuleConfig | None]
 """Returns the settings that apply to a rule and subject; None if it's off."""
 
 
@@ -35,11 +35,11 @@ class RuleState:
     """
 
     since: int
-    seen: int
+    last_seen_at: int
     firing: Severity | None = None
     severity: Severity = Severity.WARNING
     number: int | None = None
-    recorded: int = 0
+    number_recorded_at: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,13 +65,13 @@ class RuleTransition:
     advice: str = ""
 
 
-def step(
-    states: Mapping[Key, RuleState],
-    readings: Mapping[Key, RuleReading],
-    find_settings: Settings,
+def apply_evaluations(
+    states: Mapping[RuleKey, RuleState],
+    readings: Mapping[RuleKey, Evaluation],
+    find_settings: SettingsLookup,
     servers: Collection[str],
     now: int,
-) -> tuple[dict[Key, RuleState], tuple[RuleTransition, ...]]:
+) -> tuple[dict[RuleKey, RuleState], tuple[RuleTransition, ...]]:
     """Return the new states after the readings at `now` (UTC ms), and the transitions.
 
     `servers` are the cluster's servers, empty if unknown.
@@ -88,10 +88,10 @@ def step(
 
     for key, reading in readings.items():
         config = find_settings(key)
-        if config is None or reading.true is None:
+        if config is None or reading.is_true is None:
             continue
 
-        if reading.true:
+        if reading.is_true:
             new_states[key], transition = _apply_true_reading(
                 key, states.get(key), reading, for_s=config.for_s, now=now
             )
@@ -105,7 +105,7 @@ def step(
 
 
 def find_pending_rules(
-    states: Mapping[Key, RuleState], transitions: Iterable[RuleTransition], find_settings: Settings, now: int
+    states: Mapping[RuleKey, RuleState], transitions: Iterable[RuleTransition], find_settings: SettingsLookup, now: int
 ) -> tuple[PendingRule, ...]:
     """Return the rules that will fire if nothing changes, given the states and transitions at `now`.
 
@@ -115,7 +115,7 @@ def find_pending_rules(
 
     pending_rules = []
     for key, state in sorted(states.items()):
-        is_true_now = state.seen == now
+        is_true_now = state.last_seen_at == now
         has_incident = state.firing is not None and key not in just_fired
         config = find_settings(key)
         if is_true_now and not has_incident and config is not None:
@@ -125,7 +125,7 @@ def find_pending_rules(
     return tuple(pending_rules)
 
 
-def _explain_if_obsolete(key: Key, *, is_on: bool, readings: Container[Key], servers: Collection[str]) -> str:
+def _explain_if_obsolete(key: RuleKey, *, is_on: bool, readings: Container[RuleKey], servers: Collection[str]) -> str:
     """Return the reason why a rule no longer applies, or "" if it does."""
     if not is_on:
         return "The rule is off."
@@ -136,24 +136,26 @@ def _explain_if_obsolete(key: Key, *, is_on: bool, readings: Container[Key], ser
     return ""
 
 
-def _apply_false_reading(key: Key, state: RuleState | None, reading: RuleReading, *, now: int) -> RuleTransition | None:
+def _apply_false_reading(
+    key: RuleKey, state: RuleState | None, reading: Evaluation, *, now: int
+) -> RuleTransition | None:
     if state is None or state.firing is None:
         return None
-    timing = Phrase(f" (resolved after {duration(now - state.since)})", is_timing=True)
-    return _build_resolution(key, state.firing, to_phrases(reading.saw, timing, "."))
+    timing = Phrase(f" (resolved after {format_duration(now - state.since)})", is_timing=True)
+    return _build_resolution(key, state.firing, to_phrases(reading.summary, timing, "."))
 
 
-def _build_resolution(key: Key, severity: Severity, reason: Text) -> RuleTransition:
+def _build_resolution(key: RuleKey, severity: Severity, reason: Text) -> RuleTransition:
     rule, subject = key
     return RuleTransition(rule, subject, firing=False, severity=severity, reason=reason)
 
 
 def _apply_true_reading(
-    key: Key, state: RuleState | None, reading: RuleReading, *, for_s: float, now: int
+    key: RuleKey, state: RuleState | None, reading: Evaluation, *, for_s: float, now: int
 ) -> tuple[RuleState, RuleTransition | None]:
-    if state is None or (state.firing is None and now - state.seen > STALE_MS):
-        state = RuleState(since=now, seen=now)
-    state = replace(state, seen=now, severity=reading.severity)
+    if state is None or (state.firing is None and now - state.last_seen_at > STALE_MS):
+        state = RuleState(since=now, last_seen_at=now)
+    state = replace(state, last_seen_at=now, severity=reading.severity)
 
     severity = _choose_severity_to_report(state, reading, for_s=for_s, now=now)
     if severity is None:
@@ -162,7 +164,7 @@ def _apply_true_reading(
         return state, None
 
     if reading.number is not None:
-        state = replace(state, number=reading.number, recorded=now)
+        state = replace(state, number=reading.number, number_recorded_at=now)
     rule, subject = key
     transition = RuleTransition(
         rule=rule,
@@ -171,16 +173,16 @@ def _apply_true_reading(
         severity=severity,
         reason=_explain_firing(reading, state.since, for_s),
         since=state.since,
-        advice=reading.next,
+        advice=reading.advice,
     )
     return replace(state, firing=severity), transition
 
 
-def _choose_severity_to_report(state: RuleState, reading: RuleReading, *, for_s: float, now: int) -> Severity | None:
+def _choose_severity_to_report(state: RuleState, reading: Evaluation, *, for_s: float, now: int) -> Severity | None:
     """Return the severity with which a rule fires now, for the first time or again; None if there is no news."""
     if state.firing is None:
         has_lasted = now - state.since >= for_s * 1000
-        return reading.severity if has_lasted and reading.sure else None
+        return reading.severity if has_lasted and reading.is_confirmed else None
     if reading.severity.rank < state.firing.rank:
         return reading.severity
     if _has_number_grown(state, reading, now):
@@ -188,24 +190,24 @@ def _choose_severity_to_report(state: RuleState, reading: RuleReading, *, for_s:
     return None
 
 
-def _has_number_grown(state: RuleState, reading: RuleReading, now: int) -> bool:
+def _has_number_grown(state: RuleState, reading: Evaluation, now: int) -> bool:
     if state.number is None or reading.number is None:
         return False
-    since_last_report_ms = abs(now - state.recorded)  # the clock may have been set back
+    since_last_report_ms = abs(now - state.number_recorded_at)  # the clock may have been set back
     return reading.number > state.number and since_last_report_ms >= _GROWTH_REPORT_INTERVAL_MS
 
 
-def _explain_firing(reading: RuleReading, since: int, for_s: float) -> tuple[Phrase, ...]:
+def _explain_firing(reading: Evaluation, since: int, for_s: float) -> tuple[Phrase, ...]:
     """Describe why a rule fires: the value, the limit, the start time and what to check next."""
     limit = ""
     if reading.limit and for_s:
-        limit = f" (limit {reading.limit}, for {duration(for_s * 1000)})"
+        limit = f" (limit {reading.limit}, for {format_duration(for_s * 1000)})"
     elif reading.limit:
         limit = f" (limit {reading.limit})"
 
-    texts: list[Text] = [reading.saw, limit, Phrase(f", since {iso(since)}", is_timing=True), "."]
+    texts: list[Text] = [reading.summary, limit, Phrase(f", since {format_iso_time(since)}", is_timing=True), "."]
     if reading.cause:
         texts += [" The cause: ", reading.cause, "."]
-    if reading.next:
-        texts.append(Phrase(f" Look at {reading.next}.", is_advice=True))
+    if reading.advice:
+        texts.append(Phrase(f" Look at {reading.advice}.", is_advice=True))
     return to_phrases(*texts)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from zkdash.common.words import size_in_words
+from zkdash.common.words import format_size
 from zkdash.config.rules import RuleConfig
 from zkdash.rules.probes import Probes
-from zkdash.rules.rule import UNKNOWN, Readings, RuleReading
+from zkdash.rules.rule import UNKNOWN, Evaluation, Evaluations
 from zkdash.zookeeper.states import Severity
 
 _UNITS = ("ms", "%", "bytes", "day")
@@ -44,14 +44,14 @@ class MetricAbove:
     """The severity above the first limit."""
     observed_if_negative: str = ""
 
-    def __call__(self, probes: Probes, settings: RuleConfig) -> Readings:
+    def __call__(self, probes: Probes, settings: RuleConfig) -> Evaluations:
         return {server: self.read(probes, server, settings) for server in probes.servers}
 
     def violates(self, value: float, limit: float) -> bool:
         """Return whether a value is on the wrong side of a limit."""
         return value > limit
 
-    def read(self, probes: Probes, server: str, settings: RuleConfig) -> RuleReading:
+    def read(self, probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
         if server not in probes.fresh_samples:
             return UNKNOWN
         if self.window_ms:
@@ -77,7 +77,7 @@ class MetricAbove:
         growths: dict[str, float] = {}
         spans_ms = []
         for name in self.names:
-            growth, span_ms = probes.counters.growth(server, name, self.window_ms, probes.now)
+            growth, span_ms = probes.counters.compute_growth(server, name, self.window_ms, probes.now)
             if growth is not None:
                 growths[name] = growth
                 spans_ms.append(span_ms)
@@ -92,7 +92,7 @@ class MetricAbove:
         grown_counters = tuple(name for name, growth in growths.items() if growth)
         return _Measurement(total, is_complete=is_complete, grown_counters=grown_counters)
 
-    def _compare_with_limits(self, server: str, value: _Measurement, settings: RuleConfig) -> RuleReading:
+    def _compare_with_limits(self, server: str, value: _Measurement, settings: RuleConfig) -> Evaluation:
         severity = self.severity
         limit = settings.warning
         if settings.critical is not None and (limit is None or self.violates(value.number, settings.critical)):
@@ -104,12 +104,12 @@ class MetricAbove:
             is_violated = None
 
         unit = self.counts if self.counts in _UNITS else ""
-        return RuleReading(
+        return Evaluation(
             is_violated,
             severity=severity,
-            saw=self._describe(server, value),
+            summary=self._describe(server, value),
             limit="" if limit is None else format_amount(limit, unit),
-            next=self.look_at,
+            advice=self.look_at,
         )
 
     def _describe(self, server: str, value: _Measurement) -> str:
@@ -130,7 +130,7 @@ class MetricBelow(MetricAbove):
 def format_amount(value: float, unit: str) -> str:
     """Format a value with its unit: "250 ms", "51 GiB", "2.5 days", "1 znode", "no znodes"; without one, "20"."""
     if unit == "bytes":
-        return size_in_words(value)
+        return format_size(value)
     number = f"{value:,.4g}" if abs(value) < 1e4 else f"{value:,.0f}"
     if unit in ("", "ms", "%"):
         return f"{number} {unit}".rstrip()

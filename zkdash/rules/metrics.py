@@ -6,21 +6,21 @@ from zkdash.common.spans import MINUTE_MS
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.rules.metric import MetricAbove, MetricBelow
 from zkdash.rules.probes import WINDOW_MS, Probes
-from zkdash.rules.rule import UNKNOWN, CauseGroup, Rule, RuleReading
+from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Rule
 from zkdash.zookeeper.states import Severity
 
 
 class _RecentLatency(MetricAbove):
-    def read(self, probes: Probes, server: str, settings: RuleConfig) -> RuleReading:
+    def read(self, probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
         sample = probes.fresh_samples.get(server)
         if sample is not None and "avg_latency" in sample.metrics and "recent_latency" not in sample.metrics:
             # An incident from before this was known would never resolve.
-            return RuleReading(False, saw=f"{server} doesn't report its recent latency")
+            return Evaluation(False, summary=f"{server} doesn't report its recent latency")
         return super().read(probes, server, settings)
 
 
 class _ThreadErrors(MetricAbove):
-    def read(self, probes: Probes, server: str, settings: RuleConfig) -> RuleReading:
+    def read(self, probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
         disturbed_servers = {counter.server for counter in probes.elections if counter.growth > 0}
         disturbed_servers |= {name for name, at in probes.status.restarts.items() if probes.now - at < WINDOW_MS}
         if disturbed_servers - {server}:

@@ -11,7 +11,7 @@ from zkdash.config.rules import RuleConfig
 from zkdash.ensemble.samples import Counters, Sample
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.rules.interruptions import Interruptions
-from zkdash.rules.rule import Readings, RuleReading
+from zkdash.rules.rule import Evaluation, Evaluations
 
 WINDOW_MS = 5 * MINUTE_MS
 _MAX_SAMPLE_AGE_MS = 120_000
@@ -70,20 +70,20 @@ class Probes:
         elections = []
         for server in self.status.servers:
             for counter in ELECTION_COUNTERS:
-                growth, observed_ms = self.counters.growth(server.name, counter, WINDOW_MS, self.now)
+                growth, observed_ms = self.counters.compute_growth(server.name, counter, WINDOW_MS, self.now)
                 if growth is not None:
                     elections.append(CounterGrowth(server.name, growth, observed_ms))
         return elections
 
 
-Condition = Callable[[Probes, RuleConfig], Readings]
+Condition = Callable[[Probes, RuleConfig], Evaluations]
 
 
-def for_whole_cluster(read: Callable[[Probes], RuleReading]) -> Condition:
+def for_whole_cluster(read: Callable[[Probes], Evaluation]) -> Condition:
     """Return the condition of a rule about the whole cluster."""
     return lambda probes, _settings: {"": read(probes)}
 
 
-def for_each_server(read: Callable[[Probes, str, RuleConfig], RuleReading]) -> Condition:
+def for_each_server(read: Callable[[Probes, str, RuleConfig], Evaluation]) -> Condition:
     """Return the condition of a rule about single servers."""
     return lambda probes, settings: {server: read(probes, server, settings) for server in probes.servers}

@@ -15,7 +15,7 @@ E = TypeVar("E")
 
 
 @dataclass(frozen=True, slots=True)
-class RuleReading:
+class Evaluation:
     """The current result of a rule's condition. `true` is None if unknown.
 
     `saw` describes what was observed, or the normal state if the condition is false. `limit` is the limit, and `next`
@@ -24,18 +24,18 @@ class RuleReading:
     `number` is how many are affected, if `saw` says so: an open incident is updated when it grows.
     """
 
-    true: bool | None
+    is_true: bool | None
     severity: Severity = Severity.WARNING
-    saw: Text = ""
+    summary: Text = ""
     limit: str = ""
-    next: str = ""
-    sure: bool = True
+    advice: str = ""
+    is_confirmed: bool = True
     cause: Text = ""
     number: int | None = None
 
 
-UNKNOWN = RuleReading(None)
-Readings = Mapping[str, RuleReading]
+UNKNOWN = Evaluation(None)
+Evaluations = Mapping[str, Evaluation]
 """Readings by subject: a server, an application, or "" for the whole cluster."""
 Explanations = Mapping[str, tuple[Text, str]]
 """Why something is wrong and what to check next, by subject."""
@@ -86,7 +86,7 @@ class Rule(IncidentType, Generic[E]):
 
     default: str
     """Its settings as people write them: "on", "off", "for 1m", or "WARNING / CRITICAL for 1m"."""
-    condition: Callable[[E, RuleConfig], Readings]
+    condition: Callable[[E, RuleConfig], Evaluations]
     on: str = ""
     """The settings that "on" stands for, if it's off by default."""
     unit: Unit | None = None

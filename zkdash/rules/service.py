@@ -17,11 +17,11 @@ from zkdash.ensemble.verdict import EnsembleStatus, Verdict
 from zkdash.rules import ensemble as ensemble_rules
 from zkdash.rules import metrics as metric_rules
 from zkdash.rules.engine import RuleEngine
-from zkdash.rules.firing import Key, RuleTransition
+from zkdash.rules.firing import RuleKey, RuleTransition
 from zkdash.rules.interruptions import Interruptions
 from zkdash.rules.metric import MetricAbove
 from zkdash.rules.probes import ELECTION_COUNTERS, Probes
-from zkdash.rules.rule import Explanations, Readings, Rule, RuleReading
+from zkdash.rules.rule import Evaluation, Evaluations, Explanations, Rule
 from zkdash.zookeeper.facts import Clusters
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
@@ -56,7 +56,7 @@ class ServerRules(Service):
     def add(self, rule: Rule[E], find_evidence: Callable[[Probes], E]) -> None:
         """Evaluate a feature's rule with these. Its subjects are servers, or "" for the whole cluster."""
 
-        def condition(probes: Probes, settings: RuleConfig) -> Readings:
+        def condition(probes: Probes, settings: RuleConfig) -> Evaluations:
             return rule.condition(find_evidence(probes), settings)
 
         self.tracker.rules.append(replace(cast("Rule[Any]", rule), condition=condition))
@@ -72,13 +72,13 @@ class ServerRules(Service):
         for counters in self._counters.values():
             counters.shift_times(by_ms)
 
-    def judge_all_again(self) -> None:
+    def forget_quiet_clusters(self) -> None:
         """Evaluate even quiet clusters after their next round, because the settings or firing rules have changed."""
         self._quiet_clusters = {}
 
-    def judge(self, status: EnsembleStatus, samples: Collection[Sample], now: int) -> None:
+    def evaluate(self, status: EnsembleStatus, samples: Collection[Sample], now: int) -> None:
         """Evaluate the rules of a cluster after a round of probes. `samples` are the new samples."""
-        self._clock.look()
+        self._clock.check_for_jump()
         cluster = status.cluster
         if cluster not in self._counters:
             self._counters[cluster] = Counters(self._list_counted_metrics())
@@ -91,7 +91,7 @@ class ServerRules(Service):
             if sample.full and sample.ok and sample.server in probes.servers:
                 probes.counters.add(sample)
 
-        readings = self.tracker.read(cluster, probes)
+        readings = self.tracker.check_conditions(cluster, probes)
         self._add_causes(cluster, readings)
         self.tracker.report(cluster, readings, now, servers={server.name for server in status.servers})
 
@@ -102,17 +102,19 @@ class ServerRules(Service):
                 names.update(rule.condition.names)
         return frozenset(names)
 
-    def _add_causes(self, cluster: str, readings: dict[Key, RuleReading]) -> None:
+    def _add_causes(self, cluster: str, readings: dict[RuleKey, Evaluation]) -> None:
         for rule, find_causes in self._explainers.items():
             explanations = find_causes(cluster) or {}
             for subject, (cause, advice) in explanations.items():
                 if (rule, subject) in readings:
-                    readings[rule, subject] = replace(readings[rule, subject], cause=cause, next=advice)
+                    readings[rule, subject] = replace(readings[rule, subject], cause=cause, advice=advice)
 
     def _find_reporting_cluster(self, cluster: str) -> str:
         """Return the cluster under which this one's incidents are reported: itself, or one with the same ensemble."""
         rules = self._engine.config().rules
-        with_same_rules = (name for name in self._clusters.together(cluster) if rules.of(name) == rules.of(cluster))
+        with_same_rules = (
+            name for name in self._clusters.together(cluster) if rules.for_cluster(name) == rules.for_cluster(cluster)
+        )
         return next(with_same_rules, cluster)
 
     def _on_sampled(self, _message: str, clusters: Collection[str], samples: Collection[Sample]) -> None:
@@ -130,8 +132,8 @@ class ServerRules(Service):
         if self._quiet_clusters.get(cluster) == fingerprint and not has_new_evidence:
             return
 
-        self.judge(status, samples, self._engine.log.now())
-        if self.tracker.held.get(cluster):
+        self.evaluate(status, samples, self._engine.log.now())
+        if self.tracker.states_by_cluster.get(cluster):
             self._quiet_clusters.pop(cluster, None)
         else:
             self._quiet_clusters[cluster] = fingerprint
@@ -143,7 +145,7 @@ class ServerRules(Service):
             del self._counters[cluster]
             del self._interruptions[cluster]
 
-        for cluster, states in self.tracker.held.items():
+        for cluster, states in self.tracker.states_by_cluster.items():
             reporting_cluster = self._find_reporting_cluster(cluster)
             if reporting_cluster == cluster:
                 continue

@@ -28,7 +28,7 @@ from zkdash.common import StartError
 from zkdash.common.log import get_logger
 from zkdash.store import errors
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.events import serialize
+from zkdash.store.events import take_event_lock
 from zkdash.store.replicas import Lease, begin_event_transaction, execute_unprepared
 from zkdash.store.schema import HEAD, OLDEST, compatibility, metadata, version
 from zkdash.store.sqlite_connection import SqliteConnection
@@ -66,19 +66,19 @@ class Store:
         self._connections: WeakSet[SqliteConnection] = WeakSet()
         self._threads: WeakSet[threading.Thread] = WeakSet()
         self.where = ""
-        self.is_away = False
+        self.is_unavailable = False
         """Whether the last attempt to use the database failed."""
         self.lease: Lease | None = None
         """The lease of this replica, or NOBODY's; None if it doesn't need one to record."""
 
     @property
-    def is_file(self) -> bool:
+    def is_sqlite(self) -> bool:
         """Whether the store is an SQLite file, which replicas can't share. They can share a PostgreSQL database."""
         return self._configured_url.startswith("sqlite")
 
     def free_bytes(self) -> int | None:
         """Return the free space on the disk of an SQLite file; None if it isn't known."""
-        if self.is_file:
+        if self.is_sqlite:
             with suppress(OSError):
                 return shutil.disk_usage(Path(async_url(self._configured_url).database or "").parent).free
         return None
@@ -92,7 +92,7 @@ class Store:
                 await asyncio.to_thread(_prepare_file, Path(url.database or ""), self._busy_s)
             self._writer = self._create_engine(url, writes=True)
             self._reader = self._create_engine(url, writes=False)
-            if not self.is_file:
+            if not self.is_sqlite:
                 self._renewer = self._create_engine(url, writes=True).execution_options(isolation_level="AUTOCOMMIT")
                 self._recorder = self._create_engine(url, writes=True, connections=1)
                 self._recorder = self._recorder.execution_options(isolation_level="AUTOCOMMIT")
@@ -104,7 +104,7 @@ class Store:
             async with self._engine_for(self._recorder or self._writer).begin():
                 pass  # fails now if the file is locked by another program or isn't writable
 
-    async def look(self) -> None:
+    async def open_read_only(self) -> None:
         """Connect read-only, for commands that run beside the server. Raises StartError."""
         url = async_url(self._configured_url)
         self.where = errors.describe_location(url)
@@ -168,7 +168,7 @@ class Store:
         Raises StoreUnavailable, and LeaseLost if another replica records now.
         """
         async with self.begin(records=True) as connection:
-            if self.is_file:
+            if self.is_sqlite:
                 yield connection
                 return
             # SQLAlchemy would begin with a request of its own.
@@ -196,7 +196,7 @@ class Store:
         transaction would take two more round trips.
         """
         async with self.connect() as connection:
-            if not self.is_file:
+            if not self.is_sqlite:
                 await connection.execution_options(isolation_level="AUTOCOMMIT")
             return await query(connection, *args, **kwargs)
 
@@ -215,9 +215,9 @@ class Store:
         except (DataError, IntegrityError):
             raise
         except (DBAPIError, PoolTimeoutError, OSError) as error:
-            self.is_away = True
+            self.is_unavailable = True
             raise StoreUnavailable(f"{self.where}: {errors.explain_error(error)}") from error
-        self.is_away = False
+        self.is_unavailable = False
 
     def _engine_for(self, engine: AsyncEngine | None) -> AsyncEngine:
         if engine is None:
@@ -278,7 +278,7 @@ class Store:
     async def _create_or_migrate_tables(self, engine: AsyncEngine) -> None:
         """Create the tables of a new database, or migrate those of another version, in one transaction."""
         async with engine.begin() as connection:
-            await serialize(connection)  # two processes may start at once
+            await take_event_lock(connection)  # two processes may start at once
             if await connection.run_sync(_has_version):
                 from zkdash.store.migrations import upgrade  # loads Alembic, which is slow
 

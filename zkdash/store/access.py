@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from sqlalchemy import Column, Table, delete, func, insert, or_, select, update
 
-from zkdash.store.queries import change, delete_first, fetch
+from zkdash.store.queries import delete_first, fetch, update_row
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, audit, saved_views, sessions, shares, tokens
 
@@ -92,7 +92,7 @@ async def find_shares(
 
 async def count_share_visit(connection: Connection, share_id: int, at: int) -> None:
     """Increment a share link's visit counter."""
-    await change(connection, shares, share_id, opened=shares.c.opened + 1, opened_at=at)
+    await update_row(connection, shares, share_id, opened=shares.c.opened + 1, opened_at=at)
 
 
 async def revoke_share(connection: Connection, share_id: int, at: int, by: str) -> bool:
@@ -103,10 +103,10 @@ async def revoke_share(connection: Connection, share_id: int, at: int, by: str) 
 
 async def release_share(connection: Connection, share_id: int, seen: str, masking: str) -> None:
     """Let a link work that was revoked by an upgrade, or whose snapshot was held back."""
-    await change(connection, shares, share_id, revoked_at=None, revoked_by="", seen=seen, masking=masking)
+    await update_row(connection, shares, share_id, revoked_at=None, revoked_by="", seen=seen, masking=masking)
 
 
-async def valid_shares(connection: Connection, via: str, made_before: int, now: int) -> list[Row]:
+async def find_valid_shares(connection: Connection, via: str, made_before: int, now: int) -> list[Row]:
     """Return the id, title and creator of the valid share links that were created before a given time."""
     valid = (
         shares.c.via == via,
@@ -131,7 +131,7 @@ async def all_rows(connection: Connection, table: Table) -> list[Row]:
     return await fetch(connection, select(table).order_by(table.c.created_at))
 
 
-async def sessions_over(connection: Connection, ids: Collection[str], now: int, unused_since: int) -> list[str]:
+async def find_ended_sessions(connection: Connection, ids: Collection[str], now: int, unused_since: int) -> list[str]:
     """Return the ids of sessions that have expired or haven't been used since a given time."""
     has_ended = or_(sessions.c.ends_at <= now, sessions.c.seen_at <= unused_since)
     return list(await connection.scalars(select(sessions.c.id).where(sessions.c.id.in_(ids), has_ended)))

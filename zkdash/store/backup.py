@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from zkdash.common import StartError
-from zkdash.common.files import take_owner
+from zkdash.common.files import copy_owner_and_mode
 from zkdash.store import async_url
 from zkdash.store.revocations import RestoredAccess, keep_revocations
 from zkdash.store.schema import HEAD
@@ -149,7 +149,7 @@ def _find_unused_name(database: Path, suffix: str) -> Path:
 def _replace(database: Path, *, new: Path, kept_as: Path | None) -> None:
     """Put the new file in the place of the database, which moves to `kept_as` if it exists."""
     if kept_as is None:
-        take_owner(new, database, 0o600)
+        copy_owner_and_mode(new, database, 0o600)
         for side_file in _list_side_files(database):
             side_file.unlink(missing_ok=True)  # they belong to another database
         new.rename(database)
@@ -159,7 +159,7 @@ def _replace(database: Path, *, new: Path, kept_as: Path | None) -> None:
         if side_file.exists():
             shutil.move(side_file, kept_side_file)
     try:
-        take_owner(new, database, 0o600)
+        copy_owner_and_mode(new, database, 0o600)
         database.rename(kept_as)
     except OSError:  # somebody else's file, or a mounted one
         kept_as.touch(mode=0o600)

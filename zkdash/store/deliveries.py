@@ -9,7 +9,7 @@ from typing import Any
 from sqlalchemy import BigInteger, String, and_, bindparam, func, literal_column, or_, select, update
 from sqlalchemy.sql import ColumnElement, Select
 
-from zkdash.store.queries import Put, change, delete_first, fetch, fetch_one, insert_into, save, together
+from zkdash.store.queries import Put, delete_first, execute_batch, fetch, fetch_one, insert_into, save, update_row
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, attempts, deliveries, delivery_incidents, events, incidents
 
@@ -71,7 +71,7 @@ async def read_message_background(
         .limit(events_per_history)
         for cluster, event_id in history_ends
     ]
-    (last_delivery,), event_rows, *histories = await together(
+    (last_delivery,), event_rows, *histories = await execute_batch(
         connection, _SELECT_LAST_NUMBER, select(events).where(events.c.id.in_(event_ids)), *history_queries
     )
     return MessageBackground(next_number=last_delivery["number"] + 1, events=event_rows, histories=histories)
@@ -146,7 +146,7 @@ async def record_attempts(connection: Connection, *, delivery_rows: Sequence[Row
 
 async def make_pending(connection: Connection, delivery_id: str, at: int) -> None:
     """Schedule the next attempt of a pending or failed delivery for `at`."""
-    await change(connection, deliveries, delivery_id, state="owed", next_try_at=at, created_at=at, refusals=0)
+    await update_row(connection, deliveries, delivery_id, state="owed", next_try_at=at, created_at=at, refusals=0)
 
 
 async def reschedule_after_clock_change(connection: Connection, now: int) -> None:
@@ -299,7 +299,7 @@ async def count_states_and_find_failing_routes(connection: Connection) -> tuple[
         .where(deliveries.c.state.in_(("owed", "failed")), deliveries.c.tries > 0)
     )
 
-    count_rows, failing_rows = await together(connection, select_counts, select_failing)
+    count_rows, failing_rows = await execute_batch(connection, select_counts, select_failing)
     return {row["state"]: row["number"] for row in count_rows}, {row["route"] for row in failing_rows}
 
 

@@ -10,9 +10,9 @@ from sqlalchemy.engine import URL
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.exc import TimeoutError as PoolTimeoutError
 
-from zkdash.common.files import read_table
+from zkdash.common.files import read_toml
 
-_MEANINGS: dict[str, list[tuple[str, str, str]]] = read_table(__file__, "errors.toml")
+_MEANINGS: dict[str, list[tuple[str, str, str]]] = read_toml(__file__, "errors.toml")
 _, POOLING, POOL_BY_SESSION = next(row for row in _MEANINGS["postgresql"] if row[0] == "prepared statement")
 
 

@@ -9,7 +9,7 @@ from sqlalchemy import ColumnElement, Text, case, column, func, select, text, up
 from sqlalchemy.ext.asyncio import AsyncConnection
 from sqlalchemy.sql import Select
 
-from zkdash.store.queries import Put, delete_first, fetch, fetch_one, given, together
+from zkdash.store.queries import Put, build_conditions, delete_first, execute_batch, fetch, fetch_one
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, conditions, deliveries, delivery_incidents, events, incidents, runs
 
@@ -17,7 +17,7 @@ from zkdash.store.schema import Connection, conditions, deliveries, delivery_inc
 EVENT_LOCK = 7_264_737_001
 
 
-async def serialize(connection: AsyncConnection) -> None:
+async def take_event_lock(connection: AsyncConnection) -> None:
     """Let one transaction at a time assign ids to events, so that they become visible in order.
 
     PostgreSQL assigns ids before the commit, and another process could commit a higher one first. A reader of
@@ -29,7 +29,7 @@ async def serialize(connection: AsyncConnection) -> None:
 
 async def add(connection: Connection, rows: Sequence[Row], run: Row) -> list[int]:
     """Insert events in this order, and save the present state of their run. Returns their ids, which increase."""
-    inserted, _ = await together(connection, Put(events, rows, returning="id"), Put(runs, [run]))
+    inserted, _ = await execute_batch(connection, Put(events, rows, returning="id"), Put(runs, [run]))
     return sorted(row["id"] for row in inserted)
 
 
@@ -53,18 +53,18 @@ async def link_notices(connection: Connection, notices: Collection[int]) -> dict
     return {notice_id: loss_id for notice_id, loss_id in links if loss_id is not None}
 
 
-async def of_run(connection: Connection, run_id: int, first: int, last: int) -> list[Row]:
+async def find_by_run(connection: Connection, run_id: int, first: int, last: int) -> list[Row]:
     """Return the events numbered `first` to `last` of the process `run_id`, in order."""
     query = select(events).where(events.c.run_id == run_id, events.c.seq.between(first, last)).order_by(events.c.seq)
     return await fetch(connection, query)
 
 
-async def clusters(connection: Connection) -> list[str]:
+async def find_cluster_names(connection: Connection) -> list[str]:
     """Return the names of all clusters that have recorded events."""
     return list((await connection.execute(select(events.c.cluster).distinct())).scalars())
 
 
-async def about(connection: Connection, event_id: int) -> list[Row]:
+async def find_notices_about(connection: Connection, event_id: int) -> list[Row]:
     """Return the notices that belong to the transition `event_id`, oldest first."""
     return await fetch(connection, select(events).where(events.c.about == event_id).order_by(events.c.id))
 
@@ -89,7 +89,7 @@ class EventFilter(TypedDict, total=False):
 async def find(connection: Connection, **filters: Unpack[EventFilter]) -> list[Row]:
     """Return the events that match the filter."""
     after = filters.get("after")
-    conditions = given(
+    conditions = build_conditions(
         (filters.get("clusters"), events.c.cluster.in_),
         (filters.get("states"), events.c.to_state.in_),
         (filters.get("subjects"), events.c.subject.in_),
@@ -126,7 +126,7 @@ _TRANSITION_COLUMNS = (
 )
 
 
-async def transitions(connection: Connection, clusters: Collection[str], since: int, until: int) -> list[Row]:
+async def find_transitions(connection: Connection, clusters: Collection[str], since: int, until: int) -> list[Row]:
     """Return all transitions in a time range, and each cluster's last transition before it, sorted by id."""
     if not clusters:
         return []
@@ -157,26 +157,28 @@ def _select_last_event_ids(
     return select(last_id).select_from(names)
 
 
-async def last_addresses(connection: Connection, clusters: Collection[str]) -> dict[str, str]:
+async def find_last_addresses(connection: Connection, clusters: Collection[str]) -> dict[str, str]:
     """Return the server addresses with which each cluster was last watched."""
     last_ids = _select_last_event_ids(clusters, events.c.cause == "starting")
     rows = await connection.execute(select(events.c.cluster, events.c.subject).where(events.c.id.in_(last_ids)))
     return {cluster: addresses for cluster, addresses in rows}
 
 
-async def recorded(connection: Connection, clusters: Collection[str]) -> tuple[Row | None, list[Row], list[Row]]:
+async def read_recorded_state(
+    connection: Connection, clusters: Collection[str]
+) -> tuple[Row | None, list[Row], list[Row]]:
     """Return the last run like `last_run`, and the last recorded transition and all conditions of each cluster."""
     last_ids = _select_last_event_ids(clusters or [""], events.c.kind == "state", by_time=False)
     transitions: Select[Any] = select(*_TRANSITION_COLUMNS).where(events.c.id.in_(last_ids))
     select_conditions = select(conditions).where(conditions.c.cluster.in_(clusters))
 
-    run_rows, transition_rows, condition_rows = await together(
+    run_rows, transition_rows, condition_rows = await execute_batch(
         connection, _SELECT_LAST_RUN, transitions, select_conditions
     )
     return run_rows[0] if run_rows else None, transition_rows, condition_rows
 
 
-async def notices_after(connection: Connection, transitions: Mapping[str, int]) -> list[Row]:
+async def find_notices_after(connection: Connection, transitions: Mapping[str, int]) -> list[Row]:
     """Return the notices about these clusters that were recorded after the given event of each, in order."""
     if not transitions:
         return []
@@ -187,13 +189,13 @@ async def notices_after(connection: Connection, transitions: Mapping[str, int]) 
     return [row for row in rows if row["id"] > transitions[row["cluster"]]]
 
 
-async def of_applications(connection: Connection, since: int) -> list[Row]:
+async def find_application_events(connection: Connection, since: int) -> list[Row]:
     """Return the events of applications after a time (UTC ms), in order."""
     query = select(events).where(events.c.at > since, events.c.kind == "application")
     return await fetch(connection, query.order_by(events.c.id))
 
 
-async def applications_of(connection: Connection, cluster: str, since: int) -> list[str]:
+async def find_application_subjects(connection: Connection, cluster: str, since: int) -> list[str]:
     """Return the subjects of a cluster's events about applications after a time (UTC ms): "kafka /prod", "locks"."""
     is_about = (events.c.kind == "application") | events.c.rule.startswith("app-")
     query = select(events.c.subject).where(events.c.cluster == cluster, events.c.at > since, is_about).distinct()
@@ -234,7 +236,7 @@ async def prune(connection: Connection, before: int, limit: int) -> int:
     return await delete_first(connection, events.c.at, is_old, newer_events.exists(), is_unused, limit=limit)
 
 
-async def last_run(connection: Connection) -> Row | None:
+async def find_last_run(connection: Connection) -> Row | None:
     """Return the most recent process that recorded events, with the number of its last event and the newest event's id.
 
     These are `last_seq` and `newest_id`, or 0 if there is no event.
@@ -242,12 +244,12 @@ async def last_run(connection: Connection) -> Row | None:
     return await fetch_one(connection, _SELECT_LAST_RUN)
 
 
-async def first_start(connection: Connection) -> int | None:
+async def find_first_start_time(connection: Connection) -> int | None:
     """Return the time (UTC ms) when the first process started."""
     return cast(int | None, await connection.scalar(select(func.min(runs.c.started_at))))
 
 
-async def alive_since(connection: Connection, at: int) -> list[Row]:
+async def find_runs_alive_since(connection: Connection, at: int) -> list[Row]:
     """Return the processes that were still running at or after a given time."""
     return await fetch(connection, select(runs).where(runs.c.alive_at >= at).order_by(runs.c.id))
 

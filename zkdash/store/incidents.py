@@ -21,7 +21,7 @@ from sqlalchemy import (
 )
 from sqlalchemy.sql import ColumnElement, Update
 
-from zkdash.store.queries import Put, delete_first, fetch, fetch_one, together
+from zkdash.store.queries import Put, delete_first, execute_batch, fetch, fetch_one
 from zkdash.store.rows import Row
 from zkdash.store.schema import (
     Connection,
@@ -83,13 +83,13 @@ _MAKE_OUTDATED_ESCALATIONS_DUE = (
 
 async def find_conditions_and_open(connection: Connection, clusters: Collection[str]) -> tuple[list[Row], list[Row]]:
     """Return the alert conditions and the open incidents of the given clusters."""
-    condition_rows, open_rows = await together(
+    condition_rows, open_rows = await execute_batch(
         connection, _SELECT_CONDITIONS_OF_CLUSTERS, _SELECT_OPEN_OF_CLUSTERS, clusters=list(clusters)
     )
     return condition_rows, open_rows
 
 
-async def firing_conditions(connection: Connection) -> list[Row]:
+async def find_firing_conditions(connection: Connection) -> list[Row]:
     """Return the conditions that are firing according to the event log."""
     return await fetch(connection, select(conditions).where(conditions.c.present))
 
@@ -138,7 +138,7 @@ async def read_planning_rows(
         due_routes = select(notifications.c.route).where(_IS_OPEN_NOTIFICATION, notifications.c.next_at <= now)
         select_notifications = select_notifications.where(notifications.c.route.in_(due_routes))
 
-    silence_rows, lost_rows, condition_rows, notification_rows = await together(
+    silence_rows, lost_rows, condition_rows, notification_rows = await execute_batch(
         connection,
         select_not_ended(now),
         _select_clusters_firing(loss_rules),
@@ -160,7 +160,7 @@ async def find_open_with_muting(
     connection: Connection, now: int, loss_rules: Collection[str]
 ) -> tuple[list[Row], MutingRows]:
     """Return the open incidents, and what may mute them."""
-    open_rows, silence_rows, lost_rows = await together(
+    open_rows, silence_rows, lost_rows = await execute_batch(
         connection, _SELECT_OPEN, select_not_ended(now), _select_clusters_firing(loss_rules)
     )
     return open_rows, MutingRows(silence_rows, lost_clusters=frozenset(row["cluster"] for row in lost_rows))
@@ -173,7 +173,7 @@ def _select_clusters_firing(rules: Collection[str]) -> Select[Any]:
 async def find_next_check_times(connection: Connection, routes: Collection[str]) -> list[int]:
     """Return when the next notification of these routes is due, and the next check of a condition (UTC ms)."""
     earliest_notification: Select[Any] = select(func.min(notifications.c.next_at).label("at"))
-    (notification,), (condition,) = await together(
+    (notification,), (condition,) = await execute_batch(
         connection,
         earliest_notification.where(_IS_OPEN_NOTIFICATION, notifications.c.route.in_(routes)),
         select(func.min(conditions.c.look_at).label("at")),
@@ -276,7 +276,7 @@ async def find_cluster_and_rule_names(
 ) -> tuple[list[str], list[str]]:
     """Return the names of all clusters and rules with incidents, optionally only for some clusters."""
     is_within = true() if within is None else incidents.c.cluster.in_(within)
-    cluster_rows, rule_rows = await together(
+    cluster_rows, rule_rows = await execute_batch(
         connection,
         select(incidents.c.cluster).where(is_within).distinct().order_by(incidents.c.cluster),
         select(incidents.c.rule).where(is_within).distinct().order_by(incidents.c.rule),
@@ -299,7 +299,7 @@ async def add(connection: Connection, rows: Sequence[Row]) -> list[int]:
     """Insert incidents and return their ids in order."""
     if not rows:
         return []
-    (inserted_rows,) = await together(connection, Put(incidents, rows, returning="id"))
+    (inserted_rows,) = await execute_batch(connection, Put(incidents, rows, returning="id"))
     return sorted(row["id"] for row in inserted_rows)
 
 
@@ -327,7 +327,7 @@ async def close_for_other_clusters(
         .returning(*incidents.c)
     )
     delete_conditions = delete(conditions).where(conditions.c.cluster.not_in(clusters))
-    closed_rows, _ = await together(connection, close_incidents, delete_conditions)
+    closed_rows, _ = await execute_batch(connection, close_incidents, delete_conditions)
     if not closed_rows:
         return []
 
@@ -337,7 +337,7 @@ async def close_for_other_clusters(
     recheck_conditions = (
         update(conditions).where(conditions.c.present, conditions.c.look_at.is_(None)).values(look_at=at)
     )
-    await together(connection, drop_notifications, recheck_conditions)
+    await execute_batch(connection, drop_notifications, recheck_conditions)
     return closed_rows
 
 
@@ -363,7 +363,7 @@ async def make_notifications_due(connection: Connection, incident_ids: Collectio
     """
     if not incident_ids:
         return False
-    due_notifications, _ = await together(
+    due_notifications, _ = await execute_batch(
         connection, _MAKE_NOTIFICATIONS_DUE, _MAKE_OUTDATED_ESCALATIONS_DUE, incident_ids=list(incident_ids)
     )
     return bool(due_notifications)
@@ -371,7 +371,7 @@ async def make_notifications_due(connection: Connection, incident_ids: Collectio
 
 async def drop_for_other_routes(connection: Connection, routes: Collection[str], reason: str) -> list[Row]:
     """Drop the open notifications and the pending deliveries of all other routes. Returns the deliveries."""
-    _, dropped_deliveries = await together(
+    _, dropped_deliveries = await execute_batch(
         connection,
         _build_drop_notifications(notifications.c.route.not_in(routes), reason),
         _build_drop_deliveries(deliveries.c.route.not_in(routes), reason),

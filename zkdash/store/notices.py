@@ -10,7 +10,7 @@ from zkdash.store import to_asyncpg_arguments
 from zkdash.store.errors import StoreUnavailable
 
 _CHANNEL = "zkdash"
-LONGEST = 7_900
+MAX_NOTICE_LENGTH = 7_900
 """The maximum length of a notice. PostgreSQL rejects payloads of 8,000 bytes or more."""
 _TIMEOUT_S = 3.0
 

@@ -48,10 +48,10 @@ async def save(connection: Connection, *puts: Put) -> None:
     """Make several changes in one batch. Those without rows are left out."""
     puts_with_rows = [put for put in puts if put.rows]
     if puts_with_rows:
-        await together(connection, *puts_with_rows)
+        await execute_batch(connection, *puts_with_rows)
 
 
-async def together(connection: Connection, *queries: Any, **parameters: object) -> list[list[Row]]:
+async def execute_batch(connection: Connection, *queries: Any, **parameters: object) -> list[list[Row]]:
     """Run several queries or `Put`s, and return the rows of each.
 
     PostgreSQL gets all in a single request, because the connection may be slow. So none of them may depend on what
@@ -121,12 +121,12 @@ def _build_upsert(table: Table, column_names: tuple[str, ...], *, returning: str
     return statement
 
 
-def given(*filters: tuple[Any, Callable[[Any], ColumnElement[bool]]]) -> list[ColumnElement[bool]]:
+def build_conditions(*filters: tuple[Any, Callable[[Any], ColumnElement[bool]]]) -> list[ColumnElement[bool]]:
     """Return the conditions of the filters that are set, given as (value, condition). None means not set."""
     return [condition(value) for value, condition in filters if value is not None]
 
 
-async def get(connection: Connection, table: Table, /, **values: object) -> Row | None:
+async def find_row(connection: Connection, table: Table, /, **values: object) -> Row | None:
     """Return the row with these column values, or None if no row matches."""
     return await fetch_one(connection, select(table).filter_by(**values))
 
@@ -144,7 +144,7 @@ def insert_into(connection: Connection, table: Table) -> Any:
     return sqlite.insert(table)
 
 
-async def change(connection: Connection, table: Table, row_id: str | int, /, **values: object) -> None:
+async def update_row(connection: Connection, table: Table, row_id: str | int, /, **values: object) -> None:
     """Update columns of a row."""
     await connection.execute(update(table).where(table.c.id == row_id).values(**values))
 

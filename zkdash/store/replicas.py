@@ -15,8 +15,8 @@ from sqlalchemy.sql import delete, select, update
 
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.events import EVENT_LOCK
-from zkdash.store.queries import fetch, fetch_one, together
-from zkdash.store.rows import Row, of_row
+from zkdash.store.queries import execute_batch, fetch, fetch_one
+from zkdash.store.rows import Row, from_row
 from zkdash.store.schema import Connection, leases, replicas
 
 LEASE_MS = 10_000
@@ -50,7 +50,7 @@ class Lease:
     server: str = ""
 
 
-NOBODY = Lease()
+NO_LEASE = Lease()
 # Waits until no other transaction writes events. It ends the database session of a frozen process that holds the lock
 # of `events.serialize`. PostgreSQL usually does this itself (idle_in_transaction_session_timeout), but not if the
 # process had just prepared a statement.
@@ -70,12 +70,12 @@ _TAKE_EVENT_LOCK = (
 _LEASE_COLUMNS = (leases.c.holder, leases.c.term, leases.c.renewed_at, _SERVER_IDENTITY.label("server"))
 
 
-async def forget_gone(connection: Connection) -> None:
+async def delete_stale_replicas(connection: Connection) -> None:
     """Delete replicas that haven't been seen for a day."""
     await connection.execute(delete(replicas).where(replicas.c.seen_at < _NOW - 86_400_000))
 
 
-async def take_turn(connection: Connection, row: Row, own_lease: Lease) -> tuple[int, list[Row], Lease | None]:
+async def record_heartbeat(connection: Connection, row: Row, own_lease: Lease) -> tuple[int, list[Row], Lease | None]:
     """Record that a replica is running, and renew the lease if it's still `own_lease`, in a single request.
 
     Returns the current time according to PostgreSQL's clock, all replicas, longest running first (some may have ended
@@ -87,7 +87,7 @@ async def take_turn(connection: Connection, row: Row, own_lease: Lease) -> tuple
     others = select(replicas).where(replicas.c.id != row["id"])
 
     lease_query: Any = select(*_LEASE_COLUMNS).where(_IS_RECORDER_LEASE)
-    if own_lease is not NOBODY:
+    if own_lease is not NO_LEASE:
         is_same = (
             (leases.c.holder == own_lease.holder)
             & (leases.c.term == own_lease.term)
@@ -96,31 +96,31 @@ async def take_turn(connection: Connection, row: Row, own_lease: Lease) -> tuple
         renewal = update(leases).where(_IS_RECORDER_LEASE, is_same, leases.c.renewed_at >= own_lease.renewed_at)
         lease_query = renewal.values(renewed_at=_NOW, until=_NOW + LEASE_MS).returning(*_LEASE_COLUMNS)
 
-    (own_row,), other_rows, lease_rows = await together(
+    (own_row,), other_rows, lease_rows = await execute_batch(
         connection, statement.returning(*replicas.c), others, lease_query
     )
     everyone = sorted([own_row, *other_rows], key=lambda replica: (replica["started_at"], replica["id"]))
-    current_lease = of_row(Lease, lease_rows[0]) if lease_rows else None
+    current_lease = from_row(Lease, lease_rows[0]) if lease_rows else None
     return own_row["seen_at"], everyone, current_lease
 
 
-async def known(connection: Connection) -> list[Row]:
+async def find_all(connection: Connection) -> list[Row]:
     """Return all replicas, longest running first. Some may have ended without a word."""
     return await fetch(connection, select(replicas).order_by(replicas.c.started_at, replicas.c.id))
 
 
-async def clock(connection: Connection) -> int:
+async def read_clock(connection: Connection) -> int:
     """Return the current time according to PostgreSQL's clock."""
     return int((await connection.execute(select(_NOW))).scalar_one())
 
 
-async def lease(connection: Connection) -> Lease:
+async def read_lease(connection: Connection) -> Lease:
     """Return the lease."""
     row = await fetch_one(connection, select(*_LEASE_COLUMNS).where(_IS_RECORDER_LEASE))
-    return NOBODY if row is None else of_row(Lease, row)
+    return NO_LEASE if row is None else from_row(Lease, row)
 
 
-async def take(connection: Connection, holder: str, before: Lease) -> Lease | None:
+async def take_lease(connection: Connection, holder: str, before: Lease) -> Lease | None:
     """Take the lease. Returns None if it has changed since `before` was read.
 
     This waits until no earlier holder is in the middle of a transaction.
@@ -134,10 +134,10 @@ async def take(connection: Connection, holder: str, before: Lease) -> Lease | No
         .on_conflict_do_update(index_elements=["name"], set_=new, where=unchanged)
     )
     rows = await fetch(connection, statement.returning(*_LEASE_COLUMNS), {"hangs_s": HANGS_S})
-    return of_row(Lease, rows[0]) if rows else None
+    return from_row(Lease, rows[0]) if rows else None
 
 
-async def release(connection: Connection, holder: str) -> None:
+async def release_lease(connection: Connection, holder: str) -> None:
     """Release the lease if `holder` has it, so that another replica can take it immediately."""
     statement = update(leases).where(_IS_RECORDER_LEASE, leases.c.holder == holder)
     await connection.execute(statement.values(holder="", renewed_at=_NOW, until=0))
@@ -169,7 +169,7 @@ async def begin_event_transaction(connection: Connection, own_lease: Lease | Non
         raise LeaseLost("another zkdash records events now, or PostgreSQL was restarted and may have lost some")
 
 
-async def leave(connection: Connection, replica: str) -> None:
+async def deregister(connection: Connection, replica: str) -> None:
     """Delete a replica that is stopping, and release the lease if it has it."""
-    await release(connection, replica)
+    await release_lease(connection, replica)
     await connection.execute(delete(replicas).where(replicas.c.id == replica))

@@ -12,7 +12,7 @@ Row: TypeAlias = Mapping[Any, Any]
 """Column name -> value."""
 
 
-def words(instance: Any) -> dict[str, Any]:
+def to_row(instance: Any) -> dict[str, Any]:
     """Convert a dataclass to a row. Enums are replaced by their values."""
     row = {}
     for name in instance.__dataclass_fields__:
@@ -21,14 +21,14 @@ def words(instance: Any) -> dict[str, Any]:
     return row
 
 
-def new_row(instance: object) -> dict[str, Any]:
+def to_row_without_id(instance: object) -> dict[str, Any]:
     """Convert a dataclass to a row without an id, which the database assigns."""
-    row = words(instance)
+    row = to_row(instance)
     row.pop("id", None)
     return row
 
 
-def of_row(dataclass_type: type[T], row: Row, /, **overrides: object) -> T:
+def from_row(dataclass_type: type[T], row: Row, /, **overrides: object) -> T:
     """Create a dataclass from a row. Additional columns are ignored, and values of enum fields become enums."""
     field_names = cast(Any, dataclass_type).__dataclass_fields__
     values = {name: row[name] for name in field_names if name not in overrides}
@@ -51,6 +51,6 @@ def _find_enum_fields(dataclass_type: type) -> Mapping[str, type[enum.Enum]]:
     return enum_types
 
 
-def storable(text: str) -> str:
+def to_storable_text(text: str) -> str:
     """Replace characters that PostgreSQL or UTF-8 can't store: NUL and lone surrogates."""
     return text.encode("utf-8", "replace").decode().replace("\0", "\ufffd")

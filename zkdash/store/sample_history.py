@@ -11,7 +11,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.demo.measuring import Measurement
 from zkdash.store import Store, events, server_history
-from zkdash.store.queries import change, insert_one
+from zkdash.store.queries import insert_one, update_row
 from zkdash.store.schema import FRACTIONS, WHOLE, Connection, runs
 
 _SESSION_TIMEOUT_MS = 6_000
@@ -49,7 +49,7 @@ async def record_history(
             run = await insert_one(connection, runs, state)
             numbered = [row | {"run_id": run, "seq": seq} for seq, row in enumerate(transitions, 1)]
             await events.add(connection, numbered, state | {"id": run})
-            await change(connection, runs, run, stopped_at=now)
+            await update_row(connection, runs, run, stopped_at=now)
             if states:
                 await server_history.add_state_changes(connection, states)
             for cluster, by_address in servers.items():
@@ -61,7 +61,7 @@ async def record_history(
 async def _add_samples(
     connection: Connection, cluster: str, servers: Mapping[str, Measurement], begin: int, end: int
 ) -> None:
-    ids = await server_history.server_ids(connection, [(cluster, address) for address in servers])
+    ids = await server_history.find_or_create_server_ids(connection, [(cluster, address) for address in servers])
     for address, measurement in servers.items():
         rows = [row | {"server_id": ids[cluster, address]} for row in _invent_samples(address, measurement, begin, end)]
         await server_history.add_samples(connection, rows)

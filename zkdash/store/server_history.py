@@ -42,7 +42,9 @@ class BlockTotal(NamedTuple):
     oldest_at: int
 
 
-async def server_ids(connection: Connection, servers: Collection[tuple[str, str]]) -> dict[tuple[str, str], int]:
+async def find_or_create_server_ids(
+    connection: Connection, servers: Collection[tuple[str, str]]
+) -> dict[tuple[str, str], int]:
     """Return {(cluster, server): id}, adding servers that are missing."""
     query = select(probed_servers).where(_server.cluster.in_({cluster for cluster, _ in servers}))
     ids = {(row.cluster, row.server): row.id for row in await connection.execute(query)}
@@ -54,7 +56,7 @@ async def server_ids(connection: Connection, servers: Collection[tuple[str, str]
     return {(row.cluster, row.server): row.id for row in await connection.execute(query)}
 
 
-async def known_servers(connection: Connection, cluster: str | None = None) -> list[Row]:
+async def find_servers(connection: Connection, cluster: str | None = None) -> list[Row]:
     """Return `id`, `cluster` and `server` of all servers with samples, optionally only those of one cluster."""
     query = select(probed_servers).order_by(_server.id)
     if cluster is not None:
@@ -67,7 +69,7 @@ async def add_samples(connection: Connection, rows: Sequence[Mapping[str, Any]])
     await connection.execute(insert_into(connection, samples).on_conflict_do_nothing(), rows)
 
 
-async def read(
+async def read_samples(
     connection: Connection, server_ids: Collection[int], columns: Sequence[str], since: int, until: int
 ) -> list[tuple[Any, ...]]:
     """Return (server_id, at, *columns) for since <= at < until, sorted by server and time."""

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import KW_ONLY, dataclass
 from typing import Generic, TypeVar
 
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import GRACE_S, Later, MinInterval, Wakeup, cancel, later
 from zkdash.store.errors import StoreUnavailable
@@ -87,7 +87,7 @@ class BatchWriter(Generic[Item]):
         if self._problem is None:
             return ""
 
-        message = f"{self.what} can't be written since {iso(self._problem.since)}: {self._problem.reason}."
+        message = f"{self.what} can't be written since {format_iso_time(self._problem.since)}: {self._problem.reason}."
         message += f" Waiting in memory: {self.waiting}."
         if self._dropped_count:
             message += f" Lost: {self._dropped_count}."
@@ -121,7 +121,7 @@ class BatchWriter(Generic[Item]):
         if self.waiting:
             L.error(f"{self.what}: the last entries couldn't be saved.", struct_data={"lost": self.waiting})
 
-    async def give_up(self) -> list[Item]:
+    async def abort(self) -> list[Item]:
         """Stop immediately. Returns the unsaved items, though the last transaction may have saved some of them."""
         task = self._task
         self._task = None
@@ -247,7 +247,7 @@ class Worker:
 
     async def _run_until_stopped(self) -> None:
         while True:
-            await self._min_interval.turn()
+            await self._min_interval.wait()
             self._wakeup.clear()  # this run includes everything that it was woken for
 
             is_last_run = self._stopping

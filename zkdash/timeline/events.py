@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from zkdash.common.spans import span_words, spans_ms
-from zkdash.store.rows import Row, of_row, storable, words
+from zkdash.common.spans import format_spans, parse_spans_ms
+from zkdash.store.rows import Row, from_row, to_row, to_storable_text
 from zkdash.zookeeper.states import Cause, Observation, State, signed
 
 _LONGEST_TEXT = 2_000
@@ -29,25 +29,25 @@ class Event(Observation):
     """For a notice: the id of the transition that it belongs to."""
 
 
-def row_of(observation: Observation, run_id: int, seq: int) -> dict[str, Any]:
+def to_event_row(observation: Observation, run_id: int, seq: int) -> dict[str, Any]:
     """Return an observation as a row.
 
     Unusual values from servers and libraries are adjusted, because a row that can't be written would block all later
     ones.
     """
-    row = words(observation)
+    row = to_row(observation)
     for column in ("server", "reason", "rule", "subject"):
         if row[column]:
-            row[column] = storable(row[column][:_LONGEST_TEXT])
+            row[column] = to_storable_text(row[column][:_LONGEST_TEXT])
 
-    row["reason_phrases"] = storable(observation.reason_phrases)
+    row["reason_phrases"] = to_storable_text(observation.reason_phrases)
     row["session_id"] = signed(observation.session_id)
     return {**row, "run_id": run_id, "seq": seq}
 
 
-def event_of(row: Row) -> Event:
+def event_from_row(row: Row) -> Event:
     """Return a database row as an event. The row may lack `about`."""
-    return of_row(Event, row, about=row.get("about"))
+    return from_row(Event, row, about=row.get("about"))
 
 
 def transition_from_row(row: Row) -> Transition:
@@ -167,8 +167,8 @@ def _to_watched_segments(
         )
 
 
-WINDOWS_MS = spans_ms("24h", "7d", "30d", "90d")
-WINDOW_WORDS = span_words(WINDOWS_MS)
+WINDOWS_MS = parse_spans_ms("24h", "7d", "30d", "90d")
+WINDOW_WORDS = format_spans(WINDOWS_MS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,7 +243,7 @@ def compute_availability(
         ms_by_state[segment.state] += max(min(segment.end, until) - start, 0)
         first_known_at = min(first_known_at, start)
 
-    outages = [_clip_outage(outage, since, until) for outage in outages_of(lane, startup_grace_ms)]
+    outages = [_clip_outage(outage, since, until) for outage in find_outages(lane, startup_grace_ms)]
     return Availability(
         since=since,
         began=first_known_at,
@@ -256,7 +256,7 @@ def compute_availability(
     )
 
 
-def outages_of(lane: Sequence[LaneSegment], patience_ms: int = 0) -> list[Outage]:
+def find_outages(lane: Sequence[LaneSegment], patience_ms: int = 0) -> list[Outage]:
     """Return the outages of a lane, oldest first. A suspension that became a loss is one outage.
 
     So is an outage in which zkdash was restarted, if the cluster was still down afterwards.
@@ -295,7 +295,7 @@ def _clip_outage(outage: Outage, since: int, until: int) -> Outage:
     return replace(outage, start=max(outage.start, since), end=min(outage.end, until))
 
 
-def worth_showing(windows: Mapping[str, Availability]) -> dict[str, Availability]:
+def drop_redundant_windows(windows: Mapping[str, Availability]) -> dict[str, Availability]:
     """Leave out longer windows that add no data because zkdash wasn't watching yet. The shortest window comes first."""
     first_known_at = min(window.began for window in windows.values())
     shortest_complete = next(window for window in windows.values() if window.began == first_known_at)

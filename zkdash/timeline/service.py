@@ -25,8 +25,8 @@ from zkdash.store import Store
 from zkdash.store import events as event_rows
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.events import EventFilter
-from zkdash.store.queries import change, get, insert_one
-from zkdash.store.rows import Row, of_row, words
+from zkdash.store.queries import find_row, insert_one, update_row
+from zkdash.store.rows import Row, from_row, to_row
 from zkdash.store.schema import Connection, events, runs
 from zkdash.store.topics import HISTORY_TROUBLE
 from zkdash.store.workers import BatchWriter
@@ -40,8 +40,8 @@ from zkdash.timeline.events import (
     Transition,
     build_lane,
     compute_availability,
-    event_of,
-    row_of,
+    event_from_row,
+    to_event_row,
     transition_from_row,
 )
 from zkdash.timeline.takeover import LATE_MS, LogEntry, LogKey, drop_recorded, find_missing_in_log
@@ -96,7 +96,7 @@ class EventService(Service):
         self._writer: BatchWriter[Observation] = BatchWriter(
             "The history",
             self._write_batch,
-            gather=MinInterval(BATCH_WINDOW_S).turn,
+            gather=MinInterval(BATCH_WINDOW_S).wait,
             saved=self._publish_committed,
             idle_s=SIGN_OF_LIFE_INTERVAL_S,
             problem_changed=lambda: self._bus.publish(HISTORY_TROUBLE),
@@ -127,7 +127,7 @@ class EventService(Service):
         """
         if self._writer.problem:
             return self._writer.problem
-        if self._store.is_away and not self._store.is_file:
+        if self._store.is_unavailable and not self._store.is_sqlite:
             return f"{self._store.where} can't be reached."
         return self._active_replica_error()
 
@@ -144,11 +144,11 @@ class EventService(Service):
 
     def record(self, observation: Observation) -> None:
         """Queue an observation; never blocks."""
-        crashpoints.reached("transition-seen")
+        crashpoints.crash_if_enabled("transition-seen")
         if ahead_ms := self._ahead_ms():
             observation = replace(observation, at=observation.at + ahead_ms)
 
-        if not self._store.is_file:
+        if not self._store.is_sqlite:
             self._recent_observations.append(observation)
         if not self._is_standby:
             self._writer.add([observation])
@@ -188,9 +188,9 @@ class EventService(Service):
                 for consequence in consequences:
                     await consequence(connection, new_events)
             if batch:
-                crashpoints.reached("before-commit")
+                crashpoints.crash_if_enabled("before-commit")
         if batch:
-            crashpoints.reached("after-commit")
+            crashpoints.crash_if_enabled("after-commit")
 
         backlog_size = self._writer.waiting if self._writer.problem else self._backlog_size
         self._backlog_size = max(0, backlog_size - len(batch))
@@ -216,8 +216,8 @@ class EventService(Service):
         if not batch:
             return []
         last_seq = self._next_seq + len(batch) - 1
-        rows = await event_rows.of_run(connection, run.id, self._next_seq, last_seq)
-        return [event_of(row) for row in rows]
+        rows = await event_rows.find_by_run(connection, run.id, self._next_seq, last_seq)
+        return [event_from_row(row) for row in rows]
 
     async def _publish_committed(self) -> None:
         committed = self._unpublished
@@ -261,7 +261,7 @@ class EventService(Service):
     async def _read_end_of_log(self) -> tuple[Row | None, dict[LogKey, LogEntry]]:
         """Return the previous run, and what the log last said about the observed clusters."""
         clusters = {observation.cluster for observation in self._recent_observations}
-        previous_run, transitions, conditions = await self._store.read(event_rows.recorded, clusters)
+        previous_run, transitions, conditions = await self._store.read(event_rows.read_recorded_state, clusters)
 
         log = _to_rule_entries(conditions)
         log |= await self._store.read(_read_state_entries, transitions)
@@ -282,7 +282,7 @@ class EventService(Service):
             next_seq = 1
 
         may_have_lost_events = previous_run is None or self.newest_id > previous_run["newest_id"]
-        if may_have_lost_events and not self._store.is_file:
+        if may_have_lost_events and not self._store.is_sqlite:
             async with self._store.begin_recording() as connection:
                 await event_rows.skip_lost_ids(connection, self.newest_id)
 
@@ -294,7 +294,7 @@ class EventService(Service):
     async def become_standby(self) -> None:
         """Keep observations in memory from now on, because another replica records."""
         self._is_standby = True
-        await self._writer.give_up()
+        await self._writer.abort()
         self._backlog_size = 0
         self._run = NO_RUN
 
@@ -304,7 +304,7 @@ class EventService(Service):
         if len(still_needed) == len(self._recent_observations):
             return  # no need to ask the store
 
-        last_run = await self._store.read(event_rows.last_run)
+        last_run = await self._store.read(event_rows.find_last_run)
         if last_run is not None:
             self._recent_observations = drop_recorded(self._recent_observations, before=last_run["alive_at"] - KEEP_MS)
 
@@ -316,36 +316,36 @@ class EventService(Service):
 
     async def get(self, event_id: int) -> Event | None:
         """Return the event with this id, or None if it doesn't exist."""
-        row = await self._store.read(get, events, id=event_id)
-        return None if row is None else event_of(row)
+        row = await self._store.read(find_row, events, id=event_id)
+        return None if row is None else event_from_row(row)
 
     async def about(self, event_id: int) -> list[Event]:
         """Return the notices that belong to a transition, oldest first."""
-        return [event_of(row) for row in await self._store.read(event_rows.about, event_id)]
+        return [event_from_row(row) for row in await self._store.read(event_rows.find_notices_about, event_id)]
 
     async def clusters(self) -> list[str]:
         """Return the names of all clusters with events, watched or not."""
-        return await self._store.read(event_rows.clusters)
+        return await self._store.read(event_rows.find_cluster_names)
 
     async def find(self, **filters: Unpack[EventFilter]) -> list[Event]:
         """Return the events that match the filter, with its limit and order."""
-        return [event_of(row) for row in await self._store.read(event_rows.find, **filters)]
+        return [event_from_row(row) for row in await self._store.read(event_rows.find, **filters)]
 
     async def first_start(self) -> int | None:
         """Return the time (UTC ms) when zkdash first started with this log; None if it never did."""
-        return await self._store.read(event_rows.first_start)
+        return await self._store.read(event_rows.find_first_start_time)
 
     async def lanes(self, clusters: Collection[str], since: int, until: int) -> dict[str, tuple[LaneSegment, ...]]:
         """Return the lane of each cluster over [since, until], ending now at the latest."""
         async with self._store.connect() as connection:
-            transition_rows = await event_rows.transitions(connection, clusters, since, until)
-            run_rows = await event_rows.alive_since(connection, since - MAX_SIGN_OF_LIFE_AGE_MS)
+            transition_rows = await event_rows.find_transitions(connection, clusters, since, until)
+            run_rows = await event_rows.find_runs_alive_since(connection, since - MAX_SIGN_OF_LIFE_AGE_MS)
 
         now = self._now()
         own_run = self._run
         if own_run.stopped_at is None and not self.trouble:  # else recent events are only in memory
             own_run = replace(own_run, alive_at=now)
-        process_runs = [of_row(ProcessRun, row) for row in run_rows if row["id"] != own_run.id]
+        process_runs = [from_row(ProcessRun, row) for row in run_rows if row["id"] != own_run.id]
         process_runs.append(own_run)
 
         transitions: dict[str, list[Transition]] = {cluster: [] for cluster in clusters}
@@ -359,7 +359,7 @@ class EventService(Service):
 
     async def applications(self, cluster: str, since: int) -> list[str]:
         """Return the types of applications that a cluster's events after a time (UTC ms) are about."""
-        subjects = await self._store.read(event_rows.applications_of, cluster, since)
+        subjects = await self._store.read(event_rows.find_application_subjects, cluster, since)
         return sorted({subject.partition(" ")[0] for subject in subjects})
 
 
@@ -369,7 +369,7 @@ class LaneReader(Protocol):
     async def lanes(self, clusters: Collection[str], since: int, until: int) -> dict[str, tuple[LaneSegment, ...]]: ...
 
 
-async def availability_by_window(log: LaneReader, cluster: ClusterFacts, now: int) -> dict[str, Availability]:
+async def compute_availability_by_window(log: LaneReader, cluster: ClusterFacts, now: int) -> dict[str, Availability]:
     """Return a cluster's availability in each time window up to now, keyed by window name. Raises StoreUnavailable."""
     longest_window_ms = max(WINDOWS_MS.values())
     lanes = await log.lanes([cluster.name], now - longest_window_ms, now)
@@ -386,18 +386,18 @@ async def _insert_events(
 ) -> list[Event]:
     """Insert observations as events, and update the row of their run."""
     if not observations:
-        await change(connection, runs, run.id, **words(run))
+        await update_row(connection, runs, run.id, **to_row(run))
         return []
 
-    rows = [row_of(observation, run.id, seq) for seq, observation in enumerate(observations, first_seq)]
+    rows = [to_event_row(observation, run.id, seq) for seq, observation in enumerate(observations, first_seq)]
     await _mark_moved_clusters(connection, rows)
-    event_ids = await event_rows.add(connection, rows, words(run))
+    event_ids = await event_rows.add(connection, rows, to_row(run))
     rows_by_id = dict(zip(event_ids, rows, strict=True))
 
     notice_ids = [event_id for event_id, row in rows_by_id.items() if row["kind"] == EventKind.NOTICE]
     transition_by_notice = await event_rows.link_notices(connection, notice_ids) if notice_ids else {}
     return [
-        event_of({**row, "id": event_id, "about": transition_by_notice.get(event_id)})
+        event_from_row({**row, "id": event_id, "about": transition_by_notice.get(event_id)})
         for event_id, row in rows_by_id.items()
     ]
 
@@ -408,7 +408,7 @@ async def _mark_moved_clusters(connection: Connection, rows: Sequence[dict[str, 
     if not starts:
         return
 
-    servers_by_cluster = await event_rows.last_addresses(connection, {row["cluster"] for row in starts})
+    servers_by_cluster = await event_rows.find_last_addresses(connection, {row["cluster"] for row in starts})
     for row in starts:
         servers = row["subject"]
         earlier_servers = servers_by_cluster.get(row["cluster"])
@@ -426,14 +426,14 @@ async def _read_state_entries(connection: Connection, last_transitions: Sequence
         entries[(row["cluster"],)] = LogEntry(state, row["at"])
 
     outage_ids = {row["cluster"]: row["id"] for row in last_transitions if row["to_state"] != State.CONNECTED}
-    for notice in await event_rows.notices_after(connection, outage_ids):
+    for notice in await event_rows.find_notices_after(connection, outage_ids):
         entries[notice["cluster"], notice["cause"]] = LogEntry(Cause(notice["cause"]), notice["at"])
     return entries
 
 
 async def _read_application_entries(connection: Connection, since: int) -> dict[LogKey, LogEntry]:
     """Return the events of applications after a time (UTC ms), each with the time when it was last logged."""
-    rows = await event_rows.of_applications(connection, since)
+    rows = await event_rows.find_application_events(connection, since)
     return {(row["cluster"], row["subject"], row["reason"]): LogEntry(Cause.APPLICATION, row["at"]) for row in rows}
 
 

@@ -14,7 +14,7 @@ from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, explain
 _SUBJECT_PLACEHOLDER = "{subject} "
 
 
-def what_happened(event: Event) -> str:
+def describe_event(event: Event) -> str:
     """Describe an event in sentences that need neither the name of its rule nor its subject beside them.
 
     The event must have been worded for its reader. What a rule saw is quoted without its times and its advice.
@@ -22,7 +22,7 @@ def what_happened(event: Event) -> str:
     if event.kind is not EventKind.RULE:
         return explain(event.cause, event.reason)
 
-    title = f"{as_sentence(title_of(event))}."
+    title = f"{as_sentence(format_event_title(event))}."
     finding = drop_advice(event.reason, event.reason_phrases)
     finding = drop_timing(finding, event.reason_phrases)
     if not finding or is_momentary(event.rule):
@@ -44,12 +44,12 @@ def _is_end_of_outage(event: Event) -> bool:
     return any(phrase.is_timing for phrase in Sentence.from_json(event.reason_phrases).phrases)
 
 
-def title_of(event: Event) -> str:
+def format_event_title(event: Event) -> str:
     """Name an event in a few words, without values: "zk2:2181 restarted", "the connection broke"."""
     if event.kind is not EventKind.RULE:
         return CAUSE_WORDS[event.cause]
     if event.cause is Cause.FIRING:
-        return statement(event.rule, event.subject, is_open=True)
+        return format_rule_statement(event.rule, event.subject, is_open=True)
     if event.subject:
         return f"the alert {event.rule} for {event.subject} ended"
     return f"the alert {event.rule} ended"
@@ -66,7 +66,7 @@ def is_worth_listing(event: Event) -> bool:
     return not (event.cause is Cause.RESOLVED and is_momentary(event.rule))
 
 
-def statement(rule: str, subject: str, *, is_open: bool, where: str = "") -> str:
+def format_rule_statement(rule: str, subject: str, *, is_open: bool, where: str = "") -> str:
     """Say that a rule fires or has resolved: "zk1:2181 in orders is down", or without `where`, "zk1:2181 is down"."""
     cluster = where or "the cluster"
     incident_type = incident_types().get(rule)

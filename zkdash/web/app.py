@@ -8,10 +8,10 @@ from zkdash.access.permissions import RequiredRole
 from zkdash.common.services import Services
 from zkdash.ensemble.clients import RequestCounts
 from zkdash.web.core import CHILDREN, HOLDERS, LIVE, REQUEST_COUNTS, Dashboard, actions, assets
-from zkdash.web.core.audit import UNMASKED, RecentUnmasking
+from zkdash.web.core.audit import RECENT_UNMASKING, RecentUnmasking
 from zkdash.web.core.forms import MAX_BODY_BYTES
 from zkdash.web.core.middleware import MIDDLEWARES, add_security_headers
-from zkdash.web.core.urls import at, mount
+from zkdash.web.core.urls import at, set_base_path
 from zkdash.web.live.endpoint import live_updates
 from zkdash.web.live.service import LIVE_PAGES, LivePages
 from zkdash.web.live.sessions import SESSIONS, WebsocketSessions, remember_websockets
@@ -22,11 +22,11 @@ from zkdash.znodes.holders import Holders
 
 def create_site(dashboard: Dashboard, services: Services) -> Site:
     """Return a website with what all features need, and add its services."""
-    mount(dashboard.config.web.base_path)
+    set_base_path(dashboard.config.web.base_path)
     site = Site(dashboard, web.Application(middlewares=MIDDLEWARES, client_max_size=MAX_BODY_BYTES))
     site.provide(CHILDREN, ChildrenReader())
     site.provide(REQUEST_COUNTS, RequestCounts())
-    site.provide(UNMASKED, RecentUnmasking())
+    site.provide(RECENT_UNMASKING, RecentUnmasking())
     site.provide(HOLDERS, services.add(Holders()))
 
     site.provide(SESSIONS, services.add(WebsocketSessions(dashboard)))
@@ -34,8 +34,8 @@ def create_site(dashboard: Dashboard, services: Services) -> Site:
     site.resource("/live", live_updates)
     site.app.on_response_prepare.append(remember_websockets)
 
-    site.resource("/acts.css", actions.stylesheet)
-    site.resource("/static/{version}/{path:.+}", assets.serve, RequiredRole.NOTHING)
+    site.resource("/acts.css", actions.serve_actions_stylesheet)
+    site.resource("/static/{version}/{path:.+}", assets.serve_asset, RequiredRole.NOTHING)
     site.app.on_response_prepare.append(add_security_headers)
     if at(""):  # users are redirected to it
         for path in ("/", at("")):

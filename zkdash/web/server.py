@@ -14,16 +14,16 @@ from typing import Any, cast
 
 from aiohttp import web
 
-from zkdash.access.service import is_among
-from zkdash.access.throttle import network_of
+from zkdash.access.service import is_in_networks
+from zkdash.access.throttle import to_network_key
 from zkdash.common import StartError
 from zkdash.common.log import NOTICE, RepeatedWarning, get_logger
 from zkdash.common.services import Service
-from zkdash.common.tasks import rest_after
+from zkdash.common.tasks import pause_after_work
 from zkdash.config import Config
 from zkdash.config.web import WebConfig
 from zkdash.web.core import Dashboard
-from zkdash.web.core.assets import shipped
+from zkdash.web.core.assets import get_assets
 from zkdash.web.core.rendering import environment
 from zkdash.web.core.urls import at
 from zkdash.web.site import Site
@@ -71,7 +71,7 @@ class WebServer(Service):
 
     async def start(self) -> None:
         """Listen on every address. Raises StartError if one isn't available, or if static files are missing."""
-        shipped()
+        get_assets()
         runner = web.AppRunner(self._site.app, access_log=None, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
         await runner.setup()
         self._runner = runner
@@ -118,7 +118,7 @@ class WebServer(Service):
         try:
             return await listen(server, self._limits, host, port)
         except OSError as error:
-            reason = f"can't listen on {server_name(host, port)}: {why(error, port)}"
+            reason = f"can't listen on {server_name(host, port)}: {explain_listen_error(error, port)}"
             raise StartError(f"{reason}; choose another address with --listen or [web] listen") from None
 
 
@@ -127,7 +127,7 @@ async def load_templates() -> None:
     for name in environment().list_templates():
         began = time.monotonic()
         environment().get_template(name)
-        await rest_after(began, TEMPLATE_PAUSE_FACTOR, MIN_TEMPLATE_PAUSE_S)
+        await pause_after_work(began, TEMPLATE_PAUSE_FACTOR, MIN_TEMPLATE_PAUSE_S)
 
 
 def _to_browser_url(host: str, port: int) -> str:
@@ -135,7 +135,7 @@ def _to_browser_url(host: str, port: int) -> str:
     return f"http://{server_name(host, port)}{at('/')}"
 
 
-def why(error: OSError, port: int) -> str:
+def explain_listen_error(error: OSError, port: int) -> str:
     """Explain why an address isn't available."""
     match error.errno:
         case errno.EADDRINUSE:
@@ -227,12 +227,14 @@ class ConnectionLimits:
     def admit(self, address: str) -> bool:
         """Count a new connection. Returns False if there are too many, in total or from this address."""
         config = self._dashboard.config
-        network = network_of(address)
+        network = to_network_key(address)
         open_from_network = self._by_address[network]
         total_limit = max_connections(config, self._open_files)
 
         address_limit = min(config.web.connections_per_address, total_limit // 2)
-        is_over_address_limit = open_from_network >= address_limit and not is_among(address, config.access.proxies)
+        is_over_address_limit = open_from_network >= address_limit and not is_in_networks(
+            address, config.access.proxies
+        )
         if is_over_address_limit:
             self._dashboard.access.crowded = address
 
@@ -247,12 +249,12 @@ class ConnectionLimits:
 
     def release(self, address: str) -> None:
         """Stop counting an admitted connection that has closed."""
-        network = network_of(address)
+        network = to_network_key(address)
         self._total -= 1
         self._by_address[network] -= 1
         if not self._by_address[network]:
             del self._by_address[network]
-            if network == network_of(self._dashboard.access.crowded):
+            if network == to_network_key(self._dashboard.access.crowded):
                 self._dashboard.access.crowded = ""
 
 

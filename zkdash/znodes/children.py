@@ -21,10 +21,10 @@ from zkdash.znodes.pages import (
     Page,
     Sort,
     Version,
+    find_page_after,
+    find_page_around,
+    find_page_at,
     matcher,
-    page_around,
-    page_at,
-    page_of,
 )
 from zkdash.znodes.patterns import BadPattern
 from zkdash.znodes.reader import ClusterReader
@@ -83,7 +83,7 @@ class ChildrenLister(Service):
     ) -> ChildrenPage:
         """Return a page of the children of `path` with a summary of each. Raises the same as `page`."""
         listed = await self.page(cluster, path, choice, known=known)
-        return replace(listed, looks=await looks(cluster, path, listed.page.names))
+        return replace(listed, looks=await summarise_children(cluster, path, listed.page.names))
 
     async def page(
         self,
@@ -104,7 +104,7 @@ class ChildrenLister(Service):
         try:
             wanted = await _filter_names(names, choice)
         except BadPattern as error:
-            listed = ChildrenPage(page_at((), 0), trouble=str(error))
+            listed = ChildrenPage(find_page_at((), 0), trouble=str(error))
         else:
             listed = await self._sort_children(cluster, path, choice, wanted, _to_version(stat), limit)
         return replace(listed, page=replace(listed.page, total=len(names)))
@@ -121,22 +121,22 @@ class ChildrenLister(Service):
         sort = choice.sort
         if not sort.needs_stats:
             if sort.down:
-                return ChildrenPage(page_at(names[::-1], choice.skip, limit))
-            return ChildrenPage(page_of(names, choice.after, limit))
+                return ChildrenPage(find_page_at(names[::-1], choice.skip, limit))
+            return ChildrenPage(find_page_after(names, choice.after, limit))
         if len(names) > MAX_SORTED:
             trouble = (
                 f"Sorted by name. Sorting by {sort.column} would require reading all {len(names):,} children, and "
                 f"zkdash reads at most {MAX_SORTED:,} for that. Filter them first."
             )
-            return ChildrenPage(page_at(names, choice.skip, limit), trouble=trouble)
+            return ChildrenPage(find_page_at(names, choice.skip, limit), trouble=trouble)
         key = (cluster.key, path, choice.filter, choice.match, sort)
         try:
             in_order = await self._sorter.get(key, version, Sorting(cluster, path, names, sort))
         except ClusterUnavailable as error:
-            return ChildrenPage(page_at(names, choice.skip, limit), trouble=f"Not sorted: {error}.")
+            return ChildrenPage(find_page_at(names, choice.skip, limit), trouble=f"Not sorted: {error}.")
         if isinstance(in_order, SortingProgress):
-            return ChildrenPage(page_at(names, choice.skip, limit), progress=in_order)
-        return ChildrenPage(page_at(in_order.names, choice.skip, limit), sorted_at=in_order.at)
+            return ChildrenPage(find_page_at(names, choice.skip, limit), progress=in_order)
+        return ChildrenPage(find_page_at(in_order.names, choice.skip, limit), sorted_at=in_order.at)
 
 
 async def _filter_names(names: tuple[str, ...], choice: ChildrenQuery) -> tuple[str, ...]:
@@ -149,7 +149,7 @@ async def _filter_names(names: tuple[str, ...], choice: ChildrenQuery) -> tuple[
     return await asyncio.to_thread(lambda: tuple(filter(is_match, names)))
 
 
-async def looks(cluster: ClusterReader, path: str, names: Sequence[str]) -> dict[str, ZnodeSummary]:
+async def summarise_children(cluster: ClusterReader, path: str, names: Sequence[str]) -> dict[str, ZnodeSummary]:
     """Return a summary of each child on a page, including the start of its data.
 
     If the server is too slow, the summaries are based on the names alone.
@@ -159,12 +159,12 @@ async def looks(cluster: ClusterReader, path: str, names: Sequence[str]) -> dict
 
     summaries = {}
     for name, child in children.items():
-        start = start_of(read.values[child]) if child in read.values else ""
-        summaries[name] = look(name, read.stats.get(child), of_url(name) or start)
+        start = preview_value(read.values[child]) if child in read.values else ""
+        summaries[name] = look(name, read.stats.get(child), summarise_url(name) or start)
     return summaries
 
 
-def start_of(value: bytes | None) -> str:
+def preview_value(value: bytes | None) -> str:
     """Return the beginning of a value on one line; "" if it isn't text."""
     try:
         text, _ = codecs.utf_8_decode((value or b"")[: 4 * START_CHARS], "strict", False)  # may end within a character
@@ -176,7 +176,7 @@ def start_of(value: bytes | None) -> str:
     return text if text.isprintable() else ""
 
 
-def of_url(name: str) -> str:
+def summarise_url(name: str) -> str:
     """Summarise a name that is an encoded URL, as in Dubbo: "shop-stock at 10.0.0.1:20880"; "" for other names."""
     address = decoded_url(name)
     if not address:
@@ -189,7 +189,7 @@ def of_url(name: str) -> str:
     return " at ".join(filter(None, (application, url.netloc)))[:START_CHARS]
 
 
-async def with_looks(cluster: ClusterReader, branches: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
+async def add_summaries(cluster: ClusterReader, branches: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
     """Return the levels of a tree with a summary of each row. All stats are read at once."""
     rows = [(branch, [paths.join(branch.path, name) for name in branch.page.names]) for branch in branches]
     read = await _read_stats(cluster, [path for _, row_paths in rows for path in row_paths])
@@ -263,7 +263,7 @@ class ChildrenReader:
             if not (after or prefix):
                 return await children.first(limit), stat
             children = await children.in_order()
-        return page_of(children, after, limit, prefix), stat
+        return find_page_after(children, after, limit, prefix), stat
 
     async def stop(self) -> None:
         """Cancel all sorting."""
@@ -301,7 +301,7 @@ class ChildrenReader:
             del self._unsorted[key]
             self.cache.put(key, unsorted.version, names)
 
-    async def branches(self, cluster: ClusterReader, path: str, after: str = "") -> tuple[TreeLevel, ...]:
+    async def read_tree_levels(self, cluster: ClusterReader, path: str, after: str = "") -> tuple[TreeLevel, ...]:
         """Return the levels of a tree that is expanded down to `path`, from the top.
 
         The page of each level contains the znode of the next one. The first level is the root, or a lower one to stay
@@ -319,10 +319,10 @@ class ChildrenReader:
         try:
             names, _ = await self.names(cluster, path)
         except NoAuthError:
-            return TreeLevel(path, page_of((child,)), readable=False)
-        return TreeLevel(path, page_around(names, child))
+            return TreeLevel(path, find_page_after((child,)), readable=False)
+        return TreeLevel(path, find_page_around(names, child))
 
-    async def nearest(self, cluster: ClusterReader, path: str) -> str:
+    async def find_existing_ancestor(self, cluster: ClusterReader, path: str) -> str:
         """Return the lowest existing ancestor of a missing znode, with about log2(depth) requests."""
         above = paths.ancestors(path)
         existing = 0

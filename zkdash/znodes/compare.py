@@ -13,12 +13,12 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL
 
-from zkdash.common.paths import is_within, relative
+from zkdash.common.paths import is_within, to_relative_path
 from zkdash.common.worker import Failed, Unavailable, run_limited_async
 from zkdash.znodes import stat
 from zkdash.znodes.diff import Diff, diff
-from zkdash.znodes.jobs import Job, Phase, ReadSubtree, ResultFile, in_words
-from zkdash.znodes.patterns import MatchMode, of_names
+from zkdash.znodes.jobs import Job, Phase, ReadSubtree, ResultFile, describe_failure
+from zkdash.znodes.patterns import MatchMode, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import SEQUENTIAL, is_ephemeral, next_sequence_number
 from zkdash.znodes.walk import DENIED, TreeWalk, WalkedZnode
@@ -106,8 +106,8 @@ async def merge(
     """Merge two walks by path. Yields (relative path, left znode, right znode), with None for a missing znode."""
     left_znode, right_znode = await asyncio.gather(anext(lefts, None), anext(rights, None))
     while left_znode is not None or right_znode is not None:
-        left_path = None if left_znode is None else relative(left_znode.path, left.root)
-        right_path = None if right_znode is None else relative(right_znode.path, right.root)
+        left_path = None if left_znode is None else to_relative_path(left_znode.path, left.root)
+        right_path = None if right_znode is None else to_relative_path(right_znode.path, right.root)
 
         if left_path is not None and _comes_first(left_path, right_path):
             yield left_path, left_znode, None
@@ -154,7 +154,7 @@ class CompareJob(Job):
         super().__init__()
         self._subtrees = (left, right)
         self._rules = rules
-        self._ignored = [of_names(pattern, MatchMode.GLOB, case=True) for pattern in rules.paths]
+        self._ignored = [compile_name_matcher(pattern, MatchMode.GLOB, case=True) for pattern in rules.paths]
         self._clear_results()
 
     def _clear_results(self) -> None:
@@ -194,7 +194,7 @@ class CompareJob(Job):
             self.phase = Phase.DONE
         except Exception as error:
             self.phase = Phase.FAILED
-            self.trouble = in_words(error)
+            self.trouble = describe_failure(error)
             self._disconnected = isinstance(error, ClusterUnavailable)
             if not self._last_path:
                 self.left, self.right = (
@@ -217,7 +217,7 @@ class CompareJob(Job):
         self.increase()
         try:
             if side.total is None:
-                side.total = await reads.total(side.root)
+                side.total = await reads.count_subtree(side.root)
             side.walk = TreeWalk(reads, side.root, data=True, acls=self._rules.acl, after=after)
             async for batch in side.walk.batches():
                 side.waits = False
@@ -232,7 +232,7 @@ class CompareJob(Job):
             if isinstance(error, NoNodeError) and after:
                 return
             side.phase = Phase.FAILED
-            side.trouble = f"{side.root} doesn't exist." if isinstance(error, NoNodeError) else in_words(error)
+            side.trouble = f"{side.root} doesn't exist." if isinstance(error, NoNodeError) else describe_failure(error)
             raise
 
     async def _compare_znodes(self, path: str, left: WalkedZnode | None, right: WalkedZnode | None) -> None:

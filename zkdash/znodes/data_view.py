@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Literal, NamedTuple
 
-from zkdash.common.invisible import UNSEEN, pieces
+from zkdash.common.invisible import INVISIBLE_CHARACTERS, split_at_invisible
 from zkdash.common.worker import Failed, Unavailable, run_limited, run_limited_async
 from zkdash.znodes.formats import (
     ROW_BYTES,
@@ -218,7 +218,7 @@ def _to_lines(text: str, highlights: list[_Highlight], *, first_line: int, begin
     if len(texts) > 1 and not texts[-1]:
         texts.pop()
 
-    has_invisible = bool(UNSEEN.search(text))
+    has_invisible = bool(INVISIBLE_CHARACTERS.search(text))
     style_budget = MAX_STYLED_PIECES
     pending = deque(highlights)
     lines = []
@@ -250,7 +250,9 @@ def _to_spans(line: str, highlights: list[_Highlight], style_budget: int) -> tup
     spans: list[Span] = []
     offset = 0
     for highlight in (*highlights, end_of_line):
-        styled_pieces, styled_chars = pieces(line[offset : highlight.start], max(style_budget - len(spans), 0))
+        styled_pieces, styled_chars = split_at_invisible(
+            line[offset : highlight.start], max(style_budget - len(spans), 0)
+        )
         spans += [Span(piece.text, MARKED if piece.marked else UNMARKED) for piece in styled_pieces]
 
         if unstyled := line[offset + styled_chars : highlight.start]:
@@ -262,14 +264,14 @@ def _to_spans(line: str, highlights: list[_Highlight], style_budget: int) -> tup
 
 
 def _make_visible(text: str) -> str:
-    return text.translate(_Visible()) if UNSEEN.search(text) else text
+    return text.translate(_Visible()) if INVISIBLE_CHARACTERS.search(text) else text
 
 
 class _Visible(dict[int, str]):
     """A table for `str.translate` that makes characters visible, computed on demand."""
 
     def __missing__(self, code: int) -> str:
-        shown = self[code] = pieces(chr(code))[0][0].text
+        shown = self[code] = split_at_invisible(chr(code))[0][0].text
         return shown
 
 

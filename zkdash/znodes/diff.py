@@ -199,7 +199,7 @@ def _count_equal_start(left: list[str], right: list[str]) -> int:
     return min(len(left), len(right))
 
 
-def line_notes(before: str, after: str) -> dict[int, str]:
+def describe_changed_lines(before: str, after: str) -> dict[int, str]:
     """Return what has happened to each changed line of `after`, such as "was 30", by its number from 1.
 
     Like `difference`, it compares at most MAX_CHANGED_LINES lines.

@@ -74,7 +74,7 @@ async def _read_batches(reads: BulkReads, walk: TreeWalk, wait_s: float) -> Asyn
             async for batch in walk.batches():
                 yield batch
         except ClusterUnavailable:
-            if not walk.seen or not await reads.back(wait_s):
+            if not walk.seen or not await reads.wait_until_connected(wait_s):
                 raise
         else:
             return
@@ -92,7 +92,7 @@ class JsonWriter:
         return head[:-1] + b',"znodes":[\n'
 
     def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
-        lines = b",\n".join([orjson.dumps(record(node, self._options)) for node in batch])
+        lines = b",\n".join([orjson.dumps(znode_to_record(node, self._options)) for node in batch])
         lines, self._first = (lines if self._first else b",\n" + lines), False
         return lines
 
@@ -123,7 +123,7 @@ class YamlWriter:
         return self._dump({"cluster": self._options.cluster, "path": self._options.path}) + b"znodes:\n"
 
     def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
-        return self._dump([record(node, self._options) for node in batch]) if batch else b""
+        return self._dump([znode_to_record(node, self._options) for node in batch]) if batch else b""
 
     def end(self, missing: Mapping[str, object]) -> bytes:
         return self._dump({"missing": missing})
@@ -150,7 +150,7 @@ class ZipWriter:
 
     def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
         for node in batch:
-            about = record(node, self._options)
+            about = znode_to_record(node, self._options)
             if node.value:
                 name = file_name(node)
                 info = zipfile.ZipInfo(name, _to_zip_date(node))
@@ -245,7 +245,7 @@ class ExportOptions:
         return f"{name.strip('_')[:80]}.{self.format}"
 
 
-def record(node: WalkedZnode, options: ExportOptions) -> dict[str, Any]:
+def znode_to_record(node: WalkedZnode, options: ExportOptions) -> dict[str, Any]:
     """Return the exported record of a znode, without password hashes in ACLs."""
     fields: dict[str, Any] = {"path": node.path}
     if node.trouble:

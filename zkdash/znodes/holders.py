@@ -14,7 +14,7 @@ from typing import Any, cast
 
 from kazoo.exceptions import NoNodeError
 
-from zkdash.common.paths import relative
+from zkdash.common.paths import to_relative_path
 from zkdash.common.services import Service
 from zkdash.common.tasks import TimedCache
 from zkdash.znodes.reader import ClusterReader
@@ -29,7 +29,7 @@ from zkdash.zookeeper.admin import (
     Members,
     Transport,
     answers,
-    merged,
+    merge_settings,
 )
 from zkdash.zookeeper.admin.answers import ClientConnection
 from zkdash.zookeeper.admin.commands import ask
@@ -69,9 +69,9 @@ class Holders(Service):
         connections, dump = await asyncio.gather(
             self.everywhere(cluster, members, Command.CONS), self.dump(cluster, members.targets)
         )
-        gaps = gaps_of(members, [*connections, *dump])
+        gaps = find_missing_answers(members, [*connections, *dump])
         return await asyncio.to_thread(
-            holder_report,
+            build_holder_report,
             path,
             cluster.config.path,
             kind,
@@ -88,10 +88,10 @@ class Holders(Service):
         watches, cons = await asyncio.gather(
             self.everywhere(cluster, members, Command.WCHP), self.everywhere(cluster, members, Command.CONS)
         )
-        gaps = gaps_of(members, [*watches, *cons])
+        gaps = find_missing_answers(members, [*watches, *cons])
         real = paths.server_path(cluster.config.path, path)
         return await asyncio.to_thread(
-            watcher_report, path, real, there, _select_answers(watches), _select_answers(cons), gaps
+            build_watcher_report, path, real, there, _select_answers(watches), _select_answers(cons), gaps
         )
 
     async def members(self, cluster: ClusterReader) -> Members:
@@ -134,10 +134,12 @@ class Holders(Service):
         return answer
 
 
-def gaps_of(members: Members, replies: Iterable[CommandAnswer | CommandFailure]) -> tuple[MissingAnswer, ...]:
+def find_missing_answers(
+    members: Members, replies: Iterable[CommandAnswer | CommandFailure]
+) -> tuple[MissingAnswer, ...]:
     """Return the missing answers, each with the reason."""
     unknown = [MissingAnswer(name, "", reason) for name, reason in members.unknown]
-    refused = [MissingAnswer.of(reply) for reply in replies if isinstance(reply, CommandFailure)]
+    refused = [MissingAnswer.from_failure(reply) for reply in replies if isinstance(reply, CommandFailure)]
     return (*unknown, *refused)
 
 
@@ -159,7 +161,7 @@ class MissingAnswer:
     settings: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, refusal: CommandFailure) -> MissingAnswer:
+    def from_failure(cls, refusal: CommandFailure) -> MissingAnswer:
         return cls(refusal.server, refusal.command.title, refusal.reason, refusal.settings)
 
 
@@ -207,7 +209,7 @@ class ServersReport:
     @property
     def settings(self) -> tuple[str, ...]:
         """The ZooKeeper settings that would make the servers report the missing data."""
-        return merged(setting for gap in self.gaps for setting in gap.settings)
+        return merge_settings(setting for gap in self.gaps for setting in gap.settings)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -247,7 +249,7 @@ class WatcherReport(ServersReport):
     total: int
 
 
-def holder_report(
+def build_holder_report(
     path: str,
     base: str,
     kind: str,
@@ -260,12 +262,12 @@ def holder_report(
     seats = [
         SessionConnection(answer.server, connection)
         for answer in connections
-        for connection in answers.connections(answer, session)
+        for connection in answers.parse_connections(answer, session)
     ]
     seats.sort(key=lambda seat: seat.connection.since or 0, reverse=True)
 
-    owned = {name for answer in dumps for name in answers.ephemerals(answer, session)}
-    inside = {name for name in (relative(name, base) for name in owned) if name is not None}
+    owned = {name for answer in dumps for name in answers.parse_session_ephemerals(answer, session)}
+    inside = {name for name in (to_relative_path(name, base) for name in owned) if name is not None}
     others = inside - {path}
     return HolderReport(
         path=path,
@@ -282,7 +284,7 @@ def holder_report(
     )
 
 
-def watcher_report(
+def build_watcher_report(
     path: str,
     real: str,
     there: bool,
@@ -294,9 +296,11 @@ def watcher_report(
     clients = {
         (answer.server, connection.session): connection
         for answer in connections
-        for connection in answers.connections(answer)
+        for connection in answers.parse_connections(answer)
     }
-    watching = sorted({(answer.server, session) for answer in watches for session in answers.watchers(answer, real)})
+    watching = sorted(
+        {(answer.server, session) for answer in watches for session in answers.parse_watchers(answer, real)}
+    )
     return WatcherReport(
         path=path,
         there=there,

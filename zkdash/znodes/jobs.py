@@ -114,7 +114,7 @@ class Job(Version, ABC):
         except asyncio.CancelledError:
             self.phase = Phase.STOPPED
         except Exception as error:
-            self.phase, self.trouble = Phase.FAILED, in_words(error)
+            self.phase, self.trouble = Phase.FAILED, describe_failure(error)
         finally:
             if not self.phase.ended:
                 self.phase = Phase.DONE
@@ -128,7 +128,7 @@ class Job(Version, ABC):
     async def ended(self) -> None:
         """Wait until the job has ended."""
         while not self.phase.ended:
-            await self.after(self.number)
+            await self.wait_for_change(self.number)
 
 
 J = TypeVar("J", bound=Job)
@@ -245,7 +245,7 @@ async def _close(job: Job) -> None:
     job.close()
 
 
-def in_words(error: BaseException) -> str:
+def describe_failure(error: BaseException) -> str:
     """Explain why a crawl failed. Unexpected errors are logged."""
     match error:
         case NoNodeError():
@@ -363,7 +363,7 @@ class CrawlJob(Job):
             part.trouble = f"{stop.reason}."
             part.disconnected = stop.disconnected
         except Exception as error:
-            part.phase, part.trouble = Phase.FAILED, in_words(error)
+            part.phase, part.trouble = Phase.FAILED, describe_failure(error)
             part.disconnected = isinstance(error, ClusterUnavailable)
             if not part.progress.znodes:
                 # Start over next time. The counts would reveal whether the znode is hidden or missing.

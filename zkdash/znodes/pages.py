@@ -94,11 +94,11 @@ def matcher(choice: ChildrenQuery) -> Callable[[str], bool]:
     """
     if choice.match is Match.PREFIX:
         return lambda name: name.startswith(choice.filter)
-    fits = patterns.of_names(choice.filter, patterns.MatchMode(choice.match))
+    fits = patterns.compile_name_matcher(choice.filter, patterns.MatchMode(choice.match))
     return lambda name: fits(name) or ("%" in name and bool(url := decoded_url(name)) and fits(url))
 
 
-def page_at(names: Sequence[str], skip: int, limit: int = PAGE_SIZE) -> Page:
+def find_page_at(names: Sequence[str], skip: int, limit: int = PAGE_SIZE) -> Page:
     """Return the page that starts after the first `skip` names. `names` can be in any order.
 
     `next` and `previous` only indicate whether there are more pages.
@@ -136,7 +136,7 @@ class Page:
         return self.start + len(self.names)
 
 
-def by_sequence(names: tuple[str, ...]) -> tuple[str, ...]:
+def sort_by_sequence(names: tuple[str, ...]) -> tuple[str, ...]:
     """Sort sequential znodes by their number. If any name isn't sequential, the order stays the same.
 
     This shows the queue of a lock in the right order, even if the names start with random IDs.
@@ -147,7 +147,7 @@ def by_sequence(names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(name for _, name in sorted(zip(numbers, names, strict=True)))
 
 
-def page_of(names: Sequence[str], after: str = "", limit: int = PAGE_SIZE, prefix: str = "") -> Page:
+def find_page_after(names: Sequence[str], after: str = "", limit: int = PAGE_SIZE, prefix: str = "") -> Page:
     """Return the page of sorted `names` that follows the name `after`. Only names that start with `prefix` count.
 
     The child `after` may have been deleted.
@@ -158,7 +158,7 @@ def page_of(names: Sequence[str], after: str = "", limit: int = PAGE_SIZE, prefi
     end = min(begin + limit, high)
     shown = tuple(names[begin:end])
     if len(shown) == high - low:
-        shown = by_sequence(shown)
+        shown = sort_by_sequence(shown)
     previous = None
     if begin > low:
         before = begin - limit
@@ -173,10 +173,10 @@ def page_of(names: Sequence[str], after: str = "", limit: int = PAGE_SIZE, prefi
     )
 
 
-def page_around(names: Sequence[str], name: str, limit: int = PAGE_SIZE) -> Page:
+def find_page_around(names: Sequence[str], name: str, limit: int = PAGE_SIZE) -> Page:
     """Return the page that contains `name`, or would contain it if it existed."""
     begin = bisect_left(names, name) // limit * limit
-    return page_of(names, names[begin - 1] if begin else "", limit)
+    return find_page_after(names, names[begin - 1] if begin else "", limit)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from typing import Any
 
 import re2
 
-from zkdash.common.globs import glob_body
+from zkdash.common.globs import glob_to_regex
 
 MAX_CHARS = 1000
 MAX_MEMORY_BYTES = 4 * 1024 * 1024
@@ -36,7 +36,7 @@ class BadPattern(ValueError):
     """An invalid expression. The message explains the error to its author."""
 
 
-def of_names(text: str, how: MatchMode, *, case: bool = False) -> Callable[[str], bool]:
+def compile_name_matcher(text: str, how: MatchMode, *, case: bool = False) -> Callable[[str], bool]:
     """Return a function that tests whether a name contains `text`, matches the glob, or matches the expression.
 
     A glob must match the whole name and supports * ? [a-z] [!a-z]. Raises BadPattern.
@@ -47,7 +47,7 @@ def of_names(text: str, how: MatchMode, *, case: bool = False) -> Callable[[str]
             return lambda name: text in name
         folded = text.casefold()
         return lambda name: folded in name.casefold()
-    pattern = _compile(glob_to_regex(text) if how is MatchMode.GLOB else text, case=case)
+    pattern = _compile(_glob_to_anchored_regex(text) if how is MatchMode.GLOB else text, case=case)
     search = pattern.search
 
     def matches(name: str) -> bool:
@@ -59,7 +59,7 @@ def of_names(text: str, how: MatchMode, *, case: bool = False) -> Callable[[str]
     return matches
 
 
-def of_data(text: str, how: MatchMode, *, case: bool = False) -> Callable[[bytes], tuple[int, int] | None]:
+def compile_data_finder(text: str, how: MatchMode, *, case: bool = False) -> Callable[[bytes], tuple[int, int] | None]:
     """Return a function that finds the first match in a value: (start, end) in bytes, or None. Raises BadPattern.
 
     Expressions match characters in UTF-8, and bytes in other data.
@@ -91,9 +91,9 @@ def of_data(text: str, how: MatchMode, *, case: bool = False) -> Callable[[bytes
     return search
 
 
-def glob_to_regex(text: str) -> str:
+def _glob_to_anchored_regex(text: str) -> str:
     """Return the regular expression that matches the same whole names as a glob."""
-    return f"(?s)\\A{glob_body(text, {'*': '.*', '?': '.'})}\\z"
+    return f"(?s)\\A{glob_to_regex(text, {'*': '.*', '?': '.'})}\\z"
 
 
 def _check_length(text: str) -> None:

@@ -47,7 +47,7 @@ class Quota:
     limits: tuple[Limit, ...]
 
 
-def quota_of(path: str, limits: bytes, stats: bytes) -> Quota | None:
+def parse_quota(path: str, limits: bytes, stats: bytes) -> Quota | None:
     """Parse the two znodes of a quota. Returns None if it has no limits."""
     allowed = _parse_fields(limits)
     used = _parse_fields(stats)
@@ -81,7 +81,7 @@ async def read_quotas(cluster: ClusterReader, path: str) -> tuple[Quota, ...] | 
 
     quotas = []
     for subtree, limits, stats in zip(subtrees, values[::2], values[1::2], strict=True):
-        quota = quota_of(subtree, limits, stats)
+        quota = parse_quota(subtree, limits, stats)
         if quota is not None:
             quotas.append(_round_if_masked(cluster, quota))
     return tuple(quotas)

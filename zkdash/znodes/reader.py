@@ -26,7 +26,7 @@ from zkdash.zookeeper.container import watch
 from zkdash.zookeeper.crawl import Batch, CrawlStopped, crawl
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.frontier import Frontier
-from zkdash.zookeeper.members import members_of
+from zkdash.zookeeper.members import find_members
 
 if TYPE_CHECKING:
     from zkdash.config.masking import MaskingConfig
@@ -53,9 +53,9 @@ class ZnodeFilter(Protocol):
 
     def sees(self, path: str) -> bool: ...
 
-    def passes(self, path: str) -> bool: ...
+    def sees_name(self, path: str) -> bool: ...
 
-    def whole(self, path: str) -> bool: ...
+    def sees_whole(self, path: str) -> bool: ...
 
     def hides_a_child(self, path: str) -> bool: ...
 
@@ -80,7 +80,7 @@ class ClusterReader:
         self._masking = masking
         self.may_see = permissions.sees
         """Whether a znode's data is visible."""
-        self.may_list = permissions.passes
+        self.may_list = permissions.sees_name
         """Whether a znode appears in listings: it's visible itself or has a visible descendant."""
         self.may_see_clients = permissions.sees_clients
         """Whether clients and sessions of the cluster are visible."""
@@ -120,7 +120,7 @@ class ClusterReader:
 
     @cached_property
     def _sees_all(self) -> bool:
-        return self._permissions.whole("/")
+        return self._permissions.sees_whole("/")
 
     @cached_property
     def _masks(self) -> bool:
@@ -143,7 +143,7 @@ class ClusterReader:
 
     def may_see_all(self, path: str = "/") -> bool:
         """Return whether a znode and its whole subtree are visible."""
-        return self._sees_all or self._permissions.whole(path)
+        return self._sees_all or self._permissions.sees_whole(path)
 
     def may_unmask(self, path: str) -> bool:
         """Return whether a znode's secrets are masked, but can be shown on request."""
@@ -164,7 +164,7 @@ class ClusterReader:
             return None, UNSEEN
         stored, stat = await self._cluster.data(path)
         value = await self.mask(path, stored)
-        return value, await self._counted(path, sized(stat, value))
+        return value, await self._counted(path, with_masked_size(stat, value))
 
     async def children(self, path: str) -> tuple[list[str], ZnodeStat]:
         """Return the names of a znode's visible children, unordered, and its stat."""
@@ -207,7 +207,7 @@ class ClusterReader:
         """
         if await self.stat(path) is None:
             raise NoNodeError
-        return await self.bulk().total(path)
+        return await self.bulk().count_subtree(path)
 
     def bulk(self, *, beside_crawls: bool = False) -> BulkReads:
         """Return an object that reads many znodes at once. Unless it may read `beside_crawls`, it waits for them."""
@@ -218,7 +218,7 @@ class ClusterReader:
         """Like `read_stats`, without hidden znodes, and with secrets masked."""
         read = await read_stats(self._cluster, of if self._sees_all else list(filter(self.may_see, of)))
         values = dict(zip(read.values, await self.mask_all(read.values.items()), strict=True))
-        stats = dict(read.stats) | {path: sized(read.stats[path], value) for path, value in values.items()}
+        stats = dict(read.stats) | {path: with_masked_size(read.stats[path], value) for path, value in values.items()}
         counts = await self._visible_children(stats)
         stats |= {path: stats[path]._replace(numChildren=count) for path, count in counts.items()}
         return StatsOfPaths(stats, values, read.refused)
@@ -247,7 +247,7 @@ class ClusterReader:
         values = await self.mask_all(zip(batch.paths, batch.data, strict=True))
         if all(value is stored for value, stored in zip(values, batch.data, strict=True)):
             return batch
-        return replace(batch, data=values, stats=list(map(sized, batch.stats, values)))
+        return replace(batch, data=values, stats=list(map(with_masked_size, batch.stats, values)))
 
     async def _visible(self, batch: Batch) -> Batch:
         """Return the batch without hidden znodes, which aren't counted either."""
@@ -271,7 +271,7 @@ class ClusterReader:
         """Return the servers, to ask them for clients and sessions. Raises NoAuthError if those aren't visible."""
         if not self.may_see_clients():
             raise NoAuthError
-        return await members_of(self._cluster)
+        return await find_members(self._cluster)
 
     # Masking
 
@@ -334,7 +334,7 @@ class ClusterReader:
         return stat if self._is_unlimited else stat._replace(dataLength=0)
 
 
-def sized(stat: ZnodeStat, value: bytes | None) -> ZnodeStat:
+def with_masked_size(stat: ZnodeStat, value: bytes | None) -> ZnodeStat:
     """Return the stat with the size of the masked value, because the real size would reveal a secret's length."""
     return stat if stat.dataLength == len(value or b"") else stat._replace(dataLength=len(value or b""))
 
@@ -347,9 +347,9 @@ class VisibleBulkReads(BulkReads):
         self._reader = reader
         self._sees_all = reader.may_see_all()
 
-    async def total(self, path: str) -> int | None:
+    async def count_subtree(self, path: str) -> int | None:
         """Like `BulkReads.total`; None if some znodes are hidden."""
-        return await super().total(path) if self._reader.may_see_all(path) else None
+        return await super().count_subtree(path) if self._reader.may_see_all(path) else None
 
     async def children(self, of: Sequence[str]) -> Sequence[list[str] | Exception]:
         return [
@@ -367,7 +367,7 @@ class VisibleBulkReads(BulkReads):
         stored = [(at, *answer) for at, answer in enumerate(answers) if isinstance(answer, tuple) and answer[0]]
         values = await self._reader.mask_all((of[at], value) for at, value, _ in stored)
         for (at, _, stat), value in zip(stored, values, strict=True):
-            answers[at] = value, sized(stat, value)
+            answers[at] = value, with_masked_size(stat, value)
         for at, answer in enumerate(answers):
             if not self._sees_all and isinstance(answer, tuple) and answer[1] is not UNSEEN:
                 answers[at] = answer[0], await self._reader._counted(of[at], answer[1])

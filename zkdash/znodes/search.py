@@ -15,7 +15,7 @@ from zkdash.common.worker import Failed, run_limited
 from zkdash.znodes import patterns
 from zkdash.znodes.formats.registry import may_be_packed, open_packings
 from zkdash.znodes.jobs import CrawlJob, Part, ResultFile
-from zkdash.znodes.patterns import BadPattern, MatchMode, of_data, of_names
+from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper import InvalidPath, paths
@@ -124,9 +124,9 @@ def parse_search(typed: Mapping[str, str]) -> ParsedSearch:
     except InvalidPath as error:
         reader.problems["root"] = f"{LABELS['root']}: {error}"
     if search.name:
-        reader.check_pattern("name", search.name_as, of_names)
+        reader.check_pattern("name", search.name_as, compile_name_matcher)
     if search.data:
-        reader.check_pattern("data", search.data_as, of_data)
+        reader.check_pattern("data", search.data_as, compile_data_finder)
     return ParsedSearch(search, typed, reader.problems)
 
 
@@ -136,8 +136,10 @@ class Matcher:
     def __init__(self, search: Search, now_ms: int) -> None:
         self._search = search
         self._whole_path = search.name_as is not MatchMode.GLOB and "/" in search.name
-        self._matches_name = of_names(search.name, search.name_as, case=search.case) if search.name else None
-        self._find_in_data = of_data(search.data, search.data_as, case=search.case) if search.data else None
+        self._matches_name = (
+            compile_name_matcher(search.name, search.name_as, case=search.case) if search.name else None
+        )
+        self._find_in_data = compile_data_finder(search.data, search.data_as, case=search.case) if search.data else None
         self._since = now_ms - search.newer if search.newer is not None else None
         self._until = now_ms - search.older if search.older is not None else None
 

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import cancel
-from zkdash.znodes.pages import KEYS, ListingCache, Page, Sort, Version, page_of
+from zkdash.znodes.pages import KEYS, ListingCache, Page, Sort, Version, find_page_after
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 
@@ -37,7 +37,7 @@ AT_ONCE = 150_000
 """Selecting the first page of up to this many names takes about 5 ms, no longer than starting a thread."""
 
 
-def in_order(items: Sequence[T], key: Callable[[T], Any] | None = None) -> list[T]:
+def sort_in_steps(items: Sequence[T], key: Callable[[T], Any] | None = None) -> list[T]:
     """Return the same as `sorted`, but in short steps: sort parts, split all of them at the same values, and merge the
     matching pieces.
     """
@@ -104,7 +104,7 @@ class Sorting:
 
     def _sort_names(self, keys: array[int]) -> tuple[str, ...]:
         """Sort the names by their keys, and by name if the keys are equal."""
-        order = in_order(range(len(keys)), keys.__getitem__)
+        order = sort_in_steps(range(len(keys)), keys.__getitem__)
         names: list[str] = []
         for start in range(0, len(order), PART):
             names += map(self.names.__getitem__, order[start : start + PART])
@@ -170,7 +170,7 @@ class Unsorted:
         """Return the first page without sorting the rest."""
         names, few = self._names, len(self._names) <= AT_ONCE
         shown = heapq.nsmallest(limit, names) if few else await asyncio.to_thread(heapq.nsmallest, limit, names)
-        page = page_of(shown, "", limit)
+        page = find_page_after(shown, "", limit)
         more = shown[-1] if len(names) > len(shown) else None
         return Page(page.names, 0, len(names), len(names), more, None)
 
@@ -195,6 +195,6 @@ class Unsorted:
         return self._task
 
     async def _sort(self) -> tuple[str, ...]:
-        names = tuple(await asyncio.to_thread(in_order, self._names))
+        names = tuple(await asyncio.to_thread(sort_in_steps, self._names))
         self._done(self, names)
         return names

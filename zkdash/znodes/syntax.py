@@ -29,7 +29,7 @@ QUICK_CHARS = 2048
 """JSON up to this length is coloured at once: its lexer, unlike the others, is sure to take linear time."""
 
 
-async def with_colours(shown: DataView) -> DataView:
+async def add_colours(shown: DataView) -> DataView:
     """Return the data with syntax colours; without them if its format has none, or a limit is exceeded."""
     lexer = LEXERS.get(shown.view)
     if lexer is None or shown.sheet is None:

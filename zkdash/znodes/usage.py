@@ -67,7 +67,7 @@ class UsageJob(CrawlJob):
         usage = self.usage
         for path, stat in zip(batch.paths, batch.stats, strict=True):
             usage.see(path, stat.dataLength, stat.numChildren, is_ephemeral(stat.ephemeralOwner))
-            usage.crowd(path, stat)
+            usage.track_crowding(path, stat)
 
     async def work(self) -> None:
         await super().work()
@@ -196,7 +196,7 @@ class Usage:
         if len(self._totals_by_child) > KEPT:
             self._prune()
 
-    def crowd(self, path: str, stat: ZnodeStat) -> None:
+    def track_crowding(self, path: str, stat: ZnodeStat) -> None:
         """Add a znode to its parent if that is crowded, and find out whether it's crowded itself."""
         if self.crowded and (parent := self.crowded.get(paths.parent(path) or "")) is not None:
             name = path.rpartition("/")[2]

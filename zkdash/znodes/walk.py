@@ -208,7 +208,7 @@ class TreeWalk:
                 self._fail(entry, answer)
             else:
                 few = len(answer) <= sorting.PART
-                names = sorted(answer) if few else await asyncio.to_thread(sorting.in_order, answer)
+                names = sorted(answer) if few else await asyncio.to_thread(sorting.sort_in_steps, answer)
                 entry.child_names = self._skip_passed(entry.node.path, names)
             if not self._data:
                 entry.ready = True

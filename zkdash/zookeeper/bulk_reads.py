@@ -14,9 +14,9 @@ from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL
 
 from zkdash.zookeeper import ReplyTooLarge
-from zkdash.zookeeper.crawl import PIPELINED, RATE_LIMIT, pipelined
+from zkdash.zookeeper.crawl import MAX_PIPELINED_REQUESTS, RATE_LIMIT, send_pipelined
 from zkdash.zookeeper.protocol import GetAllChildrenNumber, MultiRead, RawRead
-from zkdash.zookeeper.watches import first_fitting
+from zkdash.zookeeper.watches import take_paths_for_one_request
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
@@ -50,7 +50,7 @@ class BulkReads:
         self._container = container
         self._client = container.ZooKeeper.Client
 
-    async def total(self, path: str) -> int | None:
+    async def count_subtree(self, path: str) -> int | None:
         """Return the number of znodes in the subtree of `path`; None if the server can't count them or the path
         doesn't exist.
         """
@@ -63,7 +63,7 @@ class BulkReads:
             return None
         return below + 1
 
-    async def back(self, wait_s: float) -> bool:
+    async def wait_until_connected(self, wait_s: float) -> bool:
         """Wait until the cluster is connected, for at most `wait_s`. Returns whether it is."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(wait_s):
@@ -82,8 +82,8 @@ class BulkReads:
     async def acls(self, of: Sequence[str]) -> Sequence[list[ACL] | Exception]:
         """Return the ACL of each path."""
         results: list[list[ACL] | Exception] = []
-        for start in range(0, len(of), PIPELINED):
-            server_paths = [self._container._real(path) for path in of[start : start + PIPELINED]]
+        for start in range(0, len(of), MAX_PIPELINED_REQUESTS):
+            server_paths = [self._container._real(path) for path in of[start : start + MAX_PIPELINED_REQUESTS]]
             results += await self._container._read(
                 _await_acls([self._client.get_acls_async(path) for path in server_paths])
             )
@@ -100,19 +100,21 @@ class BulkReads:
         results: list[Any] = []
         if (await self._client.features.get()).multi_read:
             while operations:
-                number = len(first_fitting([operation.path for operation in operations]))
+                number = len(take_paths_for_one_request([operation.path for operation in operations]))
                 results += await self._read_batch(operations[:number], self._send_multi_read)
                 operations = operations[number:]
             return results
-        for start in range(0, len(operations), PIPELINED):
-            results += await self._read_batch(operations[start : start + PIPELINED], self._send_pipelined)
+        for start in range(0, len(operations), MAX_PIPELINED_REQUESTS):
+            results += await self._read_batch(operations[start : start + MAX_PIPELINED_REQUESTS], self._send_pipelined)
         return results
 
     def _send_multi_read(self, operations: Sequence[Any]) -> Awaitable[tuple[bytes, int]]:
         return self._client.ask(RawRead(MultiRead.type, MultiRead(operations).serialize()))
 
     def _send_pipelined(self, operations: Sequence[Any]) -> Awaitable[tuple[bytes, int]]:
-        return pipelined(self._client, [(operation.type, write_string(operation.path)) for operation in operations])
+        return send_pipelined(
+            self._client, [(operation.type, write_string(operation.path)) for operation in operations]
+        )
 
     async def _read_batch(
         self, operations: list[Any], ask: Callable[[Sequence[Any]], Awaitable[tuple[bytes, int]]]

@@ -31,7 +31,7 @@ from zkdash.common.tasks import TimeSlicedQueue, cancel
 from zkdash.zookeeper import InvalidReply, ReplyTooLarge
 from zkdash.zookeeper.addresses import KNOWN_HOST_TIMEOUT_S, Address, resolve, server_name
 from zkdash.zookeeper.admin import CommandError, FailureReason, four_letter
-from zkdash.zookeeper.admin.stats import ServerStats, of_srvr
+from zkdash.zookeeper.admin.stats import ServerStats, parse_srvr
 from zkdash.zookeeper.frames import MAX_FRAME_BYTES, Frames
 from zkdash.zookeeper.handshake import (
     ConnectFailed,
@@ -319,7 +319,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
 
         Return True after the connection has ended, or if the server reported an expired session or bad credentials.
         """
-        await self._turns.turn()
+        await self._turns.wait_for_turn()
         try:
             frames = await self._connect(address, timeout_s)
             await self._serve(frames)
@@ -441,7 +441,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             return failure.trouble
         except TimeoutError:
             return FailureReason.SILENT
-        return of_srvr(answer)
+        return parse_srvr(answer)
 
     # Opening a session
 
@@ -499,7 +499,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             reason = f"the server sent an invalid reply ({type(error).__name__})"
 
         self.serving = False
-        await self._turns.turn()
+        await self._turns.wait_for_turn()
         if client._stopped.is_set():
             return
         client._session_callback(KeeperState.CONNECTING)

@@ -20,7 +20,7 @@ from zkdash.common.bus import Bus
 from zkdash.common.clock import next_tick, now_ms
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.tasks import TimeSlicedQueue, timeout_while
-from zkdash.config.clusters import ClusterConfig, tls_context
+from zkdash.config.clusters import ClusterConfig, create_tls_context
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, InvalidReply, WriteRefused, paths, protocol
 from zkdash.zookeeper.addresses import Address, server_name
 from zkdash.zookeeper.admin import Members
@@ -45,7 +45,7 @@ from zkdash.zookeeper.states import (
     step,
 )
 from zkdash.zookeeper.topics import CLUSTER_NOTICE, REASON_CHANGED, TOPIC_OF_STATE, WRITES_CHECKED
-from zkdash.zookeeper.watches import BROKEN, MOST_WAITING, Subscription
+from zkdash.zookeeper.watches import CONNECTION_ERRORS, MAX_QUEUED_CHANGES, Subscription
 from zkdash.zookeeper.write_checks import COMMIT_SESSION_TIMEOUT_S, CheckSession, WriteChecks
 
 L = get_logger(__name__)
@@ -377,7 +377,9 @@ class ClusterContainer(ZooKeeperContainer):
 
     async def children(self, path: str) -> tuple[list[str], ZnodeStat]:
         """Return the names of a znode's children, unordered, and its stat. Errors as in `_read`."""
-        frame, offset = await self._read(self.ZooKeeper.Client.ask(protocol.request(self._real(path))))
+        frame, offset = await self._read(
+            self.ZooKeeper.Client.ask(protocol.build_get_children_request(self._real(path)))
+        )
         return await self._parse_reply(protocol.read_children, frame, offset, protocol.IN_A_THREAD_BYTES)
 
     async def stat(self, path: str) -> ZnodeStat | None:
@@ -412,7 +414,7 @@ class ClusterContainer(ZooKeeperContainer):
                 return await result
         except TimeoutError:
             raise self._unavailable_error(f"no answer within {timeout_s:.1f} s") from None
-        except (*BROKEN, kazoo.exceptions.OperationTimeoutError):
+        except (*CONNECTION_ERRORS, kazoo.exceptions.OperationTimeoutError):
             raise self._unavailable_error() from None
         except InvalidReply as error:
             raise self._unavailable_error(f"the server sent an invalid reply: {error}") from None
@@ -447,7 +449,7 @@ class ClusterContainer(ZooKeeperContainer):
 
 
 def watch(
-    container: ClusterContainer, path: str, *, recursive: bool = False, most_waiting: int = MOST_WAITING
+    container: ClusterContainer, path: str, *, recursive: bool = False, most_waiting: int = MAX_QUEUED_CHANGES
 ) -> Subscription:
     """Subscribe to changes of `path`, even if the cluster isn't connected. Paths are relative to the cluster's path.
 
@@ -460,7 +462,7 @@ def watch(
     )
 
 
-async def features_of(container: ClusterContainer) -> Features:
+async def fetch_features(container: ClusterContainer) -> Features:
     """Return the features of the server to which a cluster is connected; UNKNOWN without a connection."""
     features: Features = await container.ZooKeeper.Client.features.get()
     return features
@@ -480,7 +482,7 @@ class ReadOnlyWrapper(KazooWrapper):
             listener=container.queue_signal,
             auth=config.auth,
             sasl=config.sasl,
-            tls=(lambda: tls_context(tls)) if tls is not None else None,
+            tls=(lambda: create_tls_context(tls)) if tls is not None else None,
             turns=container.turns,
         )
 

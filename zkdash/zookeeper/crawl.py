@@ -36,14 +36,14 @@ if TYPE_CHECKING:
 
 RATE_LIMIT = 100_000.0
 """Znodes per second: about half of what a server can return to a single client."""
-IN_A_THREAD_BYTES = 1024 * 1024
+MAX_PARSED_ON_LOOP_BYTES = 1024 * 1024
 """Longer replies contain very long lists of children and are parsed outside the event loop."""
-LONGEST_BATCH_S = 0.1
+MAX_BATCH_DURATION_S = 0.1
 """The target duration of a batch. Slow crawls request smaller batches, so that they report progress regularly."""
-BROKEN = (ConnectionLoss, SessionExpiredError, ConnectionClosedError, AuthFailedError, UnimplementedError)
-PIPELINED = 64
+CONNECTION_ERRORS = (ConnectionLoss, SessionExpiredError, ConnectionClosedError, AuthFailedError, UnimplementedError)
+MAX_PIPELINED_REQUESTS = 64
 """The maximum number of pending requests if the server doesn't support MultiRead."""
-OF_ONE_ZNODE = (NoNodeError, NoAuthError, BadArgumentsError)
+SINGLE_ZNODE_ERRORS = (NoNodeError, NoAuthError, BadArgumentsError)
 """Errors that affect only the requested znode. All others affect the connection."""
 
 
@@ -164,11 +164,11 @@ class _Crawl:
         features = await self._client.features.get()
         if not features.multi_read:
             self._uses_multi_read = False
-            self._max_operations = PIPELINED
+            self._max_operations = MAX_PIPELINED_REQUESTS
         if features.all_children_number and self._client.connected:
             try:
                 self._total = 1 + await self._client.ask(GetAllChildrenNumber(real))
-            except BROKEN as error:
+            except CONNECTION_ERRORS as error:
                 raise self._to_crawl_stopped(error) from None
             except (ZookeeperError, InvalidReply):
                 self._total = None  # the first reply will contain the error
@@ -187,7 +187,7 @@ class _Crawl:
             except BaseException as error:
                 self._put_back(following)
                 self._put_back(current)
-                if isinstance(error, (*BROKEN, InvalidReply)):
+                if isinstance(error, (*CONNECTION_ERRORS, InvalidReply)):
                     raise self._to_crawl_stopped(error) from None
                 raise
 
@@ -209,7 +209,7 @@ class _Crawl:
     async def _send_next_request(self, rate_limit: float | None) -> _PendingRequest | None:
         max_operations = self._max_operations
         if rate_limit is not None:
-            max_operations = min(max_operations, max(1, int(rate_limit * LONGEST_BATCH_S)))
+            max_operations = min(max_operations, max(1, int(rate_limit * MAX_BATCH_DURATION_S)))
         segments = self._frontier.take(max_operations)
         if not segments:
             return None
@@ -229,18 +229,18 @@ class _Crawl:
         operations: list[tuple[int, bytes]] = []
         for segment in segments:
             operations += [(segment.opcode, path) for path in segment.paths()]
-        return _PendingRequest(segments, pipelined(self._client, operations))
+        return _PendingRequest(segments, send_pipelined(self._client, operations))
 
     async def _receive_reply(self, segments: list[ReadBatch], result: Any) -> CrawlReply:
         try:
             reply, at = await result
         except ReplyTooLarge as error:
-            return self._frontier.too_large(segments, error)
+            return self._frontier.handle_too_large_reply(segments, error)
         await asyncio.sleep(0)  # let other tasks run first
         try:
-            if len(reply) < IN_A_THREAD_BYTES:
-                return self._frontier.absorb(segments, reply, at)
-            return await asyncio.to_thread(self._frontier.absorb, segments, reply, at)
+            if len(reply) < MAX_PARSED_ON_LOOP_BYTES:
+                return self._frontier.process_reply(segments, reply, at)
+            return await asyncio.to_thread(self._frontier.process_reply, segments, reply, at)
         except InvalidReply as error:
             self._client.connection.distrust(str(error))
             raise
@@ -267,7 +267,7 @@ def _raise_if_root_is_unreadable(reply: CrawlReply) -> None:
         raise reply.failed[0][1]
 
 
-def pipelined(client: ReadOnlyClient, operations: Iterable[tuple[int, bytes]]) -> Awaitable[tuple[bytes, int]]:
+def send_pipelined(client: ReadOnlyClient, operations: Iterable[tuple[int, bytes]]) -> Awaitable[tuple[bytes, int]]:
     """Send each operation (opcode, path in jute's format) as a separate request, for servers without MultiRead.
 
     Returns the replies in the format of a MultiRead reply, and the offset where they start.
@@ -284,7 +284,7 @@ class _PipelinedReads:
         for opcode, result in self._results:
             try:
                 frame, at = yield from result.__await__()
-            except OF_ONE_ZNODE as error:
+            except SINGLE_ZNODE_ERRORS as error:
                 parts += HEADER.pack(ERROR_TYPE, False, error.code), INT.pack(error.code)
             else:
                 parts += HEADER.pack(opcode, False, 0), frame[at:]

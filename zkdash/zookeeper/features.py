@@ -19,7 +19,7 @@ from kazoo.protocol.serialization import CloseInstance, Connect, ReplyHeader
 
 from zkdash.common.log import get_logger
 from zkdash.zookeeper.admin import CommandError, four_letter
-from zkdash.zookeeper.admin.stats import version_in
+from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.frames import Frames
 from zkdash.zookeeper.protocol import AddWatch, GetAllChildrenNumber, MultiRead, WatchMode
 
@@ -138,7 +138,7 @@ class FeatureFinder:
                     answer = await four_letter.ask(address.ip, address.port, word, tls=tls, host=address.host)
             except (CommandError, TimeoutError):
                 continue
-            if version := version_in(answer.decode(errors="replace")):
+            if version := find_zookeeper_version(answer.decode(errors="replace")):
                 return version
         return None
 

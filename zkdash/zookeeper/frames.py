@@ -16,7 +16,7 @@ LONG_BYTES = 1024 * 1024
 STALLED_S = 0.5
 """A long frame without new data for this time no longer counts as being received."""
 
-FRAMES_A_TURN = 64
+MAX_FRAMES_PER_TURN = 64
 HEAD_BYTES = 16
 """The number of bytes of a reply that are needed to identify its request."""
 
@@ -137,14 +137,14 @@ class Frames(asyncio.Protocol):
             self._split_frames()
 
     def _split_frames(self) -> None:
-        """Pass on complete frames, at most FRAMES_A_TURN at a time, so that other work gets a turn."""
+        """Pass on complete frames, at most MAX_FRAMES_PER_TURN at a time, so that other work gets a turn."""
         self._is_continuation_scheduled = False
         if self._buffered_bytes < self._needed_bytes or self._error is not None:
             return
         data = b"".join(self._chunks) if len(self._chunks) > 1 else self._chunks[0]
         offset = 0
         try:
-            for _ in range(FRAMES_A_TURN):
+            for _ in range(MAX_FRAMES_PER_TURN):
                 rest = len(data) - offset
                 self._needed_bytes = 4
                 if rest < 4:

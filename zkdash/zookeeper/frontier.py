@@ -16,7 +16,7 @@ from kazoo.protocol.serialization import GetChildren, GetData
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.zookeeper import InvalidReply, ReplyTooLarge
-from zkdash.zookeeper.protocol import END, ERROR_TYPE, HEADER, INT, STAT, error_of, read_names, skip_names
+from zkdash.zookeeper.protocol import END, ERROR_TYPE, HEADER, INT, STAT, read_names, skip_names, to_kazoo_error
 
 CHILDREN, DATA = GetChildren.type, GetData.type
 MAX_OPERATIONS = 512
@@ -152,7 +152,7 @@ class Frontier:
             siblings = segment.siblings
             self._pending.append(PendingChildren(siblings.parent, siblings.shown, buffer, 0, len(segment.names)))
 
-    def absorb(self, segments: list[ReadBatch], reply: bytes, at: int) -> CrawlReply:
+    def process_reply(self, segments: list[ReadBatch], reply: bytes, at: int) -> CrawlReply:
         """Process the reply to these segments, starting at `at`. Raises InvalidReply."""
         result = CrawlReply()
         new_pending: list[PendingChildren] = []
@@ -175,7 +175,7 @@ class Frontier:
         self._max_operations = min(self._max_operations * 2, MAX_OPERATIONS)
         return result
 
-    def too_large(self, segments: list[ReadBatch], error: ReplyTooLarge) -> CrawlReply:
+    def handle_too_large_reply(self, segments: list[ReadBatch], error: ReplyTooLarge) -> CrawlReply:
         """Request fewer znodes at a time after a reply was too large, or record a single znode as failed."""
         result = CrawlReply()
         operations = sum(len(segment.names) for segment in segments)
@@ -275,7 +275,7 @@ class Frontier:
 def _record_failure(opcode: int, code: int, path: str, result: CrawlReply) -> None:
     if opcode != ERROR_TYPE:
         raise InvalidReply(f"a result of the operation {opcode}, which was not asked for")
-    error: ZookeeperError = error_of(code)
+    error: ZookeeperError = to_kazoo_error(code)
     if isinstance(error, NoNodeError):
         result.gone += 1
     else:

@@ -17,7 +17,7 @@ from kazoo.exceptions import AuthFailedError, SessionExpiredError
 from kazoo.protocol.connection import AUTH_XID, PING_XID
 from kazoo.protocol.serialization import SASL, Auth, CloseInstance, Connect, PingInstance, ReplyHeader
 
-from zkdash.common import local_shortage
+from zkdash.common import describe_local_shortage
 from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.frames import Frames, NotAFrame
@@ -342,7 +342,7 @@ def _describe_sasl_error(error: Exception) -> str:
 
 
 def describe_network_error(error: OSError) -> str:
-    if shortage := local_shortage(error):
+    if shortage := describe_local_shortage(error):
         return shortage
 
     match error:

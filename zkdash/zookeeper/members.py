@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from kazoo.exceptions import KazooException
 
-from zkdash.config.clusters import ClusterConfig, tls_context
+from zkdash.config.clusters import ClusterConfig, create_tls_context
 from zkdash.config.values import is_loopback
 from zkdash.zookeeper.addresses import Address, normalize_host, resolve, server_name
 from zkdash.zookeeper.admin import CommandTarget, Members
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
 CONFIG_PATH = "/zookeeper/config"
-CONFIG_S = 1.0
-RESOLVE_S = 1.0
+CONFIG_READ_TIMEOUT_S = 1.0
+RESOLVE_TIMEOUT_S = 1.0
 MAX_TARGETS = 64
 MAX_HOSTS = 8
 """How many hosts of one member are tried."""
@@ -46,7 +46,7 @@ class Member:
         return self.host, *self.other_hosts
 
 
-async def members_of(container: ClusterContainer) -> Members:
+async def find_members(container: ClusterContainer) -> Members:
     """Return all servers of a cluster, at most MAX_TARGETS. Never raises an exception.
 
     Until probes have identified the servers, each address counts as a separate server, unless a name has exactly one
@@ -56,12 +56,12 @@ async def members_of(container: ClusterContainer) -> Members:
         return container.members
 
     config = container.config
-    configured, dynamic_config = await asyncio.gather(addresses_of(config.servers), read_dynamic_config(container))
+    configured, dynamic_config = await asyncio.gather(resolve_servers(config.servers), read_dynamic_config(container))
     listed = parse_dynamic_config(dynamic_config or b"")
     # With TLS, the client ports in the dynamic configuration are skipped, because they usually don't use TLS.
     with_port = [member for member in listed if member.port and config.tls is None]
     listed_servers = await asyncio.gather(*(_choose_host(member, configured) for member in with_port))
-    unconfigured = await addresses_of(server for server in listed_servers if server not in config.servers)
+    unconfigured = await resolve_servers(server for server in listed_servers if server not in config.servers)
 
     by_endpoint: dict[tuple[str, int], Address] = {}
     unknown: list[tuple[str, str]] = []
@@ -75,7 +75,7 @@ async def members_of(container: ClusterContainer) -> Members:
     if missing_count > 0:
         unknown.append((f"{missing_count} more of the ensemble", "their client ports aren't known"))
 
-    targets = targets_at(config, list(by_endpoint.values()))[:MAX_TARGETS]
+    targets = build_command_targets(config, list(by_endpoint.values()))[:MAX_TARGETS]
     return Members(tuple(map(_drop_unverified_admin_url, targets)), tuple(unknown))
 
 
@@ -92,26 +92,26 @@ async def _choose_host(member: Member, configured: Sequence[Address | tuple[str,
     if not member.other_hosts:
         return member.host, port
 
-    addresses = [address for address in await addresses_of_member(member) if isinstance(address, Address)]
+    addresses = [address for address in await resolve_member(member) if isinstance(address, Address)]
     endpoints = {(address.ip, address.port) for address in configured if isinstance(address, Address)}
     usable = [address for address in addresses if (address.ip, port) in endpoints]
     if not usable:
-        accepts = await asyncio.gather(*map(takes_connections, addresses))
+        accepts = await asyncio.gather(*map(accepts_connections, addresses))
         usable = list(compress(addresses, accepts))
     return usable[0].host if usable else member.host, port
 
 
-async def addresses_of_member(member: Member) -> list[Address | tuple[str, str]]:
-    """Return the addresses of all hosts of a member, like `addresses_of`. Their port is 1 if it isn't listed."""
-    return await addresses_of((host, member.port or 1) for host in member.hosts)
+async def resolve_member(member: Member) -> list[Address | tuple[str, str]]:
+    """Return the addresses of all hosts of a member, like `resolve_servers`. Their port is 1 if it isn't listed."""
+    return await resolve_servers((host, member.port or 1) for host in member.hosts)
 
 
-async def addresses_of(servers: Iterable[tuple[str, int]]) -> list[Address | tuple[str, str]]:
+async def resolve_servers(servers: Iterable[tuple[str, int]]) -> list[Address | tuple[str, str]]:
     """Return all addresses of all servers. For a name that can't be resolved, return (server, reason) instead."""
 
     async def lookup(host: str, port: int) -> list[Address | tuple[str, str]]:
         try:
-            return [*await resolve(host, port, RESOLVE_S)]
+            return [*await resolve(host, port, RESOLVE_TIMEOUT_S)]
         except OSError as error:
             return [(server_name(host, port), str(error))]
 
@@ -135,7 +135,7 @@ async def _choose_one_ip_version(addresses: Sequence[Address | tuple[str, str]])
             ipv4, ipv6 = sorted(server_addresses, key=_is_v6)
             ipv6_by_ipv4[ipv4] = ipv6
 
-    accepts = await asyncio.gather(*map(takes_connections, ipv6_by_ipv4))
+    accepts = await asyncio.gather(*map(accepts_connections, ipv6_by_ipv4))
     left_out = set()
     for (ipv4, ipv6), ipv4_accepts in zip(ipv6_by_ipv4.items(), accepts, strict=True):
         left_out.add(ipv6 if ipv4_accepts else ipv4)
@@ -146,10 +146,10 @@ def _is_v6(address: Address) -> bool:
     return ":" in address.ip
 
 
-async def takes_connections(address: Address) -> bool:
+async def accepts_connections(address: Address) -> bool:
     """Return whether anything accepts a connection at this address."""
     try:
-        async with asyncio.timeout(CONFIG_S):
+        async with asyncio.timeout(CONFIG_READ_TIMEOUT_S):
             _, writer = await asyncio.open_connection(address.ip, address.port)
     except (OSError, TimeoutError):
         return False
@@ -157,7 +157,9 @@ async def takes_connections(address: Address) -> bool:
     return True
 
 
-def targets_at(config: ClusterConfig, addresses: Sequence[Address], names: Sequence[str] = ()) -> list[CommandTarget]:
+def build_command_targets(
+    config: ClusterConfig, addresses: Sequence[Address], names: Sequence[str] = ()
+) -> list[CommandTarget]:
     """Return the command targets for these distinct addresses, in the same order.
 
     `names` are the servers' names; addresses with the same name belong to the same server. Without names, each address
@@ -170,7 +172,7 @@ def targets_at(config: ClusterConfig, addresses: Sequence[Address], names: Seque
             for address in addresses
         ]
     tls_config = config.tls
-    tls = (lambda: tls_context(tls_config)) if tls_config is not None else None
+    tls = (lambda: create_tls_context(tls_config)) if tls_config is not None else None
     named = {(address.server, name) for address, name in zip(addresses, names, strict=True)}
     servers = Counter(server for server, _ in named)
     targets: list[CommandTarget] = []
@@ -198,7 +200,7 @@ async def read_dynamic_config(container: ClusterContainer) -> bytes | None:
     if not container.is_connected():
         return None
     try:
-        async with asyncio.timeout(CONFIG_S):
+        async with asyncio.timeout(CONFIG_READ_TIMEOUT_S):
             value, _ = await container.ZooKeeper.Client.get_async(CONFIG_PATH)
     except (TimeoutError, KazooException, OSError):
         return None
@@ -237,11 +239,11 @@ def _parse_hosts(peers: str, client_host: str) -> list[str]:
 
     # Pages offer commands with them to copy, in which a terminal would take control characters for keystrokes.
     valid = [normalize_host(host) for host in hosts if host and host.isprintable() and not host.startswith("-")]
-    reachable = [host for host in valid if not is_own(host)]
+    reachable = [host for host in valid if not is_local_only(host)]
     return list(dict.fromkeys(reachable or valid))
 
 
-def is_own(host: str) -> bool:
+def is_local_only(host: str) -> bool:
     """Return whether a host, such as localhost or 0.0.0.0, is only valid on the machine that reports it."""
     return host in ANY_ADDRESS or is_loopback(host)
 

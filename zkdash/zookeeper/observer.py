@@ -23,7 +23,7 @@ import re2
 from kazoo.exceptions import AuthFailedError, KazooException
 
 from zkdash.common.bus import Topic
-from zkdash.config.clusters import tls_context
+from zkdash.config.clusters import create_tls_context
 from zkdash.zookeeper import InvalidReply, WriteRefused
 from zkdash.zookeeper.addresses import Address, server_name
 from zkdash.zookeeper.frames import MAX_FRAME_BYTES
@@ -35,7 +35,7 @@ from zkdash.zookeeper.handshake import (
     run_sasl,
     sasl_refusal_error,
 )
-from zkdash.zookeeper.members import ANY_ADDRESS, CONFIG_PATH, addresses_of, read_dynamic_config
+from zkdash.zookeeper.members import ANY_ADDRESS, CONFIG_PATH, read_dynamic_config, resolve_servers
 from zkdash.zookeeper.protocol import INT, UNSIGNED_64, read_bytes
 
 if TYPE_CHECKING:
@@ -189,7 +189,7 @@ def choose_unused_id(member_ids: Collection[int]) -> int:
             return server_id
 
 
-def servers_in(config: str) -> dict[int, tuple[str, int]]:
+def parse_quorum_addresses(config: str) -> dict[int, tuple[str, int]]:
     """Parse /zookeeper/config. Return each server's quorum address (host, port), keyed by server id."""
     return {
         int(server_id): (ipv6_host or host, int(port))
@@ -200,7 +200,7 @@ def servers_in(config: str) -> dict[int, tuple[str, int]]:
 # Finding servers and the starting point
 
 
-async def servers_of(container: ClusterContainer) -> tuple[frozenset[int], list[Address]]:
+async def find_quorum_servers(container: ClusterContainer) -> tuple[frozenset[int], list[Address]]:
     """Return the ids of an ensemble's servers, and the addresses where zkdash can listen. Raises CannotListen."""
     config = await read_dynamic_config(container)
     if config is None and container.is_connected():
@@ -208,7 +208,7 @@ async def servers_of(container: ClusterContainer) -> tuple[frozenset[int], list[
     if config is None:
         raise CannotListen("zkdash has no connection to the cluster")
 
-    members = servers_in(config.decode(errors="replace"))
+    members = parse_quorum_addresses(config.decode(errors="replace"))
     if not members:
         raise CannotListen("this is a single server, and only ensembles can be listened to")
 
@@ -216,14 +216,14 @@ async def servers_of(container: ClusterContainer) -> tuple[frozenset[int], list[
     quorum_ports = [(connected_host if host in ANY_ADDRESS else host, port) for host, port in members.values()]
     servers = container.config.observer or quorum_ports
 
-    addresses = [address for address in await addresses_of(servers) if isinstance(address, Address)]
+    addresses = [address for address in await resolve_servers(servers) if isinstance(address, Address)]
     if not addresses:
         names = ", ".join(server_name(host, port) for host, port in servers)
         raise CannotListen(f"no address is known of {names}")
     return frozenset(members), addresses
 
 
-async def last_transaction(container: ClusterContainer) -> int:
+async def fetch_last_zxid(container: ClusterContainer) -> int:
     """Return the zxid of the last transaction. Raises CannotListen."""
     client = container.ZooKeeper.Client
     try:
@@ -366,7 +366,7 @@ class _Observer:
         self.last_zxid = zxid
 
     def _check_id_is_unused(self, config: bytes) -> None:
-        if self._server_id in servers_in(config.decode(errors="replace")):
+        if self._server_id in parse_quorum_addresses(config.decode(errors="replace")):
             raise CannotListen(
                 "a server of the ensemble now has the id that zkdash had chosen, so it chooses another one"
             )
@@ -376,7 +376,7 @@ async def _connect(address: Address, tls: TlsConfig | None) -> tuple[asyncio.Str
     async with asyncio.timeout(ANSWER_TIMEOUT_S):
         if tls is None:
             return await asyncio.open_connection(address.ip, address.port)
-        context = await asyncio.to_thread(tls_context, tls)
+        context = await asyncio.to_thread(create_tls_context, tls)
         return await asyncio.open_connection(address.ip, address.port, ssl=context, server_hostname=address.host)
 
 

@@ -6,7 +6,6 @@ import re
 from urllib.parse import quote, unquote_to_bytes
 
 from zkdash.common.paths import is_within as is_within
-from zkdash.common.paths import relative as relative
 from zkdash.config.values import path_error
 from zkdash.zookeeper import InvalidPath
 

@@ -21,7 +21,7 @@ IN_A_THREAD_BYTES = 256 * 1024
 """Longer replies are parsed outside the event loop."""
 PIECE_BYTES = 256 * 1024
 """The number of bytes parsed at a time, so that no single call blocks the interpreter for long."""
-SHORT = b"\0\0\0"
+SHORT_NAME_PREFIX = b"\0\0\0"
 """The bytes before each name shorter than 256 bytes. They can't occur within a name, because names have no NUL."""
 INT = struct.Struct("!i")
 OWN_MS = 3
@@ -41,7 +41,7 @@ UNSIGNED_64 = (1 << 64) - 1
 """`number & UNSIGNED_64` makes a number unsigned."""
 
 
-def request(path: str) -> RawRead:
+def build_get_children_request(path: str) -> RawRead:
     """Return a GetChildren2 request without a watch. Its reply isn't parsed."""
     return RawRead(GetChildren2.type, bytes(write_string(path)) + b"\0")
 
@@ -73,9 +73,9 @@ def _split_short_names(frame: bytes, at: int, end: int) -> list[str] | None:
     """
     names: list[str] = []
     while at < end:
-        to = end if end - at <= PIECE_BYTES else frame.rfind(SHORT, at + 1, at + PIECE_BYTES)
+        to = end if end - at <= PIECE_BYTES else frame.rfind(SHORT_NAME_PREFIX, at + 1, at + PIECE_BYTES)
         piece = frame[at:to] if to > at else b"\xff"
-        if not piece.startswith(SHORT) or not piece.isascii():
+        if not piece.startswith(SHORT_NAME_PREFIX) or not piece.isascii():
             return None
         short = piece.decode("ascii").split("\0\0\0")
         del short[0]
@@ -142,7 +142,7 @@ class GetAllChildrenNumber(NamedTuple("GetAllChildrenNumber", [("path", str)])):
         return number
 
 
-def error_of(code: int) -> ZookeeperError:
+def to_kazoo_error(code: int) -> ZookeeperError:
     """Return kazoo's exception for an error code; a plain ZookeeperError if kazoo doesn't know it."""
     if code in EXCEPTIONS:
         return cast(ZookeeperError, EXCEPTIONS[code]())
@@ -205,7 +205,7 @@ def _parse_result(opcode: int, buffer: bytes, offset: int) -> tuple[Result, int]
         value, offset = read_bytes(buffer, offset)
         return (value, ZnodeStat._make(STAT.unpack_from(buffer, offset))), offset + STAT.size
     if opcode == ERROR_TYPE:
-        return error_of(INT.unpack_from(buffer, offset)[0]), offset + 4
+        return to_kazoo_error(INT.unpack_from(buffer, offset)[0]), offset + 4
     raise InvalidReply(f"a result of the unknown operation {opcode}")
 
 

@@ -14,7 +14,7 @@ import enum
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from zkdash.common.words import as_sentence, capitalised
+from zkdash.common.words import as_sentence, capitalise
 
 
 class State(enum.StrEnum):
@@ -67,7 +67,7 @@ CAUSE_WORDS = {
 
 def explain(cause: Cause, reason: str) -> str:
     """Combine a cause and its reason into a sentence: "The connection broke: refused by zk1:2181."."""
-    cause_text = capitalised(CAUSE_WORDS[cause])
+    cause_text = capitalise(CAUSE_WORDS[cause])
     if not reason or cause is Cause.STOPPED:  # that reason would only repeat the cause
         return f"{cause_text}."
 

@@ -33,15 +33,15 @@ from kazoo.protocol.states import KazooState
 from zkdash.common.log import get_logger
 from zkdash.zookeeper.protocol import AddWatch, RemoveWatches, SetWatches2, WatchMode
 
-MOST_WAITING = 256
+MAX_QUEUED_CHANGES = 256
 """The maximum number of changes queued for a listener. If there are more, a GAP replaces them."""
 L = get_logger(__name__)
 
 
 MAX_REQUEST_BYTES = 64 * 1024
-DECIDE_AGAIN_S = 10.0
+WATCH_KIND_CHECK_INTERVAL_S = 10.0
 """How often to check whether a server whose version is unknown has turned out to support persistent watches."""
-BROKEN = (ConnectionLoss, SessionExpiredError, ConnectionClosedError, AuthFailedError)
+CONNECTION_ERRORS = (ConnectionLoss, SessionExpiredError, ConnectionClosedError, AuthFailedError)
 
 
 class ChangeKind(Enum):
@@ -146,7 +146,7 @@ class Subscription:
         recursive: bool,
         closed: Callable[[Subscription], None],
         base: str = "/",
-        most_waiting: int = MOST_WAITING,
+        most_waiting: int = MAX_QUEUED_CHANGES,
     ) -> None:
         self.path = path
         self._most_waiting = most_waiting
@@ -165,7 +165,7 @@ class Subscription:
         self._queue.append(change)
         self._wake()
 
-    def gap(self) -> None:
+    def report_gap(self) -> None:
         """Report that changes may have been missed."""
         self.offer(ZnodeChange(ChangeKind.GAP, self.path))
 
@@ -221,7 +221,7 @@ class Watches:
         client.add_listener(self._on_state)
 
     def subscribe(
-        self, path: str, *, recursive: bool = False, base: str = "/", most_waiting: int = MOST_WAITING
+        self, path: str, *, recursive: bool = False, base: str = "/", most_waiting: int = MAX_QUEUED_CHANGES
     ) -> Subscription:
         """Subscribe to changes of `path`, even if it doesn't exist or the cluster isn't connected.
 
@@ -232,7 +232,7 @@ class Watches:
         self._listeners[path].add(subscription)
         if self._mode_on_server.get(path) is self._get_needed_mode(path) or self._one_shots.is_armed(path):
             subscription.shallow = recursive and not self._uses_persistent_watches
-            subscription.gap()
+            subscription.report_gap()
         self._schedule_update()
         return subscription
 
@@ -325,7 +325,7 @@ class Watches:
                     return
             except UnimplementedError:
                 self._client.features.refused()
-            except BROKEN:
+            except CONNECTION_ERRORS:
                 continue  # the loop condition checks whether there is a new connection
             except ZookeeperError as error:
                 L.warning("A server refused to set a watch.", struct_data={"error": repr(error)})
@@ -346,7 +346,9 @@ class Watches:
         if is_final:
             self._decided_for_serial = serial
         else:
-            self._decide_again = asyncio.get_running_loop().call_later(DECIDE_AGAIN_S, self._schedule_update)
+            self._decide_again = asyncio.get_running_loop().call_later(
+                WATCH_KIND_CHECK_INTERVAL_S, self._schedule_update
+            )
 
     async def _update_persistent_watches(self, serial: int) -> bool:
         """Send the next request to add or remove watches. Return False if there is nothing to do."""
@@ -362,14 +364,14 @@ class Watches:
         if not missing_paths:
             return False
 
-        new_modes = {path: needed_modes[path] for path in first_fitting(missing_paths)}
+        new_modes = {path: needed_modes[path] for path in take_paths_for_one_request(missing_paths)}
         await self._add_watches(new_modes)
         if self._is_still_connected(serial):
             self._mode_on_server.update(new_modes)
             for path in new_modes:
                 for subscription in self._listeners.get(path, ()):
                     subscription.shallow = False
-                    subscription.gap()
+                    subscription.report_gap()
         return True
 
     async def _add_watches(self, modes: dict[str, WatchMode]) -> None:
@@ -399,7 +401,7 @@ class Watches:
         return True
 
 
-def first_fitting(paths: list[str]) -> list[str]:
+def take_paths_for_one_request(paths: list[str]) -> list[str]:
     """Return the first paths that fit into one request, but at least one."""
     size = 0
     for number, path in enumerate(paths):

@@ -29,7 +29,7 @@ from kazoo.exceptions import AuthFailedError, SessionExpiredError
 from kazoo.protocol.connection import PING_XID
 from kazoo.protocol.serialization import CloseInstance, PingInstance, ReplyHeader, Sync
 
-from zkdash.common.clock import now_ms, tick
+from zkdash.common.clock import now_ms, wait_for_tick
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import cancel, timeout_while
 from zkdash.zookeeper import WriteRefused
@@ -42,31 +42,31 @@ from zkdash.zookeeper.read_only_client import READS, ReadOnlyClient
 from zkdash.zookeeper.states import CheckStatus, WriteStatus
 
 L = get_logger(__name__)
-SILENT_SERVERS = 3
+TIMEOUTS_UNTIL_STUCK = 3
 """How many consecutive requests must time out before writes count as stuck.
 
 The last one rules out an election that has just ended.
 """
-SYNC_PATIENCE_S = (2.0, 3.0, 1.0, 30.0)
+SYNC_TIMEOUTS_S = (2.0, 3.0, 1.0, 30.0)
 """The timeouts of a `sync` for the first, second and third server, and for each one after that."""
-COMMIT_PATIENCE_S = (5.0, 5.0, 5.0, 5.0, 5.0, 5.0, 60.0)
+COMMIT_TIMEOUTS_S = (5.0, 5.0, 5.0, 5.0, 5.0, 5.0, 60.0)
 """The timeouts for opening and closing a session, which takes longer because servers write to disk."""
 COMMIT_SESSION_TIMEOUT_S = 4.0
 """The shortest session timeout that servers allow by default."""
-FIRST_COMMIT_S = 15.0
-CONNECT_S = 1.0
-ANSWER_S = 600.0
+FIRST_COMMIT_DELAY_S = 15.0
+CONNECT_TIMEOUT_S = 1.0
+HANDSHAKE_TIMEOUT_S = 600.0
 """The timeout for opening a session after a server has accepted the connection. Callers usually give up earlier."""
-LOOK_S = 0.25
-ALIVE_S = 2.0
+CONNECTION_POLL_INTERVAL_S = 0.25
+LIVENESS_TIMEOUT_S = 2.0
 """The timeout for proving that a server isn't frozen."""
-QUESTIONS = 5
+LIVENESS_REQUEST_COUNT = 5
 """How many requests a server must answer to prove that it isn't frozen."""
-MOVE_S = 5.0
+MOVE_TEST_TIMEOUT_S = 5.0
 """The timeout for opening a session and moving it to another server."""
-FROZEN_S = 30.0
+AVOID_FROZEN_SERVER_S = 30.0
 """How long to avoid a frozen server if others are alive."""
-AGAIN_S = 3.0
+STUCK_CHECK_INTERVAL_S = 3.0
 """The interval between checks while writes are stuck."""
 NO_TRANSACTION = "the servers open sessions without a transaction (localSessionsEnabled)"
 
@@ -100,7 +100,7 @@ class WriteChecks:
         if sync_every_s:
             self._tasks.append(asyncio.create_task(self._repeat(self._check_sync, sync_every_s, sync_every_s)))
         if commit_every_s:
-            first_s = min(FIRST_COMMIT_S, commit_every_s)
+            first_s = min(FIRST_COMMIT_DELAY_S, commit_every_s)
             self._tasks.append(asyncio.create_task(self._repeat(self._check_commit, first_s, commit_every_s)))
         changed(self.status)
 
@@ -137,7 +137,7 @@ class WriteChecks:
         """Run a check periodically, with random delays so that the checks of many clusters don't coincide."""
         wait_s = random.uniform(0, first_s)  # noqa: S311 - no secret
         while True:
-            await tick(time.monotonic() + wait_s)
+            await wait_for_tick(time.monotonic() + wait_s)
             if not self._connected.is_set():
                 await self._connected.wait()
                 await asyncio.sleep(random.uniform(0, first_s))  # noqa: S311 - as above
@@ -147,16 +147,16 @@ class WriteChecks:
             except Exception:
                 L.exception("A check of writes failed.")
             stuck = self.status.stuck_since is not None
-            wait_s = (min(every_s, AGAIN_S) if stuck else every_s) * random.uniform(0.9, 1.0)  # noqa: S311 - as above
+            wait_s = (min(every_s, STUCK_CHECK_INTERVAL_S) if stuck else every_s) * random.uniform(0.9, 1.0)  # noqa: S311 - as above
 
     async def _check_sync(self) -> None:
         session = self._sync_session
-        async for sync in _ask_in_turn(self.status.sync, session, session.sync, session.hang_up, SYNC_PATIENCE_S):
+        async for sync in _ask_in_turn(self.status.sync, session, session.sync, session.hang_up, SYNC_TIMEOUTS_S):
             self.set(sync=sync)
 
     async def _check_commit(self) -> None:
         session = self._commit_session
-        answers = _ask_in_turn(self.status.commits, session, session.close, session.leave, COMMIT_PATIENCE_S)
+        answers = _ask_in_turn(self.status.commits, session, session.close, session.leave, COMMIT_TIMEOUTS_S)
         async for commits in answers:
             self.set(commits=commits)
 
@@ -171,17 +171,17 @@ async def _ask_in_turn(
     """Send a request to one server after another until one answers, and yield each new status."""
     asked_at = now_ms()
     for timeout_count in itertools.count():
-        if timeout_count >= SILENT_SERVERS - 1 and (frozen := await session.find_frozen()):
+        if timeout_count >= TIMEOUTS_UNTIL_STUCK - 1 and (frozen := await session.find_frozen()):
             yield status.unknown(f"no answer to anything from {frozen}")
             return
-        if timeout_count >= SILENT_SERVERS:
+        if timeout_count >= TIMEOUTS_UNTIL_STUCK:
             status = status.unanswered(asked_at)
             yield status
 
         timeout_s = timeouts_s[min(timeout_count, len(timeouts_s) - 1)]
         try:
             # The time until a server has accepted the connection doesn't count.
-            async with timeout_while(lambda: session.reached, timeout_s, LOOK_S):
+            async with timeout_while(lambda: session.reached, timeout_s, CONNECTION_POLL_INTERVAL_S):
                 latency_ms = await request()
         except TimeoutError:
             session.note_silence()
@@ -253,7 +253,7 @@ class CheckSession:
             self.silent.add(self._last_tried)
 
     async def find_frozen(self) -> str:
-        """Find out which servers are frozen, and avoid them for FROZEN_S.
+        """Find out which servers are frozen, and avoid them for AVOID_FROZEN_SERVER_S.
 
         If all silent servers are frozen, return their names: their silence says nothing about the ensemble. Otherwise
         return "".
@@ -262,7 +262,7 @@ class CheckSession:
         addresses = await self._list_servers_to_try()
         alive = await asyncio.gather(*map(self._is_alive, addresses))
         self._frozen = frozenset(address for address, answers in zip(addresses, alive, strict=True) if not answers)
-        self._frozen_until = time.monotonic() + FROZEN_S
+        self._frozen_until = time.monotonic() + AVOID_FROZEN_SERVER_S
 
         if not self.silent <= self._frozen:
             return ""
@@ -274,9 +274,11 @@ class CheckSession:
         Several requests are sent at once, because a load balancer may have both frozen and healthy servers behind it.
         """
         tls = self._client.connection.credentials.tls
-        requests = [ask(address.ip, address.port, "srvr", tls=tls, host=address.host) for _ in range(QUESTIONS)]
+        requests = [
+            ask(address.ip, address.port, "srvr", tls=tls, host=address.host) for _ in range(LIVENESS_REQUEST_COUNT)
+        ]
         try:
-            async with asyncio.timeout(ALIVE_S):
+            async with asyncio.timeout(LIVENESS_TIMEOUT_S):
                 answers = await asyncio.gather(*requests, return_exceptions=True)
         except TimeoutError:
             return False
@@ -324,7 +326,7 @@ class CheckSession:
 
     async def _list_servers_to_try(self) -> list[Address]:
         """Return the servers to try in random order: configured ones first, then other members, then silent ones."""
-        lookups = [resolve(host, port, CONNECT_S) for host, port in self._client.hosts]
+        lookups = [resolve(host, port, CONNECT_TIMEOUT_S) for host, port in self._client.hosts]
         addresses: list[Address] = []
         for result in await asyncio.gather(*lookups, return_exceptions=True):
             if not isinstance(result, BaseException):
@@ -358,10 +360,10 @@ class CheckSession:
             self,
             address,
             self._client.connection.credentials,
-            CONNECT_S,
+            CONNECT_TIMEOUT_S,
             self._on_connection_accepted,
             new_session=new_session,
-            answer_timeout_s=ANSWER_S,
+            answer_timeout_s=HANDSHAKE_TIMEOUT_S,
         )
         self.session_timeout_s = reply.time_out / 1000
 
@@ -371,7 +373,7 @@ class CheckSession:
         Only servers of the same ensemble know each other's sessions.
         """
         try:
-            async with asyncio.timeout(MOVE_S):
+            async with asyncio.timeout(MOVE_TEST_TIMEOUT_S):
                 await self._shake_hands(before, new_session=True)
                 self.hang_up()
                 await self._shake_hands(after, new_session=False)

@@ -14,7 +14,7 @@ from tests.support.receiver import Receiver, receiver, status
 from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers.alertmanager import AlertmanagerSettings, build_alert, build_alerts
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.demo import free_port
 
 SETTINGS = AlertmanagerSettings(("http://am:9093",), labels=(("team", "data"),), hold_s=300.0)
@@ -36,7 +36,7 @@ def settings(*urls: str, hold_s: float = 600.0) -> AlertmanagerSettings:
 
 
 async def test_an_alert_fires_and_is_resolved_in_a_real_alertmanager(real: RealAlertmanager) -> None:
-    opened = iso(now() - 60_000)
+    opened = format_iso_time(now() - 60_000)
     firing = message(incident(opened_at=opened), incident(rule="server-down", subject="zk1:2181", opened_at=opened))
     answer = await settings(real.url).send(delivery(firing), firing, now())
     assert (answer.status, answer.error) == (200, "")
@@ -45,7 +45,7 @@ async def test_an_alert_fires_and_is_resolved_in_a_real_alertmanager(real: RealA
     assert alerts["ZooKeeperServerDown"]["labels"]["server"] == "zk1:2181"
     assert alerts["ZooKeeperLost"]["startsAt"] == opened
 
-    over = message(incident(opened_at=opened, resolved_at=iso(now()), status="resolved"), kind="resolved")
+    over = message(incident(opened_at=opened, resolved_at=format_iso_time(now()), status="resolved"), kind="resolved")
     answer = await settings(real.url).send(delivery(over, DeliveryKind.RESOLVED), over, now())
     assert answer.error == ""
     await until(lambda: set(real.alerts()) == {"ZooKeeperServerDown"}, what="one to be resolved")
@@ -53,7 +53,7 @@ async def test_an_alert_fires_and_is_resolved_in_a_real_alertmanager(real: RealA
 
 async def test_incident_that_becomes_critical_is_no_longer_a_warning(real: RealAlertmanager) -> None:
     for severity in ("warning", "critical"):
-        one = incident(rule="raised", severity=severity, opened_at=iso(now() - 60_000))
+        one = incident(rule="raised", severity=severity, opened_at=format_iso_time(now() - 60_000))
         assert (await settings(real.url).send(delivery(message(one)), message(one), now())).error == ""
         await until(lambda: real.severities("ZooKeeperRaised") == [severity], what=f"only {severity}")  # noqa: B023
 
@@ -66,7 +66,7 @@ def test_each_affected_cluster_has_an_alert() -> None:
 
 
 async def test_an_alert_that_is_sent_again_ends_later(real: RealAlertmanager) -> None:
-    refreshed = incident(rule="refreshed", opened_at=iso(now() - 60_000))
+    refreshed = incident(rule="refreshed", opened_at=format_iso_time(now() - 60_000))
     await settings(real.url, hold_s=60).send(delivery(message(refreshed)), message(refreshed), now())
     before = real.alerts()["ZooKeeperRefreshed"]
     assert (await settings(real.url, hold_s=600).refresh([refreshed], now())).error == ""
@@ -114,7 +114,7 @@ def base(one: Receiver) -> str:
 
 def test_alert_end_time_moves_until_the_incident_resolves() -> None:
     alert = build_alert(incident(), NOW, SETTINGS)
-    assert (alert["startsAt"], alert["endsAt"]) == (OPENED, iso(NOW + 300_000))
+    assert (alert["startsAt"], alert["endsAt"]) == (OPENED, format_iso_time(NOW + 300_000))
     assert build_alert(incident(resolved_at="2025-06-15T15:06:00.000Z"), NOW, SETTINGS)["endsAt"].endswith(
         "15:06:00.000Z"
     )

@@ -10,7 +10,7 @@ import pytest
 from tests.support.config import Configured
 from tests.support.messages import NOW, delivery, message
 from zkdash.alerts import notifiers
-from zkdash.alerts.notifiers import kinds, send
+from zkdash.alerts.notifiers import load_notifier_types, send
 from zkdash.cli.check import describe
 from zkdash.common import StartError
 from zkdash.config.alerts import AlertConfig, notifier_types
@@ -42,8 +42,8 @@ def configured(tmp_path: Path) -> Configured:
 
 
 def test_every_notifier_is_a_file_and_a_test() -> None:
-    assert list(notifier_types()) == ["webhook", *sorted(set(kinds()) - {"webhook"})]
-    for name in kinds():
+    assert list(notifier_types()) == ["webhook", *sorted(set(load_notifier_types()) - {"webhook"})]
+    for name in load_notifier_types():
         assert (FOLDER / f"{name}.py").is_file()
         assert list(Path(__file__).parent.glob(f"test_{name}*.py")), f"no test file for {name}"
         assert f"## {name}" in DOCS.read_text(), f"docs/reference/notifiers.md doesn't tell of {name}"
@@ -172,4 +172,4 @@ def test_notifier_that_cannot_be_loaded_is_an_error_with_its_file(
     (tmp_path / "pigeon.py").write_text("from zkdash.alerts import no_such_name\n")
     monkeypatch.setattr(notifiers, "__path__", [*notifiers.__path__, str(tmp_path)])
     with pytest.raises(StartError, match=rf"{tmp_path}/pigeon.py: this notifier can't be loaded: ImportError"):
-        kinds()
+        load_notifier_types()

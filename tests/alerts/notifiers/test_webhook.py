@@ -18,7 +18,7 @@ from tests.support.messages import NOW, URL, delivery, message
 from tests.support.receiver import Receiver, endless, hang_up, headers_only, receiver, slow, status
 from tests.support.serving import serving_tcp
 from zkdash.alerts.notifiers import SendResult
-from zkdash.alerts.notifiers.http import HttpOptions, parse_retry_after, proxy_for
+from zkdash.alerts.notifiers.http import HttpOptions, find_proxy, parse_retry_after
 from zkdash.alerts.notifiers.webhook import CloudEventMode, WebhookSettings
 from zkdash.config.clusters import TlsConfig
 from zkdash.demo import free_port
@@ -388,4 +388,4 @@ def test_no_proxy_accepts_names_addresses_and_networks(
     monkeypatch: pytest.MonkeyPatch, url: str, no_proxy: str, direct: bool
 ) -> None:
     through(monkeypatch, HttpProxy("http://proxy:3128"), no_proxy)
-    assert proxy_for(url) == (None if direct else "http://proxy:3128")
+    assert find_proxy(url) == (None if direct else "http://proxy:3128")

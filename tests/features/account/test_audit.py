@@ -13,11 +13,11 @@ from typing import Any
 import orjson
 import pytest
 
-from tests.features.api_docs.test_openapi import SCHEMAS, check
+from tests.support.api import SCHEMAS, check
+from tests.support.fake_access import FakeAccess, someone
 from tests.support.routes import ROUTES
 from tests.support.signed import quick_hash
 from tests.support.site import Site, running_site
-from tests.web.core.test_permissions import Door, someone
 from zkdash.access import audit, sharing
 from zkdash.access.audit import VISITOR_ACTIONS, AuditLog
 from zkdash.access.permissions import Grant, Permissions, Role
@@ -27,7 +27,7 @@ from zkdash.store.access import AuditFilter
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, "prod") as running:
-        running.platform.access = Door()
+        running.platform.access = FakeAccess()
         running.platform.access.person = someone(Role.ADMIN)
         yield running
 
@@ -151,7 +151,7 @@ async def test_audit_log_only_accepts_get(site: Site) -> None:
 
 async def test_recorded_attempts_contain_no_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Passwords, tokens and other credentials in requests are never recorded."""
-    monkeypatch.setattr(sharing, "hashed", quick_hash)
+    monkeypatch.setattr(sharing, "hash_password", quick_hash)
     secret = "hunter2-Qx81"
     async with running_site(tmp_path, "prod") as site:
         ours = {

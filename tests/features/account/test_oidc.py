@@ -28,8 +28,8 @@ from zkdash.access.oidc import (
     ProviderDown,
     SignInRejected,
     UnknownKey,
-    identity,
-    verified,
+    read_identity,
+    verify_id_token,
 )
 from zkdash.config.access import AccessConfig, OidcConfig
 
@@ -148,10 +148,10 @@ async def test_flood_of_invalid_codes_causes_few_requests_to_the_provider(
     monkeypatch.setattr(provider, "_exchange", counted)
     flow = Flow("/")  # anybody can write this cookie
     answers = []
-    async with aiohttp.ClientSession(cookies={"zkdash-way": flow.packed()}) as stranger:
+    async with aiohttp.ClientSession(cookies={"zkdash-way": flow.to_cookie()}) as stranger:
         for _ in range(CODES_PER_ADDRESS + 5):
             url = site.client.make_url(f"/sign-in/callback?code=wrong&state={flow.state}")
-            async with stranger.get(url, headers={"Cookie": f"zkdash-way={flow.packed()}"}) as answer:
+            async with stranger.get(url, headers={"Cookie": f"zkdash-way={flow.to_cookie()}"}) as answer:
                 answers.append(answer.status)
     assert answers == [403] * CODES_PER_ADDRESS + [429] * 5
     assert len(asked) == CODES_PER_ADDRESS
@@ -166,7 +166,9 @@ async def test_provider_outage_causes_one_request_for_concurrent_sign_ins(monkey
         raise ProviderDown("no route to host")
 
     monkeypatch.setattr(provider, "_request_json", ask)
-    found = await asyncio.gather(*(provider.address(Flow("/"), "/") for _ in range(50)), return_exceptions=True)
+    found = await asyncio.gather(
+        *(provider.build_sign_in_url(Flow("/"), "/") for _ in range(50)), return_exceptions=True
+    )
     assert {f"{one}" for one in found} == {"no route to host"}
     assert len(asked) == 1
 
@@ -176,13 +178,13 @@ async def test_tokens_use_the_groups_of_the_last_sign_in(site: Site) -> None:
         assert answer.status == 303
     form = {"name": "a script", "role": "operator", "clusters": "", "lasts": "7"}
     await site.client.post("/account/tokens", data=form, headers=OURS)
-    (earlier,) = site.platform.access.sessions.of("ada")
+    (earlier,) = site.platform.access.sessions.list_entries("ada")
     earlier.groups = (*earlier.groups, "left")  # as if she had been in the group when she signed in
     site.client.session.cookie_jar.clear()
     async with site.client.get(await and_back(await to_the_provider(site)), allow_redirects=False) as answer:
         assert answer.status == 303
-    (token,) = site.platform.access.tokens.of("ada")
-    assert {each.groups for each in (token, *site.platform.access.sessions.of("ada"))} == {("ops", "all")}
+    (token,) = site.platform.access.tokens.list_entries("ada")
+    assert {each.groups for each in (token, *site.platform.access.sessions.list_entries("ada"))} == {("ops", "all")}
 
 
 @pytest.mark.parametrize("endpoint", ["userinfo_endpoint", "jwks_uri"])
@@ -195,7 +197,7 @@ async def test_oidc_provider_without_tls_is_rejected(monkeypatch: pytest.MonkeyP
 
     monkeypatch.setattr(provider, "_request_json", answer)
     with pytest.raises(ProviderDown, match=f"its {endpoint} is missing, or not https"):
-        await provider.address(Flow("/"), "https://zkdash.example/sign-in/callback")
+        await provider.build_sign_in_url(Flow("/"), "https://zkdash.example/sign-in/callback")
 
 
 # ID tokens
@@ -219,8 +221,8 @@ def id_token(key: Any = None, alg: str = "RS256", kid: str = "one", **changes: A
 
 
 def test_valid_id_token_is_accepted() -> None:
-    assert verified(id_token(), keys(), ISSUER, CLIENT, "n")["sub"] == "1"
-    assert verified(id_token(aud=[CLIENT, "x"], azp=CLIENT), keys(), ISSUER, CLIENT, "n")["azp"] == CLIENT
+    assert verify_id_token(id_token(), keys(), ISSUER, CLIENT, "n")["sub"] == "1"
+    assert verify_id_token(id_token(aud=[CLIENT, "x"], azp=CLIENT), keys(), ISSUER, CLIENT, "n")["azp"] == CLIENT
 
 
 LONG_AGO, FAR_AHEAD = 1_700_000_000, 32_500_000_000
@@ -238,7 +240,7 @@ LONG_AGO, FAR_AHEAD = 1_700_000_000, 32_500_000_000
 )  # fmt: skip
 def test_an_id_token_of_another_issuer_client_sign_in_or_time_is_refused(changes: dict[str, Any]) -> None:
     with pytest.raises(SignInRejected):
-        verified(id_token(**changes), keys(), ISSUER, CLIENT, "n")
+        verify_id_token(id_token(**changes), keys(), ISSUER, CLIENT, "n")
 
 
 def test_signatures_with_other_keys_are_rejected() -> None:
@@ -252,32 +254,32 @@ def test_signatures_with_other_keys_are_rejected() -> None:
         "",
     ):
         with pytest.raises(SignInRejected):
-            verified(token, keys(), ISSUER, CLIENT, "n")
+            verify_id_token(token, keys(), ISSUER, CLIENT, "n")
     with pytest.raises(UnknownKey):
-        verified(id_token(kid="two"), keys(), ISSUER, CLIENT, "n")
+        verify_id_token(id_token(kid="two"), keys(), ISSUER, CLIENT, "n")
 
 
 def test_sign_in_cookie_is_validated() -> None:
     flow = Flow("/")
-    assert Flow.unpacked(flow.packed()) == flow
+    assert Flow.from_cookie(flow.to_cookie()) == flow
     old = replace(flow, at=flow.at - 601)
-    for text in ("", "x", "bm9uc2Vuc2U=", "e30=", old.packed(), flow.packed()[:-8]):
+    for text in ("", "x", "bm9uc2Vuc2U=", "e30=", old.to_cookie(), flow.to_cookie()[:-8]):
         with pytest.raises(SignInRejected):
-            Flow.unpacked(text)
+            Flow.from_cookie(text)
 
 
 def test_identity_comes_from_configured_claims() -> None:
     config = OidcConfig(ISSUER, CLIENT)
-    assert identity({"preferred_username": "ada", "groups": ["a", 1, "b"]}, config) == Identity("ada", ("a", "b"))
-    assert identity({"preferred_username": "ada", "groups": "a"}, config) == Identity("ada", ("a",))
+    assert read_identity({"preferred_username": "ada", "groups": ["a", 1, "b"]}, config) == Identity("ada", ("a", "b"))
+    assert read_identity({"preferred_username": "ada", "groups": "a"}, config) == Identity("ada", ("a",))
     for sent in ("a, b", {"a": {"1": "org"}, "b": {}}, ["a", "b"]):
-        assert identity({"preferred_username": "ada", "groups": sent}, config).groups == ("a", "b")
+        assert read_identity({"preferred_username": "ada", "groups": sent}, config).groups == ("a", "b")
     in_ldap = "CN=a,OU=b"
-    assert identity({"preferred_username": "ada", "groups": in_ldap}, config).groups == (in_ldap,)
+    assert read_identity({"preferred_username": "ada", "groups": in_ldap}, config).groups == (in_ldap,)
     nested = replace(config, groups_claim="realm_access.roles")
-    assert identity({"preferred_username": "ada", "realm_access": {"roles": ["a"]}}, nested).groups == ("a",)
+    assert read_identity({"preferred_username": "ada", "realm_access": {"roles": ["a"]}}, nested).groups == ("a",)
     by_mail = replace(config, user_claim="email")
-    assert identity({"email": "ada@h", "email_verified": True}, by_mail) == Identity("ada@h", ())
+    assert read_identity({"email": "ada@h", "email_verified": True}, by_mail) == Identity("ada@h", ())
     for claims, by in (
         ({}, config),
         ({"preferred_username": ""}, config),
@@ -286,4 +288,4 @@ def test_identity_comes_from_configured_claims() -> None:
         ({"email": "ada@h", "email_verified": False}, by_mail),
     ):
         with pytest.raises(SignInRejected):
-            identity(claims, by)
+            read_identity(claims, by)

@@ -14,9 +14,9 @@ from aiohttp import WSMsgType
 from tests.support.deadlines import patience_s
 from tests.support.signed import GRANTS, LOOPBACK, OURS, by_password, user
 from tests.support.site import Site, running_site
-from zkdash.access.service import is_among
+from zkdash.access.service import is_in_networks
 from zkdash.config.access import AccessConfig, GrantConfig
-from zkdash.web.core.middleware import client_of
+from zkdash.web.core.middleware import find_client_address
 from zkdash.web.live import sessions
 
 ELSEWHERE = (ipaddress.ip_network("10.0.0.0/8"),)
@@ -81,7 +81,7 @@ async def test_forwarded_address_scheme_and_host_are_accepted_from_known_proxies
         async with site.client.post("/sign-in", data=form, headers=headers, allow_redirects=False) as answer:
             assert answer.status == 303
             assert list(answer.cookies) == ["__Host-zkdash-session" if trusted else "zkdash-session"]
-        (session,) = site.platform.access.sessions.of("ada")
+        (session,) = site.platform.access.sessions.list_entries("ada")
         assert session.address == ("198.51.100.7" if trusted else "127.0.0.1")
 
 
@@ -92,18 +92,18 @@ async def test_a_host_that_the_proxy_forwards_is_checked_like_any(site: Site) ->
 
 def test_client_is_the_last_hop_before_the_trusted_proxies() -> None:
     networks = (ipaddress.ip_network("10.0.0.0/8"), ipaddress.ip_network("fd00::/8"))
-    assert client_of(["203.0.113.9, 198.51.100.7, 10.0.0.2"], networks) == "198.51.100.7"
-    assert client_of(["203.0.113.9", "198.51.100.7, 10.0.0.2"], networks) == "198.51.100.7"
-    assert client_of(["10.0.0.3, 10.0.0.2"], networks) == "10.0.0.3"
-    assert client_of(["[2001:db8::1]"], networks) == "2001:db8::1"
-    assert (client_of([], networks), client_of(["203.0.113.9, unknown"], networks)) == ("", "")
+    assert find_client_address(["203.0.113.9, 198.51.100.7, 10.0.0.2"], networks) == "198.51.100.7"
+    assert find_client_address(["203.0.113.9", "198.51.100.7, 10.0.0.2"], networks) == "198.51.100.7"
+    assert find_client_address(["10.0.0.3, 10.0.0.2"], networks) == "10.0.0.3"
+    assert find_client_address(["[2001:db8::1]"], networks) == "2001:db8::1"
+    assert (find_client_address([], networks), find_client_address(["203.0.113.9, unknown"], networks)) == ("", "")
 
 
 def test_address_matches_only_networks_of_its_ip_version() -> None:
     networks = (ipaddress.ip_network("10.0.0.0/8"), ipaddress.ip_network("fd00::/8"))
     inside = ("10.1.2.3", "::ffff:10.1.2.3", "fd00::1", "fd00::1%eth0")
     outside = ("11.0.0.1", "::1", "", "h", "10.1.2.3.evil.example")
-    assert [is_among(one, networks) for one in (*inside, *outside)] == [True] * 4 + [False] * 5
+    assert [is_in_networks(one, networks) for one in (*inside, *outside)] == [True] * 4 + [False] * 5
 
 
 DENIAL = (*GRANTS, GrantConfig("out", role="none", users=("Bob",), groups=("Leavers",)))

@@ -18,12 +18,12 @@ from tests.support.signed import OURS, PASSWORD, actions, by_password, sign_in, 
 from tests.support.site import Site, running_site
 from tests.support.stopwatch import Stopwatch
 from zkdash.access import passwords, service
-from zkdash.access.passwords import Lane
-from zkdash.access.sessions import Sessions, digest
+from zkdash.access.passwords import PasswordQueue
+from zkdash.access.sessions import Sessions, hash_secret
 from zkdash.access.throttle import Throttle
 from zkdash.config.access import write_users
 from zkdash.config.web import WebConfig
-from zkdash.web.core.formatting import browser
+from zkdash.web.core.formatting import format_user_agent
 from zkdash.web.core.permissions import safe_return_url
 from zkdash.web.live.sessions import SESSIONS
 
@@ -63,8 +63,8 @@ async def test_session_cookie_is_limited_to_zkdash(site: Site) -> None:
     cookie = (await sign_in(site, "ada")).cookies[COOKIE]
     assert (cookie["httponly"], cookie["samesite"], cookie["path"], cookie["secure"]) == (True, "Lax", "/", "")
     await site.platform.access.sessions.refresh()
-    stored = [session.key for session in site.platform.access.sessions.of()]
-    assert stored == [digest(cookie.value)]
+    stored = [session.key for session in site.platform.access.sessions.list_entries()]
+    assert stored == [hash_secret(cookie.value)]
 
 
 @pytest.mark.parametrize(
@@ -79,9 +79,9 @@ async def test_session_cookie_requires_tls_behind_tls(tmp_path: Path, base_path:
         assert (answer.status, answer.headers["Location"]) == (303, path)
         cookie = answer.cookies[name]
         assert (cookie["secure"], cookie["path"], cookie["httponly"]) == (True, path, True)
-    from zkdash.web.core.urls import mount
+    from zkdash.web.core.urls import set_base_path
 
-    mount("")
+    set_base_path("")
 
 
 async def test_wrong_name_and_wrong_password_get_the_same_answer(site: Site) -> None:
@@ -98,9 +98,9 @@ async def test_wrong_name_and_wrong_password_get_the_same_answer(site: Site) -> 
 
 @pytest.mark.long
 async def test_checking_an_unknown_user_takes_as_long_as_a_known_one(tmp_path: Path) -> None:
-    from zkdash.access.passwords import Passwords, hashed
+    from zkdash.access.passwords import Passwords, hash_password
 
-    users = {"ada": replace(user("ada"), hash=hashed(PASSWORD))}
+    users = {"ada": replace(user("ada"), hash=hash_password(PASSWORD))}
     passwords = Passwords()
     await passwords.check(users, "eve", PASSWORD)  # the hash for unknown users is computed once
     took: dict[str, list[float]] = {"ada": [], "eve": []}
@@ -118,8 +118,8 @@ async def test_every_sign_in_starts_a_new_session(site: Site) -> None:
     assert first != "planted"
     await sign_in(site, "ada")
     assert cookie_of(site) != first
-    assert [digest(cookie_of(site))] == [
-        one.key for one in site.platform.access.sessions.of("ada")
+    assert [hash_secret(cookie_of(site))] == [
+        one.key for one in site.platform.access.sessions.list_entries("ada")
     ]  # the old one has ended
 
 
@@ -201,7 +201,7 @@ async def test_expired_sessions_are_removed(site: Site) -> None:
     await site.platform.access.sweep()
     again = Sessions(site.platform.store)
     await again.refresh()
-    assert again.of() == []
+    assert again.list_entries() == []
 
 
 @pytest.mark.realtime
@@ -236,7 +236,7 @@ async def test_revoked_role_closes_only_its_websockets(site: Site) -> None:
     pages = await site.listen("/")
     await pages.receive_str()
     site.platform.access.reload(replace(access, grants=access.grants[1:]))
-    await site.client.app[SESSIONS].look()  # type: ignore[union-attr]  # it is running
+    await site.client.app[SESSIONS].close_outdated()  # type: ignore[union-attr]  # it is running
     assert len(site.client.app[SESSIONS]._open) == 1  # type: ignore[union-attr]  # as above
 
 
@@ -267,7 +267,7 @@ async def test_failed_sign_ins_delay_even_the_right_password(site: Site) -> None
 
 async def test_overload_does_not_count_as_failed_sign_in(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as overload:
-        overload.setattr(passwords, "MOST_WAITING", 0)
+        overload.setattr(passwords, "MAX_WAITING_PASSWORDS", 0)
         for _ in range(10):
             assert (await sign_in(site, "ada")).status == 503
     assert (await sign_in(site, "ada")).status == 303
@@ -280,7 +280,7 @@ async def test_passwords_that_wait_are_refused_when_zkdash_stops(site: Site) -> 
 
 async def test_flood_of_sign_ins_does_not_block_known_addresses(site: Site) -> None:
     assert (await sign_in(site, "ada")).status == 303
-    site.platform.access.passwords._waiting[Lane.NEW] = passwords.MOST_WAITING
+    site.platform.access.passwords._waiting[PasswordQueue.NEW] = passwords.MAX_WAITING_PASSWORDS
     assert (await sign_in(site, "bob")).status == 503
     assert (await sign_in(site, "ada")).status == 303
 
@@ -301,17 +301,17 @@ async def test_users_can_list_and_end_their_sessions(site: Site) -> None:
     assert "curl &lt;b&gt;of the office&lt;/b&gt;" in page
     assert page.count('id="session-') == 2
     assert 'End<span\n class="visually-hidden"> the session in curl' in page  # each button has its own name
-    other = next(one for one in site.platform.access.sessions.of("ada") if "curl" in one.agent)
+    other = next(one for one in site.platform.access.sessions.list_entries("ada") if "curl" in one.agent)
     answer = await site.client.post(f"/account/sessions/{other.id}/end", headers=OURS, allow_redirects=False)
     assert answer.headers["Location"] == "/account"
     assert (await site.text("/account")).count('id="session-') == 1
     answer = await site.client.post("/account/sessions/end", headers=OURS, allow_redirects=False)
-    assert (answer.headers["Location"], site.platform.access.sessions.of()) == ("/sign-in", [])
+    assert (answer.headers["Location"], site.platform.access.sessions.list_entries()) == ("/sign-in", [])
 
 
 async def test_only_admins_end_the_sessions_of_others(site: Site) -> None:
     await sign_in(site, "ada")
-    (hers,) = site.platform.access.sessions.of("ada")
+    (hers,) = site.platform.access.sessions.list_entries("ada")
     site.client.session.cookie_jar.clear()
     await sign_in(site, "bob")
     answer = await site.client.post(f"/account/sessions/{hers.id}/end", headers=OURS)
@@ -321,7 +321,7 @@ async def test_only_admins_end_the_sessions_of_others(site: Site) -> None:
     await sign_in(site, "root")
     assert f'id="session-{hers.id}"' in await site.text("/account/everybody")
     await site.client.post(f"/account/sessions/{hers.id}/end", headers=OURS)
-    assert site.platform.access.sessions.of("ada") == []
+    assert site.platform.access.sessions.list_entries("ada") == []
     assert (await actions(site))[-1] == ("session-end", "root", "ada")
 
 
@@ -350,7 +350,7 @@ def test_user_agent_is_shown_as_browser_and_system() -> None:
     mozilla = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko)"
     windows = "Mozilla/5.0 (Windows NT 10.0; rv:140.0) Gecko/20100101 Firefox/140.0"
     assert [
-        browser(agent)
+        format_user_agent(agent)
         for agent in (f"{mozilla} Chrome/156.0 Safari/537.36", f"{mozilla} Chrome/1 Edg/1", windows, "curl/8.5", "")
     ] == ["Chrome on Linux", "Edge on Linux", "Firefox on Windows", "curl/8.5", "–"]
 
@@ -366,11 +366,11 @@ async def test_open_page_alone_does_not_keep_a_session_active(site: Site) -> Non
 
 
 async def test_number_of_sessions_per_user_is_limited(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service, "MOST_SESSIONS", 2)
+    monkeypatch.setattr(service, "MAX_SESSIONS_PER_PERSON", 2)
     for _ in range(3):
         await sign_in(site, "ada")
         site.client.session.cookie_jar.clear()
-    assert len(site.platform.access.sessions.of("ada")) == 2
+    assert len(site.platform.access.sessions.list_entries("ada")) == 2
 
 
 async def test_groups_come_from_the_users_file_at_every_request(site: Site, tmp_path: Path) -> None:

@@ -24,15 +24,15 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import ClusterApplications
-from zkdash.apps.rules import subject_of
+from zkdash.apps.rules import to_incident_subject
 from zkdash.common.clock import now_ms
-from zkdash.config.windows import windows
+from zkdash.config.windows import parse_windows
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.rules.firing import PendingRule
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
-from zkdash.web.components.applications import trouble_of, url_of
+from zkdash.web.components.applications import build_application_url, summarize_problems
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -339,7 +339,7 @@ async def nothing_silenced(site: Site) -> bool:
 
 async def muted(site: Site, incident_id: int) -> bool:
     silence = (await site.platform.alerts.silences())[0]
-    return incident_id in [each.id for each in await site.platform.alerts.muted_by(silence.id)]
+    return incident_id in [each.id for each in await site.platform.alerts.find_incidents_muted_by(silence.id)]
 
 
 BAD_SILENCES = [
@@ -456,9 +456,9 @@ async def test_the_pages_of_alerts_are_live(site: Site) -> None:
 
 
 async def test_every_page_shows_that_alerts_are_held_back(site: Site) -> None:
-    site.platform.alerts.hold(OwnProblem("the event loop stood still for 4 s"))
+    site.platform.alerts.set_hold(OwnProblem("the event loop stood still for 4 s"))
     assert "the event loop stood still for 4 s" in await site.text("/timeline")
-    site.platform.alerts.hold(None)
+    site.platform.alerts.set_hold(None)
     assert "banner-held" not in await site.text("/timeline")
 
 
@@ -480,19 +480,19 @@ async def test_an_incident_names_all_clusters_that_are_paths_of_the_ensemble(sit
 
 async def test_an_incident_of_an_application_says_what_fails_and_links_to_its_page(site: Site) -> None:
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
-    subject = subject_of(kafka.application)
+    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
+    subject = to_incident_subject(kafka.application)
     site.platform.events.record(replace(fired(site, "a", subject), rule="app-unavailable"))
     text = await site.text(f"/alerts/incidents/{(await opened(site, subject)).id}")
-    assert trouble_of(kafka) in html.unescape(text)
-    assert f'href="{url_of("a", kafka.application)}">The page of Kafka</a>' in text
+    assert summarize_problems(kafka) in html.unescape(text)
+    assert f'href="{build_application_url("a", kafka.application)}">The page of Kafka</a>' in text
     assert "ZooKeeper was lost before" not in text
 
 
 async def test_an_incident_of_an_application_names_the_outage_before_it(site: Site) -> None:
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
-    subject = subject_of(kafka.application)
+    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
+    subject = to_incident_subject(kafka.application)
     site["a"].drop()
     site["a"].time_out()
     lost = await opened(site, "")
@@ -520,14 +520,14 @@ async def test_applications_in_the_log_are_named_if_zkdash_was_restarted_during_
     affected = (await site.text("/clusters/a")).partition("Who is affected")[2]
     assert "Events of the last 30 days name Kafka, SolrCloud." in affected
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
     assert "Events of the last 30 days" not in await site.text("/clusters/a")
 
 
 async def test_an_outage_of_several_clusters_names_the_applications_of_all(site: Site) -> None:
     site.platform.clusters.paths = ["a", "b"]
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._of(site["b"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["b"]).known = ClusterApplications((kafka,), at=1)
     for name in ("a", "b"):
         site[name].drop()
     for name in ("a", "b"):
@@ -573,14 +573,14 @@ async def test_pages_say_who_will_be_notified_when_only_a_later_incident_matches
         await until(lambda: site.platform.alerts.current("a").groups)
         assert "Nobody was notified" in await site.text("/")
         down = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
-        site.platform.alerts.expect("a", "RuleService", (down,))
+        site.platform.alerts.set_pending_rules("a", "RuleService", (down,))
         await until(lambda: site.platform.alerts.current("a").expected)
         for path in ("/", "/clusters/a", "/alerts", f"/alerts/incidents/{lost.id}"):
             page = await site.text(path)
             assert "If this lasts, oncall will be notified of “server down” at about" in page, path
             assert "Nobody was notified" not in page
             assert "Nobody is notified yet" not in page
-        site.platform.alerts.expect("a", "RuleService", ())
+        site.platform.alerts.set_pending_rules("a", "RuleService", ())
         await until(lambda: not site.platform.alerts.current("a").expected)
         site["a"].drop()
         await until(lambda: site.platform.alerts.current("a").expected, what="the notification of the loss")
@@ -600,7 +600,7 @@ async def test_message_about_a_lost_quorum_names_the_servers(site: Site, there: 
 
 async def test_accepted_message_with_a_note_is_not_marked_as_failed(tmp_path: Path, there: Receiver) -> None:
     settings = WebhookSettings(there.url, template="{{ nothing.here }}")
-    ops = replace(route(there, "ops"), settings=settings, hours=windows("Mon-Sun 00:00-24:00 UTC"))
+    ops = replace(route(there, "ops"), settings=settings, hours=parse_windows("Mon-Sun 00:00-24:00 UTC"))
     async with running_site(tmp_path, "a", routes=(ops,)) as site:
         await site.platform.alerts.send_test("ops", "Ada")
         page = await site.text(f"/alerts/deliveries/{(await delivered(site)).id}")

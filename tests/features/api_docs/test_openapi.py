@@ -13,7 +13,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 
-from tests.support.api import check, check_answer
+from tests.support.api import SCHEMAS, check, check_answer
 from tests.support.deadlines import patience_s
 from tests.support.http import Answer, request
 from tests.support.routes import ROUTES, api_document, feature_of
@@ -22,7 +22,6 @@ from tests.support.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 ROOT = "/openapi"
-SCHEMAS = api_document()["components"]["schemas"]
 TREE = {
     "/text": "grüße".encode(),
     "/binary": b"\xff\x00",

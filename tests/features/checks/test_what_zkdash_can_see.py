@@ -11,8 +11,8 @@ import pytest
 from tests.support.ensembles import HEALTHY, serving
 from tests.support.html import Page
 from tests.support.site import running_site
-from zkdash.common.checks import CheckResult, Outcome, with_since
-from zkdash.ensemble.facts import ServerConfig, with_conf
+from zkdash.common.checks import CheckResult, Outcome, carry_over_since
+from zkdash.ensemble.facts import ServerConfig, add_conf_answer
 from zkdash.ensemble.verdict import NOT_PROBED, EnsembleStatus
 from zkdash.features.checks.pages import suggest_whitelist
 from zkdash.features.checks.servers import check_servers
@@ -23,7 +23,7 @@ from zkdash.zookeeper.admin import (
     CommandTarget,
     FailureReason,
     LateAnswer,
-    refusal_of,
+    to_command_failure,
 )
 
 SERVER = "zk1:2181"
@@ -36,9 +36,9 @@ def refusal(trouble: FailureReason, reason: str = "") -> CommandFailure:
 
 
 def test_time_of_a_result_stays_until_its_outcome_changes() -> None:
-    first = with_since([DISK.not_checked("no answer")], (), 1)
-    second = with_since([DISK.not_checked("refused")], first, 2)
-    third = with_since([DISK], second, 3)
+    first = carry_over_since([DISK.not_checked("no answer")], (), 1)
+    second = carry_over_since([DISK.not_checked("refused")], first, 2)
+    third = carry_over_since([DISK], second, 3)
     assert [results[0].since for results in (first, second, third)] == [1, 1, 3]
     assert [results[0].has_finding for results in (second, third)] == [None, False]
 
@@ -73,7 +73,7 @@ def test_nothing_is_fine_without_probes(status: EnsembleStatus) -> None:
     ids=["one folder", "two folders", "no sizes", "nonsense"],
 )
 def test_conf_has_the_sizes_and_the_election_port(answer: bytes, disk_bytes: int, election_port: int) -> None:
-    facts = with_conf(ServerConfig(refuses_conf=True), answer)
+    facts = add_conf_answer(ServerConfig(refuses_conf=True), answer)
     assert (facts.disk_bytes, facts.election_port, facts.refuses_conf) == (disk_bytes, election_port, False)
 
 
@@ -112,5 +112,5 @@ def test_late_admin_server_is_no_setting_though_the_word_is_refused() -> None:
     target = CommandTarget(SERVER, "zk1", 2181, "192.0.2.1")
     refused = CommandError(FailureReason.NOT_ALLOWED, "not allowed")
     for late in (CommandError(FailureReason.SILENT, "late"), LateAnswer(FailureReason.NO_ADMIN_SERVER, "late")):
-        failure = refusal_of(target, Command.DUMP, [late, refused])
+        failure = to_command_failure(target, Command.DUMP, [late, refused])
         assert (failure.trouble, failure.settings) == (FailureReason.SILENT, ())

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.html import Page
 from tests.support.site import Site, running_site
-from zkdash.web.core.formatting import percent
+from zkdash.web.core.formatting import format_percent
 
 
 @pytest.fixture
@@ -75,4 +75,4 @@ async def test_unknown_availability_window_is_rejected(site: Site) -> None:
     ],
 )
 def test_availability_is_never_rounded_up_to_100_percent(ratio: float | None, text: str) -> None:
-    assert percent(ratio) == text
+    assert format_percent(ratio) == text

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from tests.ensemble.test_clients import cons, taken, text
+from tests.support.connections import cons, taken, text
+from tests.support.fake_access import FakeAccess, someone
 from tests.support.models import statuses_of
 from tests.support.replay import tree
 from tests.support.site import Site, running_site
-from tests.web.core.test_permissions import Door, someone
 from zkdash.access.permissions import Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.ensemble.clients import ConnectedClients
@@ -68,7 +68,7 @@ async def test_clients_of_shared_servers_need_permission_for_all_their_clusters(
 ) -> None:
     there_are(1, monkeypatch)
     async with running_site(tmp_path, "a", "b") as site:
-        site.platform.access = door = Door()
+        site.platform.access = door = FakeAccess()
         door.person = someone(Role.VIEWER, "a")
         await site.text(path)
         site.platform.clusters.paths = ["a", "b"]
@@ -103,7 +103,7 @@ async def test_idle_clients_are_marked(site: Site, monkeypatch: pytest.MonkeyPat
 
 async def test_clients_are_named_by_their_role_in_applications(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     kafka = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._of(site["a"]).known = ClusterApplications(tuple(kafka), at=1)
+    site.platform.apps._get_state(site["a"]).known = ClusterApplications(tuple(kafka), at=1)
     owned = "0x1:\n\t/kafka/brokers/ids/3\n0x2:\n\t/kafka/controller\n"
     dump = text(Command.DUMP, f"Sessions with Ephemerals (2):\n{owned}")
     clients_known = taken(

@@ -28,11 +28,11 @@ from zkdash.common.spans import HOUR_MS
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.alerts.silences import next_morning
-from zkdash.features.clusters.pages import range_of
+from zkdash.features.clusters.pages import choose_range
 from zkdash.features.restart.advice import RULES
 from zkdash.features.restart.pages import REASON
 from zkdash.store.incidents import IncidentFilter
-from zkdash.web.components.cluster_state import server_marks, situation
+from zkdash.web.components.cluster_state import describe_situation, list_server_marks
 from zkdash.zookeeper.states import Cause, ClusterStatus, EventKind, Observation, Severity, State
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded", "Sec-Fetch-Site": "same-origin"}
@@ -250,25 +250,27 @@ def test_until_8_is_in_the_readers_time_zone(now: str, zone: str, end: str) -> N
 def test_displayed_state_is_the_worse_of_session_and_ensemble(
     state: State, cause: Cause, verdict: Verdict, display_state: str, sentence: str
 ) -> None:
-    found = situation(ClusterStatus(state, cause, 0, None, None, "", 10.0), EnsembleStatus("a", verdict=verdict))
+    found = describe_situation(
+        ClusterStatus(state, cause, 0, None, None, "", 10.0), EnsembleStatus("a", verdict=verdict)
+    )
     assert (found.display_state, found.sentence) == (display_state, sentence)
 
 
 def test_silence_of_the_only_configured_server_says_nothing_about_the_ensemble() -> None:
     status = ClusterStatus(State.LOST, Cause.SESSION_TIMEOUT, 0, None, None, "", 10.0)
-    assert situation(status, view_of("silent", "members not listed")).sentence == (
+    assert describe_situation(status, view_of("silent", "members not listed")).sentence == (
         "The only configured server doesn't answer."
     )
-    assert situation(status, view_of("silent", "1 server votes")).sentence == "Its only server doesn't answer."
+    assert describe_situation(status, view_of("silent", "1 server votes")).sentence == "Its only server doesn't answer."
 
 
 def test_an_address_of_another_ensemble_is_named_and_not_counted() -> None:
     status = ClusterStatus(State.CONNECTED, Cause.CONNECTED, 0, None, None, "", 10.0)
     view = view_of("leader, 2 × follower, other ensemble", "")
-    found = situation(status, view)
+    found = describe_situation(status, view)
     assert found.sentence == "All 3 servers are serving. The cluster can lose one."
     assert "zk4:2181 belongs to another ensemble." in found.clients
-    assert len(server_marks(view)) == 3
+    assert len(list_server_marks(view)) == 3
 
 
 @pytest.mark.parametrize(
@@ -282,7 +284,7 @@ def test_an_address_of_another_ensemble_is_named_and_not_counted() -> None:
 )
 def test_server_that_answers_without_serving_is_not_called_silent(servers: str, known: str, sentence: str) -> None:
     status = ClusterStatus(State.LOST, Cause.SESSION_TIMEOUT, 0, None, None, "", 10.0)
-    assert situation(status, view_of(servers, known)).sentence == sentence
+    assert describe_situation(status, view_of(servers, known)).sentence == sentence
 
 
 @pytest.mark.parametrize(
@@ -298,7 +300,7 @@ def test_server_that_answers_without_serving_is_not_called_silent(servers: str, 
 )  # fmt: skip
 def test_unreachable_servers_are_not_called_out_of_service(servers: str, known: str, sentence: str) -> None:
     status = ClusterStatus(State.CONNECTED, Cause.CONNECTED, 0, None, None, "", 10.0)
-    assert situation(status, view_of(servers, known)).sentence == sentence
+    assert describe_situation(status, view_of(servers, known)).sentence == sentence
 
 
 async def test_outage_of_the_connection_starts_when_it_broke(tmp_path: Path) -> None:
@@ -394,7 +396,7 @@ async def test_a_cluster_that_serves_names_what_is_to_be_acknowledged(tmp_path: 
 def test_lanes_start_shortly_before_the_problem(state: State, since_ms: int, watched_ms: int, range_: str) -> None:
     now = 1_800_000_000_000
     container: Any = SimpleNamespace(status=SimpleNamespace(state=state, since=now - since_ms))
-    assert range_of(container, ClusterAlerts(), watched_ms, now) == range_
+    assert choose_range(container, ClusterAlerts(), watched_ms, now) == range_
 
 
 async def test_a_critical_problem_of_an_application_says_who_is_on_it(site: Site) -> None:
@@ -424,7 +426,7 @@ async def test_a_warning_of_an_application_does_not_take_the_headline_from_a_dea
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
     warning = replace(kafka.model.problems[0], severity=Severity.WARNING, text="A replica lags")
     lagging = replace(kafka, model=replace(kafka.model, problems=(warning,)))
-    site.platform.apps._of(site["b"]).known = ClusterApplications((lagging,), at=1)
+    site.platform.apps._get_state(site["b"]).known = ClusterApplications((lagging,), at=1)
     degraded = Verdict(Health.DEGRADED, "2 of 3 serving", quorum=True, serving=2, servers=3, may_fail=0, down=("c",))
     site.platform.ensemble.judged("b", degraded)
 
@@ -447,7 +449,7 @@ async def test_the_impact_stays_with_the_outage_and_after_the_recovery(site: Sit
     assert "there were 36 connections" in text
     (story,) = set(re.findall(r'href="(/timeline/events/\d+/story)"', text))
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
     text = await site.text(story)
     assert "There were 36 connections" in text
     assert "<dt>Applications</dt><dd>Kafka</dd>" in text

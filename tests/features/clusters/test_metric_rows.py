@@ -6,8 +6,8 @@ import math
 
 import pytest
 
-from zkdash.features.clusters.metrics import GROUPS, MEANINGS, OTHER, meaning_of, rows
-from zkdash.web.core.formatting import value_in_words
+from zkdash.features.clusters.metrics import DESCRIPTIONS, GROUPS, OTHER, build_metric_rows, find_description
+from zkdash.web.core.formatting import format_value
 
 METRICS = {
     "outstanding_requests": 3.0,
@@ -25,7 +25,7 @@ METRICS = {
 
 
 def row(name: str) -> tuple[tuple[str, str], ...]:
-    return next(one.values for one in rows(METRICS) if one.name == name)
+    return next(one.values for one in build_metric_rows(METRICS) if one.name == name)
 
 
 def test_summary_metrics_share_one_row() -> None:
@@ -43,19 +43,19 @@ def test_metric_with_a_summary_like_name_stays_plain() -> None:
 
 def test_unknown_metrics_are_shown_last_with_raw_names() -> None:
     assert row("from_the_future") == (("", "1,000,000"),)
-    assert (rows(METRICS)[-1].name, rows(METRICS)[-1].group) == ("from_the_future", OTHER)
+    assert (build_metric_rows(METRICS)[-1].name, build_metric_rows(METRICS)[-1].group) == ("from_the_future", OTHER)
 
 
 def test_rows_are_found_by_name_explanation_and_group() -> None:
     def found(wanted: str) -> list[str]:
-        return [metric.name for metric in rows(METRICS) if metric.matches(wanted)]
+        return [metric.name for metric in build_metric_rows(METRICS) if metric.matches(wanted)]
 
     assert found("FSYNC") == ["fsynctime"]
     assert found("disk snapshot") == ["snapshottime"]
     assert found("learner handler") == ["2_learner_handler_qp_size"]
     assert found("server 2") == ["2_learner_handler_qp_size"]
     assert found("nothing of the kind") == []
-    assert len(found("")) == len(rows(METRICS))
+    assert len(found("")) == len(build_metric_rows(METRICS))
 
 
 @pytest.mark.parametrize(
@@ -74,12 +74,12 @@ def test_rows_are_found_by_name_explanation_and_group() -> None:
     ],
 )
 def test_values_have_their_units(value: float, unit: str, text: str) -> None:
-    assert value_in_words(value, unit) == text
+    assert format_value(value, unit) == text
 
 
 def test_every_explanation_is_a_sentence_of_a_group() -> None:
-    for name, meaning in MEANINGS.items():
+    for name, meaning in DESCRIPTIONS.items():
         assert meaning.group in GROUPS, name
         assert meaning.text.endswith("."), name
         assert meaning.unit in ("", "ms", "B"), name
-    assert meaning_of("nobody_knows") is None
+    assert find_description("nobody_knows") is None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from zkdash.features.clusters.sequence import SequenceLine, lines_of_outages, without_passing_roles
+from zkdash.features.clusters.sequence import SequenceLine, describe_outages, drop_transient_roles
 from zkdash.timeline.events import Outage
 
 
@@ -13,7 +13,7 @@ def test_a_loss_that_has_ended_has_one_line_with_its_length() -> None:
         Outage(30_000, 30_100, lost=False, ended=True, event_id=3),
         Outage(40_000, 50_000, lost=True, ended=False, event_id=4),
     ]
-    (line,) = lines_of_outages(outages, since=1000)
+    (line,) = describe_outages(outages, since=1000)
     assert (line.at, line.what, line.href) == (26_000, "It was lost for 24 s", "/timeline/events/2")
 
 
@@ -25,4 +25,4 @@ def test_only_the_role_after_an_election_is_listed() -> None:
         SequenceLine(2500, "follows", "", "zk2", "connected"),
         SequenceLine(3000, "leads", "", "zk1", "connected"),
     ]
-    assert [line.at for line in without_passing_roles(lines)] == [3000, 2500, 1000, 0]
+    assert [line.at for line in drop_transient_roles(lines)] == [3000, 2500, 1000, 0]

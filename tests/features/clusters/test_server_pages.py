@@ -21,7 +21,7 @@ from zkdash.common.clock import now_ms
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.clusters import servers
-from zkdash.features.clusters.api import health
+from zkdash.features.clusters.api import to_health_word
 from zkdash.history import HistoryService
 from zkdash.web.components.sparkline import Sparkline
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
@@ -141,13 +141,13 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
 )
 def test_a_servers_state_is_a_word_and_a_shape(stands: str, word: str, display_state: str, role: str, why: str) -> None:
     view = view_of(f"leader, follower, {stands}")
-    row = servers.row(view, view.servers[2], Sparkline("", ""), None)
+    row = servers.build_row(view, view.servers[2], Sparkline("", ""), None)
     assert (row.word, row.display_state, row.role, row.why) == (word, display_state, role, why)
 
 
 def test_leader_that_accepts_no_clients_is_shown_as_leader() -> None:
     view = view_of("follower, follower, not serving")
-    row = servers.row(view, view.servers[2], Sparkline("", ""), None)
+    row = servers.build_row(view, view.servers[2], Sparkline("", ""), None)
     assert (row.word, row.role, row.why) == ("serving", "leader", "takes no clients (leaderServes=no)")
 
 
@@ -249,7 +249,7 @@ async def test_full_disk_is_reported_above_the_charts(site: Site, monkeypatch: p
 
 @READS
 async def test_size_of_the_history_is_shown(site: Site) -> None:
-    await site.platform.history.tidy()
+    await site.platform.history.run_upkeep()
     found = Page(await site.text("/clusters/a/charts?range=15m"))
     assert "of at most 1 GiB ([store] samples_size)" in found.text
 
@@ -363,8 +363,8 @@ async def test_health_is_the_verdict_if_connected_and_otherwise_the_state(own_si
 
 
 def test_health_is_unknown_until_a_server_was_asked() -> None:
-    assert health(State.LOST, Cause.STARTING, None) == "unknown"
-    assert health(State.LOST, Cause.NEVER_CONNECTED, None) == "lost"
+    assert to_health_word(State.LOST, Cause.STARTING, None) == "unknown"
+    assert to_health_word(State.LOST, Cause.NEVER_CONNECTED, None) == "lost"
 
 
 async def test_own_problems_are_shown_on_every_page(own_site: Site) -> None:

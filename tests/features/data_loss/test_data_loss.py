@@ -8,13 +8,13 @@ import pytest
 
 from tests.support.samples import sample
 from tests.support.verdicts import view_of
-from zkdash.config.rules import defaults
+from zkdash.config.rules import default_rule_settings
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.data_loss.positions import DataLoss, Position, Positions, advance_positions, find_loss
 from zkdash.features.data_loss.queries import read_last_positions
 from zkdash.features.data_loss.rules import DATA_LOST, LossStatus
-from zkdash.history.rows import row_of
+from zkdash.history.rows import sample_to_row
 from zkdash.store import Store, server_history
 
 THREE = "leader, follower, follower"
@@ -73,16 +73,16 @@ def test_lower_zxid_is_no_loss(name: str) -> None:
 
 
 def test_only_an_acknowledgement_resolves_the_rule() -> None:
-    settings = defaults()[DATA_LOST.name]
+    settings = default_rule_settings()[DATA_LOST.name]
     assert settings is not None
     loss = DataLoss("zk1:2181", Position(0x1F4, 511), Position(0, 5))
 
     firing = DATA_LOST.condition(LossStatus(loss), settings)[""]
-    assert firing.true
-    assert "went back from 0x1f4 to 0x0, and its number of znodes from 511 to 5, so the later" in str(firing.saw)
-    assert "restart the clients" in firing.next
-    assert DATA_LOST.condition(LossStatus(), settings)[""].true is None
-    assert DATA_LOST.condition(LossStatus(is_acknowledged=True), settings)[""].true is False
+    assert firing.is_true
+    assert "went back from 0x1f4 to 0x0, and its number of znodes from 511 to 5, so the later" in str(firing.summary)
+    assert "restart the clients" in firing.advice
+    assert DATA_LOST.condition(LossStatus(), settings)[""].is_true is None
+    assert DATA_LOST.condition(LossStatus(is_acknowledged=True), settings)[""].is_true is False
 
 
 async def test_last_positions_are_read_from_the_history(store: Store) -> None:
@@ -95,8 +95,8 @@ async def test_last_positions_are_read_from_the_history(store: Store) -> None:
         sample(110_000, "zk2", zxid=6),
     ]
     async with store.begin() as connection:
-        ids = await server_history.server_ids(connection, {("prod", one.server) for one in stored})
-        rows = [row_of(one) | {"server_id": ids["prod", one.server]} for one in stored]
+        ids = await server_history.find_or_create_server_ids(connection, {("prod", one.server) for one in stored})
+        rows = [sample_to_row(one) | {"server_id": ids["prod", one.server]} for one in stored]
         await server_history.add_samples(connection, rows)
 
     assert await store.read(read_last_positions) == {"prod": {"zk1": Position(6, 8), "zk2": Position(6)}}

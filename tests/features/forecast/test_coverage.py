@@ -16,7 +16,7 @@ from tests.support.site import running_site
 from zkdash.common.checks import CheckResult, Outcome
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
-from zkdash.config.rules import RuleConfig, defaults
+from zkdash.config.rules import RuleConfig, default_rule_settings
 from zkdash.ensemble.facts import ServerConfig
 from zkdash.ensemble.samples import Sample, Server
 from zkdash.ensemble.verdict import EnsembleStatus
@@ -121,8 +121,8 @@ def test_rule_resolves_only_if_the_check_that_made_it_fire_was_made(
     fired: str | None, result: CheckResult, resolves: bool
 ) -> None:
     outlook = Outlook([], NOW, checks=[result], last_dates={fired: NOW + DAY_MS} if fired else {})
-    settings: RuleConfig = replace(defaults()["disk-use"], warning=7, critical=None)
-    assert BREAKS_SOON.condition(outlook, settings)[""].true is (False if resolves else None)
+    settings: RuleConfig = replace(default_rule_settings()["disk-use"], warning=7, critical=None)
+    assert BREAKS_SOON.condition(outlook, settings)[""].is_true is (False if resolves else None)
 
 
 async def test_all_clear_says_what_was_and_was_not_checked(tmp_path: Path) -> None:
@@ -151,7 +151,7 @@ async def test_election_port_that_did_not_answer_is_asked_again_soon(
 ) -> None:
     now = now_ms()
     expiry = now + DAY_MS
-    monkeypatch.setattr(service, "certificate_expiry", AsyncMock(side_effect=[NoAnswer, expiry, NoAnswer]))
+    monkeypatch.setattr(service, "fetch_certificate_expiry", AsyncMock(side_effect=[NoAnswer, expiry, NoAnswer]))
     monkeypatch.setattr(service, "now_ms", lambda: now)
     async with running_site(tmp_path, "a") as site:
         server = CommandTarget(SERVER, "zk1", 2181, "192.0.2.1")

@@ -286,11 +286,11 @@ def test_lock_that_runs_out_of_numbers_has_a_date() -> None:
 def test_usage_finds_parents_with_many_children() -> None:
     usage = Usage("/")
     znode_stat = ZnodeStat(0, 0, 5000, 0, 0, 0, 0, 0, 0, 0, 0)
-    usage.crowd("/locks", znode_stat._replace(cversion=2 * 2_000_000_000 - 1, numChildren=1))
-    usage.crowd("/locks/lock-1999999999", znode_stat)
-    usage.crowd("/wide", znode_stat._replace(numChildren=30_000))
+    usage.track_crowding("/locks", znode_stat._replace(cversion=2 * 2_000_000_000 - 1, numChildren=1))
+    usage.track_crowding("/locks/lock-1999999999", znode_stat)
+    usage.track_crowding("/wide", znode_stat._replace(numChildren=30_000))
     for number in range(30_000):
-        usage.crowd(f"/wide/a-child-with-a-long-name-{number}", znode_stat)
+        usage.track_crowding(f"/wide/a-child-with-a-long-name-{number}", znode_stat)
     assert usage.crowded["/locks"] == CrowdedParent(
         "/locks", 2_000_000_000, 5000, 88 + 4 + 15, numbered=True, newest_at=5000
     )

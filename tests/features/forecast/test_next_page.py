@@ -14,10 +14,10 @@ import pytest
 from tests.support.alerting import route
 from tests.support.ensembles import serving
 from tests.support.html import Page
+from tests.support.people import Door, person
 from tests.support.receiver import receiver
 from tests.support.site import Site, running_site
 from tests.support.until import until
-from tests.web.core.test_visibility import Door, person
 from zkdash.access.permissions import Role
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS, HOUR_MS
@@ -187,7 +187,7 @@ async def test_renewed_certificate_between_the_servers_is_noticed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now, expiry = now_ms(), AsyncMock(return_value=1)
-    monkeypatch.setattr(service, "certificate_expiry", expiry)
+    monkeypatch.setattr(service, "fetch_certificate_expiry", expiry)
     monkeypatch.setattr(service, "now_ms", lambda: now)
     async with running_site(tmp_path, "a") as site:
         watch(site, "a", 300.0)
@@ -238,9 +238,9 @@ async def test_one_message_a_week_lists_what_breaks_in_all_clusters(tmp_path: Pa
             text = there.hits[0].json()["data"]["text"].splitlines()
             assert [line.partition(":")[0] for line in text] == ["a", "b"]
             site.platform.access = Door(site.platform.access)
-            await until(lambda: site.platform.alerts.counts()["sent"] == 1, what="the receiver's answer")
+            await until(lambda: site.platform.alerts.count_deliveries()["sent"] == 1, what="the receiver's answer")
             await site.platform.alerts.send_weekly("dev", now_ms(), title="Reworded", text="a: It breaks.", path="/")
-            await until(lambda: site.platform.alerts.counts()["sent"] == 2, what="the receiver's answer")
+            await until(lambda: site.platform.alerts.count_deliveries()["sent"] == 2, what="the receiver's answer")
             (reworded,) = (one for one in await site.platform.alerts.deliveries() if one.route == "dev")
             again = await site.platform.alerts.resend(reworded.id, "ada")
             ids = sent[0].id, reworded.id, again.id

@@ -24,7 +24,7 @@ from zkdash.features.help.go import Hit, parse_typed_address, parse_typed_path, 
 from zkdash.features.sessions import queries as session_queries
 from zkdash.features.sessions.service import SessionService
 from zkdash.web.core import menus
-from zkdash.web.core.assets import assets_root
+from zkdash.web.core.assets import find_assets_root
 from zkdash.web.core.menus import Menu
 
 OF_THE_BOX = {"HX-Request": "true", "HX-Target": "div#go-hits"}
@@ -78,8 +78,8 @@ def test_search_box_recognises_ip_addresses(typed: str, address: str) -> None:
 
 
 def test_shortcuts_are_unique() -> None:
-    everywhere = menus.items(Menu.MAIN, Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
-    keys = [place.shortcut for place in (*everywhere, *menus.of_cluster("a")) if place.shortcut]
+    everywhere = menus.list_items(Menu.MAIN, Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
+    keys = [place.shortcut for place in (*everywhere, *menus.list_cluster_pages("a")) if place.shortcut]
     assert sorted(set(keys)) == sorted(keys)
     assert {place.href.partition("?")[0] for place in everywhere} <= {route.path for route in ROUTES}
 
@@ -189,7 +189,7 @@ async def test_search_box_offers_viewers_no_actions(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("name", "known"), [("", 0), ("ada", 1), ("root", 3)])
 async def test_suggestions_contain_only_pages_that_the_person_may_open(tmp_path: Path, name: str, known: int) -> None:
-    theirs = menus.items(Menu.SIGNED_IN, Menu.ADMINS)
+    theirs = menus.list_items(Menu.SIGNED_IN, Menu.ADMINS)
     access = by_password(tmp_path, user(name)) if name else None
     async with running_site(tmp_path, "prod", access=access) as site:
         if name:
@@ -213,7 +213,7 @@ async def test_every_glossary_entry_has_an_anchor(site: Site) -> None:
         assert word.meaning.endswith(".")
     assert set(re.findall(r'href="#([^"]+)"', text)) - {"main"} <= {word.anchor for word in pages.WORDS}
     linked = re.compile(r'\bterm\("([^"]+)"(?:, "([^"]+)")?\)')
-    for path in (assets_root() / "templates").rglob("*.html"):
+    for path in (find_assets_root() / "templates").rglob("*.html"):
         for text, word in linked.findall(path.read_text()):
             assert (word or text).casefold() in pages.BY_NAME, path
 

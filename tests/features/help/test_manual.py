@@ -10,7 +10,7 @@ from urllib.parse import urldefrag
 import pytest
 
 from tests.support.site import Site, running_site
-from zkdash.features.help.manual import manual
+from zkdash.features.help.manual import load_manual_pages
 
 ROOT = Path(__file__).parents[3]
 RELEASED_LINKS = re.findall(r"(?m)^/help.*", (ROOT / "tests/data/help_links.txt").read_text())
@@ -40,7 +40,7 @@ async def test_every_link_between_pages_leads_to_its_anchor(site: Site) -> None:
 
 
 async def read_pages(site: Site) -> dict[str, str]:
-    return {f"/help/{name}": await site.text(f"/help/{name}") for name in manual()}
+    return {f"/help/{name}": await site.text(f"/help/{name}") for name in load_manual_pages()}
 
 
 def is_in_the_text(link: str, pages: dict[str, str]) -> bool:
@@ -75,7 +75,7 @@ async def test_contents_show_the_four_parts_and_every_page(site: Site) -> None:
     contents = (await site.text("/help")).partition("<main")[2]
     parts = re.findall(r'<h2 id="[\w-]+" tabindex="-1">([^<]+)', contents)
     assert parts == ["Get started", "Guides", "Reference", "How it works"]
-    assert re.findall(r'href="/help/([\w-]+)"', contents) == list(manual())
+    assert re.findall(r'href="/help/([\w-]+)"', contents) == list(load_manual_pages())
 
 
 async def test_page_marks_its_place_in_the_menu(site: Site) -> None:
@@ -85,7 +85,7 @@ async def test_page_marks_its_place_in_the_menu(site: Site) -> None:
 
 
 def test_pictures_and_comments_are_left_out() -> None:
-    assert [page.name for page in manual().values() if re.search(r"&lt;!--|\.png", page.html)] == []
+    assert [page.name for page in load_manual_pages().values() if re.search(r"&lt;!--|\.png", page.html)] == []
 
 
 async def test_documentation_is_found_by_its_headings(site: Site) -> None:

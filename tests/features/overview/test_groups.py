@@ -12,7 +12,7 @@ from zkdash.features.overview.groups import (
     parse_grouping,
     stage_rank,
 )
-from zkdash.web.components.labels import in_common, parts
+from zkdash.web.components.labels import find_common_parts, split_label
 
 TEAMS = ["Payments", "Search", "Orders", "Billing", "Ads", "ML", "Core", "Edge", "Video", "Chat"]
 SIXTY = tuple(
@@ -34,7 +34,7 @@ MANY = tuple(
     ],
 )
 def test_parts_of_a_label(label: str, found: tuple[str, ...]) -> None:
-    assert parts(label) == found
+    assert split_label(label) == found
 
 
 def test_guessed_groups_have_reasonable_sizes() -> None:
@@ -82,5 +82,5 @@ def test_production_comes_first() -> None:
 
 
 def test_common_parts_of_labels_are_found() -> None:
-    assert in_common(["search-eu-1-a", "ads-eu-1-b"]) == "eu-1"
-    assert in_common(["search", "ads"]) == ""
+    assert find_common_parts(["search-eu-1-a", "ads-eu-1-b"]) == "eu-1"
+    assert find_common_parts(["search", "ads"]) == ""

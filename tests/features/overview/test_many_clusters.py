@@ -21,7 +21,7 @@ from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
 from zkdash.config.alerts import AlertConfig
 from zkdash.features.overview.board import BOARD
-from zkdash.web.components.applications import trouble_of
+from zkdash.web.components.applications import summarize_problems
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 STAGES = [f"{team}-{stage}" for team in ("ads", "maps", "search", "video") for stage in ("dev", "prod", "qa", "test")]
@@ -120,7 +120,7 @@ async def test_clusters_with_the_same_problem_have_one_row(site: Site) -> None:
     for name, reason in reasons.items():
         slow = {"rule": "fsync", "severity": Severity.WARNING, "reason": reason}
         site.platform.events.record(Observation(name, now_ms(), EventKind.RULE, Cause.FIRING, **slow))
-    await until(lambda: all(alerts.of(name).waits for name in reasons))
+    await until(lambda: all(alerts.get(name).waits for name in reasons))
     page = await site.text("/?q=video")
     assert rows(page) == ["ads-dev"]
     assert 'name="clusters" value="ads-dev,maps-dev,video-dev"' in page
@@ -133,7 +133,7 @@ async def test_rail_lists_red_clusters_first_even_if_they_can_wait(site: Site) -
     site["video-dev"].time_out()
     form = {"clusters": "video-dev", "lasts": "1h", "reason": "maintenance", "by": "ada"}
     await site.client.post("/alerts/silences", data=form, headers=OURS)
-    await until(lambda: site.find(BOARD).alerts.of("video-dev").is_silenced)
+    await until(lambda: site.find(BOARD).alerts.get("video-dev").is_silenced)
     assert re.findall(r'<li id="side-([^"]+)"', await site.text("/alerts")) == ["video-dev", "ads-prod"]
 
 
@@ -181,19 +181,19 @@ async def test_alerts_of_several_clusters_can_be_acknowledged_together(site: Sit
     for name in ("ads-prod", "maps-prod"):
         site[name].drop()
         site[name].time_out()
-    await until(lambda: alerts.of("ads-prod").waits and alerts.of("maps-prod").waits)
+    await until(lambda: alerts.get("ads-prod").waits and alerts.get("maps-prod").waits)
     assert 'href="/alerts/silences/new?clusters=ads-prod">Silence<' in await site.text("/")
     form = {"clusters": "ads-prod,maps-prod", "by": "ada"}
     answer: Any = await site.client.post("/acknowledge", data=form, headers=OURS)
     assert "Incident acknowledged: ads-prod and maps-prod." in await answer.text()
-    await until(lambda: not alerts.of("ads-prod").waits and not alerts.of("maps-prod").waits)
+    await until(lambda: not alerts.get("ads-prod").waits and not alerts.get("maps-prod").waits)
     page = await site.text("/")
     assert "ada is on it since" in page
     assert "/alerts/silences/new?clusters=ads-prod" not in page
     await site.client.post("/acknowledge", data={"clusters": "ads-prod", "by": "ben", "undo": "1"}, headers=OURS)
-    assert not alerts.of("ads-prod").waits  # somebody else acknowledged it
+    assert not alerts.get("ads-prod").waits  # somebody else acknowledged it
     await site.client.post("/acknowledge", data={**form, "undo": "1"}, headers=OURS)
-    await until(lambda: alerts.of("ads-prod").waits and alerts.of("maps-prod").waits)
+    await until(lambda: alerts.get("ads-prod").waits and alerts.get("maps-prod").waits)
     for form, status in (({"clusters": "nowhere"}, 404), ({"clusters": ""}, 400)):
         answer = await site.client.post("/acknowledge", data=form, headers=OURS)
         assert answer.status == status
@@ -201,16 +201,16 @@ async def test_alerts_of_several_clusters_can_be_acknowledged_together(site: Sit
 
 async def test_applications_are_found_and_their_problems_shown(site: Site) -> None:
     statuses = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._of(site["maps-qa"]).known = ClusterApplications(tuple(statuses), at=1)
+    site.platform.apps._get_state(site["maps-qa"]).known = ClusterApplications(tuple(statuses), at=1)
     site.bus.PubSub.publish("Applications.changed!", "maps-qa")
     board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
     at = site["maps-qa"].status.since + 1
     slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
     site.platform.events.record(Observation("maps-qa", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
-    await until(lambda: board.alerts.of("maps-qa").waits)  # which gives the cluster a row
+    await until(lambda: board.alerts.get("maps-qa").waits)  # which gives the cluster a row
     page = await site.text("/?q=Kafka")
     assert (rows(page), healthy(page)) == (["maps-qa"], [])
-    assert trouble_of(statuses[0])[:20] in page
+    assert summarize_problems(statuses[0])[:20] in page
     part = Permissions(frozenset({Grant("part", Role.VIEWER, paths=("/other",))}))
     assert "maps-qa" in board.render_content(part)
     assert "kafka" not in board.render_content(part).lower()
@@ -221,7 +221,7 @@ async def test_open_incident_of_connected_cluster_needs_attention(site: Site) ->
     at = site["ads-dev"].status.since + 1
     slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
     site.platform.events.record(Observation("ads-dev", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
-    await until(lambda: alerts.of("ads-dev").waits)
+    await until(lambda: alerts.get("ads-dev").waits)
     page = await site.text("/")
     assert rows(page) == ["ads-dev"]
     assert "warning alert" in page

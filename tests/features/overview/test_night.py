@@ -8,7 +8,7 @@ from zkdash.common.spans import MINUTE_MS
 from zkdash.features.overview.groups import Grouping, group_clusters
 from zkdash.features.overview.night import Night, evening_before, summarize_night
 from zkdash.timeline.events import Outage
-from zkdash.web.components.labels import in_common
+from zkdash.web.components.labels import find_common_parts
 
 
 def test_night_counts_outages_since_yesterday_evening() -> None:
@@ -31,6 +31,6 @@ def test_night_counts_outages_since_yesterday_evening() -> None:
 
 
 def test_upper_case_does_not_divide_a_region() -> None:
-    assert in_common(["Kafka, AP", "hdfs ap", "Solr-Ap"]) == "AP"
+    assert find_common_parts(["Kafka, AP", "hdfs ap", "Solr-Ap"]) == "AP"
     labels = (("a", "Kafka AP"), ("b", "hdfs ap"), ("c", "Solr EU"))
     assert [(title, len(found)) for title, found in group_clusters(labels, Grouping((1,)))] == [("AP", 2), ("EU", 1)]

@@ -26,17 +26,24 @@ from tests.support.until import until
 from tests.support.watching import watched
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Role
 from zkdash.apps.application import ClusterApplications
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.config.access import AccessConfig
-from zkdash.config.rules import RulesConfig, defaults
+from zkdash.config.rules import RulesConfig, default_rule_settings
 from zkdash.config.web import WebConfig
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.overview.board import BOARD, ClusterSummary
 from zkdash.features.overview.table import BY_NAME
 from zkdash.rules.firing import PendingRule
-from zkdash.web.components.applications import trouble_of
+from zkdash.web.components.applications import summarize_problems
 from zkdash.web.core.rendering import fragment
-from zkdash.web.core.words import COUNT_SYMBOLS, DisplayState, display_state, explain, summary, worst
+from zkdash.web.core.words import (
+    COUNT_SYMBOLS,
+    DisplayState,
+    display_state,
+    explain,
+    find_worst_state,
+    summarize_counts,
+)
 from zkdash.zookeeper import container
 from zkdash.zookeeper.handshake import EXPECTS_TLS
 from zkdash.zookeeper.states import AuthFailed, Cause, Diagnosis, EventKind, Observation, Severity, State, Unreachable
@@ -135,9 +142,9 @@ async def test_cluster_cannot_wait_if_it_will_have_a_critical_incident(site: Sit
     site.platform.ensemble.judged("a", at_risk)
     await until(lambda: part_is("Can wait"), what="a cluster without an expected incident")
     coming = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
-    alerts.expect("a", "RuleService", (coming,))
+    alerts.set_pending_rules("a", "RuleService", (coming,))
     await until(lambda: part_is("Nobody is on it"), what="a cluster about which somebody will be notified")
-    alerts.expect("a", "RuleService", (replace(coming, severity=Severity.WARNING),))
+    alerts.set_pending_rules("a", "RuleService", (replace(coming, severity=Severity.WARNING),))
     await until(lambda: part_is("Can wait"), what="a cluster that only gets a warning")
 
 
@@ -149,8 +156,10 @@ async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_inc
     )
     await until(lambda: alerts.current("a").groups)
     await alerts.acknowledge(alerts.current("a").groups[0].first.id, "Ada")
-    alerts.expect("a", "RuleService", (PendingRule("disk-use", "", Severity.CRITICAL, now_ms() + 3_600_000),))
-    await until(lambda: alerts.current("a").worsens)
+    alerts.set_pending_rules(
+        "a", "RuleService", (PendingRule("disk-use", "", Severity.CRITICAL, now_ms() + 3_600_000),)
+    )
+    await until(lambda: alerts.current("a").is_about_to_worsen)
     page = await site.text("/")
     assert "Ada is on it" in page
     assert ">Somebody is on it <" in page
@@ -211,12 +220,12 @@ async def test_a_calm_overview_counts_the_outages_since_yesterday_evening(site: 
 async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem(site: Site) -> None:
     assert 'class="fleet__row"' in card(await site.text("/"), "a")
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
     site.bus.PubSub.publish("Applications.changed!", "a")
     row = card(await site.text("/"), "a")
     assert 'class="fleet__row"' in row, "its rules are turned off"
-    assert trouble_of(kafka)[:20] in row
-    site.platform.config = replace(site.platform.config, rules=RulesConfig(defaults(), {}))
+    assert summarize_problems(kafka)[:20] in row
+    site.platform.config = replace(site.platform.config, rules=RulesConfig(default_rule_settings(), {}))
     site.bus.PubSub.publish("Applications.changed!", "a")
     page = await site.text("/")
     assert "cluster--lost" in card(page, "a"), "before its rule fires"
@@ -229,12 +238,12 @@ async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem
         assert (" hidden" not in row[0]) == is_found, state
     verdict = re.search(r'verdict--lost".*?"verdict__sentence">(.*?)</p>', await site.text("/clusters/a"), re.DOTALL)
     assert verdict
-    assert f">Kafka</a>: {trouble_of(kafka)[:20]}" in verdict[1]
+    assert f">Kafka</a>: {summarize_problems(kafka)[:20]}" in verdict[1]
     assert "ZooKeeper itself is fine." in card(await site.text("/"), "a")
     degraded = Verdict(Health.DEGRADED, "4 of 5 serving", quorum=True, serving=4, servers=5, may_fail=1, down=("e",))
     site.platform.ensemble.judged("a", degraded)
     text = (await site.text("/clusters/a")).partition("verdict__sentence")[2]
-    assert text.index(trouble_of(kafka)[:20]) < text.index("4 of 5 servers are serving.")
+    assert text.index(summarize_problems(kafka)[:20]) < text.index("4 of 5 servers are serving.")
     assert "ZooKeeper itself is fine." not in text
 
 
@@ -249,7 +258,7 @@ async def test_open_overview_shows_a_new_verdict(site: Site) -> None:
 async def test_what_is_known_of_an_application_is_outdated_once_its_cluster_is_suspended(site: Site) -> None:
     apps = site.platform.apps
     (kafka,) = await statuses_of(tree("kafka"), "kafka")
-    apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
     assert "as of" not in (await site.text("/clusters/a")).partition(kafka.summary)[2][:40]
 
     site["a"].drop()
@@ -258,7 +267,7 @@ async def test_what_is_known_of_an_application_is_outdated_once_its_cluster_is_s
 
 async def test_trouble_of_an_application_lasts_since_its_incident_and_not_since_the_last_reconnect(site: Site) -> None:
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._of(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
     site.bus.PubSub.publish("Applications.changed!", "a")
     assert "verdict__for" not in await site.text("/clusters/a")
     earlier = now_ms() - 3_600_000
@@ -275,7 +284,7 @@ async def test_trouble_of_an_application_lasts_since_its_incident_and_not_since_
     )
     await until(lambda: bool(site.platform.alerts.current("a").groups))
     site.bus.PubSub.publish("Applications.changed!", "a")
-    since = re.compile(rf'verdict__for[^>]*>.{{0,60}}<time datetime="{iso(earlier)[:19]}')
+    since = re.compile(rf'verdict__for[^>]*>.{{0,60}}<time datetime="{format_iso_time(earlier)[:19]}')
 
     async def shown() -> bool:
         return since.search(await site.text("/clusters/a")) is not None
@@ -341,10 +350,10 @@ async def test_pages_without_clusters_link_to_the_instructions(path: str, tmp_pa
 
 async def test_loss_is_dated_from_the_start_of_its_outage(site: Site) -> None:
     site["a"].drop()
-    began = iso(site["a"].status.since)
+    began = format_iso_time(site["a"].status.since)
     await site.recorded(7)
     site["a"].time_out()
-    assert iso(site["a"].status.since) != began
+    assert format_iso_time(site["a"].status.since) != began
 
     async def is_shown() -> bool:
         return f'datetime="{began}" data-as="for"' in card(await site.text("/"), "a")
@@ -401,11 +410,11 @@ async def test_a_clusters_page_has_the_facts_of_its_session(site: Site) -> None:
 
 
 def test_the_summary_counts_worst_first() -> None:
-    assert summary([]) == "no clusters"
-    assert summary(["fine", "lost", "fine"]) == "1 lost, 2 fine"
-    assert summary(sorted(COUNT_SYMBOLS)) == "1 lost, 1 critical, 1 degraded, 1 connecting, 1 unknown, 1 fine"
-    assert worst([]) is None
-    assert worst([DisplayState.CONNECTED, DisplayState.SUSPENDED]) is DisplayState.SUSPENDED
+    assert summarize_counts([]) == "no clusters"
+    assert summarize_counts(["fine", "lost", "fine"]) == "1 lost, 2 fine"
+    assert summarize_counts(sorted(COUNT_SYMBOLS)) == "1 lost, 1 critical, 1 degraded, 1 connecting, 1 unknown, 1 fine"
+    assert find_worst_state([]) is None
+    assert find_worst_state([DisplayState.CONNECTED, DisplayState.SUSPENDED]) is DisplayState.SUSPENDED
 
 
 @pytest.mark.parametrize("cause", list(Cause))

@@ -12,7 +12,7 @@ import pytest
 from tests.support.ensembles import HEALTHY, serving
 from tests.support.site import Site, message, message_with, running_site
 from tests.support.until import until
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.ensemble.verdict import NOT_PROBED, Health, Verdict
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
@@ -106,7 +106,7 @@ async def test_clients_are_not_said_to_work_after_data_was_lost(site: Site) -> N
 
 async def test_event_has_the_same_words_on_every_page(site: Site) -> None:
     probe(site, "a")
-    reason = f"zk2 writes slowly, since {iso(now_ms())}. Look at its disk."
+    reason = f"zk2 writes slowly, since {format_iso_time(now_ms())}. Look at its disk."
     slow = {"rule": "fsync", "subject": "zk2", "severity": Severity.INFO, "reason": reason}
     site.platform.events.record(Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, **slow))
     await site.recorded(5)

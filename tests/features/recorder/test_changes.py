@@ -16,18 +16,18 @@ from zkdash.features.recorder.changes import (
     ReadZnode,
     Step,
     change_from_row,
-    columns_of,
+    change_to_row,
     derive_missed_steps,
     derive_steps,
     find_ephemeral_owner,
     find_last_changed_children,
-    row_of,
     step_to_change,
+    value_to_columns,
 )
 from zkdash.features.recorder.frequent import MAX_CHILDREN_PER_MINUTE, FrequentChanges, RateLimit
 from zkdash.features.recorder.writers import Writers
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
-from zkdash.zookeeper.admin.answers import ClientConnection, connections
+from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections
 from zkdash.zookeeper.watches import ChangeKind, ZnodeChange
 
 CREATED, CHANGED, DELETED = ChangeKind.CREATED, ChangeKind.CHANGED, ChangeKind.DELETED
@@ -84,7 +84,7 @@ def test_missed_changes_are_derived_from_transactions(
 
 def test_a_long_value_is_kept_as_its_beginning_and_a_hash() -> None:
     whole, long, none = (
-        Change("prod", "/a", Operation.SET, 1, **columns_of(value))
+        Change("prod", "/a", Operation.SET, 1, **value_to_columns(value))
         for value in (b"x" * MAX_VALUE_BYTES, b"x" * (MAX_VALUE_BYTES + 1), None)
     )
     assert whole.is_whole
@@ -99,7 +99,7 @@ def test_a_long_value_is_kept_as_its_beginning_and_a_hash() -> None:
 
 def test_change_is_unchanged_after_storing() -> None:
     change = Change("prod", "/a", Operation.SET, 5, session=0xFFFF_0000_0000_0001, owner=7, value=b"x", size=1, id=3)
-    assert change_from_row({**row_of(change), "id": 3}) == change
+    assert change_from_row({**change_to_row(change), "id": 3}) == change
 
 
 @pytest.mark.parametrize("server_id", [0, 1, 127, 128, 254, 255])
@@ -146,7 +146,9 @@ async def test_busy_client_is_found_by_a_transaction_that_is_asked_for_later(mon
     writers = Writers(cluster)  # type: ignore[arg-type]  # no server is asked
 
     async def ask() -> tuple[ClientConnection, ...]:
-        return connections(CommandAnswer("zk1:2181", Command.CONS, Transport.WORD, lines.pop(0), 0)) if lines else ()
+        return (
+            parse_connections(CommandAnswer("zk1:2181", Command.CONS, Transport.WORD, lines.pop(0), 0)) if lines else ()
+        )
 
     monkeypatch.setattr(writers, "_list_connections", ask)
     assert await writers.find({5, 6}) == {}

@@ -12,31 +12,19 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.changes import NOW, change, record
+from tests.support.fake_access import FakeAccess
 from tests.support.models import statuses_of
 from tests.support.replay import tree
 from tests.support.site import Site, config_of, message_with, running_site
-from tests.web.core.test_permissions import Door
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Person, Role
 from zkdash.apps.application import ClusterApplications
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.features.recorder import queries
-from zkdash.features.recorder.changes import Change, KnownZnode, Operation, columns_of, row_of
+from zkdash.features.recorder.changes import Change, KnownZnode, Operation
 from zkdash.features.recorder.pages import RECORDER, ChangesQuery, read_changes
 from zkdash.web.core.visibility import Visible
 from zkdash.znodes.masking.fields import MARK
-
-NOW = now_ms() - 60_000
-
-
-def change(path: str, operation: Operation, value: bytes | None = None, at: int = NOW, **more: object) -> Change:
-    made = Change("prod", path, operation, at, client="10.0.0.7:4711", session=7)
-    made = made if operation is Operation.DELETE else replace(made, **columns_of(value))
-    return replace(made, **more)  # type: ignore[arg-type]  # the test's own
-
-
-async def record(site: Site, *changes: Change) -> None:
-    async with site.platform.store.begin() as connection:
-        await queries.add(connection, [row_of(one) for one in changes])
 
 
 @pytest.fixture
@@ -84,7 +72,7 @@ async def test_the_clients_that_write_most_are_named(site: Site) -> None:
 
 async def test_clients_are_named_by_their_role_in_applications(site: Site) -> None:
     kafka = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._of(site["prod"]).known = ClusterApplications(tuple(kafka), at=1)
+    site.platform.apps._get_state(site["prod"]).known = ClusterApplications(tuple(kafka), at=1)
     site.find(RECORDER)._running["prod"].recorders[0]._known = {"/kafka/brokers/ids/3": KnownZnode(owner=7)}
     await record(site, change("/a", Operation.SET, b"1"), change("/b", Operation.SET, b"1", session=8))
     await record(site, change("/kafka/controller", Operation.DELETE, session=9, owner=9))
@@ -145,11 +133,11 @@ async def test_a_denied_subtree_looks_like_one_that_is_not_recorded(tmp_path: Pa
             await queries.close_gaps(connection, "prod", "/apps/zqdenied", NOW - 50_000)
         await record(site, change("/apps", Operation.CHILDREN, writes=7), change("/apps/zqdenied", Operation.SET, b"1"))
         assert "zqdenied" in await site.text("/clusters/prod/changes")
-        site.platform.access = door = Door()
+        site.platform.access = door = FakeAccess()
         door.person = Person(Permissions(OPERATOR_OF_ALL.grants | {no}))
         text = await site.text("/clusters/prod/changes")
         assert ("zqdenied" in text, "7 children" in text, "No changes" in text) == (False, False, True)
-        for query in ("changes?path=/apps/{}&only=1", "restore?path=/apps/{}&at=" + iso(NOW)):
+        for query in ("changes?path=/apps/{}&only=1", "restore?path=/apps/{}&at=" + format_iso_time(NOW)):
             denied, missing = [
                 re.sub(rf"{name}|[\d:.]+Z|\d\d:\d\d:\d\d", "", await site.text(f"/clusters/prod/{query.format(name)}"))
                 for name in ("zqdenied", "zqabsent")
@@ -170,7 +158,7 @@ async def test_a_recorder_that_fails_is_named_wherever_its_changes_are_expected(
     assert ("may not read /config" in listed, "New ones appear here" in listed) == (True, False)
     found = json.loads(await site.text("/api/v1/clusters/fails/changes"))
     assert found["gaps"] == [{"path": "/config", "from": None, "to": None}]
-    restored = await site.text("/clusters/fails/restore?path=/config/a&at=" + iso(NOW))
+    restored = await site.text("/clusters/fails/restore?path=/config/a&at=" + format_iso_time(NOW))
     assert ("may not read /config" in restored, "name it in the option record" in restored) == (True, False)
     assert "may not read /config" in await site.text("/clusters/fails")
     assert 'zkdash_recorder_trouble{cluster="fails"} 1.0' in await site.text("/metrics")
@@ -234,7 +222,9 @@ async def test_pruned_changes_move_the_start_of_the_list(site: Site) -> None:
 async def test_a_parent_whose_children_were_counted_keeps_its_last_state(site: Site) -> None:
     await record(site, change("/a", Operation.CREATE, b"1", NOW - 9000))
     await record(site, change("/a", Operation.CHILDREN, at=NOW - 8000, since=NOW - 8500, writes=200))
-    assert [(one.path, one.value) for one in await site.find(RECORDER).at("prod", "/a", NOW)] == [("/a", b"1")]
+    assert [(one.path, one.value) for one in await site.find(RECORDER).read_subtree_at("prod", "/a", NOW)] == [
+        ("/a", b"1")
+    ]
     async with site.platform.store.begin() as connection:
         assert await queries.prune(connection, NOW, 100) == 1  # removes the record of the number of children
         assert [row["path"] for row in await queries.find_existing(connection, "prod", "/a")] == ["/a"]
@@ -246,9 +236,10 @@ async def test_past_with_only_counted_children_is_marked_incomplete(site: Site) 
 
     async def incomplete(ago: int, path: str = "/a") -> bool:
         warning = "Some children of /a may be missing"
-        page = await site.text(f"/clusters/prod/restore?path={path}&at={iso(NOW - ago)}")
+        page = await site.text(f"/clusters/prod/restore?path={path}&at={format_iso_time(NOW - ago)}")
         text = await site.text(
-            f"/api/v1/clusters/prod/export?path={path}&at={iso(NOW - ago)}", 404 if path == "/a/unknown" else 200
+            f"/api/v1/clusters/prod/export?path={path}&at={format_iso_time(NOW - ago)}",
+            404 if path == "/a/unknown" else 200,
         )
         assert (warning in page) == ('"children_of":["/a"]' in text or warning in text)
         return warning in page
@@ -271,17 +262,17 @@ async def test_past_and_current_subtrees_are_compared(site: Site) -> None:
         site, change("/a", Operation.CREATE, b"1", NOW - 9000), change("/b", Operation.CREATE, b"", NOW - 9000)
     )
     await record(site, change("/a", Operation.DELETE, at=NOW))
-    then = await site.text("/clusters/prod/restore?path=/&at=" + iso(NOW - 1))
+    then = await site.text("/clusters/prod/restore?path=/&at=" + format_iso_time(NOW - 1))
     assert "change.create(&#39;/a&#39;, b&#39;1&#39;, ACL)" in then
-    assert f'value="{iso(NOW - 1)[:-1]}"' in then
-    assert "No differences" in await site.text("/clusters/prod/restore?path=/&at=" + iso(NOW + 1))
+    assert f'value="{format_iso_time(NOW - 1)[:-1]}"' in then
+    assert "No differences" in await site.text("/clusters/prod/restore?path=/&at=" + format_iso_time(NOW + 1))
 
 
 async def test_masked_data_that_was_written_since_may_be_different(site: Site) -> None:
     masked = b"user=app\npassword=" + MARK.encode()
     await record(site, change("/a", Operation.CREATE, masked, NOW - 9000, zxid=1))
     await record(site, change("/b", Operation.CREATE, masked, NOW - 9000, zxid=2))
-    asked = "/clusters/prod/restore?path=/&at=" + iso(NOW - 1)
+    asked = "/clusters/prod/restore?path=/&at=" + format_iso_time(NOW - 1)
     assert "The znodes and their data are the same as at that time" in await site.text(asked)
     await record(site, change("/a", Operation.SET, masked, zxid=3, version=1))
     page = await site.text(asked)
@@ -316,14 +307,14 @@ async def test_recursive_deletion_links_to_the_subtree_before_it(site: Site) -> 
 async def test_a_time_shortly_after_deletions_is_pointed_out(site: Site) -> None:
     await record(site, *(change(name, Operation.CREATE, b"1", NOW - 30_000) for name in ("/t", "/t/a", "/t/b")))
     await record(site, change("/t/a", Operation.DELETE, at=NOW - 3000), change("/t/b", Operation.DELETE, at=NOW - 2000))
-    page = await site.text("/clusters/prod/restore?path=/t&at=" + iso(NOW))
+    page = await site.text("/clusters/prod/restore?path=/t&at=" + format_iso_time(NOW))
     assert "2 znodes in this subtree were deleted shortly before this time" in page
     link = re.search(r'href="([^"]*)"[^>]*>Compare with the state before the deletion', page)
     assert link is not None
     page = await site.text(unescape(link[1]))
     assert "Restore 2 znodes" in page
     assert "shortly before" not in page
-    exported = await site.text("/api/v1/clusters/prod/export?path=/t&before=" + iso(NOW - 2000))
+    exported = await site.text("/api/v1/clusters/prod/export?path=/t&before=" + format_iso_time(NOW - 2000))
     assert ("/t/a" in exported, "/t/b" in exported) == (True, True)
 
 
@@ -334,7 +325,7 @@ async def test_unrelated_deletions_are_not_grouped(site: Site) -> None:
         path = f"/{next(names)}"
         moved = [replace(one, path=f"{path}/{number}") for number, one in enumerate(before)]
         await record(site, *moved, change(path, Operation.DELETE, at=NOW))
-        found = await site.find(RECORDER).last_deletion("prod", path, NOW)
+        found = await site.find(RECORDER).find_last_deletion("prod", path, NOW)
         return None if found is None else (found.znodes, NOW - found.before)
 
     child = change("/", Operation.DELETE, at=NOW - 5000)
@@ -348,12 +339,12 @@ async def test_unrelated_deletions_are_not_grouped(site: Site) -> None:
     assert await deletion(replace(child, at=NOW - 11_000), written) == (1, 1)
     assert await deletion(child, change("/", Operation.CREATE, b"", NOW - 4000)) == (1, 1)
     assert await deletion(replace(child, at=NOW - 59_000), child) == (3, 59_001)
-    assert await site.find(RECORDER).last_deletion("prod", "/elsewhere", NOW) is None
+    assert await site.find(RECORDER).find_last_deletion("prod", "/elsewhere", NOW) is None
 
 
 async def test_clients_of_shared_servers_are_hidden_from_people_who_see_only_one_cluster(site: Site) -> None:
     await record(site, change("/a", Operation.CREATE, b"x", version=0))
-    site.platform.access = door = Door()
+    site.platform.access = door = FakeAccess()
     door.person = Person(Permissions(frozenset({Grant("one", Role.VIEWER, users=("*",), clusters=("prod",))})), "ada")
     assert "10.0.0.7" in await site.text("/clusters/prod/changes")
     site.platform.clusters.paths = ["prod", "other"]

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from zkdash.features.recorder import queries
-from zkdash.features.recorder.changes import Change, Operation, change_from_row, columns_of, row_of
+from zkdash.features.recorder.changes import Change, Operation, change_from_row, change_to_row, value_to_columns
 from zkdash.store import Store
 
 
 def change(path: str, operation: Operation, zxid: int | None, value: bytes | None = b"", at: int = 5) -> Change:
     made = Change("prod", path, operation, at, zxid=zxid, session=0xF000_0000_0000_0001, client="10.0.0.7:1")
-    return made if operation is Operation.DELETE else replace(made, **columns_of(value))
+    return made if operation is Operation.DELETE else replace(made, **value_to_columns(value))
 
 
 async def test_changes_are_found_by_subtree_and_recorded_once(store: Store) -> None:
@@ -19,7 +19,7 @@ async def test_changes_are_found_by_subtree_and_recorded_once(store: Store) -> N
     made += [change("/a", Operation.SET, 4, b"\0\xff", 9), change("/a/b", Operation.DELETE, None, at=9)]
     for _ in range(2):  # as if another replica recorded the same
         async with store.begin() as connection:
-            await queries.add(connection, [row_of(one) for one in made])
+            await queries.add(connection, [change_to_row(one) for one in made])
     async with store.connect() as connection:
         stored = [change_from_row(row) for row in await queries.find(connection, "prod", path="/a", limit=9)]
         before = await queries.find_previous(connection, [one.id for one in stored])
@@ -40,7 +40,7 @@ async def test_pruning_moves_the_start_of_the_recording(store: Store) -> None:
     async with store.begin() as connection:
         await queries.open_gap(connection, "prod", "/", 0)
         await queries.close_gaps(connection, "prod", "/", 1)
-        rows = [row_of(change("/a", Operation.SET, at, b"x", at)) for at in (2, 4, 6)]
+        rows = [change_to_row(change("/a", Operation.SET, at, b"x", at)) for at in (2, 4, 6)]
         await queries.add(connection, rows)
         assert await queries.prune(connection, 5, 10) == 1
         (gap,) = await queries.gaps(connection, "prod", 0, 10)
@@ -53,7 +53,7 @@ async def test_children_that_were_only_counted_are_unknown_until_their_parent_is
     async with store.begin() as connection:
         short_lived = replace(change("/a", Operation.CHILDREN, None, at=6), since=4)
         lasting = change("/a/b", Operation.CHILDREN, None, at=10)
-        await queries.add(connection, [row_of(one) for one in (short_lived, lasting)])
+        await queries.add(connection, [change_to_row(one) for one in (short_lived, lasting)])
 
         async def counted(path: str, *times: int) -> list[list[str]]:
             return [await queries.find_counted_parents(connection, "prod", path, at) for at in times]

@@ -13,6 +13,8 @@ from zkdash.apps.application import ClusterApplications
 async def test_topics_that_only_one_broker_has_are_named_before_it_is_restarted(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a") as site:
         assert "Before you restart applications" not in await site.text("/clusters/a/restart")
-        site.platform.apps._of(site["a"]).known = ClusterApplications(tuple(await statuses_of(tree("kafka"))), at=1)
+        site.platform.apps._get_state(site["a"]).known = ClusterApplications(
+            tuple(await statuses_of(tree("kafka"))), at=1
+        )
         text = await site.text("/clusters/a/restart")
         assert "While broker 1 restarts, topic single can&#39;t be used: no other replica is in sync." in text

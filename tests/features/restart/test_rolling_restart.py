@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole, first_of_process
-from zkdash.ensemble.verdict import EnsembleStatus, judge
+from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole, choose_first_sample_of_process
+from zkdash.ensemble.verdict import EnsembleStatus, assess_ensemble
 from zkdash.features.restart.advice import SETTLED_MS, RestartAdvice, advise, has_settled
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 
@@ -57,7 +57,7 @@ def status_of(
         servers,
         samples,
         samples,
-        verdict=judge(servers, samples, NOW, full=samples, voters=len(roles)),
+        verdict=assess_ensemble(servers, samples, NOW, full=samples, voters=len(roles)),
         restarts={f"zk{number}": at for number, at in restarted.items()},
         away={f"zk{number}": at for number, at in away.items()},
     )
@@ -66,7 +66,7 @@ def status_of(
 def test_a_restart_is_only_called_safe_if_the_quorum_is_known_to_survive_it() -> None:
     status = status_of(L, F, F)
     assert advise(status, BEGAN).sentence == "It's safe to restart zk2 next."
-    weighted = judge(status.servers, status.samples, NOW, full=status.full, voters=3, majority=False)
+    weighted = assess_ensemble(status.servers, status.samples, NOW, full=status.full, voters=3, majority=False)
     assert "zkdash can't tell" in advise(replace(status, verdict=weighted), BEGAN).sentence
     assert advice(L, F, ServerRole.OBSERVER, restarted={2: NOW - 9}).sentence == "It's safe to restart zk3 next."
 
@@ -145,7 +145,7 @@ def test_a_restart_of_a_server_that_had_just_started_is_not_taken_for_an_electio
     ):
         counted = {"looking_count": looking_count, "cnt_election_time": looking_count, "sum_election_time": election_ms}
         after = replace(status.full["zk2"], at=at, uptime_ms=uptime_ms, metrics=counted)
-        first, before = first_of_process(first, before, after), after
+        first, before = choose_first_sample_of_process(first, before, after), after
         now = replace(status, full={**status.full, "zk2": after}, first={"zk2": first})
         advices.append([advise(now, since).steps[0] for since in (NOW, NOW + 3_000)])
     assert [[step.restarted_at for step in steps] for steps in advices] == [[None, None], *[[NOW + 1_500, None]] * 3]
@@ -156,7 +156,7 @@ def test_servers_without_counters_may_have_restarted_or_had_an_election() -> Non
     status = status_of(L, F, F)
     before = replace(status.full["zk2"], at=NOW, uptime_ms=60_000, metrics={})
     after = replace(before, at=NOW + 9_000, uptime_ms=1_000)
-    first = first_of_process(first_of_process(None, None, before), before, after)
+    first = choose_first_sample_of_process(choose_first_sample_of_process(None, None, before), before, after)
     step = advise(replace(status, full={**status.full, "zk2": after}, first={"zk2": first}), NOW).steps[0]
     assert (step.server, step.restarted_at, step.is_known) == ("zk2", None, False)
 

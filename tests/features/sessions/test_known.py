@@ -4,54 +4,25 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import orjson
 import pytest
 
-from zkdash.features.sessions.known import ANY_LEADER, SESSION_RETENTION_MS, KnownSessions
+from tests.support.session_answers import ID, T0, cons, dump, end_unclearly, mntr
+from zkdash.features.sessions.known import ANY_LEADER, SESSION_RETENTION_MS, SessionTracker
 from zkdash.features.sessions.service import EXPLAIN_AFTER_MS, MAX_ANNOUNCEMENT_DELAY_MS
-from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
+from zkdash.zookeeper.admin import CommandAnswer, Transport
 from zkdash.zookeeper.observer import Transaction, WriteKind, ZnodeWrite
-
-T0 = 1_700_000_000_000
-ID = 0x2000A0B0C0D0001
-
-
-def cons(received: int, server: str = "zk2:2181", client: str = "/10.0.3.14:45946[1]") -> CommandAnswer:
-    line = (
-        f" {client}(queued=0,recved={received},sent=4,sid=0x{ID:x},lop=PING,est={T0},to=6000,lcxid=0x3,"
-        "lzxid=0xffffffffffffffff,lresp=75,llat=0,minlat=0,avglat=0,maxlat=3)\n"
-    )
-    own = " /127.0.0.1:45948[0](queued=0,recved=1,sent=0)\n"
-    return CommandAnswer(server, Command.CONS, Transport.WORD, (line + own + "\n").encode(), T0)
-
-
-def dump(at_s: float, due: int | None, way: Transport = Transport.WORD) -> CommandAnswer:
-    """Return a leader's answer. `due` changes with each ping; None: the session has gone."""
-    sessions = {due: [ID]} if due is not None else {}
-    if way is Transport.ADMIN:
-        times = {f"{1000 * when}": ids for when, ids in {**sessions, 99: [5]}.items()}
-        paths = {f"{ID}": ["/brokers/ids/4"]} if sessions else {}
-        body = orjson.dumps({"expiry_time_to_session_ids": times, "session_id_to_ephemeral_paths": paths})
-    else:
-        lines = [f"1 expire at Tue Nov 14 22:13:{when:02} UTC 2023:\n\t0x{ID:x}\n" for when in sessions]
-        paths = f"0x{ID:x}:\n\t/brokers/ids/4\n" if sessions else ""
-        body = (
-            f"SessionTracker dump:\nSession Sets (2)/(1):\n{''.join(lines)}1 expire at Tue Nov 14 22:13:59 UTC 2023:\n"
-            f"\t0x5\nephemeral nodes dump:\nSessions with Ephemerals (1):\n{paths}Connections dump:\n"
-        ).encode()
-    return CommandAnswer("zk1:2181", Command.DUMP, way, body, T0 + round(at_s * 1000))
 
 
 @pytest.mark.parametrize("client", ["/10.0.3.14:45946[1]", "kafka4/10.0.3.14:45946[1]", "10.0.3.14:45946"])
 def test_connections_name_a_session_and_show_when_its_client_was_heard(client: str) -> None:
-    known = KnownSessions()
+    known = SessionTracker()
     for seconds, received in enumerate((4, 5, 5)):
-        known.add([cons(received, client=client)], T0 + 1000 * seconds)
+        known.add_answers([cons(received, client=client)], T0 + 1000 * seconds)
     session = known.by_id[ID]
     assert (session.address, session.server, session.timeout_ms) == ("10.0.3.14", "zk2:2181", 6000)
     assert (session.first_listed_at, session.heard_after, session.last_listed_at) == (T0, T0, T0 + 2000)
     assert known.guess_first_server(ID + 1) == "zk2:2181"
-    known.add([cons(1, "zk3:2181")], T0 + 3000)  # its count starts again
+    known.add_answers([cons(1, "zk3:2181")], T0 + 3000)  # its count starts again
     assert (session.earlier_servers, session.server, session.heard_after) == (
         (("zk2:2181", T0 + 3000),),
         "zk3:2181",
@@ -60,7 +31,7 @@ def test_connections_name_a_session_and_show_when_its_client_was_heard(client: s
 
 
 def test_first_transaction_that_closes_a_session_counts() -> None:
-    known = KnownSessions()
+    known = SessionTracker()
     removed = (ZnodeWrite(WriteKind.DELETE, "/brokers/ids/4", ephemeral=True),)
     expired = Transaction(2, ID, T0 + 20_000, removed, 0, closed_by=0)
     known.add_transactions([Transaction(1, ID, T0, (), 0, timeout=6000)], T0 + 500)
@@ -73,7 +44,7 @@ def test_first_transaction_that_closes_a_session_counts() -> None:
 
 @pytest.mark.parametrize("ahead", [-60_000, 60_000])
 def test_each_leader_has_its_own_clock(ahead: int) -> None:
-    known = KnownSessions()
+    known = SessionTracker()
     known.add_transactions([Transaction(1, 1, T0 + ahead, (), 0, timeout=6000)], T0)
     known.add_transactions([Transaction((1 << 32) + 1, 2, T0 + 20_000, (), 0, closed_by=0)], T0 + 20_000)
     assert (known.by_id[1].opened_at, known.by_id[2].ended_at) == (T0, T0 + 20_000)
@@ -81,16 +52,16 @@ def test_each_leader_has_its_own_clock(ahead: int) -> None:
 
 @pytest.mark.parametrize("way", Transport)
 def test_leader_shows_silent_expired_and_closed_sessions(way: Transport) -> None:
-    frozen, closed = KnownSessions(500), KnownSessions(500)
+    frozen, closed = SessionTracker(500), SessionTracker(500)
     for known in (frozen, closed):
-        known.add([cons(4)], T0)
+        known.add_answers([cons(4)], T0)
     for second in range(6):
-        frozen.add([dump(second, 8, way)], T0)
-        closed.add([dump(second, 8 + second // 2, way)], T0)
+        frozen.add_answers([dump(second, 8, way)], T0)
+        closed.add_answers([dump(second, 8 + second // 2, way)], T0)
     assert frozen.silent_ms_by_id == {ID: 5000}
     assert closed.silent_ms_by_id == {}
     for known in (frozen, closed):
-        known.add([dump(6, None, way)], T0)
+        known.add_answers([dump(6, None, way)], T0)
         assert known.silent_ms_by_id == {}
     assert (frozen.by_id[ID].expired, frozen.by_id[ID].ended_at) == (True, T0 + 6000)
     assert frozen.by_id[ID].paths == ("/brokers/ids/4",)
@@ -99,55 +70,55 @@ def test_leader_shows_silent_expired_and_closed_sessions(way: Transport) -> None
 
 def test_time_that_only_seems_to_move_is_no_sign_of_life() -> None:
     """The leader computes it anew for each answer, so it may be rounded to another second."""
-    known = KnownSessions()
-    known.add([cons(4)], T0)
+    known = SessionTracker()
+    known.add_answers([cons(4)], T0)
     for second in range(6):
-        known.add([dump(second, 8 + second % 2)], T0)
+        known.add_answers([dump(second, 8 + second % 2)], T0)
     assert known.silent_ms_by_id == {ID: 5000}
 
 
 def test_session_expires_though_the_leader_shows_the_time_of_another_clock_meanwhile() -> None:
     """AdminServer may fail for a moment, and a four-letter word shows the time of day instead."""
-    known = KnownSessions(500)
-    known.add([cons(4)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4)], T0)
     for second in range(6):
-        known.add([dump(second, 8, Transport.WORD if second == 4 else Transport.ADMIN)], T0)
-    known.add([dump(6, None, Transport.ADMIN)], T0)
+        known.add_answers([dump(second, 8, Transport.WORD if second == 4 else Transport.ADMIN)], T0)
+    known.add_answers([dump(6, None, Transport.ADMIN)], T0)
     assert known.by_id[ID].expired is True
 
 
 @pytest.mark.parametrize(("reached", "expired"), [(True, True), (False, None), (None, None)])
 def test_long_gap_only_proves_a_loss_if_there_was_no_leader(reached: bool | None, expired: bool | None) -> None:
-    known = KnownSessions(500)
-    known.add([cons(4)], T0)
-    known.add([dump(0, 6)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4)], T0)
+    known.add_answers([dump(0, 6)], T0)
     if reached is not None:
         known.note_no_leader(reached=True)
         known.note_no_leader(reached=reached)
     for second in (9, 10):
-        known.add([dump(second, None)], T0)
+        known.add_answers([dump(second, None)], T0)
     assert known.by_id[ID].expired is expired
 
 
 def test_leader_that_was_frozen_proves_no_loss_until_it_knows_whether_it_still_leads() -> None:
     """Meanwhile, another one may have been elected. The old one notices within a tick, and ends sessions until then."""
-    known = KnownSessions(500)
-    known.add([cons(4), dump(0, 6)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4), dump(0, 6)], T0)
     known.note_no_leader(reached=True)
-    known.add([dump(12, None)], T0)
-    known.add([dump(12.4, None)], T0)
+    known.add_answers([dump(12, None)], T0)
+    known.add_answers([dump(12.4, None)], T0)
     assert known.by_id[ID].ended_at is None
-    known.add([replace(dump(13, 19), server="zk3:2181")], T0)
+    known.add_answers([replace(dump(13, 19), server="zk3:2181")], T0)
     assert known.by_id[ID].ended_at is None
     assert known.lost_at == 0
 
 
 def test_session_that_its_client_closes_just_after_the_leader_was_frozen_was_not_lost() -> None:
-    known = KnownSessions(500)
-    known.add([cons(4), dump(0, 6)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4), dump(0, 6)], T0)
     known.note_no_leader(reached=True)
     for second, due in ((9, 15), (9.5, 15), (10.1, None)):
-        known.add([dump(second, due)], T0)
+        known.add_answers([dump(second, due)], T0)
     assert known.by_id[ID].ended_at is not None
     assert known.by_id[ID].expired is None
 
@@ -157,12 +128,12 @@ def test_leader_counts_the_sessions_that_expired_while_zkdash_reached_no_server(
     total: int, expired: bool | None
 ) -> None:
     """So zkdash knows whether the only server was frozen, or only zkdash was cut off."""
-    known = KnownSessions(500)
-    known.add([cons(4), dump(0, 6)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4), dump(0, 6)], T0)
     known.count_expired("zk1:2181", 7, T0)
     known.note_no_leader(reached=False)
     for second in (12, 14):
-        known.add([dump(second, None)], T0 + 1000 * second)
+        known.add_answers([dump(second, None)], T0 + 1000 * second)
         known.count_expired("zk1:2181", 7, T0 + 11_000)  # an old sample
         assert known.by_id[ID].expired is None
     known.count_expired("zk1:2181", total, T0 + 15_000)
@@ -172,33 +143,14 @@ def test_leader_counts_the_sessions_that_expired_while_zkdash_reached_no_server(
 
 @pytest.mark.parametrize(("total", "expired"), [(8, True), (7, None)])
 def test_leader_counts_a_session_that_expired_before_it_seemed_silent(total: int, expired: bool | None) -> None:
-    known = KnownSessions(500)
-    known.add([cons(4)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4)], T0)
     known.by_id[ID].timeout_ms = 2000
     known.count_expired("zk1:2181", 7, T0)
     for second, due in ((0, 1), (0.7, 2), (1.4, 2), (2.1, 2), (2.8, None)):
-        known.add([dump(second, due)], T0)
+        known.add_answers([dump(second, due)], T0)
     known.count_expired("zk1:2181", total, T0 + 15_000)
     assert known.by_id[ID].expired is expired
-
-
-def mntr(at_s: float, total: int, way: Transport = Transport.WORD) -> CommandAnswer:
-    """Return a leader's counters, of which one says how many sessions have expired."""
-    body = f"zk_stale_requests\t3\nzk_stale_sessions_expired\t{total}\nzk_uptime\t99\n"
-    if way is Transport.ADMIN:
-        body = f'{{\n  "stale_requests" : 3,\n  "stale_sessions_expired" : {total},\n  "uptime" : 99\n}}'
-    return CommandAnswer("zk1:2181", Command.MNTR, way, body.encode(), T0 + round(at_s * 1000))
-
-
-def end_unclearly(known: KnownSessions, session: int, start_s: int) -> None:
-    """Let a session with a timeout of 2 s end 2.8 s after a time, before its client seems silent."""
-    for second, due in ((0, 1), (0.7, 2), (1.4, 2), (2.1, 2), (2.8, None)):
-        answers = [replace(cons(4), at=T0 + 1000 * start_s)] if second == 0 else []
-        answers.append(dump(start_s + second, due and start_s + due))
-        bodies = (each.body.replace(f"{ID:x}".encode(), f"{session:x}".encode()) for each in answers)
-        short = (body.replace(b"to=6000", b"to=2000") for body in bodies)
-        known.add([replace(each, body=body) for each, body in zip(answers, short, strict=True)], answers[-1].at)
-    assert known.needs_counter_after == answers[-1].at
 
 
 @pytest.mark.parametrize("way", [Transport.WORD, Transport.ADMIN])
@@ -206,23 +158,23 @@ def end_unclearly(known: KnownSessions, session: int, start_s: int) -> None:
 def test_loss_just_before_the_leader_counted_is_not_counted_again(
     way: Transport, total: int, expired: bool | None
 ) -> None:
-    known = KnownSessions(500)
+    known = SessionTracker(500)
     known.count_expired("zk1:2181", 7, T0)
     end_unclearly(known, ID, 0)
-    known.add([mntr(2.81, 8, way)], T0)
+    known.add_answers([mntr(2.81, 8, way)], T0)
     assert known.by_id[ID].expired
     known.count_expired("zk1:2181", 7, T0)  # the last full probe is still the older one
     end_unclearly(known, ID + 1, 3)
-    known.add([mntr(5.81, total, way)], T0)
+    known.add_answers([mntr(5.81, total, way)], T0)
     assert known.by_id[ID + 1].expired is expired
     assert not known.needs_counter_after
 
 
 def test_probe_without_the_counter_proves_no_loss() -> None:
-    known = KnownSessions(500)
+    known = SessionTracker(500)
     known.count_expired("zk1:2181", float("nan"), T0)
     end_unclearly(known, ID, 0)
-    known.add([mntr(2.81, 500)], T0)
+    known.add_answers([mntr(2.81, 500)], T0)
     assert known.by_id[ID].expired is None
 
 
@@ -233,12 +185,12 @@ def elected(answer: CommandAnswer) -> CommandAnswer:
 
 def test_session_that_ends_during_an_election_may_have_been_closed() -> None:
     """Its client may have closed it just before the election, or just after it."""
-    known = KnownSessions(500)
-    known.add([cons(4), dump(0, 6)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4), dump(0, 6)], T0)
     known.note_no_leader(reached=True)
-    known.add([elected(dump(4, None))], T0)
+    known.add_answers([elected(dump(4, None))], T0)
     assert known.needs_counter_after == T0 + 4000
-    known.add([elected(mntr(4.01, 12))], T0)  # it may have ended these when it led before
+    known.add_answers([elected(mntr(4.01, 12))], T0)  # it may have ended these when it led before
     assert known.by_id[ID].expired is None
     assert known.lost_at == 0
 
@@ -246,112 +198,112 @@ def test_session_that_ends_during_an_election_may_have_been_closed() -> None:
 @pytest.mark.parametrize(("total", "expired"), [(13, True), (12, None), (None, True)])
 def test_new_leader_counts_the_sessions_whose_clients_did_not_return(total: int | None, expired: bool | None) -> None:
     """A client may return just to close its session. Before ZooKeeper 3.6, there is no counter that would show it."""
-    known = KnownSessions(500)
-    known.add([cons(4), dump(0, 6)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4), dump(0, 6)], T0)
     known.note_no_leader(reached=True)
-    known.add([elected(dump(4, 10)), elected(mntr(4.01, 12))], T0)
+    known.add_answers([elected(dump(4, 10)), elected(mntr(4.01, 12))], T0)
     for second in range(5, 11):
-        known.add([elected(dump(second, 10 if second < 10 else None))], T0)
+        known.add_answers([elected(dump(second, 10 if second < 10 else None))], T0)
     known.count_expired("zk3:2181", float("nan") if total is None else total, T0 + 10_010)
     assert known.by_id[ID].expired is expired
 
 
 def test_total_from_before_a_restart_refutes_no_loss() -> None:
-    known = KnownSessions(500)
-    known.add([cons(4), dump(0, 6), mntr(0.01, 12)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4), dump(0, 6), mntr(0.01, 12)], T0)
     known.note_no_leader(reached=False)
     for second in range(4, 12):
-        known.add([dump(second, 11 if second < 11 else None)], T0)
-    known.add([mntr(11.01, 1)], T0)
+        known.add_answers([dump(second, 11 if second < 11 else None)], T0)
+    known.add_answers([mntr(11.01, 1)], T0)
     assert known.by_id[ID].expired is True
 
 
 def test_total_is_ignored_until_the_sessions_that_a_frozen_leader_has_ended_are_known() -> None:
-    known = KnownSessions(500)
-    known.add([cons(4), dump(0, 6)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4), dump(0, 6)], T0)
     known.count_expired("zk1:2181", 7, T0)
     known.note_no_leader(reached=False)
-    known.add([dump(12, None)], T0)
+    known.add_answers([dump(12, None)], T0)
     known.count_expired("zk1:2181", 8, T0 + 12_500)
-    known.add([dump(14, None), mntr(14.01, 8)], T0)
+    known.add_answers([dump(14, None), mntr(14.01, 8)], T0)
     assert known.by_id[ID].expired is True
 
 
 def test_session_that_is_open_after_all_was_not_lost() -> None:
-    known = KnownSessions(500)
-    known.add([cons(4)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4)], T0)
     for second in range(6):
-        known.add([dump(second, 8)], T0)
-    known.add([dump(6, None)], T0)
+        known.add_answers([dump(second, 8)], T0)
+    known.add_answers([dump(6, None)], T0)
     assert known.by_id[ID].expired
-    known.add([replace(dump(8, 14), server="zk3:2181")], T0)
+    known.add_answers([replace(dump(8, 14), server="zk3:2181")], T0)
     session = known.by_id[ID]
     assert (session.expired, session.ended_at, session.paths) == (None, None, None)
     assert known.lost_at == T0 + 8000  # so losses are explained again
     known.add_transactions([Transaction(1, ID, T0 + 9000, (), 0, closed_by=0)], T0 + 9000)
-    known.add([dump(10, 14)], T0)
+    known.add_answers([dump(10, 14)], T0)
     assert known.by_id[ID].expired  # a transaction proves it
 
 
 @pytest.mark.parametrize(("listed_until", "expired"), [(1, True), (6, None)])
 def test_long_gap_hides_no_loss_of_a_client_without_a_connection(listed_until: int, expired: bool | None) -> None:
-    known = KnownSessions(500)
+    known = SessionTracker(500)
     for second in range(7):
-        known.add([cons(4) if second <= listed_until else replace(cons(4), body=b"\n\n")], T0 + 1000 * second)
-        known.add([dump(second, 8 + second)], T0 + 1000 * second)
-    known.add([dump(9.1, None)], T0 + 9100)
+        known.add_answers([cons(4) if second <= listed_until else replace(cons(4), body=b"\n\n")], T0 + 1000 * second)
+        known.add_answers([dump(second, 8 + second)], T0 + 1000 * second)
+    known.add_answers([dump(9.1, None)], T0 + 9100)
     assert known.by_id[ID].expired is expired
 
 
 @pytest.mark.parametrize(("reconnected", "expired"), [(False, True), (True, False)])
 def test_new_leader_starts_the_time_again_though_the_client_is_gone(reconnected: bool, expired: bool) -> None:
-    known = KnownSessions(500)
-    known.add([cons(4), dump(0, 6)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4), dump(0, 6)], T0)
     for second in (3, 4):
         listed = [cons(5, "zk3:2181")] if reconnected else []
-        known.add([*listed, replace(dump(second, 10), server="zk3:2181")], T0 + 1000 * second)
-    known.add([replace(dump(9, None), server="zk3:2181")] if not reconnected else [], T0 + 9000)
-    known.add([replace(dump(5, None), server="zk3:2181")] if reconnected else [], T0 + 5000)
+        known.add_answers([*listed, replace(dump(second, 10), server="zk3:2181")], T0 + 1000 * second)
+    known.add_answers([replace(dump(9, None), server="zk3:2181")] if not reconnected else [], T0 + 9000)
+    known.add_answers([replace(dump(5, None), server="zk3:2181")] if reconnected else [], T0 + 5000)
     assert known.by_id[ID].expired is expired
 
 
 def test_connection_from_before_an_election_does_not_show_that_a_client_is_back() -> None:
     """Followers keep connections for a while after their leader has frozen."""
-    known = KnownSessions()
-    known.add([cons(4), dump(0, 6)], T0)
-    known.add([cons(4)], T0 + 5000)
+    known = SessionTracker()
+    known.add_answers([cons(4), dump(0, 6)], T0)
+    known.add_answers([cons(4)], T0 + 5000)
     known.note_no_leader(reached=True, at=T0 + 8000)
     for second, due in ((9, 15), (12.4, 15), (15, None)):
-        known.add([replace(dump(second, due), server="zk3:2181")], T0 + round(1000 * second))
+        known.add_answers([replace(dump(second, due), server="zk3:2181")], T0 + round(1000 * second))
     assert known.by_id[ID].expired
 
 
 def test_transaction_corrects_what_the_leader_seemed_to_show() -> None:
-    known = KnownSessions(500)
-    known.add([cons(4)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4)], T0)
     for second in range(6):
-        known.add([dump(second, 8)], T0)
-    known.add([dump(6, None)], T0)
+        known.add_answers([dump(second, 8)], T0)
+    known.add_answers([dump(6, None)], T0)
     known.add_transactions([Transaction(1, ID, T0 + 5900, None, 0, closed_by=9)], T0 + 6100)
     assert known.by_id[ID].expired is False
 
 
 def test_connections_that_have_not_changed_count_as_listed() -> None:
-    known = KnownSessions()
-    known.add([cons(4), cons(4, "zk3:2181")], T0)  # it has moved
+    known = SessionTracker()
+    known.add_answers([cons(4), cons(4, "zk3:2181")], T0)  # it has moved
     known.note_unchanged_connections({"zk2:2181": T0 + 5000, "zk3:2181": T0 + 5000})
     assert known.by_id[ID].last_listed_at == T0 + 5000
     known.note_unchanged_connections({"zk3:2181": T0 + 4000})  # an old sample
     assert known.by_id[ID].last_listed_at == T0 + 5000
-    known.add([cons(9, "zk3:2181")], T0 + 9000)
+    known.add_answers([cons(9, "zk3:2181")], T0 + 9000)
     assert known.by_id[ID].heard_after is None  # nobody knows when it received these
 
 
 def test_leader_knows_when_the_client_of_an_ended_session_was_alive() -> None:
-    known = KnownSessions(500)
-    known.add([cons(4)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4)], T0)
     for second in range(4):
-        known.add([dump(second, 8 + second)], T0)
+        known.add_answers([dump(second, 8 + second)], T0)
     known.add_transactions(
         [Transaction(1, ID, T0 + 3500, None, 0, closed_by=0)], T0 + 3600
     )  # an administrator ended it
@@ -360,87 +312,87 @@ def test_leader_knows_when_the_client_of_an_ended_session_was_alive() -> None:
 
 def test_sessions_of_any_zkdash_are_not_those_of_clients() -> None:
     """Their timeouts show it, also if another process opened them."""
-    known = KnownSessions()
+    known = SessionTracker()
     assert known.list_timeouts() == [10_000]
     own = cons(4)
-    known.add([replace(own, body=own.body.replace(b"to=6000", b"to=4003"))], T0)
+    known.add_answers([replace(own, body=own.body.replace(b"to=6000", b"to=4003"))], T0)
     known.add_transactions([Transaction(1, ID, T0, (), 0, timeout=4003)], T0)
     assert (known.by_id, known.list_timeouts()) == ({}, [4003])
-    known.add([cons(4)], T0)
+    known.add_answers([cons(4)], T0)
     assert known.list_timeouts() == [6000]
 
 
 @pytest.mark.parametrize("is_observer", [False, True])
 def test_zkdash_that_is_killed_is_no_client_that_has_lost_its_session(is_observer: bool) -> None:
-    known, own = KnownSessions(500), cons(4)
-    known.add([replace(own, body=own.body.replace(b"to=6000", b"to=6003"))], T0)
+    known, own = SessionTracker(500), cons(4)
+    known.add_answers([replace(own, body=own.body.replace(b"to=6000", b"to=6003"))], T0)
     for second in range(10):
-        known.add([dump(second, 8 + min(second, 4))], T0 + 1000 * second)
+        known.add_answers([dump(second, 8 + min(second, 4))], T0 + 1000 * second)
     if is_observer:
         known.add_transactions([Transaction(1, ID, T0 + 10_000, (), 0, closed_by=0)], T0 + 10_000)
-    known.add([dump(11, None)], T0 + 11_000)
+    known.add_answers([dump(11, None)], T0 + 11_000)
     assert (known.by_id, known.lost_at) == ({}, 0)
 
 
 def test_ended_sessions_are_forgotten() -> None:
-    known = KnownSessions()
-    known.add([cons(4)], T0)
-    known.add([dump(0, 6)], T0)
-    known.add([], T0 + 2 * SESSION_RETENTION_MS)
+    known = SessionTracker()
+    known.add_answers([cons(4)], T0)
+    known.add_answers([dump(0, 6)], T0)
+    known.add_answers([], T0 + 2 * SESSION_RETENTION_MS)
     assert ID in known.by_id  # the leader still knows it
-    known.add([dump(1, None)], T0)
-    known.add([], T0 + 3 * SESSION_RETENTION_MS)
+    known.add_answers([dump(1, None)], T0)
+    known.add_answers([], T0 + 3 * SESSION_RETENTION_MS)
     assert known.by_id == {}
 
 
 def test_closed_session_still_proves_that_its_client_was_back_when_a_loss_is_explained_again() -> None:
-    known = KnownSessions()
+    known = SessionTracker()
     known.add_transactions(
         [Transaction(1, ID, T0, (), 0, timeout=6000), Transaction(2, ID, T0 + 9000, (), 0, closed_by=3)], T0 + 9000
     )
-    known.add([], T0 + EXPLAIN_AFTER_MS[-1] + MAX_ANNOUNCEMENT_DELAY_MS)
+    known.add_answers([], T0 + EXPLAIN_AFTER_MS[-1] + MAX_ANNOUNCEMENT_DELAY_MS)
     assert ID in known.by_id
-    known.add([], T0 + 2 * (EXPLAIN_AFTER_MS[-1] + MAX_ANNOUNCEMENT_DELAY_MS))
+    known.add_answers([], T0 + 2 * (EXPLAIN_AFTER_MS[-1] + MAX_ANNOUNCEMENT_DELAY_MS))
     assert known.by_id == {}
 
 
 def test_lost_session_is_noticed_though_no_server_had_listed_it() -> None:
-    known = KnownSessions(500)
+    known = SessionTracker(500)
     other = cons(4)
-    known.add([replace(other, body=other.body.replace(f"{ID:x}".encode(), b"5"))], T0)
+    known.add_answers([replace(other, body=other.body.replace(f"{ID:x}".encode(), b"5"))], T0)
     for second in range(6):
-        known.add([dump(second, 8)], T0)
-    known.add([dump(6, None)], T0)
+        known.add_answers([dump(second, 8)], T0)
+    known.add_answers([dump(6, None)], T0)
     assert (known.by_id[ID].expired, known.by_id[ID].address) == (True, "")
 
 
 def test_connection_that_a_server_no_longer_lists_was_closed() -> None:
-    known = KnownSessions()
+    known = SessionTracker()
     nobody = replace(cons(4), body=b" /127.0.0.1:45948[0](queued=0,recved=1,sent=0)\n\n")
-    known.add([cons(4)], T0)
+    known.add_answers([cons(4)], T0)
     stopping = replace(cons(4), body=b" /10.0.9.9:45946[1](queued=0,recv")  # it only lists some connections
     for second, answer, closed in (
         (1, cons(5), None),
         (2, stopping, None),
         (3, nobody, T0 + 3000),
     ):
-        known.add([answer], T0 + 1000 * second)
+        known.add_answers([answer], T0 + 1000 * second)
         assert known.by_id[ID].disconnected_at == closed
-    known.add([nobody], T0 + 4000)
+    known.add_answers([nobody], T0 + 4000)
     assert known.by_id[ID].disconnected_at == T0 + 3000
-    known.add([cons(4, "zk3:2181")], T0 + 5000)
+    known.add_answers([cons(4, "zk3:2181")], T0 + 5000)
     assert known.by_id[ID].disconnected_at is None
 
 
 @pytest.mark.parametrize(("total", "expired"), [(9, True), (8, None)])
 def test_known_losses_do_not_show_how_other_sessions_have_ended(total: int, expired: bool | None) -> None:
-    known = KnownSessions(500)
-    known.add([cons(4), dump(0, 6)], T0)
+    known = SessionTracker(500)
+    known.add_answers([cons(4), dump(0, 6)], T0)
     known.count_expired("zk1:2181", 7, T0)
     known.add_transactions([Transaction(1, 7, T0 + 9000, (), 0, closed_by=0)], T0 + 9000)
     known.note_no_leader(reached=False)
     for second in (12, 14):
-        known.add([dump(second, None)], T0 + 1000 * second)
+        known.add_answers([dump(second, None)], T0 + 1000 * second)
     known.count_expired("zk1:2181", total, T0 + 15_000)
     assert known.by_id[ID].expired is expired
 
@@ -449,24 +401,24 @@ def test_known_losses_do_not_show_how_other_sessions_have_ended(total: int, expi
 @pytest.mark.parametrize("hour", [12, 0])
 def test_session_that_no_server_lists_was_closed_if_it_was_not_due(due_in: int, expired: bool, hour: int) -> None:
     """Its timeout isn't known, so its client may ping less often than the others."""
-    known, start = KnownSessions(), 3600 * hour - 6
-    known.add([cons(4)], T0)
+    known, start = SessionTracker(), 3600 * hour - 6
+    known.add_answers([cons(4)], T0)
     for second in range(0, 15, 2):
         times = {start + second + 6: ID} | ({start + 12 + due_in: 7} if second < 12 else {})
         lines = (
             f"1 expire at Tue Nov 14 {due // 3600 % 24:02}:{due // 60 % 60:02}:{due % 60:02} UTC 2023:\n\t0x{id:x}\n"
             for due, id in times.items()
         )
-        known.add([replace(dump(second, None), body="".join(lines).encode())], T0 + 1000 * second)
+        known.add_answers([replace(dump(second, None), body="".join(lines).encode())], T0 + 1000 * second)
     assert bool(known.by_id[7].expired) is expired
 
 
 def test_only_the_leaders_lists_show_that_a_session_is_new() -> None:
-    old, new = KnownSessions(), KnownSessions()
-    old.add([dump(0, 6)], T0)
-    new.add([dump(0, None)], T0)
+    old, new = SessionTracker(), SessionTracker()
+    old.add_answers([dump(0, 6)], T0)
+    new.add_answers([dump(0, None)], T0)
     for known in (old, new):
-        known.add([cons(4), dump(2, 8)], T0 + 2000)
+        known.add_answers([cons(4), dump(2, 8)], T0 + 2000)
     assert (old.by_id[ID].opened_after, new.by_id[ID].opened_after) == (None, T0)
 
 
@@ -474,12 +426,12 @@ def test_only_the_leaders_lists_show_that_a_session_is_new() -> None:
 def test_session_that_was_left_at_once_only_counts_as_silent_if_it_owns_a_znode(
     owns_a_znode: bool, silent: dict[int, int]
 ) -> None:
-    known = KnownSessions(500)
-    known.add([dump(0, None)], T0)
-    known.add([cons(4)], T0 + 1000)
+    known = SessionTracker(500)
+    known.add_answers([dump(0, None)], T0)
+    known.add_answers([cons(4)], T0 + 1000)
     for second in range(1, 6):
         answer = dump(second, 8)
         if not owns_a_znode:
             answer = replace(answer, body=answer.body.replace(b"\t/brokers/ids/4\n", b""))
-        known.add([replace(cons(4), body=b"\n\n"), answer], T0 + 1000 * second + 1)
+        known.add_answers([replace(cons(4), body=b"\n\n"), answer], T0 + 1000 * second + 1)
     assert known.silent_ms_by_id == silent

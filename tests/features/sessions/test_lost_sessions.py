@@ -12,16 +12,16 @@ from typing import Any
 import orjson
 import pytest
 
-from tests.ensemble.test_clients import cons, taken
-from tests.features.sharing.test_share_links import share
+from tests.support.connections import cons, taken
+from tests.support.fake_access import FakeAccess, someone
 from tests.support.html import Page
+from tests.support.share_links import share
 from tests.support.site import Site, config_of, running_site
-from tests.web.core.test_permissions import Door, someone
 from zkdash.access.permissions import Role
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.ensemble.clients import ConnectedClients
 from zkdash.features.sessions import queries
-from zkdash.features.sessions.coverage import ADDRESSES, LOSSES, Sight
+from zkdash.features.sessions.coverage import ADDRESSES, LOSSES, SessionVisibility
 from zkdash.features.sessions.losses import LostSession
 from zkdash.features.sessions.verdict import PAUSED
 from zkdash.timeline.events import LaneSegment
@@ -29,7 +29,7 @@ from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 NOW = now_ms() - 60_000
 CLIENT = "10.0.3.14"
-CHECKED = Sight(losses=LOSSES, addresses=ADDRESSES, checked_since=NOW - 3_600_000)
+CHECKED = SessionVisibility(losses=LOSSES, addresses=ADDRESSES, checked_since=NOW - 3_600_000)
 SENTENCE = "10.0.3.14 lost its session: it froze or was cut off"
 
 
@@ -43,7 +43,7 @@ async def lose(site: Site, client: str = CLIENT, kind: str = "client", at: int =
     await site.platform.store.write(queries.put, 0, row | more)
 
 
-def let_see(monkeypatch: pytest.MonkeyPatch, sight: Sight | None) -> None:
+def let_see(monkeypatch: pytest.MonkeyPatch, sight: SessionVisibility | None) -> None:
     monkeypatch.setattr("zkdash.features.sessions.service.SessionService.get_sight", lambda *_: sight)
 
 
@@ -193,11 +193,11 @@ async def test_api_lists_losses(site: Site) -> None:
     both = await listed()
     assert [one["kind"] for one in both["losses"]] == ["not known", "client"]
     (loss,) = (await listed(f"?client={CLIENT}"))["losses"]
-    assert (loss["last"], loss["number"], loss["sentence"]) == (iso(NOW), 1, SENTENCE)
+    assert (loss["last"], loss["number"], loss["sentence"]) == (format_iso_time(NOW), 1, SENTENCE)
     (session,) = loss["sessions"]
-    assert (session["silent"], session["ephemerals"]) == (iso(NOW - 18_000), 2)
-    assert len((await listed(f"?since={iso(NOW - 1000)}"))["losses"]) == 1
-    assert len((await listed(f"?until={iso(NOW - 1000)}"))["losses"]) == 1
+    assert (session["silent"], session["ephemerals"]) == (format_iso_time(NOW - 18_000), 2)
+    assert len((await listed(f"?since={format_iso_time(NOW - 1000)}"))["losses"]) == 1
+    assert len((await listed(f"?until={format_iso_time(NOW - 1000)}"))["losses"]) == 1
     assert (await listed("?limit=1"))["next"] == 2
     assert "is not a time like" in await site.text("/api/v1/clusters/prod/losses?since=yesterday", 400)
 
@@ -207,7 +207,7 @@ async def test_api_lists_losses(site: Site) -> None:
 )
 async def test_losses_need_the_same_permission_as_clients(site: Site, path: str) -> None:
     site.add(config_of("other"))
-    site.platform.access = door = Door()
+    site.platform.access = door = FakeAccess()
     door.person = someone(Role.VIEWER, "prod")
     await site.text(path)
     site.platform.clusters.paths = ["prod", "other"]
@@ -265,7 +265,7 @@ async def test_page_of_an_outage_names_no_clients_to_people_who_may_not_see_them
     await site.recorded(5)
     story = f"events/{site.bus.heard['Event.recorded!'][-1].id}/story"
     await lose(site, at=now_ms())
-    site.platform.access = door = Door()
+    site.platform.access = door = FakeAccess()
     door.person = someone(Role.VIEWER, "prod")
     assert CLIENT in await site.text(f"/timeline/{story}")
     site.platform.clusters.paths = ["prod", "other"]
@@ -273,7 +273,7 @@ async def test_page_of_an_outage_names_no_clients_to_people_who_may_not_see_them
         assert CLIENT not in await site.text(path)
 
 
-REFUSED = Sight(losses=LOSSES.needs_word("dump", ["zk2:2181"]), addresses=ADDRESSES, is_ruled_out=True)
+REFUSED = SessionVisibility(losses=LOSSES.needs_word("dump", ["zk2:2181"]), addresses=ADDRESSES, is_ruled_out=True)
 
 
 @pytest.mark.parametrize("page", ["losses", f"clients/{CLIENT}"])
@@ -282,12 +282,12 @@ REFUSED = Sight(losses=LOSSES.needs_word("dump", ["zk2:2181"]), addresses=ADDRES
     [
         (REFUSED, "to the words in 4lw.commands.whitelist"),
         (replace(REFUSED, is_counting=True), "zkdash only knows how many sessions expire"),
-        (Sight.nothing("no server answers"), "because no server answers"),
+        (SessionVisibility.nothing("no server answers"), "because no server answers"),
         (None, "only the active replica"),
     ],
 )
 async def test_pages_give_no_all_clear_for_what_is_not_checked(
-    site: Site, monkeypatch: pytest.MonkeyPatch, page: str, sight: Sight | None, expected: str
+    site: Site, monkeypatch: pytest.MonkeyPatch, page: str, sight: SessionVisibility | None, expected: str
 ) -> None:
     let_see(monkeypatch, sight)
     text = await site.text(f"/clusters/prod/{page}")
@@ -305,10 +305,12 @@ async def test_client_gets_no_all_clear_without_the_addresses(site: Site, monkey
 
 
 async def test_all_clear_does_not_cover_deleted_losses(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert json.loads(await site.text("/api/v1/clusters/prod/losses"))["checked_since"] == iso(NOW - 3_600_000)
+    assert json.loads(await site.text("/api/v1/clusters/prod/losses"))["checked_since"] == format_iso_time(
+        NOW - 3_600_000
+    )
     let_see(monkeypatch, replace(CHECKED, checked_since=1))
     kept_ms = site.platform.config.store.keep_events_days * 86_400_000
-    assert json.loads(await site.text("/api/v1/clusters/prod/losses"))["checked_since"] > iso(NOW - kept_ms)
+    assert json.loads(await site.text("/api/v1/clusters/prod/losses"))["checked_since"] > format_iso_time(NOW - kept_ms)
 
 
 async def test_harmless_sessions_are_one_line(site: Site) -> None:

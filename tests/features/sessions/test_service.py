@@ -5,34 +5,28 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Callable
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from tests.features.sessions.test_known import ID, cons, dump, end_unclearly, mntr
-from tests.support.bus import Bus
+from tests.support.admin_servers import word
 from tests.support.clock import Clock
+from tests.support.followed_sessions import T0, Ensemble, following
 from tests.support.scripted_server import scripted_server
+from tests.support.session_answers import ID, cons, dump, end_unclearly, mntr
 from tests.support.until import until
-from tests.zookeeper.test_admin_commands import word
 from zkdash.config.access import AccessConfig, GrantConfig
-from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port
-from zkdash.ensemble.facts import ServerConfig, settings_of_conf
+from zkdash.ensemble.facts import ServerConfig, parse_conf_settings
 from zkdash.ensemble.samples import Sample, ServerRole
-from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.features.sessions import queries
 from zkdash.features.sessions.counter import Expiries
-from zkdash.features.sessions.service import MAX_POLL_INTERVAL_S, SessionService
+from zkdash.features.sessions.service import MAX_POLL_INTERVAL_S
 from zkdash.features.sessions.views import describe_losses_check
-from zkdash.rules.engine import FiringRule, RuleLog
 from zkdash.store import Store
-from zkdash.store.rows import Row
 from zkdash.zookeeper.admin import (
     Command,
     CommandAnswer,
@@ -41,87 +35,16 @@ from zkdash.zookeeper.admin import (
     CommandTarget,
     FailureReason,
     Members,
-    refusal_of,
+    to_command_failure,
 )
 from zkdash.zookeeper.observer import Transaction, WriteKind, ZnodeWrite
-from zkdash.zookeeper.states import Cause, Observation, Severity
-
-T0 = 1_700_000_000_000
-
-
-class Ensemble:
-    """An ensemble whose transactions the test sends, with a clock of its own."""
-
-    def __init__(self, store: Store, clock: Clock, bus: Any, service: SessionService) -> None:
-        self.store, self.clock, self.bus, self.service = store, clock, bus, service
-        self.recorded: list[Observation] = []
-        self.sent = 0
-
-    def send(self, session: int, *, timeout: int | None = None, closed_by: int | None = None) -> None:
-        self.sent += 1
-        removed = (ZnodeWrite(WriteKind.DELETE, f"/ids/{session}", ephemeral=True),) if closed_by is not None else ()
-        one = Transaction(self.sent, session, self.clock.now(), removed, 0, timeout, closed_by)
-        self.bus.PubSub.publish("Sessions.heard!", "prod", [one])
-
-    def expire(self, session: int) -> None:
-        """Let a session expire that had a connection until then."""
-        self.send(session, timeout=6000)
-        self.clock.advance(20)
-        self.send(session, closed_by=0)
-
-    async def tick(self, seconds: int = 0) -> None:
-        """Let time pass, and wait until the service has done its work."""
-        self.clock.advance(seconds)
-        followed = self.service._followed["prod"]
-        followed.rests_until = 0.0
-        self.bus.PubSub.publish("Application.tick!")
-        await until(lambda: len(followed.tasks) == 1, what="losses to be explained")
-
-    async def losses(self) -> list[Row]:
-        return await self.store.read(queries.find, ["prod"], limit=100)
-
-
-@asynccontextmanager
-async def following(
-    store: Store, clock: Clock | None = None, firing: tuple[Any, ...] = (), is_listed: bool = True, **config: Any
-) -> AsyncIterator[Ensemble]:
-    """Run the service. With `is_listed`, the leader has listed its sessions before."""
-    clock, recorded = clock or Clock(T0), list[Observation]()
-    bus: Any = Bus("Sessions.lost!")
-    container = SimpleNamespace(
-        name="prod",
-        config=ClusterConfig("prod", (("zk1", 2181),)),
-        members=Members(()),
-        status=SimpleNamespace(session_id=99),
-    )
-    bus.clusters = SimpleNamespace(
-        names=lambda: ["prod"], get=lambda _: container, together=lambda _: ("prod",), __iter__=lambda: iter(())
-    )
-    bus.config = replace(bus.config, **config)
-
-    async def between(*_: object) -> list[ServerStateChange]:
-        return [ServerStateChange("prod", "zk2:2181", T0 - 1000, None, ServerState.LEADER, epoch=5)]
-
-    engine = bus.rule_engine(RuleLog(recorded.append, now=clock.now))
-    service = SessionService(bus, store, bus.late("clusters"), bus.ensemble, SimpleNamespace(between=between), engine)
-    engine.load(FiringRule(*entry) for entry in firing)
-    await service.start()
-    ensemble = Ensemble(store, clock, bus, service)
-    ensemble.recorded = recorded
-    if is_listed:
-        coverage = service._followed["prod"].coverage
-        coverage.note_servers(["zk1:2181"], "zk1:2181", clock.now())
-        coverage.note_reply(dump(0, None), clock.now())
-    try:
-        yield ensemble
-    finally:
-        await service.stop()
+from zkdash.zookeeper.states import Cause, Severity
 
 
 async def test_loss_is_stored_at_once_and_announced_when_no_more_follow(store: Store) -> None:
     async with following(store) as ensemble:
         ensemble.expire(7)
-        ensemble.service._followed["prod"].known.by_id[7].address = "10.0.3.14"
+        ensemble.service._followed["prod"].tracker.by_id[7].address = "10.0.3.14"
         await ensemble.tick()
         (loss,) = await ensemble.losses()
         (session,) = json.loads(loss["sessions"])
@@ -146,7 +69,7 @@ async def test_loss_while_zkdash_was_down_for_long_is_listed_once(store: Store) 
         async with following(store, clock) as ensemble:
             ensemble.bus.PubSub.publish("Sessions.heard!", "prod", missed)
             followed = ensemble.service._followed["prod"]
-            followed.known.add([], clock.now())
+            followed.tracker.add_answers([], clock.now())
             await ensemble.tick()
             (loss,) = await ensemble.losses()
             assert (loss["number"], loss["last"], loss["announced"]) == (1, T0, "not known")
@@ -212,7 +135,7 @@ async def test_reason_is_final_after_two_minutes(store: Store, monkeypatch: pyte
         del row["id"], row["announced"], row["number"]
         monkeypatch.setattr("zkdash.features.sessions.service.explain_as_rows", lambda *_: [(row, {7, 8})])
         ensemble.clock.advance(200)
-        ensemble.service._followed["prod"].known.lost_at = ensemble.clock.now()
+        ensemble.service._followed["prod"].tracker.lost_at = ensemble.clock.now()
         await ensemble.tick()
         assert [loss["sentence"] for loss in await ensemble.losses()] == [loss["sentence"] for loss in before]
 
@@ -241,7 +164,7 @@ async def test_loss_that_is_split_when_its_reason_becomes_final_keeps_all_sessio
 
 async def test_return_of_a_client_is_shown_soon(store: Store) -> None:
     async with following(store) as ensemble:
-        known = ensemble.service._followed["prod"].known
+        known = ensemble.service._followed["prod"].tracker
         ensemble.send(7, timeout=6000)
         known.by_id[7].address = "10.0.3.14"
         ensemble.clock.advance(20)
@@ -250,7 +173,7 @@ async def test_return_of_a_client_is_shown_soon(store: Store) -> None:
         await ensemble.tick(10)
         ensemble.clock.advance(2)
         ensemble.send(ID, timeout=6000)
-        known.add([cons(4)], back := ensemble.clock.now())
+        known.add_answers([cons(4)], back := ensemble.clock.now())
         await ensemble.tick(5)
         (loss,) = await ensemble.losses()
         assert [session["back"] for session in json.loads(loss["sessions"])] == [back]
@@ -279,7 +202,7 @@ async def test_reason_is_final_after_the_first_minute(store: Store, monkeypatch:
         row = {name: before[name] for name in before.keys() - {"id", "announced", "number"}}
         rows = [({**row, "evidence": '["1 other session was affected."]'}, {7})]
         monkeypatch.setattr("zkdash.features.sessions.service.explain_as_rows", lambda *_: rows)
-        ensemble.service._followed["prod"].known.lost_at = ensemble.clock.now()
+        ensemble.service._followed["prod"].tracker.lost_at = ensemble.clock.now()
         await ensemble.tick(3)
         assert [loss["evidence"] for loss in await ensemble.losses()] == [before["evidence"]]
 
@@ -298,8 +221,8 @@ async def test_loss_that_turns_out_wrong_is_withdrawn(store: Store, is_announced
         followed.final_loss_ids.clear()
         for still_open, numbers in (((7,), [2]), ((7, 8, 9), [])):
             for session in still_open:
-                followed.known.by_id[session].ended_at = followed.known.by_id[session].expired = None
-            followed.known.lost_at = ensemble.clock.now()
+                followed.tracker.by_id[session].ended_at = followed.tracker.by_id[session].expired = None
+            followed.tracker.lost_at = ensemble.clock.now()
             await ensemble.tick(3)
             assert [loss["number"] for loss in await ensemble.losses()] == numbers
             assert len(followed.noticed_at_by_session) == sum(numbers)
@@ -326,26 +249,26 @@ async def test_leader_is_asked_at_once_whether_a_session_has_expired(
         followed.container.members = Members((CommandTarget("zk1:2181", "127.0.0.1", 2181, "127.0.0.1"),))
         samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=True, role=ServerRole.LEADER, metrics=metrics)}
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full=samples, facts={})
-        followed.known.tick_ms = 500
-        followed.known.count_expired("zk1:2181", 7, T0)
-        end_unclearly(followed.known, ID, 0)
+        followed.tracker.tick_ms = 500
+        followed.tracker.count_expired("zk1:2181", 7, T0)
+        end_unclearly(followed.tracker, ID, 0)
         for _ in range(2):
             await ensemble.service._poll(followed, ())
-        assert followed.known.by_id[ID].expired is expired
+        assert followed.tracker.by_id[ID].expired is expired
         assert asked.count(Command.MNTR) == len(metrics)
 
 
 async def test_session_that_ends_while_no_server_is_serving_may_have_been_closed(store: Store) -> None:
     async with following(store) as ensemble:
         followed = ensemble.service._followed["prod"]
-        followed.known.tick_ms = 500
-        followed.known.add([cons(4), dump(0, 6)], T0)
+        followed.tracker.tick_ms = 500
+        followed.tracker.add_answers([cons(4), dump(0, 6)], T0)
         samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=False, role=ServerRole.LOOKING)}
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full={}, facts={})
         await ensemble.service._poll(followed, ())
-        followed.known.add([dump(9, None), dump(10, None)], T0)
-        assert followed.known.by_id[ID].ended_at is not None
-        assert followed.known.by_id[ID].expired is None
+        followed.tracker.add_answers([dump(9, None), dump(10, None)], T0)
+        assert followed.tracker.by_id[ID].ended_at is not None
+        assert followed.tracker.by_id[ID].expired is None
 
 
 async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -394,7 +317,7 @@ async def test_leader_behind_a_load_balancer_is_found(store: Store, monkeypatch:
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples={"lb": sample}, full={}, facts={})
         for _ in range(6):
             await ensemble.service._poll(followed, ())
-        assert followed.known.by_id[ID].expired
+        assert followed.tracker.by_id[ID].expired
 
 
 async def test_restart_neither_repeats_nor_forgets_a_loss(store: Store) -> None:
@@ -446,8 +369,8 @@ async def test_rule_counts_all_losses_if_there_are_several(store: Store) -> None
 
 async def test_silent_clients_are_reported_before_they_lose_their_sessions(store: Store) -> None:
     async with following(store) as ensemble:
-        known = ensemble.service._followed["prod"].known
-        known.add([cons(4)], T0)
+        known = ensemble.service._followed["prod"].tracker
+        known.add_answers([cons(4)], T0)
         known.silent_ms_by_id = dict.fromkeys([*known.by_id, *range(40)], 3300)
         for _ in range(5):
             await ensemble.tick(1)
@@ -458,8 +381,8 @@ async def test_silent_clients_are_reported_before_they_lose_their_sessions(store
 
 async def test_clients_that_have_yet_to_return_after_an_outage_are_not_reported(store: Store) -> None:
     async with following(store) as ensemble:
-        known = ensemble.service._followed["prod"].known
-        known.add([cons(4)], T0)
+        known = ensemble.service._followed["prod"].tracker
+        known.add_answers([cons(4)], T0)
         known.by_id.update({id: replace(known.by_id[ID], id=id) for id in range(40)})
         for silent_ms, causes in ((75_000, []), (3300, [Cause.FIRING]), (75_000, [Cause.FIRING, Cause.RESOLVED])):
             known.silent_ms_by_id = dict.fromkeys(known.by_id, silent_ms)
@@ -472,7 +395,7 @@ async def test_events_name_no_client_if_some_people_may_not_see_clients(store: S
     access = AccessConfig(grants=(GrantConfig("team", paths=("/team",), clusters=("*",)),))
     async with following(store, access=access) as ensemble:
         ensemble.expire(7)
-        ensemble.service._followed["prod"].known.by_id[7].address = "10.0.3.14"
+        ensemble.service._followed["prod"].tracker.by_id[7].address = "10.0.3.14"
         await ensemble.tick()
         await ensemble.tick(130)
         assert [one.reason for one in ensemble.recorded] == ["1 session expired"]
@@ -523,11 +446,11 @@ async def test_servers_list_their_connections_only_if_these_may_have_changed(
             await service._poll(followed, ())
             assert asked == [*([Command.CONS] if expected else []), Command.DUMP]
         for timeout, expected in ((3000, True), (4000, False)):  # probes are too rare for the first one
-            followed.known.by_id[ID].timeout_ms = timeout
+            followed.tracker.by_id[ID].timeout_ms = timeout
             asked.clear()
             await service._poll(followed, ())
             assert (Command.CONS in asked) is expected
-        followed.known.note_no_leader(reached=True)
+        followed.tracker.note_no_leader(reached=True)
         asked.clear()
         await service._poll(followed, ())
         assert asked == [Command.CONS, Command.DUMP]
@@ -551,8 +474,8 @@ async def test_clients_can_close_sessions_while_the_leader_is_only_slow_to_list_
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples={"zk1": sample}, full={}, facts={})
         for _ in range(4):
             await service._poll(followed, ())
-        assert followed.known.by_id[ID].ended_at is not None
-        assert followed.known.by_id[ID].expired is expired
+        assert followed.tracker.by_id[ID].ended_at is not None
+        assert followed.tracker.by_id[ID].expired is expired
 
 
 TARGET = CommandTarget("zk1:2181", "127.0.0.1", 2181, "127.0.0.1")
@@ -591,11 +514,11 @@ class Leader:
 
 
 def refuse(command: Command) -> CommandFailure:
-    return refusal_of(TARGET, command, [NOT_ALLOWED])
+    return to_command_failure(TARGET, command, [NOT_ALLOWED])
 
 
 def answer_late(command: Command) -> CommandFailure:
-    return refusal_of(TARGET, command, [CommandError(FailureReason.SILENT, "late"), NOT_ALLOWED])
+    return to_command_failure(TARGET, command, [CommandError(FailureReason.SILENT, "late"), NOT_ALLOWED])
 
 
 def list_one_client(command: Command) -> CommandAnswer:
@@ -626,7 +549,7 @@ async def test_one_failed_answer_delays_nothing(store: Store, monkeypatch: pytes
             await leader.run()
             assert leader.followed.coverage.sight.checked_since == T0 + 5000
         assert leader.asked.count(Command.DUMP) == 3
-        assert leader.followed.known._resumed_at == 0, "the leader wasn't taken for frozen"
+        assert leader.followed.tracker._resumed_at == 0, "the leader wasn't taken for frozen"
 
 
 async def test_counter_shows_losses_where_sessions_are_not_listed(
@@ -742,7 +665,9 @@ async def test_harmless_sessions_are_one_row_without_an_event(store: Store) -> N
             ensemble.clock.advance(32)
             expired = Transaction(2 * session + 1, session, ensemble.clock.now(), (), 0, closed_by=0)
             ensemble.bus.PubSub.publish("Sessions.heard!", "prod", [expired])
-            ensemble.service._followed["prod"].known.add([], ensemble.clock.now())  # it forgets the first ones
+            ensemble.service._followed["prod"].tracker.add_answers(
+                [], ensemble.clock.now()
+            )  # it forgets the first ones
             await ensemble.tick()
         await ensemble.tick(70)
         assert [(loss["kind"], loss["number"]) for loss in await ensemble.losses()] == [("not closed", 30)]
@@ -768,7 +693,7 @@ async def test_open_incident_follows_the_number_of_lost_sessions(store: Store) -
 async def test_longest_timeout_and_the_start_of_each_server_are_among_the_facts(store: Store) -> None:
     async with following(store) as ensemble:
         followed = ensemble.service._followed["prod"]
-        settings = settings_of_conf(b"tickTime=500\nmaxSessionTimeout=10000\n")
+        settings = parse_conf_settings(b"tickTime=500\nmaxSessionTimeout=10000\n")
         followed.learn_settings(EnsembleStatus("prod", facts={"zk1": ServerConfig(settings=settings)}))
         for at in (T0, T0 + 100):
             full = {"zk1": Sample("prod", "zk1", at, ok=True, uptime_ms=9000)}

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, states_at
-from zkdash.features.sessions.facts import Facts
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_states_at
+from zkdash.features.sessions.facts import LossEvidence
 from zkdash.features.sessions.known import ANY_LEADER
 from zkdash.features.sessions.session import Session
-from zkdash.features.sessions.verdict import AT_MAXIMUM, Finding, Kind, Verdict, explain
+from zkdash.features.sessions.verdict import AT_MAXIMUM, Finding, LossKind, LossVerdict, explain
 
 T0 = 1_700_000_000_000
 LEADER, FOLLOWER = ServerState.LEADER, ServerState.FOLLOWER
@@ -68,7 +68,7 @@ def facts(
     tick: float = 2,
     limit: int = 0,
     before: tuple[tuple[str, float, ServerState], ...] = CALM,
-) -> Facts:
+) -> LossEvidence:
     """Return what is known if servers had these states, and answered on each tick while they were serving."""
     changes = [
         ServerStateChange("prod", name, at(when), None, state, epoch=epoch[0] if epoch else 5)
@@ -76,27 +76,27 @@ def facts(
     ]
     answers: dict[str, list[int]] = {change.server: [] for change in changes}
     for when in range(at(-900), at(now) + 1, round(tick * 1000)):
-        for server, state in states_at(changes, when - 1).items():
+        for server, state in find_states_at(changes, when - 1).items():
             if state.serves:
                 answers[server].append(when)
-    return Facts(list(sessions), changes, at(now), round(tick * 1000), 4000, limit, answers)
+    return LossEvidence(list(sessions), changes, at(now), round(tick * 1000), 4000, limit, answers)
 
 
-def only(given: Facts) -> Verdict:
+def only(given: LossEvidence) -> LossVerdict:
     (verdict,) = explain(given)
     return verdict
 
 
 def test_frozen_client_is_told_from_a_killed_one_by_its_connection() -> None:
     frozen = only(facts([session(1, 50, 49), *others(61)]))
-    assert (frozen.kind, frozen.subject) == (Kind.CLIENT, "10.0.3.14")
+    assert (frozen.kind, frozen.subject) == (LossKind.CLIENT, "10.0.3.14")
     assert frozen.sentence == (
         "10.0.3.14 lost its session: it froze or was cut off. It was silent for at least 18 s, with its connection open"
     )
     assert "61 other sessions on zk2 weren't affected." in frozen.evidence
     assert not any("new session" in evidence for evidence in frozen.evidence)
     killed = only(facts([session(1, 50, 31)]))
-    assert killed.kind is Kind.CLIENT
+    assert killed.kind is LossKind.CLIENT
     assert "ended without closing it, or didn't reconnect within 18 s" in killed.sentence
 
 
@@ -167,14 +167,14 @@ def test_server_that_fails_is_to_blame(states: list[tuple[str, float, ServerStat
     tied = [session(one, 48 + one / 10, 31) for one in range(3)]
     moved = [session(10 + one, None, 80, server="zk3", left=("zk2", 36)) for one in range(38)]
     verdict = only(facts([*tied, *moved], *states))
-    assert (verdict.kind, verdict.subject, verdict.sentence) == (Kind.SERVER, "zk2", sentence)
+    assert (verdict.kind, verdict.subject, verdict.sentence) == (LossKind.SERVER, "zk2", sentence)
     assert verdict.evidence[0].startswith("38 others moved to another server in time.")
 
 
 def test_paused_leader_costs_the_sessions_of_other_servers() -> None:
     lost = [session(one, 50, 49, server=f"zk{2 + one % 2}", heard=47, address=f"10.0.{one}.1") for one in range(12)]
     verdict = only(facts(lost, ("zk1", 32, SILENT), ("zk1", 51, LEADER)))
-    assert (verdict.kind, verdict.subject, len(verdict.sessions)) == (Kind.SERVER, "zk1", 12)
+    assert (verdict.kind, verdict.subject, len(verdict.sessions)) == (LossKind.SERVER, "zk1", 12)
     assert "It was the leader, which alone decides when sessions expire." in verdict.evidence
 
 
@@ -184,21 +184,21 @@ def test_paused_leader_is_one_reason_for_sessions_with_different_timeouts() -> N
     pauses = ("zk1", 32, SILENT), ("zk1", 90, LEADER), ("zk1", 172, SILENT), ("zk1", 195, LEADER)
     verdicts = explain(facts([*lost, later], *pauses, now=200))
     assert [(one.kind, one.subject, len(one.sessions)) for one in verdicts] == [
-        (Kind.SERVER, "zk1", 4),
-        (Kind.SERVER, "zk1", 1),
+        (LossKind.SERVER, "zk1", 4),
+        (LossKind.SERVER, "zk1", 1),
     ]
 
 
 def test_short_failure_of_a_server_costs_no_session() -> None:
-    assert only(facts([session(1, 50, 49)], ("zk2", 33, SILENT), ("zk2", 35, FOLLOWER))).kind is Kind.CLIENT
+    assert only(facts([session(1, 50, 49)], ("zk2", 33, SILENT), ("zk2", 35, FOLLOWER))).kind is LossKind.CLIENT
 
 
 def test_failure_that_began_after_the_client_fell_silent_is_not_the_cause() -> None:
-    assert only(facts([session(1, 50, 42)], ("zk2", 43, SILENT), ("zk2", 70, FOLLOWER))).kind is Kind.CLIENT
+    assert only(facts([session(1, 50, 42)], ("zk2", 43, SILENT), ("zk2", 70, FOLLOWER))).kind is LossKind.CLIENT
 
 
 def test_client_that_froze_after_its_server_had_recovered_lost_its_session_by_itself() -> None:
-    assert only(facts([session(1, 50, 48)], ("zk2", 20, LOOKING), ("zk2", 30, FOLLOWER))).kind is Kind.CLIENT
+    assert only(facts([session(1, 50, 48)], ("zk2", 20, LOOKING), ("zk2", 30, FOLLOWER))).kind is LossKind.CLIENT
 
 
 def test_clients_that_return_too_late_after_an_election() -> None:
@@ -206,16 +206,16 @@ def test_clients_that_return_too_late_after_an_election() -> None:
     slow = [session(one, 41, 19, server="zk3") for one in range(4)]
     back = [session(10 + one, None, 80, opened=60, server="zk3") for one in range(4)]
     verdict = only(facts([*slow, *back], *election, now=130))
-    assert verdict.kind is Kind.ELECTION
+    assert verdict.kind is LossKind.ELECTION
     assert (
         verdict.sentence == "4 clients lost their sessions, because they didn't reconnect within 18 s after an election"
     )
     gone = only(facts(slow, *election, now=130))  # they never came back
-    assert gone.kind is Kind.CLIENT
+    assert gone.kind is LossKind.CLIENT
     assert "froze, was cut off or ended" in gone.sentence, "the election closed their connections, not they"
-    assert only(facts(slow, *election, now=45)).kind is Kind.ELECTION  # they may still come back
+    assert only(facts(slow, *election, now=45)).kind is LossKind.ELECTION  # they may still come back
     tied = only(facts([session(1, 41, 19, server="zk1")], *election))
-    assert (tied.kind, tied.subject) == (Kind.SERVER, "zk1")
+    assert (tied.kind, tied.subject) == (LossKind.SERVER, "zk1")
 
 
 @pytest.mark.parametrize("early", [(), (("zk2", 30, LEADER, 5),)])  # its epoch may be noticed later
@@ -227,45 +227,45 @@ def test_frozen_leader_that_continues_after_an_election_costs_the_sessions_of_cl
     lost = [session(one, 49, 19, server="zk1", address=f"10.0.{one}.1") for one in range(3)]
     back = [session(10 + one, None, 95, opened=32.3, address=f"10.0.{one}.1") for one in range(3)]
     verdict = only(facts([*lost, *back], *frozen))
-    assert (verdict.kind, verdict.subject) == (Kind.SERVER, "zk1")
+    assert (verdict.kind, verdict.subject) == (LossKind.SERVER, "zk1")
     assert verdict.sentence == "zk1 didn't answer for 12 s: 3 clients lost their sessions"
     assert "another one was elected meanwhile" in verdict.evidence[0]
 
 
 def test_client_that_had_reconnected_after_an_election_lost_its_session_by_itself() -> None:
     election = ("zk1", 20, DOWN), ("zk2", 22, LEADER, 6)
-    assert only(facts([session(1, 46, 45, server="zk3")], *election)).kind is Kind.CLIENT
+    assert only(facts([session(1, 46, 45, server="zk3")], *election)).kind is LossKind.CLIENT
 
 
 def test_ensemble_without_a_quorum() -> None:
     stopped = [(name, 20.0, DOWN) for name, *_ in CALM]
     back = ("zk1", 40, FOLLOWER), ("zk2", 40, LEADER, 6), ("zk3", 40, FOLLOWER)
     slow, later = session(1, 60, 19, server="zk3"), session(2, None, 90, opened=75)
-    assert only(facts([slow, later], *stopped, *back, now=150)).kind is Kind.ENSEMBLE
+    assert only(facts([slow, later], *stopped, *back, now=150)).kind is LossKind.ENSEMBLE
 
 
 def test_network_is_named_if_all_of_its_clients_fell_silent_together() -> None:
     cut = [session(one, 50 + one / 4, 49, address=f"10.0.2.{one}") for one in range(1, 5)]
     verdict = only(facts([*cut, *others(3)]))
-    assert (verdict.kind, verdict.subject) == (Kind.NETWORK, "10.0.2.0/24")
+    assert (verdict.kind, verdict.subject) == (LossKind.NETWORK, "10.0.2.0/24")
     assert verdict.sentence.startswith("The clients in 10.0.2.0/24 were cut off or froze together: 4 clients lost")
     spared, closed = session(9, None, 80, address="10.0.2.9"), session(10, 70, 69, address="10.0.2.9")
     closed.expired = False
     for other in (spared, closed):
-        assert {one.kind for one in explain(facts([*cut, other]))} == {Kind.CLIENT}
+        assert {one.kind for one in explain(facts([*cut, other]))} == {LossKind.CLIENT}
 
 
 def test_address_without_a_connection_left() -> None:
     full = [session(100 + one, None, 49, server=f"zk{1 + 2 * (one % 2)}") for one in range(16)]
     given = [session(1, 50, 31), *full], ("zk2", 32, DOWN), ("zk2", 60, FOLLOWER)
-    assert only(facts(*given, limit=8)).kind is Kind.LIMIT
-    assert only(facts(*given, limit=9)).kind is Kind.SERVER
+    assert only(facts(*given, limit=8)).kind is LossKind.LIMIT
+    assert only(facts(*given, limit=9)).kind is LossKind.SERVER
 
 
 def test_client_that_crashes_after_each_start_is_reported_once() -> None:
     loop = [session(one, 18.5 + one / 3, one / 3, opened=one / 3) for one in range(30)]
     verdict = only(facts(loop))
-    assert (verdict.kind, len(verdict.sessions)) == (Kind.CLIENT, 30)
+    assert (verdict.kind, len(verdict.sessions)) == (LossKind.CLIENT, 30)
     assert verdict.sentence == "A client on 10.0.3.14 opens a new session every 0.3 s and doesn't close it"
     earlier = [session(100 + one, one / 3 - 481.5, one / 3 - 500, opened=one / 3 - 500) for one in range(30)]
     twice = [(each.sentence, len(each.sessions)) for each in explain(facts([*earlier, *loop]))]
@@ -284,31 +284,31 @@ def test_clients_that_were_open_together_do_not_crash_after_each_start() -> None
     """Clients of one host that have just started lose their sessions at once if their server fails."""
     started = [session(one, 50 + one / 4, 31, opened=20 + one) for one in range(8)]
     verdict = only(facts(started, ("zk2", 32, DOWN), ("zk2", 60, FOLLOWER)))
-    assert (verdict.kind, verdict.subject, len(verdict.sessions)) == (Kind.SERVER, "zk2", 8)
+    assert (verdict.kind, verdict.subject, len(verdict.sessions)) == (LossKind.SERVER, "zk2", 8)
 
 
 def test_timeout_is_too_short_if_the_client_is_back_each_time() -> None:
     pauses = [session(one, 10 * one, 10 * one - 1, opened=10 * one - 8.5, timeout=2) for one in range(1, 4)]
     verdict = only(facts([*pauses, session(9, None, 80, opened=31.5, timeout=2)], tick=0.5))
-    assert (verdict.kind, len(verdict.sessions)) == (Kind.TIMEOUT, 3)
+    assert (verdict.kind, len(verdict.sessions)) == (LossKind.TIMEOUT, 3)
     assert "it's 2 s, and the client was silent for up to 3.5 s" in verdict.sentence
 
 
 def test_client_that_is_started_again_before_its_session_expires_has_not_paused() -> None:
     restarts = [session(one, 20 * one + 18, 20 * one, opened=20 * one - 10) for one in (0, 0.6)]
-    assert {one.kind for one in explain(facts(restarts))} == {Kind.CLIENT}
+    assert {one.kind for one in explain(facts(restarts))} == {LossKind.CLIENT}
 
 
 def test_job_that_is_killed_and_started_again_has_not_paused() -> None:
     """Its supervisor waits until the session has expired, so it's back about as late as after a pause."""
     killed = [session(one, 30 * one + 10, 30 * one - 8, opened=30 * one - 17) for one in range(3)]
     verdicts = explain(facts([*killed, *others(3)], now=200))
-    assert {(one.kind, "ended without closing it" in one.sentence) for one in verdicts} == {(Kind.CLIENT, True)}
+    assert {(one.kind, "ended without closing it" in one.sentence) for one in verdicts} == {(LossKind.CLIENT, True)}
 
 
 def test_two_sessions_lost_at_once_are_not_repeated_losses() -> None:
     verdict = only(facts([session(1, 50, 49), session(2, 50.1, 49), session(3, None, 80, opened=55)]))
-    assert (verdict.kind, len(verdict.sessions)) == (Kind.CLIENT, 2)
+    assert (verdict.kind, len(verdict.sessions)) == (LossKind.CLIENT, 2)
 
 
 def test_session_that_did_not_expire_is_not_reported() -> None:
@@ -324,41 +324,41 @@ def test_session_without_any_traces_may_have_been_an_earlier_zkdash() -> None:
     unseen = Session(1, ended_at=at(50), expired=True, paths=())
     assert explain(facts([unseen])) == []
     unseen.paths = ("/brokers/ids/4",)
-    assert only(facts([unseen])).kind is Kind.UNKNOWN
+    assert only(facts([unseen])).kind is LossKind.UNKNOWN
 
 
 def test_nothing_is_blamed_without_facts() -> None:
     """Each of these facts is needed: without it, the same loss would look like the client's fault."""
     unlisted = Session(1, at(-600), 18_000, at(50), expired=True)
-    assert only(facts([unlisted, *others(5)])).kind is Kind.UNKNOWN
+    assert only(facts([unlisted, *others(5)])).kind is LossKind.UNKNOWN
     assert "addresses aren't known" in only(facts([unlisted])).evidence[0]
-    assert only(facts([session(1, 50, 49)], before=())).kind is Kind.UNKNOWN  # zkdash doesn't probe the servers
+    assert only(facts([session(1, 50, 49)], before=())).kind is LossKind.UNKNOWN  # zkdash doesn't probe the servers
     never_reached = [(name, -800.0, ServerState.NOT_REACHABLE) for name, *_ in CALM]
-    assert only(facts([session(1, 50, 49)], *never_reached)).kind is Kind.UNKNOWN
+    assert only(facts([session(1, 50, 49)], *never_reached)).kind is LossKind.UNKNOWN
 
 
 def test_client_is_not_blamed_if_its_server_or_the_leader_may_have_been_frozen() -> None:
     """Probes don't notice every pause, but it shows in the times of the answers."""
     lost = session(1, 50, 44)
-    assert only(facts([lost])).kind is Kind.CLIENT
+    assert only(facts([lost])).kind is LossKind.CLIENT
     for server in ("zk1", "zk2"):
         for since, until in ((33, 46), (33, 200)):  # the second one hasn't answered again yet
             given = facts([lost])
             given.answers[server][:] = [when for when in given.answers[server] if not at(since) < when < at(until)]
-            assert only(given).kind is Kind.UNKNOWN
+            assert only(given).kind is LossKind.UNKNOWN
     given = facts([lost])
     given.answers["zk1"][:] = [when for when in given.answers["zk1"] if not at(33) < when < at(46)]
     given.answers = {**given.answers, ANY_LEADER: [at(38), at(43)]}  # its transactions show that it was at work
-    assert only(given).kind is Kind.CLIENT
+    assert only(given).kind is LossKind.CLIENT
     later = facts([lost])  # the client should have pinged zk2 before
     later.answers["zk2"][:] = [when for when in later.answers["zk2"] if when < at(41)]
-    assert only(later).kind is Kind.CLIENT
+    assert only(later).kind is LossKind.CLIENT
 
 
 def test_zkdash_that_was_cut_off_does_not_blame_the_servers() -> None:
     cut_off = [(name, 32.0, SILENT) for name, *_ in CALM]
     back = [(name, 60.0, state) for name, _, state in CALM]
-    assert only(facts([session(1, 50, 31)], *cut_off, *back)).kind is Kind.UNKNOWN
+    assert only(facts([session(1, 50, 31)], *cut_off, *back)).kind is LossKind.UNKNOWN
 
 
 def test_only_server_that_freezes_costs_all_of_its_clients_their_sessions() -> None:
@@ -367,42 +367,45 @@ def test_only_server_that_freezes_costs_all_of_its_clients_their_sessions() -> N
     before = (("zk2", -900, ServerState.STANDALONE),)
     lost = [session(one, 50, 31, address=f"10.0.{one}.1") for one in range(2)]
     frozen = only(facts(lost, *alone, before=before))
-    assert (frozen.kind, frozen.sentence) == (Kind.SERVER, "zk2 didn't answer for 28 s: 2 clients lost their sessions")
-    assert only(facts([*lost, *others(1)], *alone, before=before)).kind is Kind.UNKNOWN
+    assert (frozen.kind, frozen.sentence) == (
+        LossKind.SERVER,
+        "zk2 didn't answer for 28 s: 2 clients lost their sessions",
+    )
+    assert only(facts([*lost, *others(1)], *alone, before=before)).kind is LossKind.UNKNOWN
 
 
 def test_clients_of_a_load_balancer_are_not_blamed_if_a_server_behind_it_may_have_failed() -> None:
     before = (("zk2", -900, ServerState.LOAD_BALANCER),)
     flaps = ("zk2", 36, SILENT), ("zk2", 38, ServerState.LOAD_BALANCER)
-    for listed, states, kind in ((49, (), Kind.CLIENT), (49, flaps, Kind.UNKNOWN), (31, (), Kind.UNKNOWN)):
+    for listed, states, kind in ((49, (), LossKind.CLIENT), (49, flaps, LossKind.UNKNOWN), (31, (), LossKind.UNKNOWN)):
         assert only(facts([session(1, 50, listed), *others(1)], *states, before=before)).kind is kind
 
 
 def test_client_that_had_gone_before_its_server_failed_lost_its_session_by_itself() -> None:
     gone = session(1, 46, 27, closed=29)
     follower = ("zk2", 32, DOWN), ("zk2", 60, FOLLOWER)
-    assert only(facts([gone, *others(3, "zk1")], *follower)).kind is Kind.CLIENT
+    assert only(facts([gone, *others(3, "zk1")], *follower)).kind is LossKind.CLIENT
     election = ("zk1", 32, DOWN), ("zk3", 34, LEADER, 6), ("zk1", 60, FOLLOWER, 6)
     for server in ("zk1", "zk2"):
         gone = session(1, 53, 27, closed=29, server=server)
-        assert only(facts([gone, *others(3, "zk3")], *election, now=56)).kind is Kind.CLIENT
+        assert only(facts([gone, *others(3, "zk3")], *election, now=56)).kind is LossKind.CLIENT
 
 
 def test_server_that_fails_again_and_again_is_to_blame_though_it_had_closed_the_connection_before() -> None:
     flaps = ("zk2", 30, DOWN), ("zk2", 33, FOLLOWER), ("zk2", 35, DOWN), ("zk2", 55, FOLLOWER)
     verdict = only(facts([session(1, 48, 29, closed=33.5)], *flaps))
-    assert (verdict.kind, verdict.subject) == (Kind.SERVER, "zk2")
+    assert (verdict.kind, verdict.subject) == (LossKind.SERVER, "zk2")
 
 
 def test_client_that_does_not_return_after_a_short_failure_may_have_ended() -> None:
-    assert only(facts([session(1, 50, 31)], ("zk2", 32, DOWN), ("zk2", 42, FOLLOWER))).kind is Kind.UNKNOWN
+    assert only(facts([session(1, 50, 31)], ("zk2", 32, DOWN), ("zk2", 42, FOLLOWER))).kind is LossKind.UNKNOWN
 
 
 def test_nothing_is_known_about_the_time_before_zkdash_was_started() -> None:
     given = facts([session(1, 50, 49)])
     for times in given.answers.values():
         times[:] = [when for when in times if when > at(35)]
-    assert only(given).kind is Kind.UNKNOWN
+    assert only(given).kind is LossKind.UNKNOWN
 
 
 # Clients as they really behave
@@ -410,14 +413,14 @@ def test_nothing_is_known_about_the_time_before_zkdash_was_started() -> None:
 STANDALONE = ServerState.STANDALONE
 
 
-def with_restart(given: Facts, server: str) -> Facts:
+def with_restart(given: LossEvidence, server: str) -> LossEvidence:
     """Return the facts if the last change of a server's state has shown that it was restarted."""
     last = [change for change in given.changes if change.server == server][-1]
     changes = [replace(change, restarted=True) if change is last else change for change in given.changes]
     return replace(given, changes=changes)
 
 
-def standalone_restart(*sessions: Session, state: ServerState = DOWN) -> Facts:
+def standalone_restart(*sessions: Session, state: ServerState = DOWN) -> LossEvidence:
     """The only server is away from 20 to 26 s, so a timeout of 18 s ends at 44 s."""
     given = facts(sessions, ("zk2", 20, state), ("zk2", 26, STANDALONE), before=(("zk2", -900, STANDALONE),))
     return with_restart(given, "zk2")
@@ -426,14 +429,14 @@ def standalone_restart(*sessions: Session, state: ServerState = DOWN) -> Facts:
 @pytest.mark.parametrize("state", [DOWN, SILENT])  # a pod that's gone refuses no connection
 def test_client_that_opens_a_new_session_after_a_restart_has_not_crashed(state: ServerState) -> None:
     verdict = only(standalone_restart(session(1, 45, 19, closed=28), session(2, None, 95, opened=27), state=state))
-    assert (verdict.kind, verdict.finding) == (Kind.SERVER, Finding.REPLACED_SESSION)
+    assert (verdict.kind, verdict.finding) == (LossKind.SERVER, Finding.REPLACED_SESSION)
     assert verdict.sentence == "zk2 restarted, which took 6 s: 1 client lost its session"
     assert verdict.evidence == ("It opened a new session instead of resuming the old one.",)
 
 
 def test_restart_is_named_if_the_client_does_not_come_back() -> None:
     verdict = only(standalone_restart(session(1, 45, 19, closed=28)))
-    assert (verdict.kind, verdict.finding, verdict.evidence) == (Kind.SERVER, Finding.RESTARTED_SERVER, ())
+    assert (verdict.kind, verdict.finding, verdict.evidence) == (LossKind.SERVER, Finding.RESTARTED_SERVER, ())
 
 
 def test_client_is_not_blamed_for_a_session_that_has_vanished_in_a_restart() -> None:
@@ -443,8 +446,8 @@ def test_client_is_not_blamed_for_a_session_that_has_vanished_in_a_restart() -> 
 
 
 def test_restart_is_not_blamed_for_a_client_that_left_before_or_froze_after_it() -> None:
-    assert only(standalone_restart(session(1, 45, 12, closed=16))).kind is Kind.CLIENT
-    assert only(standalone_restart(session(1, 50, 49))).kind is Kind.CLIENT
+    assert only(standalone_restart(session(1, 45, 12, closed=16))).kind is LossKind.CLIENT
+    assert only(standalone_restart(session(1, 50, 49))).kind is LossKind.CLIENT
 
 
 def test_restart_that_was_too_short_for_the_probes_is_named() -> None:
@@ -452,7 +455,7 @@ def test_restart_that_was_too_short_for_the_probes_is_named() -> None:
     noticed_late = with_restart(facts(sessions, ("zk2", 46, FOLLOWER)), "zk2")
     verdict = only(replace(noticed_late, starts={"zk2": [at(-900), at(32)]}))
     assert verdict.sentence == "zk2 restarted: 1 client lost its session"
-    assert only(replace(noticed_late, starts={"zk2": [at(-900), at(44)]})).kind is Kind.CLIENT
+    assert only(replace(noticed_late, starts={"zk2": [at(-900), at(44)]})).kind is LossKind.CLIENT
 
 
 @pytest.mark.parametrize(("state", "until"), [(DOWN, 36), (DOWN, 70), (SILENT, 40), (SILENT, 42), (SILENT, 70)])
@@ -461,13 +464,13 @@ def test_client_that_leaves_a_failed_follower_with_a_new_session_knows_other_ser
 ) -> None:
     sessions = [session(1, 50, 31), session(2, None, 95, opened=38, server="zk3")]
     verdict = only(facts(sessions, ("zk2", 32, state), ("zk2", until, FOLLOWER)))
-    assert (verdict.kind, verdict.subject, verdict.finding) == (Kind.SERVER, "zk2", Finding.REPLACED_SESSION)
+    assert (verdict.kind, verdict.subject, verdict.finding) == (LossKind.SERVER, "zk2", Finding.REPLACED_SESSION)
 
 
 def test_client_that_opens_a_new_session_after_an_election_was_not_late() -> None:
     sessions = [session(1, 41, 19, server="zk3"), session(2, None, 95, opened=23, server="zk3")]
     verdict = only(facts(sessions, ("zk1", 20, DOWN), ("zk2", 22, LEADER, 6)))
-    assert (verdict.kind, verdict.finding) == (Kind.ELECTION, Finding.REPLACED_SESSION)
+    assert (verdict.kind, verdict.finding) == (LossKind.ELECTION, Finding.REPLACED_SESSION)
     assert verdict.sentence == "1 client lost its session after an election"
 
 
@@ -498,7 +501,7 @@ def health_check(id: int, *, is_listed: bool) -> Session:
 def test_short_sessions_that_owned_nothing_are_one_harmless_entry() -> None:
     checks = [health_check(id, is_listed=id % 3 == 0) for id in range(1, 40)]
     verdict = only(facts(checks, now=500))
-    assert (verdict.kind, len(verdict.sessions)) == (Kind.NOT_CLOSED, 39)
+    assert (verdict.kind, len(verdict.sessions)) == (LossKind.NOT_CLOSED, 39)
 
 
 @pytest.mark.parametrize(
@@ -508,7 +511,7 @@ def test_short_sessions_that_owned_nothing_are_one_harmless_entry() -> None:
 def test_session_is_only_harmless_if_it_was_short_owned_nothing_and_had_no_connection(
     difference: dict[str, Any],
 ) -> None:
-    assert only(facts([replace(health_check(1, is_listed=True), **difference)])).kind is Kind.CLIENT
+    assert only(facts([replace(health_check(1, is_listed=True), **difference)])).kind is LossKind.CLIENT
 
 
 def test_health_check_is_not_the_return_of_a_client() -> None:
@@ -549,4 +552,4 @@ def test_new_session_is_the_return_of_only_one_client_with_the_same_timeout() ->
 
 def test_clients_behind_a_shared_address_are_not_blamed_for_an_election() -> None:
     sessions = [session(1, 41, 19, server="zk3"), session(2, None, 120), session(3, None, 120, opened=60)]
-    assert only(facts(sessions, ("zk1", 20, DOWN), ("zk2", 22, LEADER, 6), now=130)).kind is Kind.ELECTION
+    assert only(facts(sessions, ("zk1", 20, DOWN), ("zk2", 22, LEADER, 6), now=130)).kind is LossKind.ELECTION

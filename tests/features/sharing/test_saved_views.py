@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
+from tests.support.fake_access import FakeAccess, someone
 from tests.support.site import Site, config_of, running_site
-from tests.web.core.test_permissions import Door, someone
 from zkdash.access import sharing
 from zkdash.access.permissions import Grant, Permissions, Person, Role
 from zkdash.features.sharing import rail
@@ -29,7 +29,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
         for name in ("a1", "b", "a2"):
             running[name].connect()
         await running.recorded(6)
-        running.platform.access = Door()
+        running.platform.access = FakeAccess()
         running.platform.access.person = someone(Role.OPERATOR)
         yield running
 
@@ -114,7 +114,7 @@ async def test_wall_screen_shows_all_clusters_live(site: Site) -> None:
 
 
 async def test_number_of_views_is_limited(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sharing, "MOST", 1)
+    monkeypatch.setattr(sharing, "MAX_VIEWS_PER_OWNER", 1)
     assert (await post(site, "/views", of="/", name="one"))[0] == 200
     status, text = await post(site, "/views", of="/", name="two")
     assert (status, "There are already 1 saved views" in text) == (400, True)

@@ -16,28 +16,27 @@ from markupsafe import Markup
 from sqlalchemy import text as sql
 
 from tests.support.deadlines import patience_s
+from tests.support.fake_access import FakeAccess, someone
 from tests.support.routes import ROUTES
+from tests.support.share_links import share
 from tests.support.signed import quick_hash
 from tests.support.site import READS, Site, close_code, config_of, message, message_with, running_site
-from tests.web.core.test_permissions import Door, someone
 from zkdash.access import sharing
 from zkdash.access.permissions import NO_PERMISSIONS, Grant, Permissions, Person, RequiredRole, Role, Scope
 from zkdash.access.throttle import GuessThrottle
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.config.web import WebConfig
 from zkdash.features.recorder import queries
-from zkdash.features.recorder.changes import Change, Operation, columns_of, row_of
+from zkdash.features.recorder.changes import Change, Operation, change_to_row, value_to_columns
 from zkdash.features.sharing import service, viewer
 from zkdash.features.sharing.pages import SharedPage, find_scope, render_content
 from zkdash.features.sharing.service import SHARING
 from zkdash.store.access import AuditFilter
 from zkdash.web.core import Shared
-from zkdash.web.core.urls import mount
-
-LINK = re.compile(r'value="http://[^"]*(/s/[A-Za-z0-9_-]{43})"')
+from zkdash.web.core.urls import set_base_path
 
 
-class Team(Door):
+class Team(FakeAccess):
     """A fake AccessService: the test sets the current person, and the permissions that the links' creators have now."""
 
     def __init__(self) -> None:
@@ -51,8 +50,8 @@ class Team(Door):
 @pytest.fixture
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     """Check passwords and tokens without delays."""
-    monkeypatch.setattr(viewer, "REFUSED_S", 0.0)
-    monkeypatch.setattr(sharing, "hashed", quick_hash)
+    monkeypatch.setattr(viewer, "MIN_REJECTION_TIME_S", 0.0)
+    monkeypatch.setattr(sharing, "hash_password", quick_hash)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
 
 
@@ -81,18 +80,6 @@ async def own_site(tmp_path: Path, quick: None) -> AsyncIterator[Site]:
     """A site without links."""
     async with running_site(tmp_path, "prod", "hidden") as one:
         yield with_team(one)
-
-
-async def share(site: Site, of: str, kind: str = "live", **fields: str) -> str:
-    """Create a link as the current person, sign out, and return the link's path."""
-    form = {"of": of, "title": "the view", "lasts": "7d", "kind": kind, **fields}
-    made = await site.client.post("/shares", data=form, headers={"Sec-Fetch-Site": "same-origin"})
-    text = await made.text()
-    assert made.status == 200, text
-    match = LINK.search(text)
-    assert match is not None
-    site.platform.access.person = None
-    return match[1]
 
 
 @READS
@@ -201,7 +188,7 @@ async def test_changes_are_shared_with_their_filters_and_clients(own_site: Site)
     own_site.add(config_of("prod", record=("/",)))
     at = now_ms()
     rows = [
-        row_of(Change("prod", path, Operation.CREATE, at, client=client, session=7, **columns_of(b"1")))
+        change_to_row(Change("prod", path, Operation.CREATE, at, client=client, session=7, **value_to_columns(b"1")))
         for path, client in (("/a", "10.0.0.7:1"), ("/b", "10.0.0.8:1"))
     ]
     async with own_site.platform.store.begin() as connection:
@@ -212,7 +199,9 @@ async def test_changes_are_shared_with_their_filters_and_clients(own_site: Site)
     shown = await own_site.text(await share(own_site, "/clusters/prod/changes?client=10.0.0.7"))
     assert ("10.0.0.7:1" in shown, "10.0.0.8" in shown, "Restore the data" in shown) == (True, False, False)
     own_site.platform.access.person = maker
-    restored = await own_site.text(await share(own_site, f"/clusters/prod/restore?path=/&at={iso(at - 1)}", "fixed"))
+    restored = await own_site.text(
+        await share(own_site, f"/clusters/prod/restore?path=/&at={format_iso_time(at - 1)}", "fixed")
+    )
     assert restored.count("<strong>created</strong>") == 2
 
 
@@ -455,7 +444,7 @@ async def test_guessing_is_slowed_down() -> None:
     delays = []
     for _ in range(9):
         delays.append(patience.delay_s("1.2.3.4"))
-        patience.wrong("1.2.3.4")
+        patience.record_failure("1.2.3.4")
     assert delays == [0, 0, 0, 0.5, 1, 2, 4, 8, 8]
     assert patience.delay_s("5.6.7.8") == 0
     now = 601.0
@@ -474,7 +463,7 @@ async def test_share_link_includes_base_path(tmp_path: Path) -> None:
             assert "Session timeout" in text
             assert f'hx-ws:connect="{match[1]}/live"' in text
         finally:
-            mount("")
+            set_base_path("")
 
 
 @pytest.mark.parametrize("of", ["/clusters/prod", "/"])

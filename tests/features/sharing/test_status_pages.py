@@ -12,12 +12,13 @@ from xml.etree import ElementTree as Xml
 import pytest
 
 from tests.support.config import Configured
+from tests.support.fake_access import FakeAccess, someone
+from tests.support.incidents import incident
 from tests.support.models import statuses_of
+from tests.support.observations import T0
 from tests.support.replay import tree
 from tests.support.site import SERVER, Site, config_of, running_site
 from tests.support.until import until
-from tests.web.components.test_incident_marks import T0, incident
-from tests.web.core.test_permissions import Door, someone
 from zkdash.access.permissions import Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
@@ -27,7 +28,7 @@ from zkdash.features.sharing.status_content import compute_usable_share, find_re
 from zkdash.store.access import AuditFilter
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.events import Availability, Outage
-from zkdash.timeline.service import availability_by_window
+from zkdash.timeline.service import compute_availability_by_window
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 ATOM = "{http://www.w3.org/2005/Atom}"
@@ -48,7 +49,7 @@ async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
             StatusConfig("house", ("*",), title="House"),
         )
         running.platform.config = replace(running.platform.config, sharing=SharingConfig(statuses=pages))
-        running.platform.access = Door()
+        running.platform.access = FakeAccess()
         yield running
 
 
@@ -151,9 +152,9 @@ async def test_status_page_is_rendered_once_for_all_readers(site: Site, monkeypa
 
     async def counted(*args: object) -> object:
         made.append(1)
-        return await availability_by_window(*args)  # type: ignore[arg-type]  # as it was called
+        return await compute_availability_by_window(*args)  # type: ignore[arg-type]  # as it was called
 
-    monkeypatch.setattr(status_content, "availability_by_window", counted)
+    monkeypatch.setattr(status_content, "compute_availability_by_window", counted)
     await asyncio.gather(*(site.text("/status/shop") for _ in range(20)))
     assert len(made) == 1
 
@@ -172,7 +173,7 @@ def test_status_page_options_are_read(tmp_path: Path) -> None:
 async def test_service_is_down_while_an_application_in_it_cannot_be_used(site: Site) -> None:
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
     assert kafka.severity is Severity.CRITICAL
-    site.platform.apps._of(site["prod"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["prod"]).known = ClusterApplications((kafka,), at=1)
     text = await site.text("/status/shop")
     assert ("All services are operational" in text, ">down<" in text) == (False, True)
 

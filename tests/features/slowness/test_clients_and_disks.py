@@ -182,9 +182,9 @@ def test_average_of_a_disk_that_has_stalled_is_called_an_average() -> None:
 def test_stall_is_an_incident_for_five_minutes() -> None:
     stalls = LastStalls({"zk1": Stall("zk1", 0, 5000, felt=True), "zk2": None}, now=1000, watched_ms=1000)
     (reading,) = DISK_STALL.condition(stalls, RuleConfig()).values()
-    assert (reading.true, reading.severity) == (True, Severity.WARNING)
+    assert (reading.is_true, reading.severity) == (True, Severity.WARNING)
     later = DISK_STALL.condition(replace(stalls, now=300_000, watched_ms=300_000), RuleConfig())
-    assert [reading.true for reading in later.values()] == [False, False]
+    assert [reading.is_true for reading in later.values()] == [False, False]
 
 
 def series(step_ms: int, rates: list[float]) -> Series:

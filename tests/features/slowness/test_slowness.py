@@ -13,13 +13,13 @@ from typing import Any
 import pytest
 
 from zkdash.common.sentences import Sentence, to_full_text
-from zkdash.ensemble.samples import CHARTED, Sample, ServerRole
+from zkdash.ensemble.samples import CHARTED_METRICS, Sample, ServerRole
 from zkdash.features.slowness.activity import COUNTERS, IDLE, IDLE_BASELINES, Activity, measure_activity
 from zkdash.features.slowness.causes import ADVICE
 from zkdash.features.slowness.explanation import explain
 from zkdash.features.slowness.usual import compute_baseline_of_hour
 from zkdash.history.rollups import Series
-from zkdash.zookeeper.admin.stats import of_monitor
+from zkdash.zookeeper.admin.stats import parse_monitor
 
 Recorded = dict[str, dict[str, Any]]
 """Each server's metrics, its clients with their requests so far, and the durations of zkdash's probes (ms)."""
@@ -28,7 +28,7 @@ CASES = [json.loads(line) for line in lzma.decompress(FILE.read_bytes()).splitli
 
 
 def sample(recorded: dict[str, Any]) -> Sample:
-    stats = of_monitor({"server_state": recorded["role"]} | recorded["metrics"])
+    stats = parse_monitor({"server_state": recorded["role"]} | recorded["metrics"])
     assert stats is not None
     role = ServerRole(stats.state)
     return Sample("a", "zk1", round(recorded["at"] * 1000), True, role=role, metrics=stats.metrics, paths=stats.paths)
@@ -50,7 +50,7 @@ def activities(before: Recorded, after: Recorded) -> dict[str, Activity]:
 def usual(before: Recorded, after: Recorded) -> dict[str, Activity]:
     """Return what the history of servers knows."""
     return {
-        server: Activity({name: rate for name, rate in active.rates.items() if name in CHARTED})
+        server: Activity({name: rate for name, rate in active.rates.items() if name in CHARTED_METRICS})
         for server, active in activities(before, after).items()
     }
 

@@ -9,38 +9,19 @@ from types import SimpleNamespace
 from typing import Any
 
 from tests.support.api import fits_document
-from tests.support.ensembles import serving
 from tests.support.html import Page
+from tests.support.probe_rounds import EVERY_MS, SERVERS, rounds
 from tests.support.scripted_server import Wire, scripted_server
 from tests.support.site import Site, running_site
 from tests.support.until import until
-from zkdash.alerts.wording import wording
+from zkdash.alerts.wording import describe_in_general
 from zkdash.common.clock import now_ms
 from zkdash.config.rules import RuleConfig, RulesConfig
-from zkdash.ensemble.samples import Sample, ServerRole
+from zkdash.ensemble.samples import Sample
 from zkdash.features.slowness.pages import SLOWNESS
 from zkdash.features.znodes.usage import UsageQuery
 from zkdash.znodes.usage import UsageJob
 from zkdash.zookeeper.admin import CommandTarget, Members, PathLoad
-
-SERVERS = ("zk1:2181", "zk2:2181", "zk3:2181")
-EVERY_MS = 15_000
-
-
-def rounds(number: int, began: int, **rates: float) -> list[list[Sample]]:
-    """Return full samples of all servers, whose counters grow at these rates per second."""
-    return [
-        [
-            serving(
-                server,
-                ServerRole.LEADER if server == SERVERS[0] else ServerRole.FOLLOWER,
-                began + step * EVERY_MS,
-                **{name: 1000 + rate * step * EVERY_MS / 1000 for name, rate in rates.items()},
-            )
-            for server in SERVERS
-        ]
-        for step in range(number)
-    ]
 
 
 async def page_after(site: Site, expected: str, *samples: list[Sample]) -> str:
@@ -175,7 +156,7 @@ async def test_rates_are_not_counted_across_a_clock_change(tmp_path: Path) -> No
         clock = site.client.server.app[SLOWNESS]._clock  # type: ignore[attr-defined]  # aiohttp's TestServer has it
         for number, samples in enumerate(rounds(8, now_ms() - 120_000, packets_received=33.0), 1):
             if number == 5:
-                clock._began += 40_000  # as if the clock had been set back since then
+                clock._offset_ms += 40_000  # as if the clock had been set back since then
             site.platform.ensemble.told(*samples)
             await until(lambda number=number: len(heard.causes) == number, what="an explanation")
         assert heard.causes == [None, None, None, {}] * 2
@@ -220,15 +201,15 @@ async def test_usage_shows_reads_of_all_servers_and_the_writes_that_each_counts(
             paths = {"/kafka": PathLoad(30.0 * step, 45.0 * step)}
             site.platform.ensemble.told(*(replace(sample, paths=paths) for sample in samples))
         assert site.client.server is not None
-        loads = site.find(SLOWNESS).loads("a")
+        loads = site.find(SLOWNESS).get_path_loads("a")
         assert loads == {"/kafka": PathLoad(6, 3)}
         cluster: Any = SimpleNamespace(name="a", frontier=lambda root, data: None)
         job = UsageJob(cluster, "/")
         job.usage.see("/kafka", 5, 0, ephemeral=False)
-        table = Page(UsageQuery(cluster, loads=loads).pieces(job)["found"]).text
+        table = Page(UsageQuery(cluster, loads=loads).render_elements(job)["found"]).text
         assert re.search(r"Reads/s\s*Writes/s", table)
         assert re.search(r"/?kafka\s*5\s*1\s*0\s*6.0\s*3.0", table), table
-        assert "Reads/s" not in UsageQuery(cluster).pieces(job)["found"]
+        assert "Reads/s" not in UsageQuery(cluster).render_elements(job)["found"]
 
 
 async def test_cluster_that_is_not_slow_has_no_causes_in_the_api(tmp_path: Path) -> None:
@@ -271,7 +252,7 @@ async def test_rule_about_fsync_says_what_the_page_says(tmp_path: Path) -> None:
 
         (incident,) = await until(site.platform.alerts.incidents, what="an incident")
         assert "no client waits for it" in incident.reason
-        assert "only if no majority" in wording(incident).affected
+        assert "only if no majority" in describe_in_general(incident).affected
 
 
 async def test_stall_is_shown_instead_of_an_average_and_recorded_at_once(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from yarl import URL
 
-from tests.features.recorder.test_changes_pages import change, record
+from tests.support.changes import change, record
 from tests.support.http import OUR_FORM
 from tests.support.people import Door, grant, may
 from tests.support.site import Site, config_of, message, message_with, running_site
@@ -24,8 +24,8 @@ from zkdash.features.timeline import queries
 from zkdash.features.timeline.address import parse_address, spell_out_defaults
 from zkdash.features.timeline.outages import ClusterOutage, group_into_rows
 from zkdash.store import Store, server_history
-from zkdash.store.rows import words
-from zkdash.web.components.lanes import LaneSpan, folded
+from zkdash.store.rows import to_row
+from zkdash.web.components.lanes import LaneSpan, merge_lanes
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 NAMES = ("a-us", "b-us", "c-us", "d-eu", "e-eu", "f-eu")
@@ -72,7 +72,7 @@ def test_outages_at_once_and_repeated_ones_are_one_row_each() -> None:
 def test_folded_lane_has_the_worst_state_and_is_unknown_only_where_all_are() -> None:
     one = [LaneSpan("unknown", 0, 2), LaneSpan("connected", 2, 9)]
     other = [LaneSpan("unknown", 0, 4), LaneSpan("lost", 4, 5), LaneSpan("connected", 5, 9)]
-    spans = [(span.word, span.start) for span in folded([one, other])]
+    spans = [(span.word, span.start) for span in merge_lanes([one, other])]
     assert spans == [("unknown", 0), ("connected", 2), ("lost", 4), ("connected", 5)]
 
 
@@ -112,7 +112,7 @@ async def test_elections_and_lost_sessions_have_lists_of_their_own(site: Site) -
         ServerStateChange("a-us", "zk1", now - 9000, ServerState.SILENT, leader, epoch=1),
         ServerStateChange("a-us", "zk2", now - 5000, follower, leader, epoch=2),
     ]
-    await site.platform.store.write(server_history.add_state_changes, [words(change) for change in changes])
+    await site.platform.store.write(server_history.add_state_changes, [to_row(change) for change in changes])
     what = EventKind.APPLICATION, Cause.APPLICATION
     site.platform.events.record(Observation("a-us", now, *what, subject="sessions", reason="A client froze"))
     await site.recorded(STARTED + 1)
@@ -132,7 +132,7 @@ async def test_elections_and_lost_sessions_arrive_live(site: Site, monkeypatch: 
         assert "A client froze" not in await message(sessions)
 
         elected = ServerStateChange("a-us", "zk2", now_ms() - 5000, ServerState.FOLLOWER, ServerState.LEADER, epoch=2)
-        await site.platform.store.write(server_history.add_state_changes, [words(elected)])
+        await site.platform.store.write(server_history.add_state_changes, [to_row(elected)])
         what = EventKind.APPLICATION, Cause.APPLICATION
         site.platform.events.record(Observation("a-us", now_ms(), *what, subject="sessions", reason="A client froze"))
 
@@ -143,7 +143,7 @@ async def test_elections_and_lost_sessions_arrive_live(site: Site, monkeypatch: 
 async def test_leaders_of_a_period_come_with_the_last_one_before(store: Store) -> None:
     changes = [ServerStateChange("prod", f"zk{at}", at, None, ServerState.LEADER) for at in (1, 2, 3, 4)]
     changes.append(ServerStateChange("other", "zk9", 3, None, ServerState.LEADER))
-    await store.write(server_history.add_state_changes, [words(change) for change in changes])
+    await store.write(server_history.add_state_changes, [to_row(change) for change in changes])
     rows = await store.read(queries.find_leader_changes, ["prod"], 3, 4, 10)
     assert [row["server"] for row in rows] == ["zk2", "zk3"]
 

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from tests.features.timeline.test_story import BACK, LOST, SUSPENDED, T0, change, evidence, moved
 from tests.support.ensembles import serving
 from tests.support.site import running_site
+from tests.support.stories import BACK, LOST, SUSPENDED, T0, change, evidence, moved
 from zkdash.ensemble.server_states import ServerState
 from zkdash.features.sessions.losses import Loss, LostSession
-from zkdash.features.sessions.verdict import Kind
+from zkdash.features.sessions.verdict import LossKind
 from zkdash.features.timeline.evidence import Evidence
 from zkdash.features.timeline.pages import escape_markdown, to_markdown
 from zkdash.features.timeline.story import explain_outage
@@ -76,7 +76,7 @@ def test_story_omits_earlier_states() -> None:
 def test_the_document_has_the_verdict_each_server_and_every_line() -> None:
     seen = killed()
     session = LostSession("0xa", "10.0.0.1", "zk2", 6000, None, T0, T0 + 6000, None, 3, ("/a_b", "/c"))
-    lost = Loss(1, Kind.SERVER, "zk2", "zk2 was down: 1 client lost its session", (), T0, T0, 1, (session,))
+    lost = Loss(1, LossKind.SERVER, "zk2", "zk2 was down: 1 client lost its session", (), T0, T0, 1, (session,))
     report = StoryReport(SUSPENDED, seen, explain_outage(seen), (lost,))
     text = to_markdown(report, "What happened to prod", "https://zkdash.example/x")
     for line in (

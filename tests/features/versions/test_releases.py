@@ -36,7 +36,7 @@ from zkdash.features.versions.releases import SHIPPED, load_releases
 def test_a_version_has_its_vulnerabilities_and_a_release_to_upgrade_to(
     version: str, upgrade: str, has: set[str], has_not: set[str]
 ) -> None:
-    status = load_releases().of(version)
+    status = load_releases().get_status(version)
     ids = {one.id for one in status.vulnerabilities}
     assert status.upgrade == upgrade
     assert has <= ids
@@ -47,23 +47,23 @@ def test_upgrade_to_a_branch_that_needs_a_newer_java_says_so() -> None:
     releases = load_releases()
     ended = replace(releases.branches["3.9"], ended=date(2030, 1, 1))
     later = replace(releases, branches={**releases.branches, "3.9": ended})
-    assert later.of("3.9.6").upgrade == "3.9.7, then 3.10.0 (needs Java 17)"
+    assert later.get_status("3.9.6").upgrade == "3.9.7, then 3.10.0 (needs Java 17)"
 
 
 def test_flaw_is_fixed_by_a_patch_release_if_there_is_one() -> None:
-    status = load_releases().of("3.7.0")
+    status = load_releases().get_status("3.7.0")
     fixed = {flaw.id: status.find_first_fixed(flaw) for flaw in status.vulnerabilities}
     assert (fixed["CVE-2023-44981"], fixed["CVE-2024-23944"]) == ("3.7.2", "3.8.8")
 
 
 @pytest.mark.parametrize("version", ["3.5.10", "3.6.3", "3.6.4", "3.7.2", "3.8.4", "3.9.1"])
 def test_transactions_can_be_lost_while_catching_up_in_all_branches_since_3_5(version: str) -> None:
-    assert "ZOOKEEPER-4785" in {flaw.id for flaw in load_releases().of(version).data_loss}
+    assert "ZOOKEEPER-4785" in {flaw.id for flaw in load_releases().get_status(version).data_loss}
 
 
 @pytest.mark.parametrize("version", ["", "24.8.5", "3.99.0", "v3.9.1", "3.9"])
 def test_unknown_version_has_no_release_information(version: str) -> None:
-    status = load_releases().of(version)
+    status = load_releases().get_status(version)
     assert (status.branch, status.vulnerabilities, status.upgrade) == (None, (), "")
 
 
@@ -71,7 +71,7 @@ def test_a_newer_table_can_be_read_from_a_file(tmp_path: Path) -> None:
     told = json.loads(SHIPPED.read_text())
     told["branches"]["3.9"]["latest"] = "3.9.12"
     (tmp_path / "releases.json").write_text(json.dumps(told))
-    assert load_releases(tmp_path / "releases.json").of("3.9.7").upgrade == "3.9.12"
+    assert load_releases(tmp_path / "releases.json").get_status("3.9.7").upgrade == "3.9.12"
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"as_of": "yesterday"}', "\udc80"])

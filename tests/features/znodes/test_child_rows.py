@@ -8,7 +8,7 @@ from kazoo.protocol.states import ZnodeStat
 from markupsafe import escape
 
 from zkdash.features.znodes.view import render_child_rows
-from zkdash.znodes.children import start_of
+from zkdash.znodes.children import preview_value
 from zkdash.znodes.stat import look
 
 AT = 1_767_225_600_000
@@ -70,10 +70,10 @@ def test_children_are_listed_in_the_given_order() -> None:
 
 
 def test_long_data_ends_with_an_ellipsis_and_long_texts_are_shown_in_full_when_hovered() -> None:
-    start = start_of(b'{\n  "hosts": "' + b"zk1.example, " * 9)
+    start = preview_value(b'{\n  "hosts": "' + b"zk1.example, " * 9)
     assert start.startswith('{ "hosts": "zk1.example, ')
-    assert (len(start), start[-1], start_of(b"x" * 60)) == (60, "…", "x" * 60)
-    assert start_of(b"{" + b" " * 300 + b"}") == "{…"
+    assert (len(start), start[-1], preview_value(b"x" * 60)) == (60, "…", "x" * 60)
+    assert preview_value(b"{" + b" " * 300 + b"}") == "{…"
     name = "configuration-of-the-<checkout>"
     drawn = str(render_child_rows("/z", [name], {name: replace(look(name, STAT), start=start)}))
     assert f'data-whole="{escape(name)}">{escape(name)}</a>' in drawn

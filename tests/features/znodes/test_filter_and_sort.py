@@ -11,7 +11,7 @@ from kazoo.client import KazooClient
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.znode_pages import ROOT, links, page
 from tests.support.zookeeper import ZooKeeperServer
-from zkdash.zookeeper.admin.stats import version_in
+from zkdash.zookeeper.admin.stats import find_zookeeper_version
 
 NAMES = re.compile(r'<th scope="row"[^>]*><a[^>]*>([^<]*)</a>')
 
@@ -26,7 +26,7 @@ def sorted_tree(client: KazooClient) -> None:
 
 @pytest.fixture
 def has_stats(zookeeper: ZooKeeperServer) -> None:
-    if version_in(zookeeper.four_letter("srvr")) < (3, 6, 0):
+    if find_zookeeper_version(zookeeper.send_four_letter_word("srvr")) < (3, 6, 0):
         pytest.skip("nothing is read of each child before 3.6")
 
 

@@ -38,11 +38,11 @@ async def test_znode_is_read_again_if_the_server_was_too_slow() -> None:
     cluster: Any = SimpleNamespace(data=data, stat=stat, watch=lambda _path: changes)
     znode = WatchedZnode(lambda: cluster, "/a")
     znode.start()
-    changes.gap()  # as after the watch was set
+    changes.report_gap()  # as after the watch was set
     async with asyncio.timeout(patience_s()):
-        await znode.version.after(0)
+        await znode.version.wait_for_change(0)
         trouble = znode.news.trouble
-        await znode.version.after(1)
+        await znode.version.wait_for_change(1)
     znode.stop()
     assert (trouble, znode.news.trouble) == ("prod doesn't answer", "")
     assert znode.now is not None

@@ -62,7 +62,7 @@ def hold_outages(file: Path) -> None:
     """Let each outage of the demo begin when the file exists, and end as soon as it's removed."""
     from zkdash.demo import run
 
-    outage, wait = run.Demo._outage, run.Demo._wait
+    outage, wait = run.Demo._cause_outage, run.Demo._wait
 
     def held_outage(self: run.Demo, *arguments: object) -> None:
         while not file.exists():
@@ -75,15 +75,15 @@ def hold_outages(file: Path) -> None:
         while file.exists() and time.monotonic() < ends:
             wait(self, SAMPLE_S)
 
-    run.FIRST_S = 0.0
-    run.Demo._outage, run.Demo._wait = held_outage, short_wait
+    run.PAUSE_BEFORE_FIRST_OUTAGE_S = 0.0
+    run.Demo._cause_outage, run.Demo._wait = held_outage, short_wait
 
 
 def expect_quick_commits() -> None:
     """Treat a server as silent if it hasn't committed anything for a second."""
     from zkdash.zookeeper import write_checks
 
-    write_checks.COMMIT_PATIENCE_S = (1.0,)
+    write_checks.COMMIT_TIMEOUTS_S = (1.0,)
 
 
 def sample_after(after_s: float) -> None:
@@ -108,8 +108,8 @@ def extend_timeouts(patience_s: float) -> None:
     from zkdash.zookeeper import container
     from zkdash.zookeeper.admin import commands
 
-    container.READ_DEADLINE_S = container.ARRIVING_S = commands.ASK_S = patience_s
-    children.STATS_S = sorting.AT_ONCE_S = go.ZNODES_S = service.MAX_CATCH_UP_S = patience_s
+    container.READ_DEADLINE_S = container.ARRIVING_S = commands.COMMAND_TIMEOUT_S = patience_s
+    children.STATS_S = sorting.AT_ONCE_S = go.ZNODES_TIMEOUT_S = service.MAX_CATCH_UP_S = patience_s
 
 
 if "ZKDASH_TEST_SLOW_CALLBACKS" in os.environ and Path("/proc/self/schedstat").exists():

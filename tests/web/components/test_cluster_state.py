@@ -5,8 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole
-from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, judge
-from zkdash.web.components.cluster_state import ClusterState, cluster_state, sentence_of, server_marks
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, assess_ensemble
+from zkdash.web.components.cluster_state import (
+    ClusterState,
+    determine_cluster_state,
+    format_verdict_sentence,
+    list_server_marks,
+)
 from zkdash.web.core.words import DisplayState
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 from zkdash.zookeeper.states import Cause, ClusterStatus, State
@@ -21,7 +26,7 @@ def test_a_host_keeps_its_spelling_at_the_start_of_a_sentence() -> None:
     view = EnsembleStatus(
         "a", (Server("localhost:2181", "localhost", 2181),), verdict=Verdict(Health.UNKNOWN, "localhost doesn't answer")
     )
-    assert sentence_of(view) == "localhost doesn't answer"
+    assert format_verdict_sentence(view) == "localhost doesn't answer"
 
 
 def ensemble(*roles: ServerRole | None) -> EnsembleStatus:
@@ -35,7 +40,7 @@ def ensemble(*roles: ServerRole | None) -> EnsembleStatus:
         else Sample("a", server.name, NOW, ok=False, role=role or ServerRole.UNKNOWN, refusal=refusal)
         for server, role in zip(servers, roles, strict=True)
     }
-    return EnsembleStatus("a", servers, samples, verdict=judge(servers, samples, NOW, voters=len(roles)))
+    return EnsembleStatus("a", servers, samples, verdict=assess_ensemble(servers, samples, NOW, voters=len(roles)))
 
 
 def said(state: ClusterState) -> tuple[DisplayState, str, str]:
@@ -44,36 +49,36 @@ def said(state: ClusterState) -> tuple[DisplayState, str, str]:
 
 def test_a_healthy_ensemble_says_how_many_may_fail() -> None:
     view = ensemble(ServerRole.FOLLOWER, ServerRole.LEADER, ServerRole.FOLLOWER)
-    assert said(cluster_state(CONNECTED, view)) == (
+    assert said(determine_cluster_state(CONNECTED, view)) == (
         DisplayState.CONNECTED, "fine", "3 of 3 servers serve, and it can lose one.",
     )  # fmt: skip
 
 
 def test_an_ensemble_at_risk_is_worse_than_a_session_that_is_connected() -> None:
     view = ensemble(ServerRole.FOLLOWER, ServerRole.LEADER, None)
-    state = cluster_state(CONNECTED, view)
+    state = determine_cluster_state(CONNECTED, view)
     why = "2 of 3 servers serve, it can't lose another one: zk3 refuses connections."
     assert said(state) == (DisplayState.SUSPENDED, "at risk", why)
     assert state.why.point == "it can't lose another one"
-    assert [mark.look for mark in server_marks(view)] == ["connected", "leader", "lost"]
+    assert [mark.look for mark in list_server_marks(view)] == ["connected", "leader", "lost"]
 
 
 def test_a_lost_quorum_explains_a_lost_session() -> None:
     view = ensemble(None, ServerRole.LOOKING, None)
     why = "1 of 3 servers answers, 2 are needed: zk1 and zk3 refuse connections; zk2 has no leader."
-    assert said(cluster_state(LOST, view)) == (DisplayState.LOST, "no quorum", why)
+    assert said(determine_cluster_state(LOST, view)) == (DisplayState.LOST, "no quorum", why)
 
 
 def test_newer_session_proves_that_there_is_a_quorum() -> None:
     view = ensemble(None, ServerRole.LOOKING, None)
-    assert cluster_state(replace(CONNECTED, since=NOW + 1), view).display_state is DisplayState.CONNECTED
-    assert cluster_state(replace(CONNECTED, since=NOW - 1), view).display_state is DisplayState.LOST
+    assert determine_cluster_state(replace(CONNECTED, since=NOW + 1), view).display_state is DisplayState.CONNECTED
+    assert determine_cluster_state(replace(CONNECTED, since=NOW - 1), view).display_state is DisplayState.LOST
 
 
 def test_a_lost_session_is_worse_than_servers_that_serve() -> None:
     view = ensemble(ServerRole.FOLLOWER, ServerRole.LEADER, ServerRole.FOLLOWER)
-    assert said(cluster_state(LOST, view)) == (
+    assert said(determine_cluster_state(LOST, view)) == (
         DisplayState.LOST, "lost", "zkdash couldn't reconnect within the session timeout: no answer from zk1.",
     )  # fmt: skip
-    assert cluster_state(replace(LOST, cause=Cause.NEVER_CONNECTED), None).word == "never connected"
-    assert cluster_state(replace(LOST, cause=Cause.STARTING), None).display_state is DisplayState.CONNECTING
+    assert determine_cluster_state(replace(LOST, cause=Cause.NEVER_CONNECTED), None).word == "never connected"
+    assert determine_cluster_state(replace(LOST, cause=Cause.STARTING), None).display_state is DisplayState.CONNECTING

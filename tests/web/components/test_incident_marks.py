@@ -2,38 +2,22 @@
 
 from __future__ import annotations
 
+from tests.support.incidents import incident
 from tests.support.observations import T0
-from zkdash.alerts.incidents import Incident
-from zkdash.web.components.lanes import on_lane
+from zkdash.web.components.lanes import place_incident_marks
 from zkdash.zookeeper.states import Severity
 
 HOUR = 3_600_000
 
 
-def incident(id: int, at: int, severity: Severity, resolved_at: int | None = None) -> Incident:
-    return Incident(
-        id=id,
-        cluster="prod",
-        rule="server-down",
-        subject="zk2:2181",
-        severity=severity,
-        cause="firing",
-        reason="it does not answer",
-        opened_at=T0 + at,
-        opened_event_id=id,
-        last_seen_at=T0 + at,
-        resolved_at=None if resolved_at is None else T0 + resolved_at,
-    )
-
-
 def test_mark_is_at_the_start_of_its_incident_and_links_to_it() -> None:
-    [mark] = on_lane([incident(7, HOUR // 4, Severity.WARNING)], T0, T0 + HOUR)
+    [mark] = place_incident_marks([incident(7, HOUR // 4, Severity.WARNING)], T0, T0 + HOUR)
     assert (mark.x, mark.at, mark.severity, mark.href) == (25.0, T0 + HOUR // 4, "warning", "/alerts/incidents/7")
     assert mark.words.endswith("zk2:2181, warning, open")
 
 
 def test_incidents_outside_the_lane_have_no_mark() -> None:
-    assert on_lane([incident(1, -1, Severity.INFO), incident(2, HOUR, Severity.INFO)], T0, T0 + HOUR) == []
+    assert place_incident_marks([incident(1, -1, Severity.INFO), incident(2, HOUR, Severity.INFO)], T0, T0 + HOUR) == []
 
 
 def test_overlapping_marks_merge_into_the_worst_open_incident() -> None:
@@ -43,7 +27,7 @@ def test_overlapping_marks_merge_into_the_worst_open_incident() -> None:
         incident(3, 3000, Severity.WARNING),
         incident(4, HOUR // 2, Severity.INFO),
     ]
-    first, second = on_lane(near, T0, T0 + HOUR)
+    first, second = place_incident_marks(near, T0, T0 + HOUR)
     assert (first.incidents, first.severity, first.href) == (3, "warning", "/alerts/incidents/3")
     assert first.words.endswith("; and 2 more")
     assert (second.incidents, second.href) == (1, "/alerts/incidents/4")

@@ -11,20 +11,20 @@ from hypothesis import strategies as st
 
 from zkdash.timeline.events import LaneSegment
 from zkdash.web.components.lanes import (
-    DRAWN,
-    SHORTEST_MS,
+    DRAWING_ORDER,
+    MIN_LANE_SPAN_MS,
     LaneSpan,
-    axis,
-    bars,
-    in_words,
-    starts_at,
-    stretches,
-    with_present,
+    append_current_state,
+    describe_lane,
+    find_axis_start,
+    lay_out_bars,
+    list_ticks,
+    to_spans,
 )
 from zkdash.zookeeper.states import State
 
 HOUR = 3_600_000
-WORDS = st.sampled_from(DRAWN)
+WORDS = st.sampled_from(DRAWING_ORDER)
 
 
 @st.composite
@@ -43,7 +43,7 @@ def lane_of(*words: str, length: int = 1) -> tuple[LaneSpan, ...]:
 
 def test_bars_are_positioned_by_time_with_problems_on_top() -> None:
     lane = (LaneSpan("lost", 0, 25), LaneSpan("connected", 25, 75), LaneSpan("suspended", 75, 100))
-    assert [(bar.stretch.word, bar.x, bar.width) for bar in bars(lane, 0, 100)] == [
+    assert [(bar.span.word, bar.x, bar.width) for bar in lay_out_bars(lane, 0, 100)] == [
         ("connected", 25.0, 50.0),
         ("suspended", 75.0, 25.0),
         ("lost", 0.0, 25.0),
@@ -52,35 +52,35 @@ def test_bars_are_positioned_by_time_with_problems_on_top() -> None:
 
 def test_a_short_outage_can_be_seen() -> None:
     lane = (LaneSpan("connected", 0, HOUR), LaneSpan("lost", HOUR, HOUR + 1), LaneSpan("connected", HOUR + 1, 2 * HOUR))
-    assert bars(lane, 0, 2 * HOUR)[-1].width >= 0.3
+    assert lay_out_bars(lane, 0, 2 * HOUR)[-1].width >= 0.3
 
 
 @pytest.mark.parametrize("ago_ms", [1000, HOUR])
 def test_the_present_does_not_cover_the_last_outage(ago_ms: int) -> None:
     end = 24 * HOUR - ago_ms
     lane = (LaneSpan("connected", 0, end - 1), LaneSpan("lost", end - 1, end), LaneSpan("connected", end, 24 * HOUR))
-    _, outage, present = bars(lane, 0, 24 * HOUR, runs_on=True)
-    assert outage.stretch.word == "lost"
+    _, outage, present = lay_out_bars(lane, 0, 24 * HOUR, runs_on=True)
+    assert outage.span.word == "lost"
     assert present.x - outage.x == pytest.approx(0.3)
 
 
 def test_live_lane_continues_in_its_present_state() -> None:
     for lasted in (0, 1, 1000):  # from the first millisecond
         lane = (LaneSpan("connected", 0, HOUR), LaneSpan("lost", HOUR, HOUR + lasted))
-        last = bars(lane, 0, HOUR + lasted, runs_on=True)[-1]
-        assert last.stretch.word == "lost"
+        last = lay_out_bars(lane, 0, HOUR + lasted, runs_on=True)[-1]
+        assert last.span.word == "lost"
         assert last.x < 100 < last.x + last.width
 
 
 def test_the_present_state_is_shown_though_it_was_not_recorded() -> None:
     recorded = (LaneSpan("unknown", 0, 10), LaneSpan("connected", 10, 100, 1))
-    assert with_present(recorded, "lost", 60, 100) == (
+    assert append_current_state(recorded, "lost", 60, 100) == (
         LaneSpan("unknown", 0, 10),
         LaneSpan("connected", 10, 60, 1),
         LaneSpan("lost", 60, 100),
     )
-    assert with_present((), "suspended", 60, 100) == (LaneSpan("suspended", 60, 100),)
-    assert with_present(recorded, "connected", 10, 120)[-1] == LaneSpan("connected", 10, 120, 1)
+    assert append_current_state((), "suspended", 60, 100) == (LaneSpan("suspended", 60, 100),)
+    assert append_current_state(recorded, "connected", 10, 120)[-1] == LaneSpan("connected", 10, 120, 1)
 
 
 def test_first_connection_of_zkdash_is_not_a_loss() -> None:
@@ -90,9 +90,9 @@ def test_first_connection_of_zkdash_is_not_a_loss() -> None:
         LaneSegment(State.CONNECTED, 20, 30),
         LaneSegment(State.LOST, 30, 35, 7),
     )
-    assert [each.word for each in stretches(lane, 10)] == ["unknown", "connecting", "connected", "lost"]
-    assert [each.word for each in stretches(lane, 9)] == ["unknown", "lost", "connected", "lost"]
-    assert stretches(lane, 9)[-1] == LaneSpan("lost", 30, 35, 7)
+    assert [each.word for each in to_spans(lane, 10)] == ["unknown", "connecting", "connected", "lost"]
+    assert [each.word for each in to_spans(lane, 9)] == ["unknown", "lost", "connected", "lost"]
+    assert to_spans(lane, 9)[-1] == LaneSpan("lost", 30, 35, 7)
 
 
 def test_lane_description_sums_each_state() -> None:
@@ -103,14 +103,14 @@ def test_lane_description_sums_each_state() -> None:
         LaneSpan("connected", 2 * HOUR + 60_000, 3 * HOUR),
         LaneSpan("lost", 3 * HOUR, 3 * HOUR + 60_000),
     )
-    assert in_words(lane, 0, 4 * HOUR) == "lost 2 min (2 times), unknown 1 h, connected 1 h 59 min"
-    assert in_words((), 0, HOUR) == "nothing recorded"
+    assert describe_lane(lane, 0, 4 * HOUR) == "lost 2 min (2 times), unknown 1 h, connected 1 h 59 min"
+    assert describe_lane((), 0, HOUR) == "nothing recorded"
 
 
 @pytest.mark.slow
 @given(lanes())
 def test_bars_fill_the_lane(lane: tuple[LaneSpan, ...]) -> None:
-    made = sorted(bars(lane, 0, lane[-1].end), key=lambda bar: bar.stretch.start)
+    made = sorted(lay_out_bars(lane, 0, lane[-1].end), key=lambda bar: bar.span.start)
     assert made[0].x == 0
     for one, following in pairwise(made):
         assert one.x + one.width >= following.x - 0.01
@@ -124,26 +124,34 @@ def test_a_flapping_cluster_is_drawn_in_few_bars_that_hide_no_loss(
 ) -> None:
     lane = lane_of(*words, length=length)
     with patch("zkdash.web.components.lanes.MAX_BARS", 40):
-        made = bars(lane, 0, lane[-1].end, runs_on)
+        made = lay_out_bars(lane, 0, lane[-1].end, runs_on)
     assert len(made) <= 42
-    lost = [bar.stretch for bar in made if bar.stretch.word == "lost"]
+    lost = [bar.span for bar in made if bar.span.word == "lost"]
     assert all(any(bar.start <= each.start < bar.end for bar in lost) for each in lane if each.word == "lost")
-    assert not runs_on or made[-1].stretch.word == words[-1]
+    assert not runs_on or made[-1].span.word == words[-1]
 
 
 def test_axis_has_a_few_round_times() -> None:
     for span in (15 * 60_000, HOUR, 6 * HOUR, 24 * HOUR, 7 * 24 * HOUR, 400 * 24 * HOUR):
-        ticks = axis(HOUR * 1000 + 123, HOUR * 1000 + 123 + span)
+        ticks = list_ticks(HOUR * 1000 + 123, HOUR * 1000 + 123 + span)
         assert 2 <= len(ticks) <= 7
         assert all(0 <= tick.x <= 100 for tick in ticks)
-        assert len(axis(0, span, runs_on=True)) >= len(axis(0, span)) * 1.5
-    assert [tick.text for tick in axis(0, HOUR)] == ["00:00", "00:10", "00:20", "00:30", "00:40", "00:50", "01:00"]
+        assert len(list_ticks(0, span, runs_on=True)) >= len(list_ticks(0, span)) * 1.5
+    assert [tick.text for tick in list_ticks(0, HOUR)] == [
+        "00:00",
+        "00:10",
+        "00:20",
+        "00:30",
+        "00:40",
+        "00:50",
+        "01:00",
+    ]
 
 
 def test_lanes_start_where_watching_began() -> None:
     new = (LaneSegment(None, 0, 5 * HOUR), LaneSegment(State.LOST, 5 * HOUR, 6 * HOUR))
     newer = (LaneSegment(None, 0, 6 * HOUR - 1), LaneSegment(State.CONNECTED, 6 * HOUR - 1, 6 * HOUR))
-    assert starts_at([new, newer], 0, 6 * HOUR) == 5 * HOUR
-    assert starts_at([new, newer], 5 * HOUR + 1, 6 * HOUR) == 5 * HOUR + 1
-    assert starts_at([newer], 0, 6 * HOUR) == 6 * HOUR - SHORTEST_MS
-    assert starts_at([()], 0, 6 * HOUR) == 0
+    assert find_axis_start([new, newer], 0, 6 * HOUR) == 5 * HOUR
+    assert find_axis_start([new, newer], 5 * HOUR + 1, 6 * HOUR) == 5 * HOUR + 1
+    assert find_axis_start([newer], 0, 6 * HOUR) == 6 * HOUR - MIN_LANE_SPAN_MS
+    assert find_axis_start([()], 0, 6 * HOUR) == 0

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.alerting import route
+from tests.support.incidents import incident
 from tests.support.people import grant, may
 from tests.support.site import running_site
-from tests.web.components.test_incident_marks import incident
 from zkdash.access.permissions import Role
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ClusterAlerts
@@ -19,7 +19,13 @@ from zkdash.alerts.incidents import LOST, SUSPENDED
 from zkdash.alerts.queries import DeliveryProgress
 from zkdash.alerts.silences import Matchers, Silence, SilenceSource
 from zkdash.common.clock import now_ms
-from zkdash.web.components.notified import Attention, NotificationLine, attention, notification_line, word_attention
+from zkdash.web.components.notified import (
+    AlertSummary,
+    NotificationLine,
+    describe_notification,
+    redact_alert_summary,
+    summarize_alerts,
+)
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import environment
 from zkdash.zookeeper.states import Severity
@@ -29,20 +35,20 @@ CRITICAL, WARNING, INFO = (incident(number, 0, severity) for number, severity in
 
 def test_a_cluster_that_serves_is_marked_by_its_worst_incident() -> None:
     suspended = replace(WARNING, rule=SUSPENDED)
-    assert Attention((IncidentGroup((suspended, INFO)),)).alert is None
-    assert Attention((IncidentGroup((suspended, INFO)), IncidentGroup((WARNING,)))).alert is WARNING
+    assert AlertSummary((IncidentGroup((suspended, INFO)),)).alert is None
+    assert AlertSummary((IncidentGroup((suspended, INFO)), IncidentGroup((WARNING,)))).alert is WARNING
     flapping = replace(CRITICAL, firing=False)
-    assert Attention((IncidentGroup((flapping, WARNING)),)).alert is WARNING
-    assert Attention((IncidentGroup((replace(CRITICAL, rule=LOST), flapping)),)).alert is flapping
+    assert AlertSummary((IncidentGroup((flapping, WARNING)),)).alert is WARNING
+    assert AlertSummary((IncidentGroup((replace(CRITICAL, rule=LOST), flapping)),)).alert is flapping
 
 
 def test_acknowledge_button_covers_the_remaining_incidents() -> None:
     text = '{% from "components/attention.html" import in_short %}{{ in_short(attention, ["prod"], "prod") }}'
     template = environment().from_string(text)
     done = IncidentGroup((replace(CRITICAL, acknowledged_at=1, acknowledged_by="Ada"),))
-    left = template.render(attention=Attention((done, IncidentGroup((replace(WARNING, rule="fsync"),)))))
+    left = template.render(attention=AlertSummary((done, IncidentGroup((replace(WARNING, rule="fsync"),)))))
     assert ("is on it" in left, "Not acknowledged yet: " in left, "<button" in left) == (False, True, True)
-    none_left = template.render(attention=Attention((done,)))
+    none_left = template.render(attention=AlertSummary((done,)))
     assert ("Ada is on it since" in none_left, "<button" in none_left) == (True, False)
 
 
@@ -51,23 +57,25 @@ def test_a_route_counts_as_notified_only_after_its_receiver_has_accepted_the_mes
         1, "boss", 1, NotificationState.NOTIFIED, 0, 0, group_id="msg_1", told_at=5, last_told_at=5
     )
     waits, accepted = DeliveryProgress(DeliveryState.PENDING, True), DeliveryProgress(DeliveryState.SENT, True, 80, 90)
-    assert notification_line(notification, waits).text == "boss hasn't accepted the message yet"
-    assert (notification_line(notification, accepted).text, notification_line(notification, accepted).at) == (
+    assert describe_notification(notification, waits).text == "boss hasn't accepted the message yet"
+    assert (describe_notification(notification, accepted).text, describe_notification(notification, accepted).at) == (
         "boss was notified",
         90,
     )
-    assert notification_line(replace(notification, group_id=""), None).text == "boss will be notified when it resolves"
+    assert (
+        describe_notification(replace(notification, group_id=""), None).text == "boss will be notified when it resolves"
+    )
     skipped = replace(notification, state=NotificationState.SKIPPED, told_at=None, why="ada acknowledged it first")
-    line = notification_line(skipped, DeliveryProgress(DeliveryState.DROPPED, True))
+    line = describe_notification(skipped, DeliveryProgress(DeliveryState.DROPPED, True))
     assert (line.text, line.bad) == ("boss wasn't notified: ada acknowledged it first", False)
 
 
 def test_summary_names_who_was_notified_and_who_was_not() -> None:
     failed = NotificationLine("boss", "boss hasn't accepted the message yet", bad=True)
     reached = NotificationLine("ops", "ops was notified", 5)
-    assert Attention(notified=(failed, reached)).summary == (replace(reached, bad=True), ", but boss wasn't")
-    assert Attention(notified=(failed,)).summary == (failed, "")
-    assert Attention(notified=(reached, reached)).summary == (reached, " and 1 more")
+    assert AlertSummary(notified=(failed, reached)).summary == (replace(reached, bad=True), ", but boss wasn't")
+    assert AlertSummary(notified=(failed,)).summary == (failed, "")
+    assert AlertSummary(notified=(reached, reached)).summary == (reached, " and 1 more")
 
 
 async def test_only_escalations_that_will_be_sent_are_announced(tmp_path: Path) -> None:
@@ -79,7 +87,7 @@ async def test_only_escalations_that_will_be_sent_are_announced(tmp_path: Path) 
 
         def announced(alerts: ClusterAlerts, at: int = now) -> str:
             site.platform.alerts.current = lambda _: alerts
-            line = attention(site.platform, "a", at).next
+            line = summarize_alerts(site.platform, "a", at).next
             return line.text if line else ""
 
         assert announced(known) == "boss follows unless somebody acknowledges by"
@@ -100,7 +108,9 @@ async def test_what_people_write_does_not_show_hidden_znodes(tmp_path: Path, lim
     )
     async with running_site(tmp_path, "a") as site:
         site.platform.alerts.current = lambda _: ClusterAlerts((IncidentGroup((noted,)),), silence=silence)
-        alerts = word_attention(attention(site.platform, "a", now_ms()), Reader(site.platform, reader.permissions))
+        alerts = redact_alert_summary(
+            summarize_alerts(site.platform, "a", now_ms()), Reader(site.platform, reader.permissions)
+        )
         shown = environment().from_string(macros).render(one=alerts)
     assert shown.count(text) == (0 if limited else 2)
     assert shown.count("data-not-shared>") == (0 if limited else 2)  # nor in shared links

@@ -9,11 +9,17 @@ from unittest.mock import AsyncMock
 import pytest
 
 from tests.support.verdicts import view_of
-from zkdash.ensemble.failures import first_step
+from zkdash.ensemble.failures import choose_first_step
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.history import HistoryService
 from zkdash.timeline.events import Outage
-from zkdash.web.components.outage import STAYS_MS, Impact, progress_of, read_impact, recovered_lately
+from zkdash.web.components.outage import (
+    RECOVERY_SHOWN_FOR_MS,
+    Impact,
+    assess_progress,
+    find_recent_recovery,
+    read_impact,
+)
 
 ADDRESS = ("zk9", 2181)
 STATUS = """ssh -- zk1 "systemctl status '*keeper*'\""""
@@ -35,12 +41,12 @@ STATUS = """ssh -- zk1 "systemctl status '*keeper*'\""""
     ],
 )  # fmt: skip
 def test_first_step_names_servers_and_a_command(servers: str, what: str, why: str, command: str) -> None:
-    step = first_step(view_of(servers), "The rule's advice.", ADDRESS)
+    step = choose_first_step(view_of(servers), "The rule's advice.", ADDRESS)
     assert (step.what, step.why, step.command) == (what, why, command)
 
 
 def test_a_host_is_quoted_in_the_command() -> None:
-    assert first_step(view_of("not reachable"), "", ("a;reboot", 2181)).command == "nc -vz 'a;reboot' 2181"
+    assert choose_first_step(view_of("not reachable"), "", ("a;reboot", 2181)).command == "nc -vz 'a;reboot' 2181"
 
 
 def change(at: int, was: ServerState | None, now: ServerState) -> ServerStateChange:
@@ -51,19 +57,19 @@ def test_progress_counts_answers_and_names_a_server_that_is_back() -> None:
     failed = change(5, ServerState.FOLLOWER, ServerState.DOWN)
     back = change(20, ServerState.DOWN, ServerState.NOT_SERVING)
     view = view_of("2 × down, not serving")
-    still = progress_of(view, [failed], 10)
+    still = assess_progress(view, [failed], 10)
     assert (still.sentence, still.changed_at, still.back) == ("1 of the 2 servers needed answers.", 10, "")
-    better = progress_of(view, [back, failed], 10)
+    better = assess_progress(view, [back, failed], 10)
     assert (better.changed_at, better.back) == (20, "zk1")
 
 
 def test_recovered_outage_stays_for_an_hour() -> None:
-    now = 10 * STAYS_MS
-    lately = Outage(now - STAYS_MS, now - STAYS_MS // 2, lost=True, ended=True)
-    assert recovered_lately([lately], now) == lately
-    assert recovered_lately([lately], now + STAYS_MS) is None
-    assert recovered_lately([Outage(now - 9, now, lost=False, ended=True)], now) is None
-    assert recovered_lately([], now) is None
+    now = 10 * RECOVERY_SHOWN_FOR_MS
+    lately = Outage(now - RECOVERY_SHOWN_FOR_MS, now - RECOVERY_SHOWN_FOR_MS // 2, lost=True, ended=True)
+    assert find_recent_recovery([lately], now) == lately
+    assert find_recent_recovery([lately], now + RECOVERY_SHOWN_FOR_MS) is None
+    assert find_recent_recovery([Outage(now - 9, now, lost=False, ended=True)], now) is None
+    assert find_recent_recovery([], now) is None
 
 
 def test_impact_has_singular_and_plural() -> None:

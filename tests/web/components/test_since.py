@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from zkdash.alerts.incidents import LOST, Incident
-from zkdash.web.components.cluster_state import since_of
+from zkdash.web.components.cluster_state import find_situation_start
 from zkdash.zookeeper.container import ClusterStatus
 from zkdash.zookeeper.states import Cause, Severity, State
 
@@ -29,4 +29,4 @@ def test_since_is_when_the_sentence_became_true(
     state: State, shown: str, changed_at: int | None, incidents: list[Incident], since: int
 ) -> None:
     status = ClusterStatus(state, Cause.CONNECTED, 100, None, None, "", 10.0)
-    assert since_of(status, shown, changed_at, incidents) == since
+    assert find_situation_start(status, shown, changed_at, incidents) == since

@@ -72,7 +72,7 @@ async def test_section_that_cannot_be_shown_costs_only_itself(
 ) -> None:
     weather.now = now
     if now is None:
-        monkeypatch.setattr("zkdash.web.components.slots.PATIENCE_S", 0.5)
+        monkeypatch.setattr("zkdash.web.components.slots.STORE_TIMEOUT_S", 0.5)
     async with running_site(tmp_path, "a") as site:
         text = await site.text("/clusters/a")
     assert shown in text.partition("The weather</h2>")[2].partition("</section>")[0]

@@ -13,9 +13,9 @@ from tests.support.config import Configured
 from tests.support.html import Page
 from tests.support.site import Site, message, running_site
 from zkdash.config.web import WebConfig
-from zkdash.features.help.manual import manual
-from zkdash.web.core.assets import assets_root
-from zkdash.web.core.urls import mount
+from zkdash.features.help.manual import load_manual_pages
+from zkdash.web.core.assets import find_assets_root
+from zkdash.web.core.urls import set_base_path
 
 BASE = "/zkdash"
 ADDRESSES = ("href", "src", "action", "hx-get", "hx-post", "hx-ws:connect", "data-source", "data-copy-url")
@@ -27,19 +27,19 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
     forget_pages()
     async with running_site(tmp_path, "prod", web=WebConfig(base_path=BASE)) as running:
         yield running
-    mount("")
+    set_base_path("")
     forget_pages()
 
 
 def forget_pages() -> None:
     """Forget the documentation, which is rendered once, with the base_path of the process."""
-    manual.cache_clear()
+    load_manual_pages.cache_clear()
 
 
 def test_templates_build_urls_with_functions() -> None:
     spelt = [
         f"{path.name}:{number}"
-        for path in sorted((assets_root() / "templates").rglob("*.html"))
+        for path in sorted((find_assets_root() / "templates").rglob("*.html"))
         for number, line in enumerate(path.read_text().splitlines(), 1)
         if LEAVES.search(line)
     ]

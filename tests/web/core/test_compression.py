@@ -12,7 +12,7 @@ from aiohttp import ClientSession
 from aiohttp.test_utils import make_mocked_request
 
 from tests.support.site import running_site
-from zkdash.web.core.assets import encoding_for
+from zkdash.web.core.assets import choose_encoding
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -40,7 +40,7 @@ OPENED = {"zstd": zstd.decompress, "gzip": gzip.decompress, "": bytes}
     ],
 )
 def test_best_accepted_encoding_is_chosen(header: str, encoding: str) -> None:
-    assert encoding_for(make_mocked_request("GET", "/", {"Accept-Encoding": header})) == encoding
+    assert choose_encoding(make_mocked_request("GET", "/", {"Accept-Encoding": header})) == encoding
 
 
 @pytest.mark.parametrize("path", ["/", "/glossary"], ids=["kept", "drawn"])

@@ -10,24 +10,32 @@ from hypothesis import given, settings
 from markupsafe import Markup
 
 from tests.support.live_elements import Part, pages
-from zkdash.web.core.elements import Collected, changes, collected, is_update, live_part, partial, stamp
+from zkdash.web.core.elements import (
+    LiveElements,
+    build_stamp,
+    collect_elements,
+    diff_elements,
+    is_update,
+    live_part,
+    to_hx_partial,
+)
 
 PARTIAL = re.compile(r'<hx-partial id="([^"]+)" hx-swap="(\w+)">(.*?)</hx-partial>', re.DOTALL)
 Rows = dict[str, str]
 
 
-def rendered(rows: Rows, title: str = "", attributes: str = "") -> Collected:
+def rendered(rows: Rows, title: str = "", attributes: str = "") -> LiveElements:
     """Return the elements of a page that has a list of rows below a heading."""
-    with collected() as elements:
+    with collect_elements() as elements:
         lines = (live_part(name, Markup('<li id="{}">{}</li>').format(name, text)) for name, text in rows.items())
         row_list = live_part("list", Markup('<ul id="list"{}>{}</ul>').format(attributes, Markup("").join(lines)))
         live_part("page", Markup('<main id="page"><h1>{}</h1>{}').format(title, row_list))
     return elements
 
 
-def sent(before: Collected, after: Collected) -> list[tuple[str, str]]:
+def sent(before: LiveElements, after: LiveElements) -> list[tuple[str, str]]:
     """Return the ids of the elements that are sent, each with the way in which it's put into the page."""
-    return [(name, swap) for name, swap, _ in PARTIAL.findall("".join(changes(before, after)))]
+    return [(name, swap) for name, swap, _ in PARTIAL.findall("".join(diff_elements(before, after)))]
 
 
 def test_only_the_innermost_changed_element_is_sent() -> None:
@@ -54,7 +62,7 @@ def test_order_of_rows_that_the_browser_sorts_is_not_sent() -> None:
 def test_marks_only_count_while_an_open_page_is_rendered() -> None:
     assert live_part("a", Markup("<p>")) == "<p>"
     assert not is_update()
-    with collected():
+    with collect_elements():
         assert is_update()
 
 
@@ -87,21 +95,21 @@ def parse(html: str) -> Element:
 @given(pages(), pages())
 def test_messages_turn_the_old_page_into_the_new_one(before: Part, after: Part) -> None:
     body = parse(before.render())
-    swap_like_htmx(body, "".join(changes(before.elements(), after.elements())))
+    swap_like_htmx(body, "".join(diff_elements(before.elements(), after.elements())))
     assert tostring(body) == tostring(parse(after.render()))
 
 
 def test_stamp_changes_with_the_ids_but_not_with_their_order_or_text() -> None:
-    assert stamp("/", rendered({"a": "1", "b": "1"})) == stamp("/", rendered({"b": "2", "a": "1"}))
-    assert stamp("/", rendered({"a": "1", "b": "1"})) != stamp("/", rendered({"a": "1", "c": "1"}))
+    assert build_stamp("/", rendered({"a": "1", "b": "1"})) == build_stamp("/", rendered({"b": "2", "a": "1"}))
+    assert build_stamp("/", rendered({"a": "1", "b": "1"})) != build_stamp("/", rendered({"a": "1", "c": "1"}))
 
 
 def test_id_of_a_target_stays_text() -> None:
-    assert partial('"><b>', "") == '<hx-partial id="&#34;&gt;&lt;b&gt;" hx-swap="outerMorph"></hx-partial>'
+    assert to_hx_partial('"><b>', "") == '<hx-partial id="&#34;&gt;&lt;b&gt;" hx-swap="outerMorph"></hx-partial>'
 
 
 def test_a_new_viewer_gets_everything_once() -> None:
-    text = "".join(changes({}, rendered({"a": "1", "b": "2"}, "title")))
+    text = "".join(diff_elements({}, rendered({"a": "1", "b": "2"}, "title")))
     assert text.count("<hx-partial") == 1
     expected = '<main id="page"><h1>title</h1><ul id="list"><li id="a">1</li><li id="b">2</li></ul>'
     assert expected in text.replace(" data-part", "")

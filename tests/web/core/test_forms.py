@@ -11,7 +11,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
 from zkdash.web.core import forms
-from zkdash.web.core.forms import MAX_BODY_BYTES, InvalidFields, read_form, read_json, text_field
+from zkdash.web.core.forms import MAX_BODY_BYTES, InvalidFields, read_form, read_json, read_text_field
 
 FIELDS = ("by", "note")
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -93,7 +93,7 @@ async def test_invalid_bodies_are_rejected(
 )
 def test_text_field_accepts_one_printable_line(value: object, text: str, wrong: str) -> None:
     errors: dict[str, str] = {}
-    assert text_field({"note": value}, "note", 10, errors) == text
+    assert read_text_field({"note": value}, "note", 10, errors) == text
     assert errors.get("note", "") == wrong
 
 
@@ -104,5 +104,5 @@ def test_invalid_fields_are_reported_together() -> None:
 
 
 def test_message_after_an_acknowledgement_fits_into_a_cookie() -> None:
-    assert forms.acknowledged(["a", "b"]) == "acknowledged~a~b"
-    assert len(forms.acknowledged([f"cluster-{number}" for number in range(1000)])) < 1000
+    assert forms.to_acknowledged_flash(["a", "b"]) == "acknowledged~a~b"
+    assert len(forms.to_acknowledged_flash([f"cluster-{number}" for number in range(1000)])) < 1000

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import Tree
-from tests.features.recorder.test_changes_pages import change, record
 from tests.support.alerting import route
+from tests.support.changes import change, record
 from tests.support.models import statuses_of
 from tests.support.people import Door
 from tests.support.receiver import receiver, status
@@ -72,7 +72,7 @@ async def site(tmp_path: Path, tree: Tree) -> AsyncIterator[Site]:
 async def fill(site: Site) -> None:
     znodes = (replace(one, path=one.path.replace("/kafka", "/zqkafka", 1)) for one in captured("kafka-broker-down"))
     kafka = await statuses_of(tuple(znodes), "kafka")
-    applications = site.platform.apps._of(site["prod"])
+    applications = site.platform.apps._get_state(site["prod"])
     applications.known, applications.looked = ClusterApplications(tuple(kafka), at=1), math.inf  # it isn't read again
     for rule, subject in (("znode", "lease /zqvault/deep"), ("app-unavailable", "kafka /zqkafka")):
         reason = f"{subject} doesn't serve"

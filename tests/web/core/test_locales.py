@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from zkdash.web.core.assets import assets_root
-from zkdash.web.core.formatting import figures, number
+from zkdash.web.core.assets import find_assets_root
+from zkdash.web.core.formatting import mark_numbers, render_number
 from zkdash.web.core.rendering import environment
 
 
@@ -15,7 +15,7 @@ def test_numbers_that_locales_write_differently_are_in_data_elements() -> None:
     source = '{{ 999|number }}, {{ count(2000, "znode") }} in {{ 400|duration }}'
     drawn = environment().from_string(source).render()
     assert drawn == '999, <data value="2000">2,000</data> znodes in <data value="0.4">0.4</data> s'
-    assert number(1_234_567.5) == '<data value="1234567.5">1,234,567.5</data>'
+    assert render_number(1_234_567.5) == '<data value="1234567.5">1,234,567.5</data>'
 
 
 @pytest.mark.parametrize(
@@ -32,7 +32,7 @@ def test_numbers_that_locales_write_differently_are_in_data_elements() -> None:
     ],
 )
 def test_sentences_format_only_real_numbers(text: str, found: list[str]) -> None:
-    assert re.findall("<data [^>]*>([^<]*)</data>", figures(text)) == found
+    assert re.findall("<data [^>]*>([^<]*)</data>", mark_numbers(text)) == found
 
 
 PIECE = re.compile(r"\{\{.*?\}\}|\{%.*?%\}|\{#.*?#\}", re.DOTALL)
@@ -43,7 +43,7 @@ MARKUP = re.compile(
 
 def test_filters_that_return_elements_are_not_used_in_attributes() -> None:
     texts = []
-    for path in assets_root().glob("templates/**/*.html"):
+    for path in find_assets_root().glob("templates/**/*.html"):
         pieces = PIECE.split(path.read_text())
         expressions = PIECE.findall(path.read_text())
         inside = False

@@ -15,4 +15,4 @@ def test_a_shortcut_opens_only_one_page(monkeypatch: pytest.MonkeyPatch) -> None
         menus.add(Menu.MAIN, timeline, charts)
     with pytest.raises(ValueError, match="The shortcut g t of /tables already opens /timeline"):
         menus.add(Menu.OTHERS, MenuItem("tables", "Tables", "/tables", "g t"))
-    assert menus.items(*Menu) == (timeline, charts)
+    assert menus.list_items(*Menu) == (timeline, charts)

@@ -19,7 +19,7 @@ from tests.support.broken_store import away
 from tests.support.site import READS, Site, config_of, running_site
 from zkdash.config.access import AccessConfig
 from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
-from zkdash.web.core.middleware import host_is_known, is_same_origin
+from zkdash.web.core.middleware import is_known_host, is_same_origin
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
 from zkdash.zookeeper.states import State
 
@@ -199,7 +199,7 @@ async def test_internal_error_is_logged_with_the_reference_shown_to_the_user(
 def test_accepted_host_names_depend_on_the_configuration(
     listen: str, hosts: tuple[str, ...], public_url: str, host: str, known: bool
 ) -> None:
-    assert host_is_known(host, WebConfig(((listen, 8080),), hosts, public_url=public_url)) is known
+    assert is_known_host(host, WebConfig(((listen, 8080),), hosts, public_url=public_url)) is known
 
 
 @pytest.mark.parametrize(
@@ -304,8 +304,8 @@ async def test_badge_can_be_embedded_in_pages_of_other_sites(tmp_path: Path) -> 
 
 def test_any_host_name_is_accepted_with_sign_in_unless_hosts_are_set() -> None:
     everywhere = (("0.0.0.0", 8080),)  # noqa: S104  # what is tested
-    assert host_is_known("zk.example", WebConfig(everywhere), signs_in=True)
-    assert not host_is_known("zk.example", WebConfig(everywhere, ("other.example",)), signs_in=True)
+    assert is_known_host("zk.example", WebConfig(everywhere), signs_in=True)
+    assert not is_known_host("zk.example", WebConfig(everywhere, ("other.example",)), signs_in=True)
 
 
 @READS

@@ -7,48 +7,21 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from aiohttp import web
 
+from tests.support.fake_access import FakeAccess, someone
 from tests.support.routes import ROLES_OF_ROUTES
 from tests.support.site import READS, Site, running_site
-from zkdash.access.passwords import Passwords, Users
 from zkdash.access.permissions import Grant, Permissions, Person, Role
 from zkdash.web.core import REQUIRED_ROLES
-from zkdash.web.core.actions import can_operate, sheet_of
-from zkdash.web.core.assets import shipped
-
-
-class Door:
-    """A fake AccessService that identifies everybody as the person set by the test."""
-
-    crowded = ""
-    person: Person | None = None
-
-    def __init__(self) -> None:
-        self.users, self.passwords = Users(), Passwords()
-
-    async def identify(self, _request: web.Request) -> Person | None:
-        return self.person
-
-    def holds(self, _person: Person) -> bool:
-        return True
-
-    def may_add_clusters(self, person: Person) -> bool:
-        return person.is_admin
-
-    def normalize(self, name: str) -> str:
-        return name
+from zkdash.web.core.actions import build_actions_stylesheet, can_operate
+from zkdash.web.core.assets import get_assets
 
 
 @pytest.fixture(scope="module")
 async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
     async with running_site(tmp_path_factory.mktemp("site"), "prod", "hidden") as running:
-        running.platform.access = Door()
+        running.platform.access = FakeAccess()
         yield running
-
-
-def someone(role: Role, *clusters: str) -> Person:
-    return Person(Permissions(frozenset({Grant("one", role, users=("*",), clusters=clusters or ("*",))})), "ada")
 
 
 @READS
@@ -99,7 +72,7 @@ async def test_pages_offer_no_actions_to_viewers(site: Site, role: Role) -> None
     text = await site.text("/alerts/silences")
     assert f'<body data-role="{role.word}">' in text
     assert '<a class="button bar__end" data-acts href="/alerts/silences/new">' in text
-    assert '[data-role="viewer"] [data-acts]{display:none}' in shipped().files["css/all.css"].body.decode()
+    assert '[data-role="viewer"] [data-acts]{display:none}' in get_assets().files["css/all.css"].body.decode()
 
 
 @READS
@@ -120,8 +93,8 @@ async def test_buttons_are_hidden_for_clusters_without_operator_role(site: Site)
 def test_cluster_names_are_escaped_in_the_stylesheet() -> None:
     permissions = Permissions(frozenset({Grant("one", Role.OPERATOR, clusters=("*",))}))
     hostile = '[data-acts-on]:not([data-acts-on="a\\22 \\5d \\20 \\7b \\7d "]) { display: none; }\n'
-    assert hostile == sheet_of(permissions, ['a"] {}'])
-    assert sheet_of(Permissions(), ["a"]) == "[data-acts-on] { display: none; }\n"
+    assert hostile == build_actions_stylesheet(permissions, ['a"] {}'])
+    assert build_actions_stylesheet(Permissions(), ["a"]) == "[data-acts-on] { display: none; }\n"
 
 
 def mixed(operates: str, sees: str) -> Person:

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.features.slowness.test_slowness_page import SERVERS, rounds
 from tests.support.people import Door, grant, may
+from tests.support.probe_rounds import SERVERS, rounds
 from tests.support.site import Site, running_site
 from tests.support.until import until
 from zkdash.access.permissions import Grant, Person, Role

@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 
 from tests.support.site import READS, Site, running_site
 from zkdash.common import StartError
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.web.core import formatting, urls
-from zkdash.web.core.assets import Assets, assets_root, shipped
+from zkdash.web.core.assets import Assets, find_assets_root, get_assets
 from zkdash.web.core.rendering import environment, icon
 
 HTMX = {"HX-Request": "true", "HX-Request-Type": "partial"}
@@ -45,13 +45,13 @@ def test_every_template_compiles() -> None:
 
 
 def test_lines_of_templates_can_be_read() -> None:
-    for path in (assets_root() / "templates").rglob("*.*"):
+    for path in (find_assets_root() / "templates").rglob("*.*"):
         for number, line in enumerate(path.read_text().splitlines(), 1):
             assert len(line) <= 160, f"{path}:{number} has {len(line)} characters"
 
 
 def test_cells_on_narrow_screens_are_labelled_with_the_titles_of_their_columns() -> None:
-    for path in (assets_root() / "templates").rglob("*.html"):
+    for path in (find_assets_root() / "templates").rglob("*.html"):
         text = re.sub(r'\s*{{-? term\("([^"]+)".*?}}', r"\1", path.read_text())
         for table in re.findall(r'<table class="[^"]*\bfolds\b.*?</table>', text, re.DOTALL):
             titles = re.findall(r'<th scope="col"[^>]*>([^<]+)</th>|head\("\w+", "([^"]+)"', table)
@@ -59,7 +59,7 @@ def test_cells_on_narrow_screens_are_labelled_with_the_titles_of_their_columns()
 
 
 def test_no_template_has_inline_script_or_style() -> None:
-    for path in (assets_root() / "templates").rglob("*.html"):
+    for path in (find_assets_root() / "templates").rglob("*.html"):
         text = path.read_text()
         for forbidden in ("<style", " style=", "<script>", " onclick=", " onload=", "hx-on", "javascript:", "|safe"):
             assert forbidden not in text, f"{path} has {forbidden}"
@@ -81,24 +81,24 @@ def test_urls_omit_empty_filters() -> None:
 
 
 def test_times_are_utc_and_never_fail() -> None:
-    assert formatting.time(1_750_000_000_123) == (
+    assert formatting.render_time(1_750_000_000_123) == (
         '<time datetime="2025-06-15T15:06:40.123Z">2025-06-15 15:06:40 UTC</time>'
     )
-    assert formatting.time(None) == "–"
-    assert iso(-1) == "1969-12-31T23:59:59.999Z"
-    assert iso(2**63) == str(2**63)
-    assert iso(-62_135_596_800_000) == "0001-01-01T00:00:00.000Z"
-    assert iso(253_402_300_799_999) == "9999-12-31T23:59:59.999Z"
-    assert iso(253_402_300_800_000) == "253402300800000"
+    assert formatting.render_time(None) == "–"
+    assert format_iso_time(-1) == "1969-12-31T23:59:59.999Z"
+    assert format_iso_time(2**63) == str(2**63)
+    assert format_iso_time(-62_135_596_800_000) == "0001-01-01T00:00:00.000Z"
+    assert format_iso_time(253_402_300_799_999) == "9999-12-31T23:59:59.999Z"
+    assert format_iso_time(253_402_300_800_000) == "253402300800000"
 
 
 def test_timestamps_in_sentences_become_time_elements() -> None:
-    assert formatting.timed("<b> since 2026-11-26T01:31:34.667Z, 2026-11-26T01:31:34Z.") == (
+    assert formatting.mark_times("<b> since 2026-11-26T01:31:34.667Z, 2026-11-26T01:31:34Z.") == (
         '&lt;b&gt; since <time datetime="2026-11-26T01:31:34.667Z" data-as="clock">2026-11-26 01:31:34 UTC</time>, '
         '<time datetime="2026-11-26T01:31:34.000Z" data-as="clock">2026-11-26 01:31:34 UTC</time>.'
     )
-    assert formatting.timed("no time") == "no time"
-    assert formatting.timed("2026-19-39T29:00:00Z is none") == "2026-19-39T29:00:00Z is none"
+    assert formatting.mark_times("no time") == "no time"
+    assert formatting.mark_times("2026-19-39T29:00:00Z is none") == "2026-19-39T29:00:00Z is none"
 
 
 def test_ids_are_formatted_like_in_zookeepers_tools() -> None:
@@ -119,13 +119,13 @@ async def test_htmx_receives_only_the_content_of_a_page(site: Site) -> None:
 
 @READS
 async def test_static_files_are_cached_for_ever_with_versioned_urls(site: Site) -> None:
-    url = shipped().url("css/base.css")
+    url = get_assets().url("css/base.css")
     async with site.client.get(url, headers={"Accept-Encoding": "identity"}) as answer:
         assert "immutable" in answer.headers["Cache-Control"]
-        assert await answer.read() == (assets_root() / "static/css/base.css").read_bytes()
+        assert await answer.read() == (find_assets_root() / "static/css/base.css").read_bytes()
     async with site.client.get(url, auto_decompress=False) as answer:
         assert answer.headers["Content-Encoding"] == "gzip"
-        assert gzip.decompress(await answer.read()) == (assets_root() / "static/css/base.css").read_bytes()
+        assert gzip.decompress(await answer.read()) == (find_assets_root() / "static/css/base.css").read_bytes()
     async with site.client.get("/static/older/css/base.css") as answer:
         assert answer.status == 200
         assert answer.headers["Cache-Control"] == "no-store"
@@ -134,7 +134,7 @@ async def test_static_files_are_cached_for_ever_with_versioned_urls(site: Site) 
 @READS
 async def test_only_files_of_static_are_served(site: Site) -> None:
     for name in ["css/none.css", "../pyproject.toml", "%2e%2e/pyproject.toml", "vendor/.lock", ""]:
-        await site.text(f"/static/{shipped().version}/{name}", 404)
+        await site.text(f"/static/{get_assets().version}/{name}", 404)
 
 
 def test_changed_file_changes_the_url(tmp_path: Path) -> None:

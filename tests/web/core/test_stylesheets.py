@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from zkdash.web.core.assets import assets_root
+from zkdash.web.core.assets import find_assets_root
 
-CSS = assets_root() / "static" / "css"
+CSS = find_assets_root() / "static" / "css"
 COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)
 TOKENS = re.compile(r"@layer tokens \{.*?\n\}", re.DOTALL)
 DECLARATION = re.compile(r"(?<![\w-])([a-z-]+):((?:[^;{}\"]|\"[^\"]*\")*)(?=[;}])")
@@ -54,6 +54,6 @@ def test_numbers_in_columns_have_digits_of_equal_width() -> None:
 
 def test_pages_load_nothing_from_other_hosts() -> None:
     for folder in ("templates", "static/css", "static/js"):
-        for path in Path(assets_root(), folder).rglob("*.*"):
+        for path in Path(find_assets_root(), folder).rglob("*.*"):
             found = re.findall(r"(?:src|href|action)=\"(?:https?:)?//|url\([\"']?(?:https?:)?//", path.read_text())
             assert found == [], path

@@ -20,6 +20,7 @@ from aiohttp import WSServerHandshakeError
 import zkdash
 from tests.support.alerting import route
 from tests.support.deadlines import patience_s
+from tests.support.people import Door, person
 from tests.support.receiver import Receiver, receiver
 from tests.support.routes import EXAMPLES, ROLES_OF_ROUTES
 from tests.support.site import READS, Site, config_of, running_site
@@ -32,10 +33,9 @@ from zkdash.access.permissions import (
     RequiredRole,
     Role,
     decide,
+    find_reason_against_silencing,
     may_read_text,
-    may_silence,
 )
-from zkdash.access.service import AccessService
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import now_ms
 from zkdash.config.access import AccessConfig, GrantConfig
@@ -53,28 +53,6 @@ READS_ZNODES = (
 )  # fmt: skip
 OF_CLUSTERS = ("/events/", "/incidents/", "/deliveries/", "/silences/", "routes/{route}")
 PLANTED = (HIDDEN, "zqlabel", "zqserver", "zqreason")
-
-
-class Door:
-    """A fake AccessService that identifies everybody as the person set by the test."""
-
-    def __init__(self, real: AccessService) -> None:
-        self._real = real
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._real, name)
-
-    person: Person | None = None
-
-    async def identify(self, _request: Any) -> Person | None:
-        return self.person
-
-    def holds(self, _person: Person) -> bool:
-        return True
-
-
-def person(role: Role | None, clusters: tuple[str, ...] = ("*",), paths: tuple[str, ...] = ("/",)) -> Person:
-    return Person(Permissions(frozenset({Grant("one", role, users=("*",), clusters=clusters, paths=paths)})), "ada")
 
 
 OF_A_PATH = person(Role.OPERATOR, (SEEN,), ("/apps",))
@@ -124,7 +102,7 @@ async def two_clusters(folder: Path, there: Receiver) -> AsyncIterator[Site]:
                     reason="it is down" if name == SEEN else "zqreason",
                 )
             )
-        await until(lambda: running.platform.alerts.counts()["sent"] >= 3, what="what is sent")
+        await until(lambda: running.platform.alerts.count_deliveries()["sent"] >= 3, what="what is sent")
         for name in (SEEN, HIDDEN):
             matchers = Matchers(clusters=(name,))
             await running.platform.alerts.add_silence(
@@ -134,7 +112,7 @@ async def two_clusters(folder: Path, there: Receiver) -> AsyncIterator[Site]:
             SilenceDraft(Matchers(clusters=(SEEN, HIDDEN)), "both", "bob", None, now_ms() + 3_600_000)
         )
         alerts = running.client.app[BOARD].alerts  # type: ignore[union-attr]  # a running site has one
-        await until(lambda: all(alerts.of(name).silence for name in (SEEN, HIDDEN)), what="pages to know the silences")
+        await until(lambda: all(alerts.get(name).silence for name in (SEEN, HIDDEN)), what="pages to know the silences")
         running.platform.access = Door(running.platform.access)
         yield running
 
@@ -304,7 +282,7 @@ async def limited(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
     ops = route(there, "ops", group_wait_s=0.0, on=frozenset({"*"}), clusters=(SEEN,))
     async with running_site(tmp_path, SEEN, routes=(ops,), access=AccessConfig(grants=(some,))) as running:
         report(running, "app-behind")
-        await until(lambda: running.platform.alerts.counts()["sent"] >= 1, what="what is sent")
+        await until(lambda: running.platform.alerts.count_deliveries()["sent"] >= 1, what="what is sent")
         matchers = Matchers(clusters=(SEEN,), subjects=("kafka /zqpath",), severities=("info",))
         await running.platform.alerts.add_silence(SilenceDraft(matchers, "known", "bob", None, now_ms() + 3_600_000))
         running.platform.access = Door(running.platform.access)
@@ -373,8 +351,8 @@ async def test_texts_of_global_silences_require_permission_for_all_clusters(own_
             SEEN, at, EventKind.RULE, Cause.FIRING, rule="server-down", subject=server, severity=critical
         )
         own_site.platform.events.record(fired)
-        await until(partial(alerts.muted_by, silence.id), what="the incident that is held back")
-        (held,) = await alerts.muted_by(silence.id)
+        await until(partial(alerts.find_incidents_muted_by, silence.id), what="the incident that is held back")
+        (held,) = await alerts.find_incidents_muted_by(silence.id)
         pages += [f"silences/{silence.id}", f"incidents/{held.id}"]
     paths = ["/", "/alerts", f"/clusters/{SEEN}", *(f"/{area}/{one}" for area in ("alerts", "api/v1") for one in pages)]
     texts = [path for path in paths if path.startswith("/api/v1/silences/")]
@@ -514,7 +492,7 @@ OF_SHOPS = Permissions(frozenset({Grant("x", Role.OPERATOR, users=("*",), cluste
         (person(Role.OPERATOR, ("shop-**-eu",)).permissions, ("shop-*-eu",), True),
         (OF_SHOPS, ("s[h]op-*",), False),
         (OF_SHOPS, (), False),
-        (OF_SHOPS.under(Role.VIEWER), ("shop-eu",), False),
+        (OF_SHOPS.capped_at(Role.VIEWER), ("shop-eu",), False),
         (Permissions(OF_SHOPS.grants | {Grant("no", None, users=("*",), clusters=("shop-us",))}), ("shop-*",), False),
         (Permissions(OF_SHOPS.grants | {Grant("no", None, users=("*",), clusters=("shop-us",))}), ("shop-eu",), True),
         (person(Role.OPERATOR).permissions, (), True),
@@ -527,7 +505,7 @@ OF_SHOPS = Permissions(frozenset({Grant("x", Role.OPERATOR, users=("*",), cluste
 def test_people_can_silence_only_clusters_that_they_operate(
     permissions: Permissions, patterns: tuple[str, ...], allowed: bool
 ) -> None:
-    assert (may_silence(permissions, patterns) == "") is allowed
+    assert (find_reason_against_silencing(permissions, patterns) == "") is allowed
 
 
 @READS
@@ -572,10 +550,10 @@ async def test_partial_viewers_cannot_see_receivers(own_site: Site, there: Recei
         test_id = (await made.json())["id"]
     heard = own_site.bus.heard["Delivery.changed!"]
     await until(lambda: any(one.id == test_id and one.tries for one in heard), what="the test's first try")
-    for person in ("viewer", "operator"):
-        own_site.platform.access.person = EVERYBODY[person]
+    for role in ("viewer", "operator"):
+        own_site.platform.access.person = EVERYBODY[role]
         for path in ("/alerts/deliveries/{}", "/api/v1/deliveries/{}", "/alerts/deliveries", "/alerts/routes/shops"):
-            assert host not in await own_site.text(path.format(test_id)), (person, path)
+            assert host not in await own_site.text(path.format(test_id)), (role, path)
     own_site.platform.access.person = EVERYBODY["admin"]
     assert host in await own_site.text(f"/alerts/deliveries/{test_id}")
 
@@ -587,8 +565,8 @@ async def test_paths_of_one_ensemble_share_the_incidents_of_its_servers_within_r
     viewer = EVERYBODY["viewer"]
     assert viewer is not None
     alerts = Visible(site.platform, viewer.permissions.level).alerts
-    assert [each.subject for each in await alerts.page(IncidentFilter(), 10)] == ["zk1"]
+    assert [each.subject for each in await alerts.find_incidents(IncidentFilter(), 10)] == ["zk1"]
     monkeypatch.setattr(site.platform.clusters, "paths", [HIDDEN, SEEN])
-    found = await alerts.page(IncidentFilter(clusters=(SEEN,)), 10)
+    found = await alerts.find_incidents(IncidentFilter(clusters=(SEEN,)), 10)
     assert sorted((each.cluster, each.subject) for each in found) == [(SEEN, "zk1"), (SEEN, "zqserver")]
-    assert [alerts.clusters_of(each) for each in found] == [[SEEN], [SEEN]]
+    assert [alerts.list_affected_clusters(each) for each in found] == [[SEEN], [SEEN]]

@@ -13,12 +13,12 @@ import pytest
 
 from zkdash.features.help import pages
 from zkdash.web.core import menus
-from zkdash.web.core.assets import assets_root
+from zkdash.web.core.assets import find_assets_root
 from zkdash.web.core.menus import Menu
-from zkdash.web.core.words import term
+from zkdash.web.core.words import render_glossary_link
 
-TEMPLATES = assets_root() / "templates"
-PACKAGE = assets_root() / "zkdash"
+TEMPLATES = find_assets_root() / "templates"
+PACKAGE = find_assets_root() / "zkdash"
 NAMES = {"AdminServer", "AdminServers", "Markdown", "Atom", "Ctrl", "Earlier", "Later"}
 """Proper names, and labels that follow an arrow."""
 EMPTY = re.compile(
@@ -83,7 +83,9 @@ def title_case(text: str) -> list[str]:
 def test_titles_and_labels_are_in_sentence_case() -> None:
     wrong = [(name, text.strip()) for name, page in page_texts() for _, text in TITLE.findall(page) if title_case(text)]
     wrong += [
-        ("places", place.text) for place in menus.items(Menu.MAIN, Menu.OTHERS, Menu.ADMINS) if title_case(place.text)
+        ("places", place.text)
+        for place in menus.list_items(Menu.MAIN, Menu.OTHERS, Menu.ADMINS)
+        if title_case(place.text)
     ]
     assert wrong == []
 
@@ -114,7 +116,7 @@ def test_every_linked_term_is_in_the_glossary() -> None:
     linked = {call for _, page in page_texts() for call in calls.findall(page)}
     assert len(linked) >= 15
     for text, word in linked:
-        assert "/glossary#" in term(text, word)
+        assert "/glossary#" in render_glossary_link(text, word)
 
 
 def test_labels_with_zookeepers_terms_link_to_the_glossary() -> None:
@@ -134,11 +136,11 @@ def test_labels_with_zookeepers_terms_link_to_the_glossary() -> None:
 )
 def test_texts_use_the_terms_of_the_field(folder: str) -> None:
     """Texts say "notified", "severity" and "recreated". The pattern matches the phrases that these terms replaced."""
-    top = assets_root() / folder
+    top = find_assets_root() / folder
     texts = [top] if top.is_file() else [path for path in top.rglob("*") if path.suffix in (".html", ".md", ".toml")]
     assert texts
     missing_words = [
-        f"{path.relative_to(assets_root())}:{number}: {match[0]}"
+        f"{path.relative_to(find_assets_root())}:{number}: {match[0]}"
         for path in texts
         for number, line in enumerate(path.read_text().splitlines(), 1)
         if (match := PRIVATE_TERMS.search(line))

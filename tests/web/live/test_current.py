@@ -128,8 +128,8 @@ async def test_signing_out_does_not_wait_for_a_rendering(
         timeline.proceeds.clear()
         site["a"].drop()
         await until(lambda: timeline.waiting, what="the timeline to hang")
-        monkeypatch.setattr(site.platform.access, "holds", lambda _person: False)
-        await site.client.app[SESSIONS].look()
+        monkeypatch.setattr(site.platform.access, "is_still_valid", lambda _person: False)
+        await site.client.app[SESSIONS].close_outdated()
         assert await close_code(viewer) == 1001
 
 
@@ -140,7 +140,7 @@ async def test_somebody_who_signs_out_during_the_first_rendering_does_not_get_it
     timeline.proceeds.clear()
     opening = asyncio.create_task(site.listen("/timeline"))
     await until(lambda: timeline.waiting, what="the timeline to hang")
-    monkeypatch.setattr(site.platform.access, "holds", lambda _person: False)
+    monkeypatch.setattr(site.platform.access, "is_still_valid", lambda _person: False)
     timeline.proceeds.set()
     async with await opening as viewer:
         assert (await viewer.receive(timeout=patience_s())).type is WSMsgType.CLOSE
@@ -216,5 +216,5 @@ async def test_open_page_does_not_start_its_crawl_again(tmp_path: Path, tree: Tr
         (open_page,) = site.client.app[service.LIVE_PAGES].pages
         for _ in range(3):
             open_page.invalidate()
-            await open_page.renderings.after(open_page.renderings.number)
+            await open_page.renderings.wait_for_change(open_page.renderings.number)
         assert (job.number, job.phase) == (number, "done")

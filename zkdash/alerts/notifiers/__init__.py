@@ -62,7 +62,7 @@ def keeps_incidents(route: AlertConfig) -> bool:
     return can_acknowledge(route) or bool(getattr(route.settings, "keeps_incidents", False))
 
 
-def kinds() -> Mapping[str, NotifierType]:
+def load_notifier_types() -> Mapping[str, NotifierType]:
     """Return all notifier types, keyed by name. Raises StartError if a module can't be loaded."""
     types: dict[str, NotifierType] = {}
     for entry in pkgutil.iter_modules(__path__):

@@ -13,7 +13,7 @@ from typing import Any
 from zkdash.alerts.deliveries import Delivery, DeliveryKind
 from zkdash.alerts.notifiers import Message, Secrets, SendResult, headline, list_details, shown_url
 from zkdash.alerts.notifiers.http import HttpOptions, read_connection
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.config import grammar, values
 from zkdash.config.alerts import STATE_RULES, NotifierType
 from zkdash.config.cleaning import Form
@@ -162,7 +162,7 @@ def build_alerts(incident: Mapping[str, Any], now_ms: int, settings: Alertmanage
             alert = build_alert({**incident, "cluster": cluster, "label": cluster}, now_ms, settings)
         yield alert
 
-        ended_at = max(incident["opened_at"], min(alert["endsAt"], iso(now_ms)))
+        ended_at = max(incident["opened_at"], min(alert["endsAt"], format_iso_time(now_ms)))
         for severity in lower_severities:
             yield {**alert, "labels": {**alert["labels"], "severity": severity.value}, "endsAt": ended_at}
 
@@ -187,7 +187,7 @@ def build_alert(incident: Mapping[str, Any], now_ms: int, settings: Alertmanager
         "labels": labels,
         "annotations": {"summary": headline(incident), "description": description},
         "startsAt": incident["opened_at"],
-        "endsAt": incident.get("resolved_at") or iso(now_ms + round(settings.hold_s * 1000)),
+        "endsAt": incident.get("resolved_at") or format_iso_time(now_ms + round(settings.hold_s * 1000)),
     }
     if incident.get("url"):
         alert["generatorURL"] = str(incident["url"])
@@ -200,6 +200,6 @@ def _build_test_alert(delivery_id: str, now_ms: int, settings: AlertmanagerSetti
     return {
         "labels": {**dict(settings.labels), **own_labels},
         "annotations": {"summary": "Test from zkdash: alerts arrive here."},
-        "startsAt": iso(now_ms),
-        "endsAt": iso(now_ms + round(_TEST_ALERT_LIFETIME_S * 1000)),
+        "startsAt": format_iso_time(now_ms),
+        "endsAt": format_iso_time(now_ms + round(_TEST_ALERT_LIFETIME_S * 1000)),
     }

@@ -32,7 +32,7 @@ from zkdash.alerts.notifiers.text import (
     fit_paragraphs,
 )
 from zkdash.config import values
-from zkdash.config.alerts import DEFAULT_TYPE, SEVERITIES, NotifierType, notifier_type
+from zkdash.config.alerts import DEFAULT_TYPE, SEVERITIES, NotifierType, find_notifier_type
 from zkdash.config.clusters import TlsConfig
 from zkdash.config.options import Option, SectionReader
 
@@ -193,8 +193,8 @@ def find_notifier_for_url(url: str) -> NotifierType | None:
     """Return the notifier for the service behind a URL, also if the URL could be that of a webhook."""
     for name, pattern in _URL_PATTERN_BY_NOTIFIER.items():
         if re.match(f"https://{pattern}", url, re.I):
-            return notifier_type({"type": name})
-    return notifier_type({"url": url})
+            return find_notifier_type({"type": name})
+    return find_notifier_type({"url": url})
 
 
 def _read(reader: SectionReader) -> Any:

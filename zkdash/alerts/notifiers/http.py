@@ -22,11 +22,11 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 
 from zkdash import __version__
 from zkdash.alerts.notifiers import Secrets, SendResult, bounded, build_excerpt, find_secrets_in_url, shown_url
-from zkdash.common import local_shortage
+from zkdash.common import describe_local_shortage
 from zkdash.common.bodies import BodyTooLarge, read_body
 from zkdash.config import values
 from zkdash.config.cleaning import Form
-from zkdash.config.clusters import TlsConfig, tls_context, tls_files
+from zkdash.config.clusters import TlsConfig, create_tls_context, read_tls_files
 from zkdash.config.options import SectionReader, combined, option, options_of
 from zkdash.zookeeper.addresses import resolve
 
@@ -102,7 +102,7 @@ def _describe_connection_error(error: aiohttp.ClientConnectorError) -> str:
         return f"{error.host}: {cause}"
     if isinstance(cause, ssl.SSLError):
         return f"{address} doesn't speak TLS as expected: {cause.reason or 'handshake failed'}"
-    return local_shortage(cause) or f"can't connect to {address}: {_describe_os_error(cause)}"
+    return describe_local_shortage(cause) or f"can't connect to {address}: {_describe_os_error(cause)}"
 
 
 def _describe_os_error(error: OSError) -> str:
@@ -172,7 +172,7 @@ class HttpOptions:
         """
         request = build_excerpt(f"{method} {shown_url(url)}", headers, body, secrets)
         try:
-            context = True if self.tls is None else await asyncio.to_thread(tls_context, self.tls)
+            context = True if self.tls is None else await asyncio.to_thread(create_tls_context, self.tls)
         except (OSError, ValueError):  # the error's text would reveal a path
             return SendResult(error="the files of ca, cert or key can't be used any more", request=request)
 
@@ -193,7 +193,7 @@ class HttpOptions:
                     data=body,
                     headers=headers,
                     allow_redirects=False,
-                    proxy=None if self.proxy == "off" else self.proxy or proxy_for(url),
+                    proxy=None if self.proxy == "off" else self.proxy or find_proxy(url),
                 ) as response,
             ):
                 response_headers = {
@@ -222,7 +222,7 @@ CONNECTION = tuple(declared for declared in options_of(HttpOptions) if declared.
 
 def read_connection(reader: SectionReader) -> HttpOptions:
     """Read the options for connecting to a receiver. Errors are added to the reader."""
-    tls = tls_files(reader)
+    tls = read_tls_files(reader)
     options = reader.fields(HttpOptions)
     if "authorization" in {name.lower() for name, _ in options["headers"]} and "@" in reader.text("url"):
         reader.error("headers", "write either a user in url or the header Authorization, not both")
@@ -257,7 +257,7 @@ class Resolver(AbstractResolver):
         """Do nothing. aiohttp requires this method."""
 
 
-def proxy_for(url: str) -> str | None:
+def find_proxy(url: str) -> str | None:
     """Return the proxy's URL for `url` according to http_proxy, https_proxy and no_proxy; None to connect directly.
 
     no_proxy lists host names (with all subdomains), addresses, networks such as 10.0.0.0/8, or "*". This machine is

@@ -115,7 +115,7 @@ def _build_signature_headers(secret: bytes | None, message_id: str, timestamp_s:
     return headers
 
 
-def secret_of(text: str) -> bytes:
+def parse_secret(text: str) -> bytes:
     """Parse a secret: "whsec_" and base64, or any text. Raises ValueError, which never contains it."""
     if not text:
         raise ValueError("it is empty")
@@ -201,7 +201,7 @@ class WebhookSettings:
 
     url: str = option("url", "", values.http_url, secret=True, from_file=True, unset=None)
     """The URL, http:// or https://. Required."""
-    secret: bytes | None = option("secret", "", secret_of, secret=True, from_file=True, unset=None)
+    secret: bytes | None = option("secret", "", parse_secret, secret=True, from_file=True, unset=None)
     """The key that signs each request, so that the receiver can verify the sender: whsec_ and base64, or any text."""
     method: str = option("method", "POST", values.one_of(*METHODS))
     """POST, PUT or PATCH."""

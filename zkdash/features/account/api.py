@@ -18,7 +18,7 @@ from zkdash.store.access import AuditFilter
 from zkdash.web.api import Fields, Id, Keywords, get
 from zkdash.web.api.streams import stream
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.audit import visible_entry, write_audit_entry
+from zkdash.web.core.audit import redact_entry, write_audit_entry
 from zkdash.web.core.query import Query
 
 MAX_LIMIT = 1000
@@ -109,7 +109,7 @@ async def list_audit(request: web.Request) -> AuditEntries | web.StreamResponse:
 
 
 async def _to_visible_json(request: web.Request, entry: AuditEntry) -> AuditEntryJson:
-    return AuditEntryJson.of(await visible_entry(request, entry))
+    return AuditEntryJson.of(await redact_entry(request, entry))
 
 
 async def _stream_lines(

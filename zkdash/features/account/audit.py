@@ -6,7 +6,7 @@ from aiohttp import web
 
 from zkdash.store.access import AuditFilter
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.audit import visible_entry
+from zkdash.web.core.audit import redact_entry
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import at, with_query
@@ -27,7 +27,7 @@ async def index(request: web.Request) -> web.Response:
     return render(
         request,
         "account/audit.html",
-        entries=[await visible_entry(request, entry) for entry in entries[:PAGE_SIZE]],
+        entries=[await redact_entry(request, entry) for entry in entries[:PAGE_SIZE]],
         typed=typed,
         action_labels=TEXTS["audit"],
         filtered=any(typed.values()) or audit_filter.before is not None,

@@ -10,10 +10,10 @@ from aiohttp import web
 from zkdash.access.permissions import Person, Role
 from zkdash.access.service import AccessService
 from zkdash.common.spans import DAY_MS
-from zkdash.features.account.sign_in import signed_out
+from zkdash.features.account.sign_in import redirect_after_sign_out
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.forms import read_form, text_field
+from zkdash.web.core.forms import read_form, read_text_field
 from zkdash.web.core.page_address import is_page
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query
@@ -24,7 +24,7 @@ from zkdash.web.core.visibility import visible_to
 
 LIFETIME_LABELS = {"7": "a week", "30": "30 days", "90": "90 days", "365": "a year"}
 MAX_TOKEN_NAME_CHARS = 80
-MOST_TOKENS = 50
+MAX_TOKENS_PER_PERSON = 50
 BROWSER_SIGN_IN_METHODS = ("basic", "proxy", "oidc")
 
 
@@ -46,9 +46,11 @@ async def everybody(request: web.Request) -> web.Response:
     reader = visible_to(request).reader
     tokens = [
         token if reader.may_read_name(token.name) else replace(token, name=NO_PERMISSION)
-        for token in access.tokens.of()
+        for token in access.tokens.list_entries()
     ]
-    return render(request, "account/everybody.html", person=person, sessions=access.sessions.of(), tokens=tokens)
+    return render(
+        request, "account/everybody.html", person=person, sessions=access.sessions.list_entries(), tokens=tokens
+    )
 
 
 def _render_account(request: web.Request, person: Person, **overrides: Any) -> web.Response:
@@ -59,8 +61,8 @@ def _render_account(request: web.Request, person: Person, **overrides: Any) -> w
         request,
         "account/page.html",
         person=person,
-        sessions=access.sessions.of(person.name) if person.via != "proxy" else [],
-        tokens=access.tokens.of(person.name),
+        sessions=access.sessions.list_entries(person.name) if person.via != "proxy" else [],
+        tokens=access.tokens.list_entries(person.name),
         roles=[role.word for role in Role if role <= person.role],
         clusters=[(name, role.word) for name in names if (role := person.permissions.role_on(name)) is not None],
         lifetimes=_list_token_lifetimes(access),
@@ -79,7 +81,7 @@ async def end_session(request: web.Request) -> web.Response:
     await access.end([session])
     await write_audit_entry(request, "session-end", session.who)
     if session.id == person.session:
-        return signed_out(request)
+        return redirect_after_sign_out(request)
     return forms.redirect(_url_for_list(session.who, person), "session-ended")
 
 
@@ -87,9 +89,9 @@ async def end_sessions(request: web.Request) -> web.Response:
     """POST /account/sessions/end"""
     person = _require_account(request)
     access = request.app[ZKDASH].access
-    await access.end(access.sessions.of(person.name))
+    await access.end(access.sessions.list_entries(person.name))
     await write_audit_entry(request, "sign-out-everywhere")
-    return signed_out(request)
+    return redirect_after_sign_out(request)
 
 
 async def make_token(request: web.Request) -> web.Response:
@@ -99,7 +101,7 @@ async def make_token(request: web.Request) -> web.Response:
     form = await read_form(request, ("name", "role", "clusters", "lasts", "unmask"))
 
     problems: dict[str, str] = {}
-    name = text_field(form, "name", MAX_TOKEN_NAME_CHARS, problems)
+    name = read_text_field(form, "name", MAX_TOKEN_NAME_CHARS, problems)
     if not name and not problems:
         problems["name"] = "Enter the token's purpose."
     role = _find_own_role(person, form["role"])
@@ -110,8 +112,8 @@ async def make_token(request: web.Request) -> web.Response:
         problems["clusters"] = "Enter names of existing clusters, separated by commas."
     if form["lasts"] not in _list_token_lifetimes(access):
         problems["lasts"] = "Choose when it expires."
-    if len(access.tokens.of(person.name)) >= MOST_TOKENS:
-        problems["name"] = f"You already have {MOST_TOKENS} tokens. Revoke one first."
+    if len(access.tokens.list_entries(person.name)) >= MAX_TOKENS_PER_PERSON:
+        problems["name"] = f"You already have {MAX_TOKENS_PER_PERSON} tokens. Revoke one first."
     if problems or role is None:
         return _render_account(request, person, typed=form, problems=problems, status=400)
 

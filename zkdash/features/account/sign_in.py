@@ -8,8 +8,16 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from zkdash.access.oidc import FLOW_S, Flow, Provider, ProviderDown, SignInRejected, UnusableClaims, check_response
-from zkdash.access.passwords import LONGEST, TooManySignIns
+from zkdash.access.oidc import (
+    SIGN_IN_TIMEOUT_S,
+    Flow,
+    Provider,
+    ProviderDown,
+    SignInRejected,
+    UnusableClaims,
+    check_response,
+)
+from zkdash.access.passwords import MAX_PASSWORD_CHARS, TooManySignIns
 from zkdash.access.service import RetryLater, sign_in_with_password, start_session
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.web.core import ZKDASH, forms
@@ -73,7 +81,7 @@ async def sign_in(request: web.Request) -> web.Response:
         raise web.HTTPConflict(text="Signing in with a password isn't available.")
 
     try:
-        signed_in = await sign_in_with_password(access, form["user"], form["password"][:LONGEST], request)
+        signed_in = await sign_in_with_password(access, form["user"], form["password"][:MAX_PASSWORD_CHARS], request)
     except RetryLater as wait:
         seconds = math.ceil(wait.seconds)
         problem = f"Too many failed sign-ins. Try again in {seconds} s."
@@ -104,14 +112,14 @@ def _redirect_with_session_cookie(request: web.Request, secret: str, next_url: s
 async def sign_out(request: web.Request) -> web.Response:
     """POST /sign-out"""
     dashboard = request.app[ZKDASH]
-    session = dashboard.access.session_of(request)
+    session = dashboard.access.find_valid_session(request)
     if session is not None:
         await dashboard.audit.record("sign-out", current_person(request), address=request.remote or "")
         await dashboard.access.end([session])
-    return signed_out(request)
+    return redirect_after_sign_out(request)
 
 
-def signed_out(request: web.Request) -> web.Response:
+def redirect_after_sign_out(request: web.Request) -> web.Response:
     """Delete the session cookie, and redirect to the sign-in page."""
     response = forms.redirect(url_for_sign_in(), "signed-out")
     response.del_cookie(request.app[ZKDASH].access.cookie_name(request), **_cookie_options(request))
@@ -124,13 +132,15 @@ async def start(request: web.Request) -> web.StreamResponse:
     next_url = safe_return_url(Query(request, ("next",)).text("next"))
     flow = Flow(next_url if len(next_url) <= MAX_NEXT_URL_CHARS else at("/"))
     try:
-        provider_url = await provider.address(flow, _build_redirect_uri(request))
+        provider_url = await provider.build_sign_in_url(flow, _build_redirect_uri(request))
     except ProviderDown as error:
         _warn_provider_down(issuer=provider.config.issuer, error=f"{error}")
         return _render_sign_in(request, next_url, status=503, problem=PROVIDER_IS_DOWN)
 
     response = web.Response(status=303, headers={"Location": provider_url})
-    response.set_cookie(_name_flow_cookie(request), flow.packed(), max_age=FLOW_S, **_cookie_options(request))
+    response.set_cookie(
+        _name_flow_cookie(request), flow.to_cookie(), max_age=SIGN_IN_TIMEOUT_S, **_cookie_options(request)
+    )
     return response
 
 
@@ -143,7 +153,7 @@ async def callback(request: web.Request) -> web.StreamResponse:
 
     next_url = at("/")
     try:
-        flow = Flow.unpacked(request.cookies.get(_name_flow_cookie(request), ""))
+        flow = Flow.from_cookie(request.cookies.get(_name_flow_cookie(request), ""))
         next_url = safe_return_url(flow.after)
         check_response(query, flow)
         if not access.codes.allows(address):

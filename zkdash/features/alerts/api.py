@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 from aiohttp import web
 
 from zkdash.access import permissions
-from zkdash.access.permissions import may_silence
+from zkdash.access.permissions import find_reason_against_silencing
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryState, Notification
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.replay import PastMessage
@@ -25,7 +25,14 @@ from zkdash.store.incidents import IncidentFilter
 from zkdash.web.api import Fields, Id, Keywords, Limit, Time, act, get, read_limit
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.forms import LONGEST_ACTOR_NAME, SCRIPT, InvalidFields, as_conflict, read_json, text_field
+from zkdash.web.core.forms import (
+    MAX_ACTOR_NAME_LENGTH,
+    SCRIPT_ACTOR,
+    InvalidFields,
+    as_conflict,
+    read_json,
+    read_text_field,
+)
 from zkdash.web.core.permissions import require_operator_somewhere, require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import json_response
@@ -40,7 +47,7 @@ Patterns = Annotated[
 Person = Annotated[
     str,
     "Your name, for the record. Ignored if you're signed in or use a token.",
-    Keywords(maxLength=LONGEST_ACTOR_NAME),
+    Keywords(maxLength=MAX_ACTOR_NAME_LENGTH),
 ]
 
 
@@ -381,7 +388,7 @@ async def list_incidents(request: web.Request) -> Incidents:
         before=query.integer("before"),
     )
     alerts = visible_to(request).alerts
-    page = await alerts.page(filters, read_limit(query), open_first=filters.before is None)
+    page = await alerts.find_incidents(filters, read_limit(query), open_first=filters.before is None)
     return Incidents(incidents=[incident_json(alerts, incident) for incident in page])
 
 
@@ -389,8 +396,8 @@ def incident_json(alerts: VisibleAlerts, incident: Incident) -> IncidentJson:
     """Return an incident as somebody may see it, with all clusters that it is about."""
     return IncidentJson.of(
         incident,
-        clusters=alerts.clusters_of(incident),
-        group=alerts.group_of(incident),
+        clusters=alerts.list_affected_clusters(incident),
+        group=alerts.find_group_key(incident),
         open=incident.is_open,
         firing=incident.firing and incident.is_open,
     )
@@ -429,7 +436,7 @@ async def acknowledge_incident(request: web.Request) -> IncidentDetails:
     person, incident = await alerts_incidents.find_incident_as_operator(request)
     body = await read_json(request, ("by", "note"))
     errors: dict[str, str] = {}
-    note = text_field(body, "note", MAX_NOTE_LENGTH, errors)
+    note = read_text_field(body, "note", MAX_NOTE_LENGTH, errors)
     by = _read_required_actor(person, body, errors)
     if errors:
         raise InvalidFields(errors)
@@ -514,7 +521,7 @@ async def add_silence(request: web.Request) -> web.Response:
     body = await read_json(request, silences.JSON_FIELDS)
     errors: dict[str, str] = {}
     matchers = silences.parse_json_matchers(body.get("matchers"), errors)
-    if not errors and (problem := may_silence(person.permissions, matchers.clusters)):
+    if not errors and (problem := find_reason_against_silencing(person.permissions, matchers.clusters)):
         errors["matchers.clusters"] = problem
     by = _read_required_actor(person, body, errors)
     draft = silences.parse_draft(body, matchers, by=by, source=SilenceSource.API, problems=errors)
@@ -546,7 +553,7 @@ async def end_silence(request: web.Request) -> SilenceDetails:
 async def list_alert_routes(request: web.Request) -> AlertRoutes:
     """List the alert routes."""
     alerts = visible_to(request).alerts
-    failing = set(alerts.failing())
+    failing = set(alerts.list_failing_routes())
     return AlertRoutes(routes=[route_json(route, route.name in failing) for route in alerts.routes()])
 
 
@@ -605,7 +612,7 @@ async def _read_silence_details(request: web.Request, silence: Silence) -> Silen
 def _read_optional_actor(request: web.Request, body: dict[str, Any]) -> str:
     """Return who acts: the signed-in user, else the field `by`, else SCRIPT. Raises 400 for an invalid name."""
     errors: dict[str, str] = {}
-    by = require_person(request).name or text_field(body, "by", LONGEST_ACTOR_NAME, errors) or SCRIPT
+    by = require_person(request).name or read_text_field(body, "by", MAX_ACTOR_NAME_LENGTH, errors) or SCRIPT_ACTOR
     if errors:
         raise InvalidFields(errors)
     return by
@@ -613,7 +620,7 @@ def _read_optional_actor(request: web.Request, body: dict[str, Any]) -> str:
 
 def _read_required_actor(person: permissions.Person, body: dict[str, Any], errors: dict[str, str]) -> str:
     """Return who acts: the signed-in user, else the field `by`, which is required."""
-    by = person.name or text_field(body, "by", LONGEST_ACTOR_NAME, errors)
+    by = person.name or read_text_field(body, "by", MAX_ACTOR_NAME_LENGTH, errors)
     if not by:
         errors.setdefault("by", "by is missing: who does this?")
     return by

@@ -12,7 +12,7 @@ from zkdash.store.deliveries import DeliveryFilter
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import submit_action
-from zkdash.web.core.permissions import permissions_of, require_operator, require_operator_somewhere, require_person
+from zkdash.web.core.permissions import get_permissions, require_operator, require_operator_somewhere, require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import at, url_for_delivery, with_query
@@ -60,12 +60,12 @@ async def show_delivery(request: web.Request) -> web.Response:
         request,
         "alerts/delivery.html",
         delivery=delivery,
-        incidents=await visible.alerts.incidents_of(delivery.id),
+        incidents=await visible.alerts.find_incident_ids(delivery.id),
         attempts=await visible.alerts.attempts(delivery.id),
         message=_indent_json(delivery.payload),
         can_resend=visible.alerts.route(delivery.route) is not None,
         may_resend=await _may_resend(request, delivery),
-        name=forms.remembered_name(request),
+        name=forms.read_remembered_name(request),
     )
 
 
@@ -89,7 +89,7 @@ async def audit_resend(request: web.Request, delivery: Delivery, by: str) -> Non
 
 
 async def _may_resend(request: web.Request, delivery: Delivery) -> bool:
-    permissions = permissions_of(request)
+    permissions = get_permissions(request)
     clusters = await _find_clusters(request, delivery)
     if not clusters:
         return permissions.operates_some
@@ -110,7 +110,7 @@ async def _find_clusters(request: web.Request, delivery: Delivery) -> set[str]:
     """Return the names of the clusters in a delivery."""
     alerts = visible_to(request).alerts
     clusters = {delivery.cluster} if delivery.cluster else set()
-    for incident_id in await alerts.incidents_of(delivery.id):
+    for incident_id in await alerts.find_incident_ids(delivery.id):
         incident = await alerts.incident(incident_id)
         if incident is not None:
             clusters.add(incident.cluster)

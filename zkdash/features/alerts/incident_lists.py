@@ -9,18 +9,18 @@ from dataclasses import dataclass, field
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.alerts.causes import IncidentGroup, by_cause
+from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.deliveries import Delivery, Notification
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, Incident
 from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
 from zkdash.common.clock import now_ms
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
-from zkdash.web.components.labels import in_common
-from zkdash.web.components.lost_at_once import FEWEST, lost_at_once
-from zkdash.web.components.notified import NotificationLine, lines_of_group
+from zkdash.web.components.labels import find_common_parts
+from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE, group_simultaneous_losses
+from zkdash.web.components.notified import NotificationLine, describe_group_notifications
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.failures import if_readable
+from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.urls import (
@@ -74,7 +74,7 @@ class _Notified:
 async def show_overview(request: web.Request) -> web.Response:
     """GET /alerts"""
     visible = visible_to(request)
-    overview = await if_readable(request.app[ZKDASH], _render_overview(visible))
+    overview = await read_or_none(request.app[ZKDASH], _render_overview(visible))
     if overview is None:
         overview = _render_overview_from_memory(visible)
     return render(request, "alerts/page.html", alerts=overview, has_clusters=bool(visible.clusters.names()))
@@ -85,14 +85,14 @@ async def _render_overview(visible: Visible) -> Markup:
     alerts = visible.alerts
     now = now_ms()
     routes = alerts.routes()
-    open_incidents = await alerts.page(IncidentFilter(is_open=True), MAX_LISTED + 1)
-    resolved_incidents = await alerts.page(IncidentFilter(is_open=False), _MAX_RECENT)
+    open_incidents = await alerts.find_incidents(IncidentFilter(is_open=True), MAX_LISTED + 1)
+    resolved_incidents = await alerts.find_incidents(IncidentFilter(is_open=False), _MAX_RECENT)
     silences = [silence for silence in await alerts.silences() if not silence.is_over(now)]
 
-    open_groups = by_cause(open_incidents[:MAX_LISTED], alerts.names_of_clusters)
+    open_groups = group_by_cause(open_incidents[:MAX_LISTED], alerts.names_of_clusters)
     open_groups = _combine_simultaneous_losses(open_groups, visible.clusters)
     open_groups.sort(key=_worst_first_sort_key)
-    resolved_groups = by_cause(resolved_incidents, alerts.names_of_clusters)
+    resolved_groups = group_by_cause(resolved_incidents, alerts.names_of_clusters)
 
     return fragment(
         "alerts/_now.html",
@@ -102,9 +102,9 @@ async def _render_overview(visible: Visible) -> Markup:
         resolved_rows=[_build_row(alerts, group, _Notified()) for group in resolved_groups],
         deliveries=await alerts.deliveries(DeliveryFilter(), _MAX_RECENT),
         routes=routes,
-        has_file=bool(visible.whole.config.files),
-        has_links=bool(visible.whole.config.web.public_url),
-        failing=set(alerts.failing()),
+        has_file=bool(visible.unfiltered.config.files),
+        has_links=bool(visible.unfiltered.config.web.public_url),
+        failing=set(alerts.list_failing_routes()),
         last_delivery_by_route={route.name: await _find_last_delivery(alerts, route.name) for route in routes},
         silences=silences,
         now=now,
@@ -115,8 +115,8 @@ def _render_overview_from_memory(visible: Visible) -> Markup:
     """Render the open incidents when the database can't be read."""
     groups_by_id = {}  # paths of an ensemble share groups
     for cluster in visible.clusters.names():
-        for group in visible.whole.alerts.current(cluster).groups:
-            incidents = [visible.alerts.as_seen(incident) for incident in group.incidents]
+        for group in visible.unfiltered.alerts.current(cluster).groups:
+            incidents = [visible.alerts.to_visible_incident(incident) for incident in group.incidents]
             visible_group = IncidentGroup(tuple(incident for incident in incidents if incident is not None))
             groups_by_id[visible_group.first.id] = visible_group
 
@@ -139,7 +139,7 @@ def _combine_simultaneous_losses(groups: Sequence[IncidentGroup], clusters: Visi
     for rules in ((NEVER_CONNECTED,), (LOST, NO_ANSWER)):
         lost_groups = [group for group in groups if group.first.rule in rules]
         losses = [(group.first.opened_at, clusters.label(group.first.cluster), group) for group in lost_groups]
-        for outage in lost_at_once(losses, len(clusters.names())):
+        for outage in group_simultaneous_losses(losses, len(clusters.names())):
             incidents = [group.first for group in outage]
             for group in outage:
                 incidents += group.incidents[1:]
@@ -167,8 +167,8 @@ async def show_history(request: web.Request) -> web.Response:
     )
 
     alerts = visible_to(request).alerts
-    incidents = await alerts.page(filters, MAX_LISTED + 1)
-    clusters, rules = await alerts.names()
+    incidents = await alerts.find_incidents(filters, MAX_LISTED + 1)
+    clusters, rules = await alerts.list_clusters_and_rules()
 
     parameters = {
         "cluster": list(filters.clusters),
@@ -198,7 +198,7 @@ async def show_history(request: web.Request) -> web.Response:
 
 async def read_rows_by_cause(alerts: VisibleAlerts, incidents: list[Incident]) -> list[IncidentRow]:
     """Return incidents grouped by cause, with their notifications and silences."""
-    return await _read_rows(alerts, by_cause(incidents, alerts.names_of_clusters))
+    return await _read_rows(alerts, group_by_cause(incidents, alerts.names_of_clusters))
 
 
 async def _read_rows(alerts: VisibleAlerts, groups: Sequence[IncidentGroup]) -> list[IncidentRow]:
@@ -210,7 +210,7 @@ async def _read_rows(alerts: VisibleAlerts, groups: Sequence[IncidentGroup]) -> 
         incident_ids += [incident.id for incident in group.incidents]
     notified = _Notified(
         notifications=await alerts.notifications(incident_ids),
-        progress=await alerts.arrivals(incident_ids),
+        progress=await alerts.read_delivery_progress(incident_ids),
         mutes=await alerts.mutes(incident_ids, now_ms()),
     )
     return [_build_row(alerts, group, notified) for group in groups]
@@ -220,28 +220,28 @@ def _build_row(alerts: VisibleAlerts, group: IncidentGroup, notified: _Notified)
     clusters: list[str] = []
     active_mutes_by_silence = {}
     for incident in group.incidents:
-        clusters += alerts.clusters_of(incident)
+        clusters += alerts.list_affected_clusters(incident)
         for mute in notified.mutes.get(incident.id, ()):
             if not mute.over:
                 active_mutes_by_silence[mute.silence_id] = mute
 
-    expected = alerts.expected_of(group) if group.first.is_open else ()
+    expected = alerts.list_expected_notifications(group) if group.first.is_open else ()
     return IncidentRow(
         group=group,
         clusters=list(dict.fromkeys(clusters)),
-        notified=lines_of_group(group.incidents, notified.notifications, notified.progress, expected),
+        notified=describe_group_notifications(group.incidents, notified.notifications, notified.progress, expected),
         mutes=tuple(active_mutes_by_silence.values()),
-        known_at=alerts.known_at(group.first),
+        known_at=alerts.find_time_of_last_data(group.first),
         lost_at_once_text=_describe_simultaneous_losses(alerts, group),
     )
 
 
 def _describe_simultaneous_losses(alerts: VisibleAlerts, group: IncidentGroup) -> str:
     lost_clusters = dict.fromkeys(incident.cluster for incident in group.incidents if incident.rule in CLUSTER_IS_GONE)
-    if len(lost_clusters) < FEWEST:
+    if len(lost_clusters) < MIN_GROUP_SIZE:
         return ""
 
-    common_label = in_common([alerts.names_of_clusters.label(cluster) for cluster in lost_clusters])
+    common_label = find_common_parts([alerts.names_of_clusters.label(cluster) for cluster in lost_clusters])
     if common_label:
         return f"{len(lost_clusters)} clusters at once, all in {common_label}"
     return f"{len(lost_clusters)} clusters at once"

@@ -10,23 +10,23 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.access.permissions import Person
-from zkdash.alerts.causes import JOIN_WINDOW_MS, IncidentGroup, by_cause
+from zkdash.alerts.causes import JOIN_WINDOW_MS, IncidentGroup, group_by_cause
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, STATE_RULES, Incident
-from zkdash.alerts.wording import advice, wording
-from zkdash.common.clock import iso, now_ms
+from zkdash.alerts.wording import describe_in_general, find_advice
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.config.web import StatusConfig
 from zkdash.features.alerts.incident_lists import MAX_LISTED
-from zkdash.features.clusters.pages import draw_verdict
+from zkdash.features.clusters.pages import render_verdict
 from zkdash.rules.catalog import is_about_data
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
-from zkdash.web.components.applications import application_of, trouble_of, url_of
-from zkdash.web.components.notified import NotificationLine, delivery_line, lines_of_group
-from zkdash.web.components.outage import STAYS_MS
+from zkdash.web.components.applications import build_application_url, find_application, summarize_problems
+from zkdash.web.components.notified import NotificationLine, describe_delivery, describe_group_notifications
+from zkdash.web.components.outage import RECOVERY_SHOWN_FOR_MS
 from zkdash.web.components.outage_page import OUTAGE_PARTS
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.forms import page_of_form, read_form, submit_action, text_field
+from zkdash.web.core.forms import find_form_page_url, read_form, read_text_field, submit_action
 from zkdash.web.core.permissions import require_operator, require_person
 from zkdash.web.core.query import find_by_id
 from zkdash.web.core.rendering import render
@@ -102,7 +102,7 @@ async def _render_page(
 
     application = None
     if cluster and is_about_data(incident.rule):
-        application = application_of(request.app[ZKDASH].apps.latest(cluster.name), cluster, incident.subject)
+        application = find_application(request.app[ZKDASH].apps.latest(cluster.name), cluster, incident.subject)
 
     outage_parts = timeline.outage if timeline else await _render_outage_parts(request, incident)
     group = await _find_group(alerts, incident)
@@ -111,22 +111,22 @@ async def _render_page(
         "alerts/incident.html",
         status=status,
         problems=errors or {},
-        name=forms.remembered_name(request),
+        name=forms.read_remembered_name(request),
         heading=heading,
         link=timeline.link if timeline and timeline.link else url_for_incident(incident.id),
         incident=incident,
         cluster_reader=cluster,
-        clusters=alerts.clusters_of(incident),
-        known_at=alerts.known_at(incident),
+        clusters=alerts.list_affected_clusters(incident),
+        known_at=alerts.find_time_of_last_data(incident),
         explanation=explain_incident(incident),
-        impact=wording(incident).affected,
-        advice=advice(incident, alerts.names_of_clusters),
+        impact=describe_in_general(incident).affected,
+        advice=find_advice(incident, alerts.names_of_clusters),
         verdict=verdict,
         outage_parts=outage_parts,
         outage_event_id=incident.opened_event_id if incident.rule in STATE_RULES else group.outage_event_id,
         application=application,
-        application_url=url_of,
-        trouble_of=trouble_of,
+        application_url=build_application_url,
+        trouble_of=summarize_problems,
         earlier_losses=await _find_outage_shortly_before(alerts, incident) if application else (),
         recurrence=recurrence,
         others=[other for other in group.incidents if other.id != incident.id],
@@ -144,16 +144,16 @@ async def _render_outage_verdict(request: web.Request, incident: Incident) -> Ma
     if cluster is None or not _is_current_outage(incident):
         return Markup()
 
-    other_names = [name for name in visible.alerts.clusters_of(incident) if name != incident.cluster]
+    other_names = [name for name in visible.alerts.list_affected_clusters(incident) if name != incident.cluster]
     other_clusters = [visible.clusters.get(name) for name in other_names]
-    return await draw_verdict(request, cluster, [other for other in other_clusters if other is not None])
+    return await render_verdict(request, cluster, [other for other in other_clusters if other is not None])
 
 
 def _is_current_outage(incident: Incident) -> bool:
     """Return whether the whole cluster doesn't work, or didn't until a moment ago."""
     if incident.rule not in _WHOLE_CLUSTER_RULES:
         return False
-    return incident.resolved_at is None or now_ms() - incident.resolved_at < STAYS_MS
+    return incident.resolved_at is None or now_ms() - incident.resolved_at < RECOVERY_SHOWN_FOR_MS
 
 
 async def _render_outage_parts(request: web.Request, incident: Incident) -> Markup | None:
@@ -168,7 +168,7 @@ async def _find_recurrence(alerts: VisibleAlerts, incident: Incident) -> Inciden
         return None
 
     filters = IncidentFilter(clusters=(incident.cluster,), rules=(incident.rule,), is_open=True)
-    for other in await alerts.page(filters, MAX_LISTED):
+    for other in await alerts.find_incidents(filters, MAX_LISTED):
         if other.subject == incident.subject:
             return other
     return None
@@ -181,26 +181,29 @@ async def _find_earlier_occurrences(alerts: VisibleAlerts, incident: Incident) -
         since=incident.opened_at - _EARLIER_INCIDENTS_WITHIN_MS,
         before=incident.id,
     )
-    return [other for other in await alerts.page(filters, MAX_LISTED) if other.subject == incident.subject]
+    return [other for other in await alerts.find_incidents(filters, MAX_LISTED) if other.subject == incident.subject]
 
 
 async def _find_outage_shortly_before(alerts: VisibleAlerts, incident: Incident) -> list[Incident]:
     filters = IncidentFilter(
-        clusters=(incident.cluster,), rules=CLUSTER_IS_GONE, since=incident.opened_at - STAYS_MS, before=incident.id
+        clusters=(incident.cluster,),
+        rules=CLUSTER_IS_GONE,
+        since=incident.opened_at - RECOVERY_SHOWN_FOR_MS,
+        before=incident.id,
     )
-    return await alerts.page(filters, 1)
+    return await alerts.find_incidents(filters, 1)
 
 
 async def _find_group(alerts: VisibleAlerts, incident: Incident) -> IncidentGroup:
     """Return this incident and those with the same cause that were open on its clusters at about the same time."""
     filters = IncidentFilter(
-        clusters=tuple(dict.fromkeys((incident.cluster, *alerts.clusters_of(incident)))),
+        clusters=tuple(dict.fromkeys((incident.cluster, *alerts.list_affected_clusters(incident)))),
         since=incident.opened_at - JOIN_WINDOW_MS,
         until=None if incident.resolved_at is None else incident.resolved_at + JOIN_WINDOW_MS,
     )
-    others = [other for other in await alerts.page(filters, MAX_LISTED) if other.id != incident.id]
+    others = [other for other in await alerts.find_incidents(filters, MAX_LISTED) if other.id != incident.id]
 
-    groups = by_cause([incident, *others], alerts.names_of_clusters)
+    groups = group_by_cause([incident, *others], alerts.names_of_clusters)
     return next(group for group in groups if incident in group.incidents)
 
 
@@ -235,25 +238,27 @@ async def _read_notification_entries(
 ) -> list[HistoryEntry]:
     """Return an entry for each route that has no delivery yet, and one for each delivery."""
     deliveries = await alerts.deliveries(DeliveryFilter(incident=incident.id), _MAX_DELIVERIES_IN_HISTORY)
-    progress = await alerts.arrivals([incident.id])
+    progress = await alerts.read_delivery_progress([incident.id])
     notifications = await alerts.notifications([incident.id])
-    expected = alerts.expected_of(group) if incident.is_open else ()
+    expected = alerts.list_expected_notifications(group) if incident.is_open else ()
 
     sent_to = {delivery.route for delivery in deliveries}
     unsent = [notification for notification in notifications[incident.id] if notification.route not in sent_to]
     still_expected = [notification for notification in expected if notification.route not in sent_to]
 
     entries = []
-    for line in lines_of_group([incident], {incident.id: unsent}, progress, still_expected):
+    for line in describe_group_notifications([incident], {incident.id: unsent}, progress, still_expected):
         entries.append(_line_to_entry(line, href=url_for_route(line.route)))
     for delivery in deliveries:
-        entries.append(_line_to_entry(delivery_line(delivery), href=url_for_delivery(delivery.id)))
+        entries.append(_line_to_entry(describe_delivery(delivery), href=url_for_delivery(delivery.id)))
     return entries
 
 
 def _line_to_entry(line: NotificationLine, *, href: str) -> HistoryEntry:
     if line.ahead and line.at:
-        return HistoryEntry(at=None, icon="clock", text=f"{line.text} {iso(line.at)}", href=href, bad=line.bad)
+        return HistoryEntry(
+            at=None, icon="clock", text=f"{line.text} {format_iso_time(line.at)}", href=href, bad=line.bad
+        )
     return HistoryEntry(at=line.at, icon="clock" if line.ahead else "bell", text=line.text, href=href, bad=line.bad)
 
 
@@ -283,8 +288,8 @@ async def acknowledge(request: web.Request) -> web.Response:
     person, incident = await find_incident_as_operator(request)
     form = await read_form(request, ("by", "note", "back"))
     errors: dict[str, str] = {}
-    by = forms.name_of_actor(request, person, form, errors)
-    note = text_field(form, "note", MAX_NOTE_LENGTH, errors)
+    by = forms.determine_actor(request, person, form, errors)
+    note = read_text_field(form, "note", MAX_NOTE_LENGTH, errors)
     if errors:
         return await _render_page(request, incident, errors=errors, status=400)
 
@@ -300,9 +305,9 @@ async def acknowledge(request: web.Request) -> web.Response:
         return await _render_page(request, incident, errors=errors, status=409)
     await audit_incident(request, "incident-acknowledge", incident, by)
 
-    return_url = page_of_form(request, form, url_for_incident(incident.id))
-    clusters = visible_to(request).alerts.clusters_of(incident)
-    response = forms.redirect(return_url, forms.acknowledged(clusters))
+    return_url = find_form_page_url(request, form, url_for_incident(incident.id))
+    clusters = visible_to(request).alerts.list_affected_clusters(incident)
+    response = forms.redirect(return_url, forms.to_acknowledged_flash(clusters))
     return forms.remember_name(response, by)
 
 
@@ -323,8 +328,8 @@ async def publish_note(request: web.Request) -> web.Response:
     person, incident = await find_incident_as_operator(request)
     form = await read_form(request, ("by", "text"))
     errors: dict[str, str] = {}
-    by = forms.name_of_actor(request, person, form, errors)
-    text = text_field(form, "text", MAX_NOTE_LENGTH, errors)
+    by = forms.determine_actor(request, person, form, errors)
+    text = read_text_field(form, "text", MAX_NOTE_LENGTH, errors)
     if not text:
         errors.setdefault("text", "Enter a text.")
     if errors:

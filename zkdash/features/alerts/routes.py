@@ -9,16 +9,16 @@ from dataclasses import dataclass, fields, replace
 
 from aiohttp import web
 
-from zkdash.alerts.replay import PastMessage, events_since, replay
+from zkdash.alerts.replay import PastMessage, read_events_since, replay
 from zkdash.common.clock import now_ms
-from zkdash.common.spans import span_words, spans_ms
+from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.config.alerts import AlertConfig
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.elements import is_update
 from zkdash.web.core.forms import submit_action
-from zkdash.web.core.permissions import permissions_of, require_operator_somewhere, require_person
+from zkdash.web.core.permissions import get_permissions, require_operator_somewhere, require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_route
@@ -27,7 +27,7 @@ from zkdash.web.core.visibility import Visible, visible_to
 _MAX_RECENT_DELIVERIES = 10
 """The maximum number of deliveries on a route's page, newest first."""
 FIELDS = ("for", "group_wait", "group_interval", "repeat_interval", "send_resolved", "since")
-SPANS_MS = spans_ms("1d", "3d", "7d", "30d")
+SPANS_MS = parse_spans_ms("1d", "3d", "7d", "30d")
 _DEFAULT_SPAN = "7d"
 MAX_PREVIEW_EVENTS = 20_000
 """How many of the newest events a preview uses. This takes a few seconds; `zkdash alerts replay` uses more."""
@@ -54,14 +54,14 @@ async def show_route(request: web.Request) -> web.Response:
         "alerts/route.html",
         status=400 if form.problems else 200,
         route=route,
-        failing=route.name in visible.alerts.failing(),
-        where=visible.alerts.where(route),
+        failing=route.name in visible.alerts.list_failing_routes(),
+        where=visible.alerts.describe_receiver(route),
         deliveries=await visible.alerts.deliveries(DeliveryFilter(routes=[route.name]), _MAX_RECENT_DELIVERIES),
         form=form,
         preview=preview,
-        spans=span_words(SPANS_MS),
-        name=forms.remembered_name(request),
-        may_test=permissions_of(request).operates_some,
+        spans=format_spans(SPANS_MS),
+        name=forms.read_remembered_name(request),
+        may_test=get_permissions(request).operates_some,
     )
 
 
@@ -154,10 +154,12 @@ class Preview:
 
 async def compute_preview(visible: Visible, form: RoutePreviewForm, lock: asyncio.Lock) -> Preview:
     """Preview the messages that a route would have sent. Raises the store's exceptions."""
-    dashboard = visible.whole
+    dashboard = visible.unfiltered
     now = now_ms()
     since = now - form.since_ms
-    events, is_truncated = await events_since(dashboard.store, since, MAX_PREVIEW_EVENTS, visible.events.within())
+    events, is_truncated = await read_events_since(
+        dashboard.store, since, MAX_PREVIEW_EVENTS, visible.events.limit_to_visible()
+    )
     silences = await visible.alerts.silences()
 
     async def replay_route(route: AlertConfig) -> list[PastMessage]:
@@ -171,7 +173,7 @@ async def compute_preview(visible: Visible, form: RoutePreviewForm, lock: asynci
 
     newest_first = []
     for message in reversed(messages[-_MAX_PREVIEW_MESSAGES:]):
-        incidents = tuple(visible.reader.word_incident(incident) for incident in message.incidents)
+        incidents = tuple(visible.reader.redact_incident(incident) for incident in message.incidents)
         newest_first.append(message._replace(incidents=incidents))
 
     return Preview(

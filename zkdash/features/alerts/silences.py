@@ -11,19 +11,19 @@ from zoneinfo import ZoneInfo
 from aiohttp import web
 from markupsafe import escape
 
-from zkdash.access.permissions import Person, may_silence
+from zkdash.access.permissions import Person, find_reason_against_silencing
 from zkdash.alerts.silences import MAX_PATTERNS, MAX_TEXT_LENGTH, Matchers, Silence, SilenceDraft, SilenceSource
 from zkdash.common.clock import now_ms
-from zkdash.common.spans import span_words
-from zkdash.common.words import capitalised
+from zkdash.common.spans import format_spans
+from zkdash.common.words import capitalise
 from zkdash.config.values import seconds
 from zkdash.features.alerts.incident_lists import read_rows_by_cause
-from zkdash.web.components.notified import silence_preview
+from zkdash.web.components.notified import preview_silence
 from zkdash.web.core import ZKDASH, forms, words
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.forms import read_form, submit_action, text_field
-from zkdash.web.core.permissions import permissions_of, require_person, safe_return_url
-from zkdash.web.core.query import Query, find_by_id, moment
+from zkdash.web.core.forms import read_form, read_text_field, submit_action
+from zkdash.web.core.permissions import get_permissions, require_person, safe_return_url
+from zkdash.web.core.query import Query, find_by_id, parse_time
 from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.urls import url_for_silence
 from zkdash.web.core.visibility import visible_to
@@ -36,7 +36,7 @@ FIELDS = (*MATCHER_FIELDS, "starts_at", "lasts", "ends_at", "window", "reason", 
 _ADVANCED_FIELDS = ("rules", "severities", "subjects", "labels", "starts_at", "ends_at", "window")
 """The fields in the collapsible part of the form, which is open if one of them is used."""
 _UNTIL_MORNING = "8:00"
-_DURATION_CHOICES = span_words(("30m", "1h", "2h", "4h", "8h", "1d", "3d", "7d")) | {_UNTIL_MORNING: "until 8:00"}
+_DURATION_CHOICES = format_spans(("30m", "1h", "2h", "4h", "8h", "1d", "3d", "7d")) | {_UNTIL_MORNING: "until 8:00"}
 _DEFAULT_DURATION = "2h"
 _MAX_LIST_LENGTH = 2000
 MAX_WINDOW_LENGTH = 200
@@ -70,8 +70,8 @@ async def show_silence(request: web.Request) -> web.Response:
         silence=silence,
         muted=await read_rows_by_cause(alerts, await alerts.muted_by(silence.id)),
         is_over=silence.is_over(now_ms()),
-        may_end=not may_silence(permissions_of(request), silence.matchers.clusters),
-        name=forms.remembered_name(request),
+        may_end=not find_reason_against_silencing(get_permissions(request), silence.matchers.clusters),
+        name=forms.read_remembered_name(request),
     )
 
 
@@ -79,7 +79,7 @@ async def show_form(request: web.Request) -> web.Response:
     """GET /alerts/silences/new?clusters=&rules=&…: the form, filled in from the URL; for htmx, a small dialog."""
     query = Query(request, FIELDS)
     typed = {name: ", ".join(query.texts(name)) if name in MATCHER_FIELDS else query.text(name) for name in FIELDS}
-    typed["by"] = typed["by"] or forms.remembered_name(request)
+    typed["by"] = typed["by"] or forms.read_remembered_name(request)
     typed["lasts"] = typed["lasts"] or _DEFAULT_DURATION
     form = SilenceForm(typed)
     if not is_partial(request):
@@ -116,12 +116,12 @@ async def create_silence(request: web.Request) -> web.Response:
     """POST /alerts/silences"""
     person = require_person(request)
     form = SilenceForm(await read_form(request, FIELDS))
-    by = forms.name_of_actor(request, person, form.typed, form.problems)
+    by = forms.determine_actor(request, person, form.typed, form.problems)
     draft = form.to_draft(by)
     if draft is None:
         return await _render_form(request, form)
 
-    refusal = may_silence(person.permissions, draft.matchers.clusters)
+    refusal = find_reason_against_silencing(person.permissions, draft.matchers.clusters)
     if refusal:
         form.problems["clusters"] = refusal
         return await _render_form(request, form)
@@ -165,7 +165,7 @@ async def audit_silence(request: web.Request, action: str, silence: Silence, by:
 
 def require_right_to_end(person: Person, silence: Silence) -> None:
     """Raise 403 unless the user is an operator of every cluster that the silence covers."""
-    if problem := may_silence(person.permissions, silence.matchers.clusters):
+    if problem := find_reason_against_silencing(person.permissions, silence.matchers.clusters):
         raise web.HTTPForbidden(text=problem)
 
 
@@ -204,13 +204,13 @@ class SilenceForm:
         matchers = self._parse_matchers()
         if matchers.is_empty:
             return ""
-        return silence_preview(matchers, visible_to(request).clusters, request.app[ZKDASH])
+        return preview_silence(matchers, visible_to(request).clusters, request.app[ZKDASH])
 
     def _parse_matchers(self) -> Matchers:
         return Matchers(**{name: self._parse_patterns(name) for name in MATCHER_FIELDS})
 
     def _parse_patterns(self, name: str) -> tuple[str, ...]:
-        text = text_field(self.typed, name, _MAX_LIST_LENGTH, self.problems)
+        text = read_text_field(self.typed, name, _MAX_LIST_LENGTH, self.problems)
         patterns = tuple(dict.fromkeys(part.strip() for part in text.split(",") if part.strip()))
         if len(patterns) > MAX_PATTERNS:
             self.problems[name] = f"There are {len(patterns)} patterns, but at most {MAX_PATTERNS} are allowed."
@@ -234,20 +234,20 @@ def parse_draft(
 ) -> SilenceDraft | None:
     """Return the silence that a form or a JSON body describes, or None if there are `problems`, which this adds to."""
     now = now_ms()
-    reason = text_field(fields, "reason", MAX_TEXT_LENGTH, problems)
+    reason = read_text_field(fields, "reason", MAX_TEXT_LENGTH, problems)
     if not reason:
         problems.setdefault("reason", "Enter a reason.")
-    window = text_field(fields, "window", MAX_WINDOW_LENGTH, problems)
+    window = read_text_field(fields, "window", MAX_WINDOW_LENGTH, problems)
 
     starts_at = _parse_time(fields, "starts_at", problems)
     ends_at = _parse_time(fields, "ends_at", problems)
     if ends_at is None:
-        lasts = text_field(fields, "lasts", _MAX_TIME_LENGTH, problems)
+        lasts = read_text_field(fields, "lasts", _MAX_TIME_LENGTH, problems)
         if lasts:
             try:
                 ends_at = _compute_end(starts_at or now, lasts, zone=fields.get("zone"))
             except ValueError as error:
-                problems["lasts"] = f"{capitalised(str(error))}."
+                problems["lasts"] = f"{capitalise(str(error))}."
         elif not window:
             message = "Enter an end, or how long it lasts: only a silence with a window may have no end."
             problems.setdefault("ends_at", message)
@@ -262,8 +262,8 @@ def parse_draft(
 
 
 def _parse_time(fields: Mapping[str, Any], name: str, problems: dict[str, str]) -> int | None:
-    text = text_field(fields, name, _MAX_TIME_LENGTH, problems)
-    return moment(text, name, problems)
+    text = read_text_field(fields, name, _MAX_TIME_LENGTH, problems)
+    return parse_time(text, name, problems)
 
 
 def _compute_end(starts_at: int, lasts: str, *, zone: str | None) -> int:

@@ -12,7 +12,7 @@ from aiohttp import web
 from markupsafe import Markup
 
 import zkdash
-from zkdash.common.files import read_table
+from zkdash.common.files import read_toml
 from zkdash.web.api import SCHEMAS, Operation, Schema, get
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.urls import at
@@ -29,9 +29,9 @@ class ApiDocument:
         paths: dict[str, Schema] = {}
         for operation in sorted(self._operations, key=lambda operation: operation.path):
             operations_by_method = paths.setdefault(operation.path, {})
-            operations_by_method[operation.method.lower()] = operation.described()
+            operations_by_method[operation.method.lower()] = operation.to_openapi()
 
-        document: Schema = read_table(__file__, "openapi.toml")
+        document: Schema = read_toml(__file__, "openapi.toml")
         document["info"]["version"] = zkdash.__version__
         document["components"]["schemas"] = SCHEMAS
         return document | {"paths": paths}

@@ -14,7 +14,7 @@ from zkdash.features.apps.pages import MAX_AGE_S, find_requested_application
 from zkdash.web.api import Fields, Time, get
 from zkdash.web.components.applications import visible_applications
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.visibility import cluster_of
+from zkdash.web.core.visibility import require_cluster
 
 COMMON_FIELDS = ("summary", "problems", "since", "owner_roles")
 """The fields that every model has."""
@@ -89,8 +89,8 @@ class ApplicationDetails(ApplicationJson):
 @get("/api/v1/clusters/{name}/apps", "clusters")
 async def list_applications(request: web.Request) -> Applications:
     """List the applications that use a cluster."""
-    cluster = cluster_of(request)
-    unfiltered = await request.app[ZKDASH].apps.look(cluster.name, MAX_AGE_S)
+    cluster = require_cluster(request)
+    unfiltered = await request.app[ZKDASH].apps.refresh_if_older(cluster.name, MAX_AGE_S)
     visible = visible_applications(unfiltered, cluster)
     applications = [_to_json(status) for status in visible.statuses]
     return Applications.of(visible, cluster=cluster.name, applications=applications)

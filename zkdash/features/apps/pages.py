@@ -17,20 +17,20 @@ from zkdash.apps.znode_rules import evaluate_znode_rule, to_application
 from zkdash.common.clock import now_ms
 from zkdash.config import values
 from zkdash.config.grammar import write_item
-from zkdash.config.rules import ZnodeRuleConfig, condition_of
-from zkdash.rules.rule import RuleReading
-from zkdash.web.components.applications import url_of, visible_applications
+from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
+from zkdash.rules.rule import Evaluation
+from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.core import HOLDERS, ZKDASH
 from zkdash.web.core.elements import is_update
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
-from zkdash.web.core.visibility import cluster_of
+from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.holders import Holders
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.admin import Command, CommandAnswer
-from zkdash.zookeeper.admin.answers import ClientConnection, connections
+from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections
 
 MAX_AGE_S = 5.0
 """The maximum age of the data when a page is opened. Older data is read again."""
@@ -50,7 +50,7 @@ EXAMPLE_CONDITIONS = (
 async def show_applications(request: web.Request) -> web.Response:
     """GET /clusters/{name}/apps"""
     Query(request, ())
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     applications = await _read_applications(request, cluster)
     return render(
         request,
@@ -58,13 +58,13 @@ async def show_applications(request: web.Request) -> web.Response:
         cluster=cluster,
         known=visible_applications(applications, cluster),
         sees_only_part=not cluster.may_see_all(),
-        url=url_of,
+        url=build_application_url,
     )
 
 
 async def show_application(request: web.Request) -> web.Response:
     """GET /clusters/{name}/apps/{app}?path="""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     status, path = await find_requested_application(request)
     app_type = status.application.type
     return render(
@@ -75,7 +75,7 @@ async def show_application(request: web.Request) -> web.Response:
         application=status,
         model=status.model,
         path=path if path != status.application.root else "",
-        url=url_of,
+        url=build_application_url,
         clients=await _fetch_connections(request.app[HOLDERS], cluster) if app_type.names_clients else {},
     )
 
@@ -85,7 +85,7 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
 
     The path can be omitted if there is only one application of its type. Raises 404, 503 and InvalidPath.
     """
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     path = paths.from_text(Query(request, ("path",)).text("path", "/"))
     type_name = request.match_info["app"]
     app_type = application_types().get(type_name)
@@ -108,7 +108,7 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
 
 async def _read_applications(request: web.Request, cluster: ClusterReader) -> ClusterApplications:
     max_age_s = MAX_AGE_IN_UPDATES_S if is_update() else MAX_AGE_S
-    return await request.app[ZKDASH].apps.look(cluster.name, max_age_s)
+    return await request.app[ZKDASH].apps.refresh_if_older(cluster.name, max_age_s)
 
 
 async def _fetch_connections(holders: Holders, cluster: ClusterReader) -> Mapping[str, ClientConnection]:
@@ -119,7 +119,7 @@ async def _fetch_connections(holders: Holders, cluster: ClusterReader) -> Mappin
     reported: list[ClientConnection] = []
     for answer in await holders.everywhere(cluster, await holders.members(cluster), Command.CONS):
         if isinstance(answer, CommandAnswer):
-            reported += await asyncio.to_thread(connections, answer)
+            reported += await asyncio.to_thread(parse_connections, answer)
 
     reported.sort(key=lambda connection: connection.since or 0)  # so that a session's newest connection remains
     return {hex_id(connection.session): connection for connection in reported}
@@ -143,7 +143,7 @@ async def follow_application(request: web.Request) -> AsyncGenerator[None, None]
 
 async def preview_rule(request: web.Request) -> web.Response:
     """GET /clusters/{name}/rule?path=&when="""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     query = Query(request, ("path", "when"))
     form_values = {"path": query.text("path").strip(), "when": query.text("when").strip()}
 
@@ -166,7 +166,7 @@ async def preview_rule(request: web.Request) -> web.Response:
 def _parse_rule(cluster: str, form_values: dict[str, str], errors: dict[str, str]) -> ZnodeRuleConfig | None:
     """Return the rule, or None and add the error of each field to `errors`."""
     parsed: dict[str, Any] = {}
-    for field, parse in (("path", values.znode_path), ("when", condition_of)):
+    for field, parse in (("path", values.znode_path), ("when", parse_znode_condition)):
         try:
             parsed[field] = parse(form_values[field])
         except ValueError as error:
@@ -177,11 +177,11 @@ def _parse_rule(cluster: str, form_values: dict[str, str], errors: dict[str, str
     return ZnodeRuleConfig(name="trial", path=parsed["path"], condition=parsed["when"], clusters=(cluster,))
 
 
-async def _evaluate_now(cluster: ClusterReader, rule: ZnodeRuleConfig) -> dict[str, RuleReading]:
+async def _evaluate_now(cluster: ClusterReader, rule: ZnodeRuleConfig) -> dict[str, Evaluation]:
     """Return the rule's current result for each matching znode, those that would trigger an alert first."""
     snapshot = await ApplicationReader(to_application(rule)).read(cluster.bulk())
     readings = evaluate_znode_rule(rule, snapshot, now_ms())
-    firing_first = sorted(readings, key=lambda path: not readings[path].true)
+    firing_first = sorted(readings, key=lambda path: not readings[path].is_true)
     return {path: readings[path] for path in firing_first}
 
 

@@ -7,7 +7,7 @@ from aiohttp import web
 from zkdash.common.checks import CheckResult
 from zkdash.features.checks.pages import read_all_checks, suggest_whitelist
 from zkdash.web.api import Fields, Time, get
-from zkdash.web.core.visibility import cluster_of
+from zkdash.web.core.visibility import require_cluster
 
 
 class CheckResultJson(Fields, of=CheckResult):
@@ -43,5 +43,5 @@ class Checks(Fields):
 @get("/api/v1/clusters/{name}/checks", "clusters")
 async def list_checks(request: web.Request) -> Checks:
     """List what zkdash can and can't check in a cluster, and what would add the rest."""
-    results = await read_all_checks(request, cluster_of(request))
+    results = await read_all_checks(request, require_cluster(request))
     return Checks(checks=[CheckResultJson.of(result) for result in results], advice=suggest_whitelist(results) or None)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from zkdash.common.checks import CheckResult, Outcome
 from zkdash.common.words import listed
-from zkdash.ensemble.samples import shows_restarts
+from zkdash.ensemble.samples import can_show_restarts
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.zookeeper.admin import ADMIN_SERVER, Command, FailureReason, find_refusing
 
@@ -82,7 +82,7 @@ def _check_metrics(status: EnsembleStatus, serving: Collection[str]) -> CheckRes
 
 
 def _check_restarts(status: EnsembleStatus, serving: Collection[str]) -> CheckResult:
-    missing = [name for name in serving if not shows_restarts(status.full[name])]
+    missing = [name for name in serving if not can_show_restarts(status.full[name])]
     if not missing:
         return RESTARTS
 

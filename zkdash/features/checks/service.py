@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from zkdash.common.bus import Bus, Subscriber
-from zkdash.common.checks import CheckResult, with_since
+from zkdash.common.checks import CheckResult, carry_over_since
 from zkdash.common.clock import now_ms
 from zkdash.common.services import Service
 from zkdash.ensemble.samples import Sample
@@ -36,5 +36,5 @@ class ServerChecks(Service):
         if status is None:
             return ()
 
-        self._results[cluster] = with_since(check_servers(status), self._results.get(cluster, ()), now_ms())
+        self._results[cluster] = carry_over_since(check_servers(status), self._results.get(cluster, ()), now_ms())
         return self._results[cluster]

@@ -7,13 +7,13 @@ import asyncio
 from aiohttp import web
 
 from zkdash import config
-from zkdash.common.words import capitalised
+from zkdash.common.words import capitalise
 from zkdash.config import values
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.ini import ConfigError
-from zkdash.ensemble.trial import Trial, section, try_cluster
+from zkdash.ensemble.trial import ConnectionTest, format_config_section, try_cluster
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.forms import InvalidFields, read_form, text_field
+from zkdash.web.core.forms import InvalidFields, read_form, read_text_field
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
@@ -36,7 +36,7 @@ async def submit_form(request: web.Request) -> web.Response:
     _require_trusted_user(request)
     body = await read_form(request, FIELDS)
     problems: dict[str, str] = {}
-    typed = {name: text_field(body, name, MAX_FIELD_LENGTH, problems) for name in FIELDS}
+    typed = {name: read_text_field(body, name, MAX_FIELD_LENGTH, problems) for name in FIELDS}
     if any(cluster.name == typed["name"] for cluster in request.app[ZKDASH].config.clusters):
         problems["name"] = "A cluster with this name already exists."
     if problems:
@@ -56,7 +56,7 @@ def _parse_cluster(typed: dict[str, str]) -> ClusterConfig:
     try:
         values.name(typed["name"])
     except ValueError as error:
-        raise InvalidFields({"name": f"{capitalised(str(error))}."}) from None
+        raise InvalidFields({"name": f"{capitalise(str(error))}."}) from None
 
     argument = f"{typed['name']}={typed['servers']}"
     if path := typed["path"].strip("/"):
@@ -64,11 +64,11 @@ def _parse_cluster(typed: dict[str, str]) -> ClusterConfig:
     try:
         return config.load([], {}, [argument], store_url="sqlite:///none.sqlite").clusters[0]
     except ConfigError as error:
-        raise InvalidFields({"servers": f"{capitalised(error.errors[0].allowed)}."}) from None
+        raise InvalidFields({"servers": f"{capitalise(error.errors[0].allowed)}."}) from None
 
 
 def _render_form(
-    request: web.Request, typed: dict[str, str], problems: dict[str, str], trial: Trial | None
+    request: web.Request, typed: dict[str, str], problems: dict[str, str], trial: ConnectionTest | None
 ) -> web.Response:
     return render(
         request,
@@ -76,7 +76,7 @@ def _render_form(
         status=400 if problems else 200,
         form={"typed": typed, "problems": problems},
         trial=trial,
-        lines=section(trial.config, typed["label"]) if trial is not None else "",
+        lines=format_config_section(trial.config, typed["label"]) if trial is not None else "",
     )
 
 

@@ -8,7 +8,7 @@ from typing import Annotated
 
 from aiohttp import web
 
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.ensemble.samples import MemberType, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.clusters import chart_data
@@ -17,11 +17,11 @@ from zkdash.features.clusters.chart_data import BY_METRIC, CHARTS, POINTS, Chart
 from zkdash.features.clusters.pages import OUTAGES_LISTED, require_server
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.timeline.events import WINDOWS_MS, Availability, Outage
-from zkdash.timeline.service import availability_by_window
-from zkdash.web.api import SESSION_STATE, Fields, Id, Keywords, Rounded, Time, get
+from zkdash.timeline.service import compute_availability_by_window
+from zkdash.web.api import SESSION_STATE_DESCRIPTION, Fields, Id, Keywords, Rounded, Time, get
 from zkdash.web.core import ZKDASH, Dashboard, words
 from zkdash.web.core.query import Query
-from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper.admin import Transport
 from zkdash.zookeeper.facts import ClusterFacts
@@ -49,7 +49,7 @@ class ClusterJson(Fields, of=ClusterStatus):
         connection.
     """
 
-    state: Annotated[State, SESSION_STATE]
+    state: Annotated[State, SESSION_STATE_DESCRIPTION]
     health: Annotated[str, Keywords(enum=[*HEALTH_BY_STATE.values(), *CONCLUSIVE_HEALTHS, Health.UNKNOWN])]
 
 
@@ -257,7 +257,7 @@ async def list_clusters(request: web.Request) -> Clusters:
 @get("/api/v1/clusters/{name}", "clusters")
 async def get_cluster(request: web.Request) -> ClusterDetails:
     """Get a cluster's current state."""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     return ClusterDetails(
         _to_cluster_json(cluster, _find_verdict(request.app[ZKDASH], cluster.name)),
         path=cluster.config.path,
@@ -274,16 +274,16 @@ def _to_cluster_json(cluster: ClusterFacts, verdict: Verdict | None = None) -> C
         name=cluster.name,
         label=cluster.label,
         state=status.state,
-        since=iso(status.since),
+        since=format_iso_time(status.since),
         cause=status.cause,
         reason=status.reason,
         server=status.server,
         session_id=hex_id(status.session_id) if status.session_id else None,
-        health=health(status.state, status.cause, verdict),
+        health=to_health_word(status.state, status.cause, verdict),
     )
 
 
-def health(state: State, cause: Cause, verdict: Verdict | None) -> str:
+def to_health_word(state: State, cause: Cause, verdict: Verdict | None) -> str:
     """Return one word for a traffic light: the verdict on the servers if the cluster is connected, otherwise its
     state.
     """
@@ -302,8 +302,8 @@ def _find_verdict(dashboard: Dashboard, name: str) -> Verdict | None:
 @get("/api/v1/clusters/{name}/ensemble", "clusters")
 async def get_ensemble(request: web.Request) -> EnsembleJson:
     """Get the health of an ensemble and the state of each server."""
-    ensemble = request.app[CLUSTER_VIEWS].latest_status(cluster_of(request).name)
-    warnings = [*words.warnings(ensemble), *words.notes(ensemble)]
+    ensemble = request.app[CLUSTER_VIEWS].latest_status(require_cluster(request).name)
+    warnings = [*words.list_warnings(ensemble), *words.list_unreachable_servers(ensemble)]
     servers = [_to_server_json(ensemble, server) for server in ensemble.servers]
     return EnsembleJson.of(ensemble.verdict, cluster=ensemble.cluster, warnings=warnings, servers=servers)
 
@@ -319,7 +319,7 @@ async def get_server(request: web.Request) -> ServerDetails:
         _to_server_json(ensemble, server),
         cluster=ensemble.cluster,
         metrics={name: value for name, value in metrics.items() if math.isfinite(value)},
-        metrics_at=None if full is None else iso(full.at),
+        metrics_at=None if full is None else format_iso_time(full.at),
         refusals=[ServerRefusal.of(refusal, command=refusal.command.title) for refusal in refusals],
     )
 
@@ -361,7 +361,7 @@ class SeriesParameters(Fields):
 async def get_series(request: web.Request) -> SeriesJson:
     """Get the history of servers' metrics."""
     query = Query(request)
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     dashboard = request.app[ZKDASH]
     charts = [_require_chart(metric) for metric in dict.fromkeys(query.texts("metric"))] or list(CHARTS)
 
@@ -407,8 +407,8 @@ def _to_line_json(chart: ChartKind, server: str, series: ChartSeries) -> Line:
 @get("/api/v1/clusters/{name}/availability", "clusters", 503)
 async def get_availability(request: web.Request) -> AvailabilityJson:
     """Get a cluster's availability over the last 24 hours, 7, 30 and 90 days."""
-    cluster = cluster_of(request)
-    by_window = await availability_by_window(visible_to(request).events, cluster, now_ms())
+    cluster = require_cluster(request)
+    by_window = await compute_availability_by_window(visible_to(request).events, cluster, now_ms())
     return AvailabilityJson(
         cluster=cluster.name, windows=[_to_window_json(name, window) for name, window in by_window.items()]
     )

@@ -8,7 +8,7 @@ from typing import Any
 
 from multidict import MultiMapping
 
-from zkdash.common.files import read_table
+from zkdash.common.files import read_toml
 from zkdash.history import HistoryService
 from zkdash.web.core.time_range import TimelineQuery, parse_timeline_query
 from zkdash.web.core.urls import url_for_cluster, with_query
@@ -44,7 +44,7 @@ class ChartKind:
         return (f"sum_{self.metric}", f"cnt_{self.metric}") if self.average else (self.metric,)
 
 
-CHARTS = tuple(ChartKind(metric, **fields) for metric, fields in read_table(__file__, "charts.toml").items())
+CHARTS = tuple(ChartKind(metric, **fields) for metric, fields in read_toml(__file__, "charts.toml").items())
 BY_METRIC = {chart.metric: chart for chart in CHARTS}
 
 

@@ -9,13 +9,20 @@ from typing import Any
 from markupsafe import Markup
 
 from zkdash.common.words import as_sentence
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, StatePeriod, elections, newest, state_periods
+from zkdash.ensemble.server_states import (
+    ServerState,
+    ServerStateChange,
+    StatePeriod,
+    build_state_periods,
+    find_elections,
+    list_newest_periods,
+)
 from zkdash.features.clusters.servers import element_id
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import Event, LaneSegment
-from zkdash.timeline.wording import title_of, what_happened
+from zkdash.timeline.wording import describe_event, format_event_title
 from zkdash.web.components import lanes
-from zkdash.web.components.lanes import LaneSpan, lane_of, swimlane
+from zkdash.web.components.lanes import LaneSpan, build_lane, render_swimlane
 from zkdash.web.core import words
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_event, url_for_server
@@ -61,9 +68,9 @@ async def read_lanes(
     """
     name = cluster.name
     recorded = await visible.events.lanes([name], since, until)
-    since = lanes.starts_at(recorded.values(), since, until) if live else since
+    since = lanes.find_axis_start(recorded.values(), since, until) if live else since
     events = await visible.events.find(clusters=[name], since=since, until=until, limit=MAX_EVENT_MARKS)
-    changes = await visible.whole.server_states.between(name, since, until)
+    changes = await visible.unfiltered.server_states.between(name, since, until)
     return render_lanes(
         cluster, servers, recorded=recorded[name], events=events, changes=changes, since=since, until=until, live=live
     )
@@ -75,7 +82,7 @@ async def read_lanes_since_first_probe(
     """Like `read_lanes`, without events. A new cluster's lanes begin with its first probes, so that they are full."""
     name = cluster.name
     recorded = (await visible.events.lanes([name], since, until))[name]
-    changes = await visible.whole.server_states.between(name, since, until)
+    changes = await visible.unfiltered.server_states.between(name, since, until)
 
     watched_since = min((segment.start for segment in recorded if segment.state is not None), default=since)
     if watched_since > since:
@@ -101,20 +108,20 @@ def render_lanes(
     """Like `read_lanes`, for data that has been read. Without data, it shows only the session's current state."""
     name = cluster.name
     watched_intervals = [(segment.start, segment.end) for segment in recorded if segment.state is not None]
-    states = state_periods(changes, _merge_adjacent(watched_intervals), since, until)
+    states = build_state_periods(changes, _merge_adjacent(watched_intervals), since, until)
     periods_by_server = {server: states.get(server, ()) for server in servers}
-    lane = lane_of(cluster, recorded, until, to_now=bool(live))
+    lane = build_lane(cluster, recorded, until, to_now=bool(live))
 
     return {
-        "session": swimlane(name, lane, since, until, live=live),
+        "session": render_swimlane(name, lane, since, until, live=live),
         "marks": _render_marks(_list_marks(name, events, states, since, until), since, until, live),
         "roles": [
             (server, _render_role_lane(server, periods, since, until, live))
             for server, periods in periods_by_server.items()
         ],
-        "list": newest(periods_by_server, MAX_LISTED_PERIODS),
+        "list": list_newest_periods(periods_by_server, MAX_LISTED_PERIODS),
         "listed": MAX_LISTED_PERIODS,
-        "ticks": lanes.axis(since, until, runs_on=bool(live)),
+        "ticks": lanes.list_ticks(since, until, runs_on=bool(live)),
         "since": since,
         "until": until,
         "live": live,
@@ -147,7 +154,7 @@ def _list_marks(
         if (kind := _choose_mark_kind(event)) is not None
     ]
 
-    for elected_at, server in elections(dict(states)):
+    for elected_at, server in find_elections(dict(states)):
         if since <= elected_at < until:
             chart_marks.append(
                 ChartMark(
@@ -160,15 +167,15 @@ def _list_marks(
 def _describe_event(event: Event) -> str:
     """Describe an event, without the details of applications."""
     if is_about_data(event.rule):
-        return as_sentence(title_of(replace(event, subject="")))
-    return what_happened(event)
+        return as_sentence(format_event_title(replace(event, subject="")))
+    return describe_event(event)
 
 
 def _choose_mark_kind(event: Event) -> str | None:
     """Return the kind of an event's mark, based on its new state or its rule; None for a notice."""
     if event.kind == "rule":
         return "resolved" if event.cause == "resolved" else "firing"
-    word = words.of_event(event)
+    word = words.name_event_state(event)
     return None if word == "notice" else word
 
 
@@ -186,7 +193,7 @@ def _render_role_lane(server: str, periods: Sequence[StatePeriod], since: int, u
         "clusters/_role_lane.html",
         id=f"lane-{element_id(server)}",
         words=f"{server}: {summary}",
-        bars=lanes.bars(spans, since, until, runs_on, DRAWING_ORDER, TROUBLE_STATES),
+        bars=lanes.lay_out_bars(spans, since, until, runs_on, DRAWING_ORDER, TROUBLE_STATES),
         since=since,
         until=until,
         live=live,

@@ -8,17 +8,17 @@ from urllib.parse import quote
 
 from aiohttp import web
 
-from zkdash.common.clock import duration, now_ms
+from zkdash.common.clock import format_duration, now_ms
 from zkdash.ensemble.verdict import Health
 from zkdash.features.clusters import chart_data
 from zkdash.features.clusters.chart_data import FORMS, ChartKind, ChartQuery, ChartSeries, Point
 from zkdash.features.clusters.chart_marks import read_lanes
 from zkdash.web.core import ZKDASH, query
-from zkdash.web.core.formatting import value_in_words
+from zkdash.web.core.formatting import format_value
 from zkdash.web.core.rendering import render
 from zkdash.web.core.time_range import RANGE_WORDS
 from zkdash.web.core.urls import at, with_query
-from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.web.core.visibility import require_cluster, visible_to
 
 MAX_TABLE_ROWS = 600
 """The maximum number of rows in a table, newest first."""
@@ -46,7 +46,7 @@ class ChartTable:
 
 async def show_charts(request: web.Request) -> web.Response:
     """GET /clusters/{name}/charts?range=&from=&to=&server=&metric=&as="""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     dashboard = request.app[ZKDASH]
     ensemble = dashboard.ensemble.latest(cluster.name)
     all_servers = [server.name for server in ensemble.servers] if ensemble is not None else []
@@ -88,7 +88,7 @@ async def show_charts(request: web.Request) -> web.Response:
         probed=ensemble is None or ensemble.verdict.health is not Health.NOT_PROBED,
         history_trouble=dashboard.history.trouble,
         size=dashboard.history.size(),
-        resolution=f"{duration(until - since)}; drag to zoom",
+        resolution=f"{format_duration(until - since)}; drag to zoom",
         drawn=lanes,
         tables=tables,
     )
@@ -96,7 +96,10 @@ async def show_charts(request: web.Request) -> web.Response:
 
 def _format_custom_range(selection: ChartQuery) -> dict[str, str]:
     """Return the values of the form's fields for a custom time range."""
-    fields = {"from": query.minute(selection.time.start), "to": query.minute(selection.time.end)}
+    fields = {
+        "from": query.format_datetime_local(selection.time.start),
+        "to": query.format_datetime_local(selection.time.end),
+    }
     return {key: text for key, text in fields.items() if text}
 
 
@@ -134,4 +137,4 @@ def _to_cell(point: Point, unit: str) -> Cell:
 
 
 def _format_value(value: float, unit: str) -> str:
-    return value_in_words(value, "B" if unit == "B" else "")
+    return format_value(value, "B" if unit == "B" else "")

@@ -15,16 +15,16 @@ from zkdash.ensemble.clients import (
     ClientSession,
     ClientSort,
     ConnectedClients,
-    as_listed,
     fetch_clients,
-    ordered,
+    sort_clients,
+    to_zookeeper_notation,
 )
-from zkdash.web.components.applications import holders_in
+from zkdash.web.components.applications import list_owner_roles
 from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_cluster, with_query
-from zkdash.web.core.visibility import whole_cluster_of
+from zkdash.web.core.visibility import require_whole_cluster
 from zkdash.web.core.words import OPERATIONS
 
 MAX_LISTED = 200
@@ -57,7 +57,7 @@ class ClientsQuery:
         clients = [client for client in connected.clients if self.find in client.address]
         if self.address:
             clients = [client for client in clients if client.address == self.address]
-        return ordered(clients, self.sort)
+        return sort_clients(clients, self.sort)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,7 +73,7 @@ class ClientsView:
 
 async def show_clients(request: web.Request) -> web.Response:
     """GET /clusters/{name}/clients"""
-    cluster = whole_cluster_of(request)
+    cluster = require_whole_cluster(request)
     query = read_clients_query(request)
     connected = await fetch_clients(request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=query.watches)
     applications = request.app[ZKDASH].apps.latest(cluster.name)
@@ -110,7 +110,7 @@ def _find_client_roles(
     sessions: Sequence[ClientSession], connected: ConnectedClients, applications: ClusterApplications
 ) -> tuple[str, ...]:
     """Return the roles that the ephemeral znodes of these sessions show, and "zkdash" if one is its own."""
-    roles = holders_in(applications, connected.paths_of(sessions)) if applications.statuses else ()
+    roles = list_owner_roles(applications, connected.list_ephemeral_paths(sessions)) if applications.statuses else ()
     return (*roles, "zkdash") if any(session.connection.is_own for session in sessions) else roles
 
 
@@ -119,7 +119,7 @@ def read_clients_query(request: web.Request) -> ClientsQuery:
     return ClientsQuery(
         name=request.match_info["name"],
         sort=query.choice("sort", ClientSort) or ClientSort.CONNECTIONS,
-        find=as_listed(query.text("find").strip()),
-        address=as_listed(query.text("address")),
+        find=to_zookeeper_notation(query.text("find").strip()),
+        address=to_zookeeper_notation(query.text("address")),
         watches=query.flag("watches"),
     )

@@ -18,7 +18,7 @@ from zkdash.ensemble.clients import (
 from zkdash.features.clusters.clients import read_clients_query
 from zkdash.web.api import Fields, Flag, Keywords, PathParameters, SessionId, Time, get
 from zkdash.web.core import HOLDERS, REQUEST_COUNTS
-from zkdash.web.core.visibility import asked_znode, whole_cluster_of
+from zkdash.web.core.visibility import require_whole_cluster, require_znode
 from zkdash.znodes.holders import HolderReport, MissingAnswer, Watcher, WatcherReport
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper.admin.answers import ClientConnection
@@ -204,7 +204,7 @@ async def get_holder(request: web.Request) -> Holder:
     zkdash asks every server for its connections (`cons`), and one server for all ephemeral znodes (`dump`). It uses
     AdminServer, or else four-letter words, and caches the answers for 5 s.
     """
-    cluster, path = asked_znode(request)
+    cluster, path = require_znode(request)
     report = await request.app[HOLDERS].holding(cluster, path)
     return Holder.of(
         report,
@@ -224,7 +224,7 @@ async def get_watchers(request: web.Request) -> Watchers:
     zkdash asks every server for all its watches (`wchp`). A server with many watches answers nothing else meanwhile, so
     don't call this regularly. ZooKeeper doesn't report watches on lists of children. Answers are cached for 5 s.
     """
-    cluster, path = asked_znode(request)
+    cluster, path = require_znode(request)
     report = await request.app[HOLDERS].watching(cluster, path)
     watchers = [_to_watcher_json(watcher) for watcher in report.watchers]
     return Watchers.of(report, exists=report.there, watchers=watchers, servers=report.heard, not_told=report.gaps)
@@ -243,7 +243,7 @@ async def get_clients(request: web.Request) -> Clients:
     ephemeral znodes (`dump`). With `watches=1`, it also asks every server for all its watches (`wchp`): one with many
     watches answers nothing else meanwhile. It uses AdminServer, or else four-letter words, and caches answers for 5 s.
     """
-    cluster = whole_cluster_of(request)
+    cluster = require_whole_cluster(request)
     query = read_clients_query(request)
     connected = await fetch_clients(request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=query.watches)
     away = [{"session_id": hex_id(session), "ephemerals": count} for session, count in sorted(connected.away.items())]

@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from zkdash.common.files import read_table
-from zkdash.web.core.formatting import value_in_words
+from zkdash.common.files import read_toml
+from zkdash.web.core.formatting import format_value
 
 STATISTICS = ("cnt", "avg", "min", "p50", "p95", "p99", "p999", "max", "sum")
 STATISTIC_WORDS = {"cnt": "count", "p999": "p99.9"}
@@ -29,7 +29,7 @@ class MetricRow:
         return all(word in searched for word in search.casefold().split())
 
 
-def rows(metrics: Mapping[str, float]) -> list[MetricRow]:
+def build_metric_rows(metrics: Mapping[str, float]) -> list[MetricRow]:
     """Return all metrics sorted by group, known ones before unknown ones, then by name."""
     summary_names = {name.removeprefix("cnt_") for name in metrics if name.startswith("cnt_")}
 
@@ -45,12 +45,12 @@ def rows(metrics: Mapping[str, float]) -> list[MetricRow]:
 
 
 def _to_plain_row(name: str, value: float) -> MetricRow:
-    meaning = meaning_of(name) or MetricDescription(OTHER, "")
-    return MetricRow(name, meaning.group, meaning.text, (("", value_in_words(value, meaning.unit)),))
+    meaning = find_description(name) or MetricDescription(OTHER, "")
+    return MetricRow(name, meaning.group, meaning.text, (("", format_value(value, meaning.unit)),))
 
 
 def _to_summary_row(base: str, metrics: Mapping[str, float]) -> MetricRow:
-    meaning = meaning_of(base) or MetricDescription(OTHER, "")
+    meaning = find_description(base) or MetricDescription(OTHER, "")
     measurement_count = metrics.get(f"cnt_{base}", 0)
     values = []
     for statistic in STATISTICS:
@@ -58,7 +58,7 @@ def _to_summary_row(base: str, metrics: Mapping[str, float]) -> MetricRow:
         if value is None or (not measurement_count and statistic != "cnt"):
             continue  # without measurements, ZooKeeper reports 0 for every statistic
         unit = "" if statistic == "cnt" else meaning.unit
-        values.append((STATISTIC_WORDS.get(statistic, statistic), value_in_words(value, unit)))
+        values.append((STATISTIC_WORDS.get(statistic, statistic), format_value(value, unit)))
     return MetricRow(base, meaning.group, meaning.text, tuple(values))
 
 
@@ -71,13 +71,13 @@ class MetricDescription:
     unit: str = ""
 
 
-_TABLE: dict[str, dict[str, str]] = read_table(__file__, "metrics.toml")
+_TABLE: dict[str, dict[str, str]] = read_toml(__file__, "metrics.toml")
 
 
 GROUPS = (*_TABLE, OTHER)
 
 
-MEANINGS: dict[str, MetricDescription] = {
+DESCRIPTIONS: dict[str, MetricDescription] = {
     name: MetricDescription(group, *text.split("|", 1))
     for group, table in _TABLE.items()
     for name, text in table.items()
@@ -88,10 +88,10 @@ _PER_SERVER_METRICS = (
 )
 
 
-def meaning_of(name: str) -> MetricDescription | None:
+def find_description(name: str) -> MetricDescription | None:
     """Return the description of a metric, or of the base name of a summary; None if there is none."""
-    if name in MEANINGS:
-        return MEANINGS[name]
+    if name in DESCRIPTIONS:
+        return DESCRIPTIONS[name]
     for pattern, text, unit in _PER_SERVER_METRICS:
         if match := pattern.fullmatch(name):
             return MetricDescription("Quorum and replication", text.format(match[1]), unit)

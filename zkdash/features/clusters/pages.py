@@ -16,25 +16,25 @@ from zkdash.ensemble.samples import Server
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.clusters import chart_marks
 from zkdash.features.clusters.chart_data import ChartQuery
-from zkdash.features.clusters.metrics import rows
+from zkdash.features.clusters.metrics import build_metric_rows
 from zkdash.features.clusters.sequence import LOOK_BACK_MS, render_sequence
 from zkdash.features.clusters.servers import list_refusing_servers, merge_metrics
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.features.clusters.vitals import list_vitals
-from zkdash.timeline.events import WINDOW_WORDS, WINDOWS_MS, Availability, worth_showing
-from zkdash.timeline.service import availability_by_window
-from zkdash.web.components.applications import applications_section
-from zkdash.web.components.numbers import numbers_of
+from zkdash.timeline.events import WINDOW_WORDS, WINDOWS_MS, Availability, drop_redundant_windows
+from zkdash.timeline.service import compute_availability_by_window
+from zkdash.web.components.applications import render_applications_section
+from zkdash.web.components.numbers import compute_numbers
 from zkdash.web.components.outage import OutageContext
 from zkdash.web.components.slots import CLUSTER_PAGE, CLUSTER_WARNINGS, render_slot
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.failures import if_readable
-from zkdash.web.core.formatting import value_in_words
+from zkdash.web.core.failures import read_or_none
+from zkdash.web.core.formatting import format_value
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import RANGE_WORDS, RANGES_MS, TimelineQuery
 from zkdash.web.core.urls import url_for_server
-from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.web.core.words import display_state
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper.states import State
@@ -62,13 +62,13 @@ class ClusterPast:
 
 async def show_cluster(request: web.Request) -> web.Response:
     """GET /clusters/{name}"""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     dashboard = request.app[ZKDASH]
     views = request.app[CLUSTER_VIEWS]
-    past = await if_readable(dashboard, _read_past(request, cluster)) or _build_past_without_store(request, cluster)
+    past = await read_or_none(dashboard, _read_past(request, cluster)) or _build_past_without_store(request, cluster)
 
     ensemble = views.latest_status(cluster.name)
-    numbers = numbers_of(ensemble)
+    numbers = compute_numbers(ensemble)
     writes = cluster.writes
     return render(
         request,
@@ -81,7 +81,7 @@ async def show_cluster(request: web.Request) -> web.Response:
         sequence=past.sequence,
         display_state=display_state(cluster.status.state, cluster.status.cause),
         checks=[
-            (title, verb, check, value_in_words(round(check.latency_ms or 0.0, 1), "ms"))
+            (title, verb, check, format_value(round(check.latency_ms or 0.0, 1), "ms"))
             for title, verb, check in (("commits", "confirmed", writes.commits), ("sync", "answered", writes.sync))
         ],
         probed=ensemble.verdict.health is not Health.NOT_PROBED,
@@ -90,7 +90,7 @@ async def show_cluster(request: web.Request) -> web.Response:
         refusals=list_refusing_servers(ensemble),
         windows=past.availability,
         window_words=WINDOW_WORDS,
-        applications=applications_section(dashboard.apps.latest(cluster.name), cluster),
+        applications=render_applications_section(dashboard.apps.latest(cluster.name), cluster),
         warnings=await render_slot(request, CLUSTER_WARNINGS, cluster),
         sections=await render_slot(request, CLUSTER_PAGE, cluster),
     )
@@ -104,19 +104,19 @@ async def _read_past(request: web.Request, cluster: ClusterReader) -> ClusterPas
     servers = [server.name for server in views.latest_status(cluster.name).servers]
     alerts = request.app[ZKDASH].alerts.current(cluster.name)
 
-    availability = await availability_by_window(visible.events, cluster, now)
+    availability = await compute_availability_by_window(visible.events, cluster, now)
     watched_ms = availability["24h"].known_ms
     await views.read_history(cluster.name, watched_ms)
 
-    period = TimelineQuery(range=range_of(cluster, alerts, watched_ms, now))
+    period = TimelineQuery(range=choose_range(cluster, alerts, watched_ms, now))
     lanes = await chart_marks.read_lanes_since_first_probe(
         visible, cluster, servers, since=period.since(now), until=now, live=period.live
     )
 
     outages = availability["30d"].outages
-    changes = await visible.whole.server_states.between(cluster.name, now - LOOK_BACK_MS, now)
+    changes = await visible.unfiltered.server_states.between(cluster.name, now - LOOK_BACK_MS, now)
     return ClusterPast(
-        availability=worth_showing(availability),
+        availability=drop_redundant_windows(availability),
         lanes=lanes,
         outage=await views.read_outage(cluster, outages, changes),
         sequence=await render_sequence(visible, cluster.name, changes, outages),
@@ -127,7 +127,7 @@ def _build_past_without_store(request: web.Request, cluster: ClusterReader) -> C
     now = now_ms()
     servers = [server.name for server in request.app[CLUSTER_VIEWS].latest_status(cluster.name).servers]
     alerts = request.app[ZKDASH].alerts.current(cluster.name)
-    period = TimelineQuery(range=range_of(cluster, alerts, watched_ms=0, now=now))
+    period = TimelineQuery(range=choose_range(cluster, alerts, watched_ms=0, now=now))
 
     lanes = chart_marks.render_lanes(
         cluster, servers, recorded=(), events=(), changes=(), since=period.since(now), until=now, live=period.live
@@ -136,21 +136,21 @@ def _build_past_without_store(request: web.Request, cluster: ClusterReader) -> C
     return ClusterPast(availability={}, lanes=lanes, sequence=sequence, outage=None)
 
 
-async def draw_verdict(request: web.Request, cluster: ClusterReader, others: Iterable[ClusterReader]) -> Markup:
+async def render_verdict(request: web.Request, cluster: ClusterReader, others: Iterable[ClusterReader]) -> Markup:
     """Return a cluster's state, with what people ask in an outage that also affects the others."""
     views = request.app[CLUSTER_VIEWS]
     visible = visible_to(request)
     now = now_ms()
 
     async def read_outage() -> OutageContext | None:
-        outages = (await availability_by_window(visible.events, cluster, now))[DEFAULT_WINDOW].outages
-        changes = await visible.whole.server_states.between(cluster.name, now - LOOK_BACK_MS, now)
+        outages = (await compute_availability_by_window(visible.events, cluster, now))[DEFAULT_WINDOW].outages
+        changes = await visible.unfiltered.server_states.between(cluster.name, now - LOOK_BACK_MS, now)
         return await views.read_outage(cluster, outages, changes)
 
-    return views.render_verdict(visible, cluster, await if_readable(request.app[ZKDASH], read_outage()), others)
+    return views.render_verdict(visible, cluster, await read_or_none(request.app[ZKDASH], read_outage()), others)
 
 
-def range_of(cluster: ClusterReader, alerts: ClusterAlerts, watched_ms: int, now: int) -> str:
+def choose_range(cluster: ClusterReader, alerts: ClusterAlerts, watched_ms: int, now: int) -> str:
     """Return the shortest range that shows the whole current problem, or the recorded time if there is no problem.
 
     `watched_ms` is how long zkdash has watched the cluster within the last 24 hours.
@@ -168,18 +168,18 @@ def range_of(cluster: ClusterReader, alerts: ClusterAlerts, watched_ms: int, now
 
 async def show_availability(request: web.Request) -> web.Response:
     """GET /clusters/{name}/availability?window="""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     window = Query(request, ("window",)).text("window", DEFAULT_WINDOW)
     if window not in WINDOWS_MS:
         raise web.HTTPBadRequest(text=f"The window is one of {', '.join(WINDOWS_MS)}.")
 
-    by_window = await availability_by_window(visible_to(request).events, cluster, now_ms())
+    by_window = await compute_availability_by_window(visible_to(request).events, cluster, now_ms())
     outages = by_window[window].outages
     return render(
         request,
         "clusters/availability.html",
         cluster=cluster,
-        windows=worth_showing(by_window),
+        windows=drop_redundant_windows(by_window),
         window=window,
         chosen=by_window[window],
         words=WINDOW_WORDS,
@@ -190,7 +190,7 @@ async def show_availability(request: web.Request) -> web.Response:
 
 async def show_server(request: web.Request) -> web.Response:
     """GET /clusters/{name}/servers/{server}?q="""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     dashboard = request.app[ZKDASH]
     now = now_ms()
     ensemble, server = require_server(request)
@@ -200,7 +200,9 @@ async def show_server(request: web.Request) -> web.Response:
     since = charts.time.since(now)
 
     full_sample = ensemble.full.get(server.name)  # its last data, even if it's silent now; the page shows the time
-    metrics = rows(merge_metrics(ensemble, server.name) or (full_sample.metrics if full_sample is not None else {}))
+    metrics = build_metric_rows(
+        merge_metrics(ensemble, server.name) or (full_sample.metrics if full_sample is not None else {})
+    )
     matching = [row for row in metrics if row.matches(search)]
     return render(
         request,
@@ -228,7 +230,7 @@ async def show_server(request: web.Request) -> web.Response:
 def require_server(request: web.Request) -> tuple[EnsembleStatus, Server]:
     """Return the server in the URL, after the status of its ensemble. Raises 404."""
     name = request.match_info["server"]
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     ensemble = request.app[CLUSTER_VIEWS].latest_status(cluster.name)
     for server in ensemble.servers:
         if server.name == name:

@@ -7,16 +7,16 @@ from dataclasses import dataclass
 
 from markupsafe import Markup
 
-from zkdash.alerts.causes import cause_of
+from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.current import ClusterAlerts
-from zkdash.common.clock import duration, now_ms
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, resumed_leaders
+from zkdash.common.clock import format_duration, now_ms
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders
 from zkdash.timeline.events import Event, Outage
-from zkdash.timeline.wording import is_worth_listing, what_happened
+from zkdash.timeline.wording import describe_event, is_worth_listing
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_event, url_for_incident, url_for_server
 from zkdash.web.core.visibility import Visible
-from zkdash.web.core.words import TEXTS, symbol_of_event
+from zkdash.web.core.words import TEXTS, choose_event_symbol
 from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, State
 
 MAX_LINES = 8
@@ -47,24 +47,24 @@ async def render_sequence(
     since = now_ms() - LOOK_BACK_MS
     events = await visible.events.find(clusters=[cluster], since=since, limit=4 * MAX_LINES)
     lines = [
-        *lines_of_outages(outages, since),
-        *lines_of_events(events),
-        *without_passing_roles(lines_of_servers(cluster, changes)),
-        *_describe_notifications(visible.whole.alerts.current(cluster)),
+        *describe_outages(outages, since),
+        *describe_events(events),
+        *drop_transient_roles(describe_server_changes(cluster, changes)),
+        *_describe_notifications(visible.unfiltered.alerts.current(cluster)),
     ]
     newest = sorted(lines, key=lambda line: line.at, reverse=True)[:MAX_LINES]
     return fragment("clusters/_sequence.html", lines=newest, unreadable=False)
 
 
-def lines_of_outages(outages: Iterable[Outage], since: int) -> Iterator[SequenceLine]:
+def describe_outages(outages: Iterable[Outage], since: int) -> Iterator[SequenceLine]:
     """Yield a line for each loss that has ended since then. It stands at its end, above the steps that led to it."""
     for outage in outages:
         if outage.lost and outage.ended and outage.end >= since and outage.event_id is not None:
-            what = f"It was lost for {duration(outage.lasted_ms)}"
+            what = f"It was lost for {format_duration(outage.lasted_ms)}"
             yield SequenceLine(outage.end, what, url_for_event(outage.event_id), display_state="lost")
 
 
-def without_passing_roles(lines: Iterable[SequenceLine]) -> list[SequenceLine]:
+def drop_transient_roles(lines: Iterable[SequenceLine]) -> list[SequenceLine]:
     """Leave out that a server served, if it said so again moments later: after an election, only the result counts."""
     lasting_lines = []
     next_line_by_server: dict[str, SequenceLine] = {}
@@ -77,19 +77,19 @@ def without_passing_roles(lines: Iterable[SequenceLine]) -> list[SequenceLine]:
     return lasting_lines
 
 
-def lines_of_events(events: Iterable[Event]) -> Iterator[SequenceLine]:
+def describe_events(events: Iterable[Event]) -> Iterator[SequenceLine]:
     """Yield a line for each event, except those of rules about outages, which the servers' own states show already."""
     for event in events:
         href = url_for_event(event.id)
         if event.kind is EventKind.RULE:
-            if cause_of(event.rule) != "outage" and is_worth_listing(event):
-                yield SequenceLine(event.at, what_happened(event), href, display_state=symbol_of_event(event))
+            if get_cause_name(event.rule) != "outage" and is_worth_listing(event):
+                yield SequenceLine(event.at, describe_event(event), href, display_state=choose_event_symbol(event))
         elif event.kind is EventKind.APPLICATION:
-            yield SequenceLine(event.at, what_happened(event), href)
+            yield SequenceLine(event.at, describe_event(event), href)
         elif event.cause in (Cause.STARTING, Cause.STOPPED) or event.to_state is None:
             moved = f": {event.reason}" if event.cause is Cause.STARTING and event.reason else ""
             what = f"{CAUSE_WORDS[event.cause]}{moved}"
-            yield SequenceLine(event.at, what, href, display_state=symbol_of_event(event))
+            yield SequenceLine(event.at, what, href, display_state=choose_event_symbol(event))
         elif event.to_state is State.CONNECTED:
             server = f" to {event.server}" if event.server else ""
             yield SequenceLine(event.at, f"zkdash is connected{server}", href, display_state="connected")
@@ -100,9 +100,9 @@ def lines_of_events(events: Iterable[Event]) -> Iterator[SequenceLine]:
             )
 
 
-def lines_of_servers(cluster: str, changes: Sequence[ServerStateChange]) -> Iterator[SequenceLine]:
+def describe_server_changes(cluster: str, changes: Sequence[ServerStateChange]) -> Iterator[SequenceLine]:
     """Yield a line for each state change of a server, except its first observation and its removal."""
-    resumed = resumed_leaders(changes)
+    resumed = find_resumed_leaders(changes)
     for change in changes:
         is_unchanged = change.was is change.now and not change.restarted
         if change.was is None or change.now is ServerState.NOT_PROBED or is_unchanged:

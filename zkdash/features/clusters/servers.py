@@ -10,9 +10,9 @@ from zkdash.common.words import count, listed
 from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Verdict
 from zkdash.web.components.sparkline import Sparkline
-from zkdash.web.core.formatting import value_in_words
+from zkdash.web.core.formatting import format_value
 from zkdash.web.core.urls import url_for_server
-from zkdash.web.core.words import BEHIND, TEXTS
+from zkdash.web.core.words import MIN_NOTABLE_LAG, TEXTS
 from zkdash.zookeeper.admin import FailureReason
 
 SERVER_DISPLAY_STATES = TEXTS["server_display_states"]
@@ -80,7 +80,7 @@ def determine_state(name: str, sample: Sample | None, verdict: Verdict) -> str:
     if name in verdict.out_of_quorum:
         return "out of quorum"
     if sample.ok:
-        return "behind" if (verdict.lag or {}).get(name, 0) >= BEHIND else "serving"
+        return "behind" if (verdict.lag or {}).get(name, 0) >= MIN_NOTABLE_LAG else "serving"
 
     failure = sample.refusal.trouble if sample.refusal is not None else FailureReason.SILENT
     return STATE_BY_FAILURE.get(failure, "not told")
@@ -95,7 +95,7 @@ def merge_metrics(ensemble: EnsembleStatus, name: str) -> Mapping[str, float]:
     return {**full.metrics, **latest.metrics}
 
 
-def row(ensemble: EnsembleStatus, server: Server, spark: Sparkline, started: int | None) -> ServerRow:
+def build_row(ensemble: EnsembleStatus, server: Server, spark: Sparkline, started: int | None) -> ServerRow:
     """Return the table row for a server."""
     sample = ensemble.samples.get(server.name)
     verdict = ensemble.verdict
@@ -150,7 +150,7 @@ def _explain_anomalies(server: Server, sample: Sample | None, verdict: Verdict) 
         remarks.append(sample.refusal.reason)
 
     behind = (verdict.lag or {}).get(server.name, 0)
-    if behind >= BEHIND:
+    if behind >= MIN_NOTABLE_LAG:
         remarks.append(f"{count(behind, 'transaction')} behind the leader")
 
     if server.peer.value == "observer":
@@ -171,4 +171,4 @@ def list_refusing_servers(ensemble: EnsembleStatus) -> str:
 
 
 def _format_metric(value: float | None, unit: str = "") -> str:
-    return "–" if value is None else value_in_words(value, unit)
+    return "–" if value is None else format_value(value, unit)

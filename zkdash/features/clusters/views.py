@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.alerts.incidents import ClusterNames
-from zkdash.alerts.wording import advice
+from zkdash.alerts.incidents import ClusterLookup
+from zkdash.alerts.wording import find_advice
 from zkdash.apps.application import ApplicationStatus, application_types
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import HOUR_MS
-from zkdash.ensemble.failures import all_known, first_step
+from zkdash.ensemble.failures import are_all_members_known, choose_first_step
 from zkdash.ensemble.samples import Server
 from zkdash.ensemble.server_states import ServerStateChange
 from zkdash.ensemble.topics import VERDICT_CHANGED
@@ -24,22 +24,27 @@ from zkdash.features.clusters import servers
 from zkdash.features.clusters.vitals import TITLES
 from zkdash.history.rollups import Series
 from zkdash.timeline.events import WINDOWS_MS, Outage
-from zkdash.web.components.applications import trouble_of, url_of, with_problems, worst_problem
+from zkdash.web.components.applications import (
+    build_application_url,
+    find_worst_severity,
+    keep_with_problems,
+    summarize_problems,
+)
 from zkdash.web.components.cluster_state import (
     Situation,
-    cluster_state,
-    connection_advice,
+    describe_situation,
+    determine_cluster_state,
     find_data_loss,
-    sentence_of,
-    since_of,
-    situation,
+    find_situation_start,
+    format_verdict_sentence,
+    render_connection_advice,
     with_alerts,
-    with_harm,
+    with_data_loss,
 )
-from zkdash.web.components.notified import Attention, attention, word_attention
+from zkdash.web.components.notified import AlertSummary, redact_alert_summary, summarize_alerts
 from zkdash.web.components.numbers import LATENCY
-from zkdash.web.components.outage import OutageContext, progress_of, read_impact, recovered_lately
-from zkdash.web.components.sparkline import BUCKETS, sparkline
+from zkdash.web.components.outage import OutageContext, assess_progress, find_recent_recovery, read_impact
+from zkdash.web.components.sparkline import SPARKLINE_POINTS, build_latency_sparkline
 from zkdash.web.core import Dashboard, SitePart, words
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.visibility import Visible
@@ -102,8 +107,8 @@ class ClusterViews(SitePart):
             return
 
         now = now_ms()
-        series = await self._dashboard.history.series(cluster, None, TITLES, now - HOUR_MS, now, BUCKETS)
-        ttl_s = max(min(watched_ms, HOUR_MS) / 1000 / BUCKETS, MIN_HISTORY_TTL_S)
+        series = await self._dashboard.history.series(cluster, None, TITLES, now - HOUR_MS, now, SPARKLINE_POINTS)
+        ttl_s = max(min(watched_ms, HOUR_MS) / 1000 / SPARKLINE_POINTS, MIN_HISTORY_TTL_S)
         self._histories[cluster] = CachedHistory(series, expires_at=time.monotonic() + ttl_s)
 
     def cached_history(self, cluster: str) -> Series | None:
@@ -119,11 +124,11 @@ class ClusterViews(SitePart):
         """Return the latest status of a cluster's ensemble; an empty one if there's no data."""
         return self._dashboard.ensemble.latest(cluster) or EnsembleStatus(cluster)
 
-    def _find_start_of_situation(self, cluster: ClusterFacts, alerts: Attention) -> int | None:
+    def _find_start_of_situation(self, cluster: ClusterFacts, alerts: AlertSummary) -> int | None:
         """Return the time (UTC ms) when a cluster's current situation began; None if unknown."""
-        state = situation(cluster.status, self.latest_status(cluster.name)).display_state
+        state = describe_situation(cluster.status, self.latest_status(cluster.name)).display_state
         incidents = alerts.group.incidents if alerts.group else ()
-        return since_of(cluster.status, state, self._health_changed_at(cluster.name), incidents)
+        return find_situation_start(cluster.status, state, self._health_changed_at(cluster.name), incidents)
 
     def _health_changed_at(self, cluster: str) -> int | None:
         change = self._health_changes.get(cluster)
@@ -138,16 +143,16 @@ class ClusterViews(SitePart):
         """
         now = now_ms()
         ensemble = self.latest_status(cluster.name)
-        recovered = recovered_lately(outages, now) if cluster.is_connected() else None
+        recovered = find_recent_recovery(outages, now) if cluster.is_connected() else None
         if recovered:
             began = recovered.start
         else:
-            began = self._find_start_of_situation(cluster, attention(self._dashboard, cluster.name, now)) or now
+            began = self._find_start_of_situation(cluster, summarize_alerts(self._dashboard, cluster.name, now)) or now
 
         impact = await read_impact(self._dashboard.history, cluster.name, began, ensemble)
         has_read_applications = bool(self._dashboard.apps.latest(cluster.name).statuses)
         return OutageContext(
-            progress=progress_of(ensemble, changes, began),
+            progress=assess_progress(ensemble, changes, began),
             impact=impact,
             before=tuple(outage for outage in outages if outage.lost and outage.ended and outage.start < began),
             recovered=recovered,
@@ -173,14 +178,14 @@ class ClusterViews(SitePart):
         """
         ensemble = self.latest_status(cluster.name)
         health = ensemble.verdict.health
-        state = cluster_state(cluster.status, ensemble)
-        current = situation(cluster.status, ensemble)
-        alerts = word_attention(attention(self._dashboard, cluster.name, now_ms()), visible.reader)
+        state = determine_cluster_state(cluster.status, ensemble)
+        current = describe_situation(cluster.status, ensemble)
+        alerts = redact_alert_summary(summarize_alerts(self._dashboard, cluster.name, now_ms()), visible.reader)
 
         is_lost = current.display_state == "lost"
         is_working = not is_lost and cluster.is_connected()
-        troubled = with_problems(self._dashboard.apps.latest(cluster.name).statuses) if is_working else ()
-        problem = worst_problem(troubled, self._dashboard.config.rules.of(cluster.name))
+        troubled = keep_with_problems(self._dashboard.apps.latest(cluster.name).statuses) if is_working else ()
+        problem = find_worst_severity(troubled, self._dashboard.config.rules.for_cluster(cluster.name))
         applications_come_first = bool(troubled) and (
             current.display_state == "connected" or problem is Severity.CRITICAL
         )
@@ -196,31 +201,31 @@ class ClusterViews(SitePart):
             "clusters/_verdict.html",
             cluster=cluster,
             status=cluster.status,
-            situation=with_harm(current, alerts),
+            situation=with_data_loss(current, alerts),
             state=with_alerts(state, alerts, problem),
             headline=headline,
-            servers_are_fine=is_working and health is Health.HEALTHY and all_known(ensemble.verdict),
+            servers_are_fine=is_working and health is Health.HEALTHY and are_all_members_known(ensemble.verdict),
             health=health,
-            sentence=sentence_of(ensemble),
-            advice=connection_advice(cluster),
-            warnings=list(words.warnings(ensemble)),
-            notes=list(words.notes(ensemble)),
+            sentence=format_verdict_sentence(ensemble),
+            advice=render_connection_advice(cluster),
+            warnings=list(words.list_warnings(ensemble)),
+            notes=list(words.list_unreachable_servers(ensemble)),
             no_quorum="".join(state.why) if health is Health.NO_QUORUM else "",
             attention=alerts,
             troubled=troubled,
             applications=applications,
-            trouble_of=trouble_of,
-            application_url=url_of,
-            context=context or OutageContext(progress_of(ensemble, (), headline.since)),
+            trouble_of=summarize_problems,
+            application_url=build_application_url,
+            context=context or OutageContext(assess_progress(ensemble, (), headline.since)),
             recovered=None if headline.is_about_lost_data else recovered,  # it serves again, but hasn't recovered
-            first=first_step(ensemble, self._advise(alerts), cluster.config.servers[0]),
-            names_applications=visible.level.sees_in_all(affected_names),
+            first=choose_first_step(ensemble, self._advise(alerts), cluster.config.servers[0]),
+            names_applications=visible.permissions.sees_in_all(affected_names),
             names=affected_names,
             story=_find_story_path(recovered, alerts),
         )
 
     def _choose_headline(
-        self, cluster: ClusterFacts, current: Situation, alerts: Attention, *, applications_come_first: bool
+        self, cluster: ClusterFacts, current: Situation, alerts: AlertSummary, *, applications_come_first: bool
     ) -> Headline:
         """Choose between lost data, the problems of applications and the state of the servers, in this order."""
         data_loss = find_data_loss(current, alerts)
@@ -236,10 +241,12 @@ class ClusterViews(SitePart):
         since = max(alert.began_at, self._health_changed_at(cluster.name) or 0)
         return Headline(since=since, is_about_applications=True)
 
-    def _advise(self, alerts: Attention) -> str:
+    def _advise(self, alerts: AlertSummary) -> str:
         if alerts.group is None:
             return "Whether the servers run, and the network to them."
-        return advice(alerts.group.first, ClusterNames(together=self._dashboard.clusters.together))
+        return find_advice(
+            alerts.group.first, ClusterLookup(clusters_on_same_ensemble=self._dashboard.clusters.together)
+        )
 
     def _find_start_time(self, ensemble: EnsembleStatus, server: str) -> int | None:
         """Return the time (UTC ms) when a server started serving. It only changes after a restart."""
@@ -260,7 +267,9 @@ class ClusterViews(SitePart):
         history = self.cached_history(ensemble.cluster)
         buckets = history.series.get((server.name, LATENCY), ()) if history else ()
         peak_latencies = [None if bucket is None else bucket[2] for bucket in buckets]
-        return servers.row(ensemble, server, sparkline(peak_latencies), self._find_start_time(ensemble, server.name))
+        return servers.build_row(
+            ensemble, server, build_latency_sparkline(peak_latencies), self._find_start_time(ensemble, server.name)
+        )
 
     def _on_verdict(self, _message: str, cluster: str, status: EnsembleStatus) -> None:
         previous = self._health_changes.get(cluster)
@@ -276,7 +285,7 @@ class ClusterViews(SitePart):
         self._health_changes = {name: change for name, change in self._health_changes.items() if name in watched}
 
 
-def _find_story_path(recovered: Outage | None, alerts: Attention) -> str:
+def _find_story_path(recovered: Outage | None, alerts: AlertSummary) -> str:
     """Return the path of the page about the outage that has just ended or still lasts; "" if there is none."""
     if recovered is not None:
         event_id = recovered.event_id

@@ -5,9 +5,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from zkdash.history.rollups import Series
-from zkdash.web.components.numbers import ADDED_UP, CONNECTIONS, DATA, LATENCY, REQUESTS, ZNODES, Numbers, history_of
-from zkdash.web.components.sparkline import trend
-from zkdash.web.core.formatting import value_in_words
+from zkdash.web.components.numbers import (
+    CONNECTIONS,
+    DATA,
+    LATENCY,
+    REQUESTS,
+    SUMMED_METRICS,
+    ZNODES,
+    Numbers,
+    combine_history,
+)
+from zkdash.web.components.sparkline import to_trend_path
+from zkdash.web.core.formatting import format_value
 
 TITLES = {LATENCY: "Latency", REQUESTS: "Requests", CONNECTIONS: "Connections", ZNODES: "Znodes", DATA: "Data"}
 UNITS = {LATENCY: "ms", DATA: "B"}
@@ -27,7 +36,7 @@ class Vital:
 
 def list_vitals(numbers: Numbers, recorded: Series | None) -> list[Vital]:
     """Return the numbers from the servers' latest answers, with their recorded history."""
-    histories = {metric: history_of(recorded, metric) if recorded else [] for metric in TITLES}
+    histories = {metric: combine_history(recorded, metric) if recorded else [] for metric in TITLES}
     recent_rates = [rate for rate in histories[REQUESTS][-RECENT_POINTS:] if rate is not None]
     values = {
         LATENCY: numbers.latency_ms,
@@ -38,7 +47,10 @@ def list_vitals(numbers: Numbers, recorded: Series | None) -> list[Vital]:
     }
     return [
         Vital(
-            metric, title, _format_vital(metric, values[metric], numbers), trend(histories[metric] or [values[metric]])
+            metric,
+            title,
+            _format_vital(metric, values[metric], numbers),
+            to_trend_path(histories[metric] or [values[metric]]),
         )
         for metric, title in TITLES.items()
     ]
@@ -47,5 +59,5 @@ def list_vitals(numbers: Numbers, recorded: Series | None) -> list[Vital]:
 def _format_vital(metric: str, value: float | None, numbers: Numbers) -> str:
     if value is None:
         return ""
-    text = value_in_words(round(value, 1 if value < 10 else 0), UNITS.get(metric, ""))
-    return f"≥ {text}" if numbers.is_partial and metric in ADDED_UP else text
+    text = format_value(round(value, 1 if value < 10 else 0), UNITS.get(metric, ""))
+    return f"≥ {text}" if numbers.is_partial and metric in SUMMED_METRICS else text

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from zkdash.config.rules import RuleConfig
 from zkdash.features.data_loss.positions import DataLoss
-from zkdash.rules.rule import UNKNOWN, Readings, Rule, RuleReading
+from zkdash.rules.rule import UNKNOWN, Evaluation, Evaluations, Rule
 from zkdash.zookeeper.states import Severity
 
 ADVICE = (
@@ -23,13 +23,13 @@ class LossStatus:
     is_acknowledged: bool = False
 
 
-def _evaluate_data_lost(status: LossStatus, _settings: RuleConfig) -> Readings:
+def _evaluate_data_lost(status: LossStatus, _settings: RuleConfig) -> Evaluations:
     if status.is_acknowledged:
         saw = "somebody has acknowledged the loss, and zkdash doesn't check whether the data is back"
-        return {"": RuleReading(False, Severity.CRITICAL, saw)}
+        return {"": Evaluation(False, Severity.CRITICAL, saw)}
     if status.loss is None:
         return {"": UNKNOWN}  # an earlier process may have seen one
-    return {"": RuleReading(True, Severity.CRITICAL, _describe_loss(status.loss), next=ADVICE)}
+    return {"": Evaluation(True, Severity.CRITICAL, _describe_loss(status.loss), advice=ADVICE)}
 
 
 def _describe_loss(loss: DataLoss) -> str:

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
-from zkdash.common.invisible import visible
-from zkdash.common.words import listed, size_in_words
+from zkdash.common.invisible import escape_invisible
+from zkdash.common.words import format_size, listed
 from zkdash.features.files.errors import FileError
 from zkdash.features.files.znodes import Content
 
@@ -69,7 +69,7 @@ class _DataFolder:
 
 def show_path(path: Path) -> str:
     """Return a path for a message, with its control characters escaped."""
-    return visible(str(path))
+    return escape_invisible(str(path))
 
 
 def has_snapshots(folder: Path) -> bool:
@@ -203,7 +203,7 @@ def open_file(path: Path) -> BinaryIO:
         if not stat.S_ISREG(status.st_mode):
             raise FileError(f"{show_path(path)} isn't a regular file")
         if status.st_size > MAX_FILE_BYTES:
-            raise FileError(f"{show_path(path)} is larger than {size_in_words(MAX_FILE_BYTES)}")
+            raise FileError(f"{show_path(path)} is larger than {format_size(MAX_FILE_BYTES)}")
         return os.fdopen(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb")
     except OSError as error:
         raise FileError(f"can't read {show_path(path)}: {error.strerror}") from None

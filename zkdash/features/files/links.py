@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.features.files.messages import Change, Filters, TransactionRow
 from zkdash.features.files.sources import Source
 from zkdash.features.files.transactions import Operation
@@ -29,8 +29,8 @@ class Links:
             "path": filters.path if filters.path != "/" else None,
             "only": 1 if filters.only else None,
             "deletions": 1 if filters.deletions else None,
-            "from": None if filters.since is None else iso(filters.since),
-            "to": None if filters.until is None else iso(filters.until),
+            "from": None if filters.since is None else format_iso_time(filters.since),
+            "to": None if filters.until is None else format_iso_time(filters.until),
             "before": None if filters.before is None else hex(filters.before),
             "compare": None if self.compare is None else hex(self.compare),
         }

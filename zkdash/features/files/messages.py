@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from zkdash.access.permissions import ZnodePermissions
-from zkdash.common.words import capitalised
+from zkdash.common.words import capitalise
 from zkdash.features.files.acls import AclCheck
 from zkdash.features.files.transactions import Operation, TransactionKind
 
@@ -42,7 +42,7 @@ class Failure:
 
     @property
     def sentence(self) -> str:
-        return f"{capitalised(self.reason).rstrip('.')}."
+        return f"{capitalise(self.reason).rstrip('.')}."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

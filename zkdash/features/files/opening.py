@@ -20,7 +20,7 @@ from zkdash.features.files.service import MAX_WORKERS, TooManyWorkersError, Work
 from zkdash.features.files.sources import Source, find_source, list_sources
 from zkdash.web.core import MOMENT_NOTES, ZKDASH
 from zkdash.web.core.failures import is_for_api
-from zkdash.web.core.permissions import permissions_of, route_of
+from zkdash.web.core.permissions import get_permissions, get_route
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, is_partial, render
 from zkdash.web.core.urls import url_for_znode
@@ -44,7 +44,7 @@ async def open_moments(request: web.Request, handler: Handler) -> web.StreamResp
     if not request.app[ZKDASH].config.folders or request.match_info.http_exception is not None:
         return await handler(request)
     _redirect_to_files(request)
-    if route_of(request) not in ROUTES_WITH_MOMENTS:
+    if get_route(request) not in ROUTES_WITH_MOMENTS:
         return await handler(request)
 
     with contextlib.ExitStack() as stack:
@@ -86,7 +86,7 @@ def open_worker(request: web.Request, source: Source, zxid: int | None) -> Worke
 
 async def wait_until_open(request: web.Request, worker: Worker) -> web.Response | None:
     """Return None if the worker is ready soon, and otherwise a response with its progress or its failure."""
-    is_for_program = is_for_api(request) or route_of(request) == LIVE_ROUTE
+    is_for_program = is_for_api(request) or get_route(request) == LIVE_ROUTE
     await worker.wait_for_result(PROGRAM_WAIT_S if is_for_program else PAGE_WAIT_S)
 
     if isinstance(worker.result, Failure):
@@ -106,7 +106,7 @@ async def wait_until_open(request: web.Request, worker: Worker) -> web.Response 
 
 def respond_with_failure(request: web.Request, source: Source, failure: Failure) -> web.Response:
     """Return an error page that leads to the time line. Raises the error if something else than a page is asked for."""
-    may_know_folder = permissions_of(request).is_admin or source.config.is_from_command_line
+    may_know_folder = get_permissions(request).is_admin or source.config.is_from_command_line
     if failure.may_name_folder and not may_know_folder:
         failure = UNREADABLE
 
@@ -120,7 +120,7 @@ def respond_with_failure(request: web.Request, source: Source, failure: Failure)
 
 def _list_requested_names(request: web.Request) -> list[str]:
     """Return the texts in a request that may be names of moments."""
-    if route_of(request) != LIVE_ROUTE:
+    if get_route(request) != LIVE_ROUTE:
         return _list_names_in_url(request.rel_url)
 
     names = []
@@ -166,12 +166,12 @@ def _render_notes(request: web.Request, workers: Sequence[Worker]) -> str:
         if isinstance(worker.result, MomentFacts):
             links = Links(worker.source, compare=worker.result.zxid)
             moments.append({"facts": worker.result, "source": worker.source, "links": links})
-    return fragment("files/_notes.html", moments=moments, is_comparison=route_of(request) == "/compare")
+    return fragment("files/_notes.html", moments=moments, is_comparison=get_route(request) == "/compare")
 
 
 def _redirect_to_files(request: web.Request) -> None:
     """Raise a redirect for the pages that have a counterpart in the files."""
-    route = route_of(request)
+    route = get_route(request)
     if route == "/":
         _redirect_to_start(request)
 

@@ -23,7 +23,7 @@ from zkdash.features.files.sources import Source, list_sources
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.visibility import level_of, visible_to
+from zkdash.web.core.visibility import get_permissions_key, visible_to
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 
@@ -109,9 +109,9 @@ def _parse_zxid(query: Query, parameter: str) -> int | None:
 
 def _to_question(request: web.Request, links: Links) -> ListTransactions:
     source = links.source
-    permissions = ZnodePermissions(level_of(request), source.name_moment(0))
+    permissions = ZnodePermissions(get_permissions_key(request), source.name_moment(0))
     cluster = visible_to(request).clusters.get(source.cluster_name)
-    sees_sessions = permissions.whole("/") if cluster is None else cluster.may_see_clients()
+    sees_sessions = permissions.sees_whole("/") if cluster is None else cluster.may_see_clients()
     return ListTransactions(
         filters=links.filters, root=source.root, permissions=permissions, sees_sessions=sees_sessions
     )

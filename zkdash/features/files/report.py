@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from zkdash.common.invisible import visible
+from zkdash.common.invisible import escape_invisible
 from zkdash.common.words import count, listed
 from zkdash.features.files.check import CheckResult, LastMoment, Outcome, choose_best
 from zkdash.features.files.folders import show_path
@@ -248,4 +248,4 @@ def _plan_recovery(name: str, best: CheckResult, others: list[str]) -> list[str]
 
 
 def _quote(path: Path | str) -> str:
-    return visible(shlex.quote(str(path)))
+    return escape_invisible(shlex.quote(str(path)))

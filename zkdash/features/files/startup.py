@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
-from zkdash.common.words import size_in_words
+from zkdash.common.words import format_size
 from zkdash.features.files.archive import Archive, ContradictedMoment, Moment, ScannedLog
 from zkdash.features.files.errors import DamagedFile, MomentNotKnown
 from zkdash.features.files.folders import GZIP_MAGIC, SNAPPY_MAGIC, StoredFile, has_logs, map_file, open_file
@@ -256,7 +256,7 @@ class _Replay:
         """A server takes a hole for the end of that log. This only matters if it needs what follows."""
         name = log.file.name
         if damage.zero_bytes * 2 > damage.end - damage.start:
-            description = f"{name} has {size_in_words(damage.zero_bytes)} of zeros at byte {damage.start:,}"
+            description = f"{name} has {format_size(damage.zero_bytes)} of zeros at byte {damage.start:,}"
         else:
             description = f"{name} is damaged at byte {damage.start:,}"
 
@@ -274,7 +274,7 @@ class _Replay:
             yield Finding(
                 kind="oversized",
                 effect=Effect.REFUSES,
-                description=f"{name} has a record of {size_in_words(sizes[name])}",
+                description=f"{name} has a record of {format_size(sizes[name])}",
                 file=name,
                 condition="with the default jute.maxbuffer",
                 server_logs="Unreasonable length",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from pathlib import Path
 
-from zkdash.common.invisible import visible
+from zkdash.common.invisible import escape_invisible
 from zkdash.common.words import count
 from zkdash.features.files.archive import Archive, Moment
 from zkdash.features.files.errors import FileError
@@ -32,7 +32,7 @@ def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, pa
         moment = find_moment(archive, when)
         last_moment = archive.last_moment()
     if moment.tree.get(path) is None:
-        raise FileError(f"{visible(path)} didn't exist at {moment.describe()}")
+        raise FileError(f"{escape_invisible(path)} didn't exist at {moment.describe()}")
 
     past = _read_znodes(moment.tree, path)
     differences = restore.compare(past, _read_znodes(last_moment.tree, path))
@@ -49,12 +49,14 @@ def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, pa
             file.write(encode_text(make_script(differences, servers, "/")))
 
     lines = [
-        f"Wrote restore.py and restore.sh into {show_path(folder)}, for {visible(path)} as of {moment.describe()}.",
+        f"Wrote restore.py and restore.sh into {show_path(folder)}, "
+        f"for {escape_invisible(path)} as of {moment.describe()}.",
         *moment.describe_certainty(),
         _describe_work(differences),
         assumption,
         *_describe_acls(moment, differences),
-        f"Read one of them, and run it. It writes to {visible(servers)}, and stops at a znode that has changed again.",
+        f"Read one of them, and run it. It writes to {escape_invisible(servers)}, "
+        "and stops at a znode that has changed again.",
     ]
     return "\n".join(lines)
 
@@ -74,7 +76,7 @@ def _to_change(tree: Tree, path: str) -> Change:
     """Return a znode as the recorder would have seen it. Its mzxid tells one state from another, like a row's id."""
     znode = tree.get(path)
     if znode is None:
-        raise FileError(f"the files have children of {visible(path)}, but not that znode")
+        raise FileError(f"the files have children of {escape_invisible(path)}, but not that znode")
     return Change(
         cluster="",
         path=path,
@@ -106,5 +108,5 @@ def _describe_acls(moment: Moment, differences: list[Restorable]) -> list[str]:
         return ["They ask for one ACL for the znodes that they create. All of these were open to everybody."]
     return [
         f"They ask for one ACL for the znodes that they create. {len(protected):,} of these had their own, such as "
-        f"{visible(protected[0])}: zkdash files open shows it."
+        f"{escape_invisible(protected[0])}: zkdash files open shows it."
     ]

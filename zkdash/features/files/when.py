@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from zkdash.common.invisible import visible
+from zkdash.common.invisible import escape_invisible
 from zkdash.features.files.archive import Archive, Moment
 from zkdash.features.files.errors import FileError
 from zkdash.features.files.times import format_time
@@ -89,4 +89,4 @@ def _parse_zone(zone: str) -> tzinfo | None:
             return datetime.fromisoformat(f"2000-01-01T00:00{zone}").tzinfo
         return ZoneInfo(zone)
     except (ZoneInfoNotFoundError, ValueError, OSError):
-        raise ValueError(f"there is no time zone {visible(zone)}: {advice}") from None
+        raise ValueError(f"there is no time zone {escape_invisible(zone)}: {advice}") from None

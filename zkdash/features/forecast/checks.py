@@ -13,9 +13,9 @@ from itertools import chain, pairwise
 from statistics import fmean, median
 from types import MappingProxyType
 
-from zkdash.common.clock import duration
+from zkdash.common.clock import format_duration
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
-from zkdash.common.words import count, listed, size_in_words
+from zkdash.common.words import count, format_size, listed
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.failures import get_serving_samples, group_servers_by_host, predict_failure
 from zkdash.features.forecast.history import DATA_SIZE, History, estimate_typical_day, split_into_days
@@ -266,7 +266,10 @@ def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) ->
         yield Forecast(
             check="rejoin",
             text=text,
-            evidence=f"It writes a snapshot in {duration(snapshot_ms)}; the others wait for {duration(limit_ms)}",
+            evidence=(
+                f"It writes a snapshot in {format_duration(snapshot_ms)}; "
+                f"the others wait for {format_duration(limit_ms)}"
+            ),
             at=too_slow_at,
             setting=f"initLimit={math.ceil(3 * snapshot_ms / tick_ms)}",
         )
@@ -279,7 +282,7 @@ def _check_disk_size(status: EnsembleStatus, limit: float | None) -> Iterator[Fo
             yield Forecast(
                 check="disk",
                 text=f"{server}'s snapshots and logs are above their limit. If its disk is full, the server stops.",
-                evidence=f"They have {size_in_words(size)}, and the rule disk-use allows {size_in_words(limit)}",
+                evidence=f"They have {format_size(size)}, and the rule disk-use allows {format_size(limit)}",
                 setting=AUTOPURGE,
             )
 
@@ -302,8 +305,8 @@ def _check_disk_growth(status: EnsembleStatus, history: History, limit: float | 
 
         yield Forecast(
             check="disk",
-            text=f"{server}'s snapshots and logs reach {size_in_words(limit)}, unless old ones are deleted.",
-            evidence=f"They have {size_in_words(size)}, and grow by {size_in_words(bytes_per_ms * DAY_MS)} a day",
+            text=f"{server}'s snapshots and logs reach {format_size(limit)}, unless old ones are deleted.",
+            evidence=f"They have {format_size(size)}, and grow by {format_size(bytes_per_ms * DAY_MS)} a day",
             at=round(now + (limit - size) / bytes_per_ms),
             setting=AUTOPURGE,
         )
@@ -325,8 +328,8 @@ def _check_heaps(status: EnsembleStatus, history: History, now: int) -> Iterator
                 check="heap",
                 text=f"{server}'s data fills its heap.",
                 evidence=(
-                    f"It needs about {size_in_words(needed_bytes)} of {size_in_words(heap_bytes)}, "
-                    f"and {size_in_words(bytes_per_ms * DAY_MS)} more each day"
+                    f"It needs about {format_size(needed_bytes)} of {format_size(heap_bytes)}, "
+                    f"and {format_size(bytes_per_ms * DAY_MS)} more each day"
                 ),
                 at=round(now + (heap_bytes - needed_bytes) / bytes_per_ms),
                 setting=f"-Xmx{math.ceil(2 * needed_bytes / GIB)}g",
@@ -370,7 +373,7 @@ def _check_versions(status: EnsembleStatus, releases: Releases) -> Iterator[Fore
         return
 
     for version in sorted({sample.version for sample in samples}):
-        release = releases.of(version)
+        release = releases.get_status(version)
         if release.data_loss:
             flaw = release.data_loss[0]
             yield Forecast(

@@ -22,10 +22,10 @@ from zkdash.features.forecast.service import MAX_AGE_MS, ForecastService, merge_
 from zkdash.features.versions.pages import find_old_versions, find_vulnerable_releases
 from zkdash.web.components.checks import find_oldest_count, group_by_reason, list_checked
 from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
-from zkdash.web.core.failures import if_readable
+from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.reader import ClusterReader
 
 FORECASTS: web.AppKey[ForecastService] = web.AppKey("forecasts")
@@ -56,7 +56,7 @@ async def show_all_risks(request: web.Request) -> web.Response:
     visible = visible_to(request)
     clusters = {cluster.name: cluster for cluster in visible.clusters}
 
-    forecasts_by_cluster = await if_readable(request.app[ZKDASH], read_visible_forecasts(request, clusters))
+    forecasts_by_cluster = await read_or_none(request.app[ZKDASH], read_visible_forecasts(request, clusters))
     is_history_readable = forecasts_by_cluster is not None
     if forecasts_by_cluster is None:
         forecasts_by_cluster = {}
@@ -68,7 +68,9 @@ async def show_all_risks(request: web.Request) -> web.Response:
 
     rows = [
         ForecastRow([clusters[name] for name in shared.clusters], shared.forecast)
-        for shared in merge_by_ensemble(forecasts_by_cluster, visible.alerts.names_of_clusters.together)
+        for shared in merge_by_ensemble(
+            forecasts_by_cluster, visible.alerts.names_of_clusters.clusters_on_same_ensemble
+        )
     ]
     rows.sort(key=lambda row: row.forecast.rank)
 
@@ -138,7 +140,7 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
 async def read_checks(request: web.Request, cluster: ClusterReader) -> Sequence[CheckResult]:
     """Return the results of the forecast's checks, for the list of what zkdash can see."""
     reading = read_visible_forecasts(request, [cluster.name], max_age_ms=HOUR_MS)
-    forecasts_by_cluster = await if_readable(request.app[ZKDASH], reading)
+    forecasts_by_cluster = await read_or_none(request.app[ZKDASH], reading)
     if forecasts_by_cluster is None:
         return [ALL_FORECASTS.not_checked("the history of the servers can't be read")]
     return get_visible_checks(request, cluster, forecasts_by_cluster.get(cluster.name, ()))
@@ -174,7 +176,7 @@ def _may_see(cluster: ClusterReader, forecast: Forecast) -> bool:
 
 async def show_cluster_risks(request: web.Request) -> web.Response:
     """GET /clusters/{name}/next?lost=: also what happens if servers fail. Each `lost` is one."""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     chosen_servers = Query(request, ("lost",)).texts("lost")
     status = request.app[ZKDASH].ensemble.latest(cluster.name) or EnsembleStatus(cluster.name)
     servers = [server.name for server in status.servers if not server.other_ensemble]
@@ -192,7 +194,7 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
     ]
 
     await request.app[FORECASTS].read_certificate_expiries(cluster.name)  # so that the forecasts include them
-    forecasts_by_cluster = await if_readable(request.app[ZKDASH], read_visible_forecasts(request, [cluster.name]))
+    forecasts_by_cluster = await read_or_none(request.app[ZKDASH], read_visible_forecasts(request, [cluster.name]))
     forecasts = (forecasts_by_cluster or {}).get(cluster.name)
     checks = () if forecasts is None else get_visible_checks(request, cluster, forecasts)
 

@@ -13,7 +13,7 @@ from zkdash.common.spans import DAY_MS
 from zkdash.common.words import first_sentence
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.rules.metric import format_amount
-from zkdash.rules.rule import UNKNOWN, Readings, Rule, RuleReading
+from zkdash.rules.rule import UNKNOWN, Evaluation, Evaluations, Rule
 from zkdash.zookeeper.states import Severity
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def _may_have_lost_sight(outlook: Outlook, limit_days: float) -> bool:
     return any(check in skipped and skipped[check].remedy for check in FORGOTTEN_AT_RESTART)
 
 
-def _evaluate_breaks_soon(outlook: Outlook, settings: RuleConfig) -> Readings:
+def _evaluate_breaks_soon(outlook: Outlook, settings: RuleConfig) -> Evaluations:
     if outlook.forecasts is None:
         return {"": UNKNOWN}
 
@@ -72,18 +72,18 @@ def _evaluate_breaks_soon(outlook: Outlook, settings: RuleConfig) -> Readings:
 
     if nearest is not None and limit_days is not None and days_left < limit_days:
         when = "Now" if days_left <= 0 else f"Within {format_amount(math.ceil(days_left), 'day')}"
-        reading = RuleReading(
+        reading = Evaluation(
             True,
             severity=Severity.CRITICAL if is_critical else Severity.WARNING,
-            saw=Phrase(f"{when}: {first_sentence(nearest.text)}", f"{when}: Something breaks", nearest.path),
+            summary=Phrase(f"{when}: {first_sentence(nearest.text)}", f"{when}: Something breaks", nearest.path),
             limit=format_amount(limit_days, "day"),
-            next="“What breaks next”, which says what prevents it",
+            advice="“What breaks next”, which says what prevents it",
         )
         return {"": reading}
 
     if limit_days is not None and _may_have_lost_sight(outlook, limit_days):
         return {"": UNKNOWN}
-    return {"": RuleReading(False, saw="Nothing is known to break soon")}
+    return {"": Evaluation(False, summary="Nothing is known to break soon")}
 
 
 def _find_nearest(forecasts: Sequence[Forecast]) -> Forecast | None:

@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from zkdash.common.bus import Bus, Subscriber, Topic
-from zkdash.common.checks import CheckResult, with_since
+from zkdash.common.checks import CheckResult, carry_over_since
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.services import Service
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
-from zkdash.common.tasks import TimedCache, Work, rest_after
+from zkdash.common.tasks import TimedCache, Work, pause_after_work
 from zkdash.config import Config
 from zkdash.ensemble.notifications import may_send_names
 from zkdash.ensemble.service import EnsembleService
@@ -36,7 +36,7 @@ from zkdash.features.versions.releases import Releases
 from zkdash.history import HistoryService
 from zkdash.store.errors import StoreUnavailable
 from zkdash.znodes.usage import SUBTREE_COUNTED, CountedSubtree, CrowdedParent
-from zkdash.zookeeper.admin.election_port import NoAnswer, certificate_expiry
+from zkdash.zookeeper.admin.election_port import NoAnswer, fetch_certificate_expiry
 from zkdash.zookeeper.paths import is_within
 from zkdash.zookeeper.service import ClusterService
 
@@ -117,7 +117,7 @@ class _ClusterState:
         self.computed_at = now_ms()
         self.sources = summarise_sources(status)
         self.forecasts = forecasts
-        self.checks = with_since(checks, self.checks, self.computed_at)
+        self.checks = carry_over_since(checks, self.checks, self.computed_at)
 
 
 class ForecastService(Service):
@@ -181,7 +181,7 @@ class ForecastService(Service):
                     L.warning("What breaks next isn't known.", struct_data={"cluster": cluster, "why": str(error)})
                 except Exception:
                     L.exception("What breaks next couldn't be found out.", struct_data={"cluster": cluster})
-                await rest_after(began, REST_FACTOR)
+                await pause_after_work(began, REST_FACTOR)
 
     async def get_forecasts(
         self, clusters: Collection[str], max_age_ms: int = MAX_AGE_MS
@@ -277,7 +277,7 @@ class ForecastService(Service):
         answer = self._port_answers.get(key, _PortAnswer())
         if answer.is_outdated(now):
             try:
-                answer = _PortAnswer(now, await certificate_expiry(ip, port))
+                answer = _PortAnswer(now, await fetch_certificate_expiry(ip, port))
             except NoAnswer:
                 answer = _PortAnswer(now, answer.expires_at, has_failed=True)
             self._port_answers[key] = answer
@@ -322,7 +322,7 @@ class ForecastService(Service):
 
     async def _gather_evidence(self, cluster: str, status: EnsembleStatus) -> Evidence:
         history = await self._get_history(cluster)
-        disk_rule = self._config().rules.of(cluster).get("disk-use")
+        disk_rule = self._config().rules.for_cluster(cluster).get("disk-use")
         container = self._clusters.get(cluster)
         state = self._states[cluster]
         return Evidence(

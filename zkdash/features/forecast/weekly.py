@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 
-from zkdash.alerts.planner import selects
+from zkdash.alerts.planner import route_matches_cluster
 from zkdash.alerts.service import AlertService
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work
@@ -64,11 +64,13 @@ class WeeklyMessages(Service):
         """Return a line for each forecast that a route may get."""
         lookup = self._alerts.names
         selected = {
-            cluster: forecasts for cluster, forecasts in forecasts_by_cluster.items() if selects(route, lookup, cluster)
+            cluster: forecasts
+            for cluster, forecasts in forecasts_by_cluster.items()
+            if route_matches_cluster(route, lookup, cluster)
         }
 
         lines = []
-        for shared in merge_by_ensemble(selected, lookup.together):
+        for shared in merge_by_ensemble(selected, lookup.clusters_on_same_ensemble):
             if shared.forecast.path and not may_send_names(self._config().access, shared.clusters):
                 continue
             labels = [lookup.label(cluster) for cluster in shared.clusters]
@@ -78,6 +80,6 @@ class WeeklyMessages(Service):
 
 def _format_forecast(forecast: Forecast) -> str:
     """Return a forecast as a line of text."""
-    when = f"{iso(forecast.at)[:10]}: " if forecast.at is not None and forecast.dated else ""
+    when = f"{format_iso_time(forecast.at)[:10]}: " if forecast.at is not None and forecast.dated else ""
     path = f"{forecast.path}: " if forecast.path else ""
     return f"{when}{path}{forecast.text} {forecast.fix} {forecast.setting}".rstrip()

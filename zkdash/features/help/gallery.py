@@ -12,11 +12,11 @@ from zkdash.alerts.silences import Matchers, Silence, SilenceSource
 from zkdash.common.spans import HOUR_MS
 from zkdash.ensemble.samples import ServerRole
 from zkdash.web.components.cluster_state import ServerMark
-from zkdash.web.components.lanes import LaneSpan, axis, swimlane
-from zkdash.web.components.notified import Attention, NotificationLine
-from zkdash.web.components.sparkline import BUCKETS, path
+from zkdash.web.components.lanes import LaneSpan, list_ticks, render_swimlane
+from zkdash.web.components.notified import AlertSummary, NotificationLine
+from zkdash.web.components.sparkline import SPARKLINE_POINTS, to_svg_path
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.failures import BROKEN, FORBIDDEN, Failure
+from zkdash.web.core.failures import ACL_DENIED_MESSAGE, INTERNAL_ERROR_ADVICE, Failure
 from zkdash.web.core.rendering import render
 from zkdash.web.core.words import DisplayState
 from zkdash.znodes.commands import commands
@@ -41,9 +41,9 @@ async def index(request: web.Request) -> web.Response:
             ServerMark(look, f"zk{number} {look}") for number, look in enumerate(("leader", *DisplayState, "unknown"))
         ],
         roles=[*ServerRole],
-        sparks={name: path(wave) for name, wave in WAVES.items()},
-        lane=swimlane("gallery", _build_example_lane(), AT - 6 * HOUR_MS, AT, live=0),
-        ticks=axis(AT - 6 * HOUR_MS, AT),
+        sparks={name: to_svg_path(wave) for name, wave in WAVES.items()},
+        lane=render_swimlane("gallery", _build_example_lane(), AT - 6 * HOUR_MS, AT, live=0),
+        ticks=list_ticks(AT - 6 * HOUR_MS, AT),
         phases=[*Phase],
         failures=FAILURES,
         pages=Pages(),
@@ -62,10 +62,10 @@ class Pages:
 
 
 WAVES = {
-    "calm": tuple(2.0 + index // 8 % 3 for index in range(BUCKETS)),
-    "rising": tuple(1.0 + index * index / 80 for index in range(BUCKETS)),
-    "with a gap": tuple(None if 20 < index < 35 else 5.0 + index % 7 for index in range(BUCKETS)),
-    "nothing known": (None,) * BUCKETS,
+    "calm": tuple(2.0 + index // 8 % 3 for index in range(SPARKLINE_POINTS)),
+    "rising": tuple(1.0 + index * index / 80 for index in range(SPARKLINE_POINTS)),
+    "with a gap": tuple(None if 20 < index < 35 else 5.0 + index % 7 for index in range(SPARKLINE_POINTS)),
+    "nothing known": (None,) * SPARKLINE_POINTS,
 }
 LONG = "zookeeper-0.zookeeper-headless.production-eu-central-1.svc.cluster.example.com:2181"
 LONG_PATH = "/apps/shop/production-eu-central-1/configuration/of/all/services/payments/feature-flags"
@@ -83,24 +83,24 @@ _LOST = Incident(
 )
 _ACKNOWLEDGED = replace(_LOST, acknowledged_at=AT, acknowledged_by="ada", acknowledged_note="on it")
 ATTENTIONS = (
-    Attention(
+    AlertSummary(
         (IncidentGroup((_LOST,)),),
         notified=(NotificationLine("ops", "ops was notified", AT),),
         next=NotificationLine("boss", "boss follows unless somebody acknowledges by", AT + HOUR_MS),
     ),
-    Attention((IncidentGroup((_ACKNOWLEDGED,)),)),
-    Attention((IncidentGroup((_LOST,)),), notified=(NotificationLine("ops", "ops couldn't be notified", bad=True),)),
-    Attention(
+    AlertSummary((IncidentGroup((_ACKNOWLEDGED,)),)),
+    AlertSummary((IncidentGroup((_LOST,)),), notified=(NotificationLine("ops", "ops couldn't be notified", bad=True),)),
+    AlertSummary(
         silence=Silence(1, Matchers(), AT, AT + HOUR_MS, "", "new disks", "ada", SilenceSource.PAGE, AT),
         silenced_until=AT + HOUR_MS,
     ),
 )
 FAILURES = (
     Failure(404, "Znode not found", "/apps/nowhere doesn't exist, or it has just been deleted."),
-    Failure(403, "Not allowed to read", FORBIDDEN),
+    Failure(403, "Not allowed to read", ACL_DENIED_MESSAGE),
     Failure(502, "Too large to read", "The list of children has 80 MiB; jute.maxbuffer is 64 MiB."),
     Failure(503, "prod is lost", "Connection refused by zk1:2181.", True, "prod", State.LOST, AT),
-    Failure(500, "Something went wrong in zkdash", BROKEN, True, reference="1f2e3d4c"),
+    Failure(500, "Something went wrong in zkdash", INTERNAL_ERROR_ADVICE, True, reference="1f2e3d4c"),
 )
 
 

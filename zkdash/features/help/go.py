@@ -14,21 +14,21 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from zkdash.access.permissions import Role
 from zkdash.apps.application import ApplicationStatus
-from zkdash.common.invisible import visible
-from zkdash.features.help.manual import ManualPage, manual
+from zkdash.common.invisible import escape_invisible
+from zkdash.features.help.manual import ManualPage, load_manual_pages
 from zkdash.features.help.pages import WORDS, GlossaryEntry
 from zkdash.features.help.switching import url_for_same_page
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
-from zkdash.web.components.applications import url_of, visible_applications
+from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.components.client_finder import CLIENT_FINDER, FoundClient, FoundClients
 from zkdash.web.core import CHILDREN, SHARED, Dashboard, menus, urls
-from zkdash.web.core.permissions import current_person, permissions_of, route_of, safe_return_url
+from zkdash.web.core.permissions import current_person, get_permissions, get_route, safe_return_url
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.urls import url_for_server
 from zkdash.web.core.visibility import Visible, visible_to
-from zkdash.web.core.words import display_state, rule_words
+from zkdash.web.core.words import display_state, format_rule_name
 from zkdash.web.live.endpoint import content_request
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
@@ -42,7 +42,7 @@ MAX_RANKED_PARTS = 2000
 """The maximum number of matching topics, tables and the like that are ranked."""
 MAX_SEARCHED_CLUSTERS = 5
 """The maximum number of clusters that are searched for a path or listed for a client's address."""
-ZNODES_S = 1.0
+ZNODES_TIMEOUT_S = 1.0
 """The timeout for reading znodes, so that a slow cluster doesn't delay the other results."""
 MAX_SEARCHED_INCIDENTS = 200
 MAX_TYPED_CHARS = 1000
@@ -100,9 +100,9 @@ async def _search_all_kinds(
         "Incidents": await _find_incidents(viewer, typed, is_open=True),
         "Znodes": await _find_znodes(request, visible_clusters, current_cluster, typed),
         "In applications": select_best_hits(
-            typed, await _find_application_parts(viewer.whole, visible_clusters, typed), MAX_HITS_PER_KIND
+            typed, await _find_application_parts(viewer.unfiltered, visible_clusters, typed), MAX_HITS_PER_KIND
         ),
-        "Servers": select_best_hits(typed, _list_server_hits(viewer.whole, visible_clusters), MAX_HITS_PER_KIND)
+        "Servers": select_best_hits(typed, _list_server_hits(viewer.unfiltered, visible_clusters), MAX_HITS_PER_KIND)
         if typed
         else (),
         "Clients": await _find_clients(request, visible_clusters, current_cluster, typed),
@@ -114,7 +114,9 @@ async def _search_all_kinds(
         ),
         "Resolved incidents": await _find_incidents(viewer, typed, is_open=False) if typed else (),
         "Words": select_best_hits(typed, map(_to_glossary_hit, WORDS), 3) if typed else (),
-        "Manual": select_best_hits(typed, _list_manual_hits(await asyncio.to_thread(manual)), MAX_HITS_PER_KIND)
+        "Manual": select_best_hits(
+            typed, _list_manual_hits(await asyncio.to_thread(load_manual_pages)), MAX_HITS_PER_KIND
+        )
         if typed
         else (),
         "Search": _offer_full_search(typed, current_cluster),
@@ -169,21 +171,21 @@ def _match_application_parts(cluster: ClusterReader, status: ApplicationStatus, 
             continue
 
         if application.type.name == "locks":
-            href = url_of(cluster.name, application, part.path)
+            href = build_application_url(cluster.name, application, part.path)
         else:
             href = urls.url_for_znode(cluster.name, part.path)
-        yield Hit(visible(part.name), href, f"{part.kind} in {cluster.label}", also=also, mono=True)
+        yield Hit(escape_invisible(part.name), href, f"{part.kind} in {cluster.label}", also=also, mono=True)
 
 
 async def _find_incidents(viewer: Visible, typed: str, *, is_open: bool) -> tuple[Hit, ...]:
     """Return matching incidents, the most severe of the open ones first."""
     try:
-        incidents = await viewer.alerts.page(IncidentFilter(is_open=is_open), MAX_SEARCHED_INCIDENTS)
+        incidents = await viewer.alerts.find_incidents(IncidentFilter(is_open=is_open), MAX_SEARCHED_INCIDENTS)
     except StoreUnavailable:
         return ()
     hits = [
         Hit(
-            f"{viewer.clusters.label(incident.cluster)}: {rule_words(incident.rule)} {incident.subject}".rstrip(),
+            f"{viewer.clusters.label(incident.cluster)}: {format_rule_name(incident.rule)} {incident.subject}".rstrip(),
             urls.url_for_incident(incident.id),
             f"incident {incident.id}",
             also=f"#{incident.id} {incident.id} {incident.cluster} {'open' if is_open else 'resolved over'} incident",
@@ -235,20 +237,21 @@ async def _complete_path(request: web.Request, cluster: ClusterReader, typed: st
     parent, _, prefix = typed.rpartition("/")
     try:
         path = paths.from_text(parent)
-        async with asyncio.timeout(ZNODES_S):
+        async with asyncio.timeout(ZNODES_TIMEOUT_S):
             page, _ = await request.app[CHILDREN].page(cluster, path, limit=MAX_HITS_PER_KIND, prefix=prefix)
     except (NoNodeError, NoAuthError, InvalidPath):
         return []
     except (ClusterUnavailable, TimeoutError):
         typed_path = paths.join(path, prefix) if prefix else path
         href = urls.url_for_znode(cluster.name, typed_path)
-        return [Hit(visible(typed_path), href, f"{cluster.label} didn't answer in time", mono=True)]
+        return [Hit(escape_invisible(typed_path), href, f"{cluster.label} didn't answer in time", mono=True)]
 
     completed = [paths.join(path, name) for name in sorted(page.names, key=lambda name: name != prefix)]
     if not prefix:
         completed.insert(0, path)
     return [
-        Hit(visible(child), urls.url_for_znode(cluster.name, child), cluster.label, mono=True) for child in completed
+        Hit(escape_invisible(child), urls.url_for_znode(cluster.name, child), cluster.label, mono=True)
+        for child in completed
     ]
 
 
@@ -284,13 +287,13 @@ def _to_client_hit(client: FoundClient, label: str) -> Hit:
 def _list_page_hits(
     request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed: str
 ) -> Iterator[Hit]:
-    for item in (*menus.main(), *menus.others(current_person(request))):
+    for item in (*menus.list_main_pages(), *menus.list_other_pages(current_person(request))):
         yield Hit(item.text, urls.at(item.href), also=item.also, shortcut=item.shortcut)
     if not typed:
         return
     for cluster in visible_clusters:
         rank = 0 if cluster is current_cluster else OTHER_CLUSTER_RANK
-        for item in menus.of_cluster(cluster.name):
+        for item in menus.list_cluster_pages(cluster.name):
             yield Hit(
                 f"{cluster.label}: {item.text}",
                 item.href,
@@ -308,7 +311,7 @@ def _read_current_page(request: web.Request) -> str:
 
 async def _can_share(request: web.Request, page: str) -> bool:
     try:
-        return page != "" and route_of(await content_request(request, page)) in request.app[SHARED]
+        return page != "" and get_route(await content_request(request, page)) in request.app[SHARED]
     except ValueError:
         return False
 
@@ -323,7 +326,7 @@ def _list_action_hits(
     can_share: bool,
 ) -> Iterator[Hit]:
     """Yield actions for the current page and for clusters."""
-    permissions = permissions_of(request)
+    permissions = get_permissions(request)
     if can_share and (permissions.role_anywhere or 0) >= Role.OPERATOR:
         yield Hit("Share this view", urls.with_query(urls.at("/shares/new"), {"of": current_page}), also="link")
     if current_page:
@@ -342,7 +345,7 @@ def _list_action_hits(
 
 
 def _offer_to_acknowledge(viewer: Visible, cluster: ClusterReader, rank: int) -> Hit | None:
-    for group in viewer.whole.alerts.current(cluster.name).groups:
+    for group in viewer.unfiltered.alerts.current(cluster.name).groups:
         if group.unacknowledged:
             href = f"{urls.url_for_incident(group.unacknowledged.id)}#act"
             return Hit(f"Acknowledge {cluster.label}", href, "open incident", also=f"{cluster.name} ack", rank=rank)

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.common.files import read_table
+from zkdash.common.files import read_toml
 from zkdash.features.help.contents import Entry, Part, read_contents
-from zkdash.web.core.assets import assets_root
+from zkdash.web.core.assets import find_assets_root
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import at
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 PICTURE_OR_COMMENT = re.compile(r"^(?:!\[.*\)|<!--.*-->)$", re.MULTILINE)
 """Lines that are only for readers of the repository. Pictures aren't installed."""
-MOVED_SECTIONS: dict[str, dict[str, str]] = read_table(__file__, "moved.toml")
+MOVED_SECTIONS: dict[str, dict[str, str]] = read_toml(__file__, "moved.toml")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,26 +53,26 @@ class MovedSection:
 
 
 @cache
-def parts() -> Sequence[Part]:
+def load_manual_parts() -> Sequence[Part]:
     """Return the parts of the manual. Without documentation in the package, there are none."""
-    contents = assets_root() / "docs/README.md"
+    contents = find_assets_root() / "docs/README.md"
     return read_contents(contents.read_text(encoding="utf-8")) if contents.is_file() else ()
 
 
 @cache
-def manual() -> dict[str, ManualPage]:
+def load_manual_pages() -> dict[str, ManualPage]:
     """Return all pages by name, in the order of the contents.
 
     The first call takes a second, so don't make it in the event loop.
     """
-    entries = {entry.name: entry for part in parts() for entry in part.entries}
+    entries = {entry.name: entry for part in load_manual_parts() for entry in part.entries}
     return {name: _render_page(entry, entries) for name, entry in entries.items()}
 
 
 def _render_page(entry: Entry, page_names: Collection[str]) -> ManualPage:
     from markdown_it import MarkdownIt  # slow to import
 
-    text = (assets_root() / "docs" / entry.file).read_text(encoding="utf-8")
+    text = (find_assets_root() / "docs" / entry.file).read_text(encoding="utf-8")
     parser = MarkdownIt("commonmark", {"html": False}).enable("table")
     tokens = parser.parse(PICTURE_OR_COMMENT.sub("", text))
 
@@ -120,24 +120,26 @@ def _redirect_link(token: Token, page_names: Collection[str]) -> None:
 def _find_moved_sections(name: str) -> Iterator[MovedSection]:
     """Yield what has left a page. Browsers don't send the anchor, so the page itself has to lead there."""
     for anchor, new_location in MOVED_SECTIONS.get(name, {}).items():
-        new_page = manual()[new_location.partition("#")[0]]
+        new_page = load_manual_pages()[new_location.partition("#")[0]]
         yield MovedSection(anchor, at(f"/help/{new_location}"), new_page.title)
 
 
 async def show_contents(request: web.Request) -> web.Response:
     """GET /help"""
     Query(request, ())
-    return render(request, "help/contents.html", parts=await asyncio.to_thread(parts))
+    return render(request, "help/contents.html", parts=await asyncio.to_thread(load_manual_parts))
 
 
 async def show_page(request: web.Request) -> web.Response:
     """GET /help/{page}"""
     Query(request, ())
     name = request.match_info["page"]
-    pages = await asyncio.to_thread(manual)
+    pages = await asyncio.to_thread(load_manual_pages)
     if name not in pages:
         raise web.HTTPNotFound(text="There is no such page in the documentation.")
 
-    own_part = next(part for part in parts() if any(entry.name == name for entry in part.entries))
+    own_part = next(part for part in load_manual_parts() if any(entry.name == name for entry in part.entries))
     moved = list(_find_moved_sections(name))
-    return render(request, "help/manual.html", page=pages[name], parts=parts(), own_part=own_part, moved=moved)
+    return render(
+        request, "help/manual.html", page=pages[name], parts=load_manual_parts(), own_part=own_part, moved=moved
+    )

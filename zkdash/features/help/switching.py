@@ -23,7 +23,7 @@ def url_for_same_page(cluster: str, url: str) -> str:
     tab, _, subpath = "/".join(path.split("/")[3:]).partition("/")
     cluster_url = urls.url_for_cluster(cluster)
     target = f"{cluster_url}/{tab}"
-    if not any(item.href == target for item in menus.of_cluster(cluster)):
+    if not any(item.href == target for item in menus.list_cluster_pages(cluster)):
         return cluster_url
     if tab == "znodes" and subpath:
         target += f"/{subpath}"

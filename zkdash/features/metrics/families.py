@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from zkdash.common.files import read_table
+from zkdash.common.files import read_toml
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.zookeeper.facts import ClusterFacts
@@ -38,7 +38,7 @@ class MetricKind:
         return None
 
 
-METRIC_KINDS = {name: MetricKind(**kind) for name, kind in read_table(__file__, "metrics.toml").items()}
+METRIC_KINDS = {name: MetricKind(**kind) for name, kind in read_toml(__file__, "metrics.toml").items()}
 
 
 def build_family(name: str, values: Mapping[Labels, float | None]) -> Metric:

@@ -37,7 +37,7 @@ from zkdash.features.timeline.api import EventStreams
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.server_history import servers_with_state
 from zkdash.web.core import Dashboard, SitePart
-from zkdash.web.core.visibility import Visible, level_of
+from zkdash.web.core.visibility import Visible, get_permissions_key
 from zkdash.web.live.service import LivePages
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
@@ -121,7 +121,7 @@ class Metrics(SitePart, Collector):
             "zkdash_stream_listeners": len(self._streams.listeners),
             "zkdash_history_trouble": bool(dashboard.events.trouble),
             "zkdash_config_last_reload_successful": not (dashboard.reload_trouble or dashboard.access.users.trouble),
-            "zkdash_records": dashboard.replicas.records,
+            "zkdash_records": dashboard.replicas.is_active,
         }
         for name, value in values_without_labels.items():
             yield build_family(name, {(): value})
@@ -129,7 +129,7 @@ class Metrics(SitePart, Collector):
         repairs = {(reason,): count for reason, count in self._live_pages.repairs.items()}
         yield build_family("zkdash_page_repairs", repairs)
 
-        delivery_counts = dashboard.alerts.counts()
+        delivery_counts = dashboard.alerts.count_deliveries()
         yield build_family("zkdash_deliveries", {(state,): delivery_counts.get(state, 0) for state in DeliveryState})
 
         replicas = dashboard.replicas.present
@@ -176,7 +176,7 @@ def _select_counts(counts: Mapping[Labels, int], clusters: Collection[str]) -> d
 async def serve_metrics(request: web.Request) -> web.Response:
     """GET /metrics, as text or OpenMetrics according to the Accept header."""
     families = []
-    for family in request.app[METRICS].collect_visible(level_of(request)):
+    for family in request.app[METRICS].collect_visible(get_permissions_key(request)):
         families.append(family)
         await asyncio.sleep(0)  # with a thousand clusters, each of dozens takes milliseconds
 

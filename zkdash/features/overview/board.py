@@ -19,7 +19,7 @@ from zkdash.common.bus import Subscriber, Topic
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.spans import MINUTE_MS
-from zkdash.common.tasks import Version, Work, few_at_a_time
+from zkdash.common.tasks import Version, Work, for_each_yielding
 from zkdash.ensemble.topics import OFFLINE_CHANGED, SERVERS_SAMPLED, VERDICT_CHANGED
 from zkdash.features.overview.cards import LANE_MS, Cards, Part, TableRow, list_missing_settings, summarize_ensemble
 from zkdash.features.overview.groups import MAX_CACHED_LEVELS, Grouping, group_clusters, guess_grouping, list_groupings
@@ -30,18 +30,18 @@ from zkdash.features.versions.releases import Releases
 from zkdash.replicas.topics import REPLICAS_CHANGED
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.topics import HISTORY_TROUBLE
-from zkdash.timeline.events import Event, Outage, outages_of
+from zkdash.timeline.events import Event, Outage, find_outages
 from zkdash.timeline.topics import EVENT_RECORDED
-from zkdash.timeline.wording import is_worth_listing, what_happened
-from zkdash.web.components.notified import AttentionCache
-from zkdash.web.components.numbers import REQUESTS, history_of
+from zkdash.timeline.wording import describe_event, is_worth_listing
+from zkdash.web.components.notified import AlertSummaryCache
+from zkdash.web.components.numbers import REQUESTS, combine_history
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.elements import live_part
-from zkdash.web.core.query import minute
+from zkdash.web.core.query import format_datetime_local
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import at, with_query
-from zkdash.web.core.words import COUNT_SYMBOLS, count_clusters, summary, symbol_of_event, worst
+from zkdash.web.core.words import COUNT_SYMBOLS, choose_event_symbol, count_clusters, find_worst_state, summarize_counts
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Cause
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_TOPICS
@@ -100,7 +100,7 @@ class Board(SitePart):
 
     def __init__(self, dashboard: Dashboard, releases: Releases) -> None:
         super().__init__(dashboard)
-        self.alerts = AttentionCache(dashboard)
+        self.alerts = AlertSummaryCache(dashboard)
         self._cards = Cards(dashboard, self.alerts, releases)
         self._unread_lanes: set[str] = set()
         """The clusters whose lanes must be read."""
@@ -149,7 +149,7 @@ class Board(SitePart):
     async def render_missing_rows(self, viewer: Permissions, order: Order = BY_NAME) -> None:
         """Render all missing rows, a few at a time."""
         names = self._cards.list_unrendered(viewer, order)
-        await few_at_a_time(names, lambda name: self._cards.render_row(name, viewer, order))
+        await for_each_yielding(names, lambda name: self._cards.render_row(name, viewer, order))
 
     def names(self, viewer: Permissions) -> Collection[str]:
         """Return the names of visible clusters, in the order of the configuration."""
@@ -165,7 +165,7 @@ class Board(SitePart):
         counts = Counter[str]()
         for card in cards:
             counts.update(card.filter_states)
-        counts["silenced"] = sum(self.alerts.of(card.cluster.name).is_silenced for card in cards)
+        counts["silenced"] = sum(self.alerts.get(card.cluster.name).is_silenced for card in cards)
         counts[""] = len(cards)
         return counts
 
@@ -251,7 +251,7 @@ class Board(SitePart):
     def render_night(self, viewer: Permissions) -> Markup:
         """Render the number of outages since yesterday evening, with a link to them."""
         night = summarize_night(self._outages, self._pick_one_per_ensemble(viewer), now_ms())
-        return fragment("overview/_night.html", night=night, since=minute(night.since))
+        return fragment("overview/_night.html", night=night, since=format_datetime_local(night.since))
 
     def _pick_one_per_ensemble(self, viewer: Permissions) -> Collection[str]:
         """Return one of the visible clusters on each ensemble, because their outages are the same."""
@@ -263,7 +263,7 @@ class Board(SitePart):
         events = [event for event in self._events if event.cluster in names and event.cause is not Cause.STOPPED]
         latest = sorted(filter(is_worth_listing, events), key=lambda event: event.at, reverse=True)[:MAX_RECENT_EVENTS]
         reader = Reader(self._dashboard, viewer)
-        return Markup("\n").join(self._render_recent_event(reader.word_event(event)) for event in latest)
+        return Markup("\n").join(self._render_recent_event(reader.redact_event(event)) for event in latest)
 
     def _render_recent_event(self, event: Event) -> Markup:
         card = self._cards.get(event.cluster)
@@ -271,8 +271,8 @@ class Board(SitePart):
             "overview/_recent.html",
             event=event,
             label=card.label if card else event.cluster,
-            symbol=symbol_of_event(event),
-            happened=what_happened(event),
+            symbol=choose_event_symbol(event),
+            happened=describe_event(event),
         )
         return live_part(f"recent-{event.id}", row)
 
@@ -333,7 +333,7 @@ class Board(SitePart):
                 label=card.label,
                 display_state=card.shown_state.symbol,
                 word=card.shown_state.counted_as,
-                is_silenced=self.alerts.of(name).is_silenced,
+                is_silenced=self.alerts.get(name).is_silenced,
                 is_current=name == current,
             )
             entries.append(live_part(f"{kind}-{name}", entry))
@@ -356,8 +356,8 @@ class Board(SitePart):
         cards = self._cards.list_visible(viewer)
         states = [card.shown_state.counted_as for card in cards]
         counts = [(COUNT_SYMBOLS[state], number, state) for state, number in count_clusters(states).items()]
-        summary_text = summary(states)
-        worst_look = worst(card.shown_state.look for card in cards) or "none"
+        summary_text = summarize_counts(states)
+        worst_look = find_worst_state(card.shown_state.look for card in cards) or "none"
         favicon = at(f"/favicon.svg?state={worst_look}")
 
         return Frame(
@@ -372,7 +372,7 @@ class Board(SitePart):
     def _count_unacknowledged_incidents(self, viewer: Permissions) -> int:
         incident_ids: set[int] = set()
         for name in self._cards.visible_names(viewer):
-            alerts = self.alerts.of(name)
+            alerts = self.alerts.get(name)
             if alerts.waits:
                 incident_ids.update(incident.id for incident in alerts.waiting)
         return len(incident_ids)
@@ -420,14 +420,14 @@ class Board(SitePart):
             self._refresh_cluster(name)
 
     def _on_delivery(self, message: str, _delivery: object) -> None:
-        failing = tuple(self._dashboard.alerts.failing())
+        failing = tuple(self._dashboard.alerts.list_failing_routes())
         if failing != self._failing:
             self._failing = failing
             self._announce_change()
 
     def _on_replicas(self, message: str) -> None:
         before = self._divided
-        self._divided = self._dashboard.replicas.divided
+        self._divided = self._dashboard.replicas.zone_disagreements
         for name, _ in before.items() ^ self._divided.items():
             self._refresh_cluster(name)
         self._announce_change()
@@ -469,7 +469,7 @@ class Board(SitePart):
             self._cards.set_lanes(lanes)
             for name in self._cards.keys() & lanes.keys():
                 session_timeout_ms = round(self._cards[name].cluster.config.session_timeout_s * 1000)
-                self._outages[name] = outages_of(lanes[name], patience_ms=session_timeout_ms)
+                self._outages[name] = find_outages(lanes[name], patience_ms=session_timeout_ms)
             self._announce_change()
             await asyncio.sleep(LANES_MIN_INTERVAL_S)
 
@@ -485,7 +485,7 @@ class Board(SitePart):
                 )
             except StoreUnavailable:
                 return
-            if any(requests := history_of(recorded, REQUESTS)):
+            if any(requests := combine_history(recorded, REQUESTS)):
                 meter.requests.clear()
                 meter.requests.extend(requests)
                 self._refresh_cluster(name)
@@ -494,7 +494,7 @@ class Board(SitePart):
         """Forget every row once a minute, because lanes and numbers change without a message."""
         while True:
             await asyncio.sleep(ROW_MAX_AGE_S)
-            await few_at_a_time(list(self._cards), self._end_minute)
+            await for_each_yielding(list(self._cards), self._end_minute)
 
     def _end_minute(self, name: str) -> None:
         self._cards.read_meter(name)
@@ -509,13 +509,13 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
     """Return zkdash's own problems. Details are only included for users who can see everything."""
     replicas = dashboard.replicas
     failing_routes = dashboard.alerts.failing_since
-    hold_reason = dashboard.alerts.held if replicas.records else ""
+    hold_reason = dashboard.alerts.hold_reason if replicas.is_active else ""
     offline_reason = dashboard.ensemble.offline
 
     for_everybody: dict[str, object] = {
         "history_trouble": dashboard.events.trouble,
-        "shares_database": not dashboard.store.is_file,
-        "sends": replicas.records,
+        "shares_database": not dashboard.store.is_sqlite,
+        "sends": replicas.is_active,
         "others_delivered": len(failing_routes) < len(dashboard.config.alerts),
     }
     if not viewer.sees_everything:
@@ -537,7 +537,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
         "kubernetes": dashboard.config.kubernetes,
         "replicas_differ": replicas.difference,
         "unrecorded": replicas.unrecorded,
-        "blind": replicas.blind,
+        "blind": replicas.offline_replicas,
         "held": hold_reason,
         "failing": failing_routes,
         "crowded": dashboard.access.crowded,

@@ -13,43 +13,48 @@ from markupsafe import Markup
 
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
 from zkdash.alerts.incidents import CLUSTER_IS_GONE
-from zkdash.alerts.wording import observation
+from zkdash.alerts.wording import describe_observation
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample
-from zkdash.ensemble.verdict import EnsembleStatus, Health, short_names
+from zkdash.ensemble.verdict import EnsembleStatus, Health, shorten_server_names
 from zkdash.features.overview.groups import MAX_CACHED_LEVELS, Grouping, stage_rank
 from zkdash.features.overview.meter import Meter
 from zkdash.features.overview.table import NOT_SHARED, Order
 from zkdash.features.versions.releases import Releases
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import LaneSegment
-from zkdash.web.components.applications import trouble_of, url_of, with_problems, worst_problem
+from zkdash.web.components.applications import (
+    build_application_url,
+    find_worst_severity,
+    keep_with_problems,
+    summarize_problems,
+)
 from zkdash.web.components.cluster_state import (
     SESSION_WORDS,
     ClusterState,
-    cluster_state,
-    connection_advice,
+    describe_situation,
+    determine_cluster_state,
     is_outdated,
-    server_marks,
-    situation,
+    list_server_marks,
+    render_connection_advice,
     with_alerts,
-    with_harm,
+    with_data_loss,
 )
-from zkdash.web.components.labels import in_common
-from zkdash.web.components.lanes import SHORTEST_MS, lane_of, swimlane
-from zkdash.web.components.lost_at_once import FEWEST, NEARLY_ALL, lost_at_once
-from zkdash.web.components.notified import Attention, AttentionCache, word_attention
+from zkdash.web.components.labels import find_common_parts
+from zkdash.web.components.lanes import MIN_LANE_SPAN_MS, build_lane, render_swimlane
+from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE, NEARLY_ALL_RATIO, group_simultaneous_losses
+from zkdash.web.components.notified import AlertSummary, AlertSummaryCache, redact_alert_summary
 from zkdash.web.components.outage import Impact, read_impact
-from zkdash.web.components.sparkline import trend
+from zkdash.web.components.sparkline import to_trend_path
 from zkdash.web.core import Dashboard
-from zkdash.web.core.formatting import value_in_words
+from zkdash.web.core.formatting import format_value
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.words import DisplayState, display_state
-from zkdash.zookeeper.admin import merged
+from zkdash.zookeeper.admin import merge_settings
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Cause, Severity
 
@@ -134,7 +139,7 @@ class _RenderedLane:
 class Cards(dict[str, Card]):
     """The clusters in the order of the configuration, each with its cached markup."""
 
-    def __init__(self, dashboard: Dashboard, alerts: AttentionCache, releases: Releases) -> None:
+    def __init__(self, dashboard: Dashboard, alerts: AlertSummaryCache, releases: Releases) -> None:
         super().__init__()
         self._dashboard = dashboard
         self._alerts = alerts
@@ -181,14 +186,14 @@ class Cards(dict[str, Card]):
 
     def _build_card(self, cluster: ClusterFacts, previous: Card | None) -> Card:
         ensemble_status = self._dashboard.ensemble.latest(cluster.name)
-        alerts = self._alerts.of(cluster.name)
+        alerts = self._alerts.get(cluster.name)
         state = _determine_state(cluster, ensemble_status)
 
         if _is_just_back(cluster, ensemble_status):
             shown_state = state  # its incidents resolve after the next probes
         else:
-            rules = self._dashboard.config.rules.of(cluster.name)
-            problem = worst_problem(self._dashboard.apps.latest(cluster.name).statuses, rules)
+            rules = self._dashboard.config.rules.for_cluster(cluster.name)
+            problem = find_worst_severity(self._dashboard.apps.latest(cluster.name).statuses, rules)
             shown_state = with_alerts(state, alerts, problem)
 
         if previous is not None and previous.cluster is not cluster:
@@ -205,7 +210,7 @@ class Cards(dict[str, Card]):
                 self.impacts.pop(name, None)
             elif name not in self.impacts:
                 ensemble_status = self._dashboard.ensemble.latest(name)
-                outage_start = _find_outage_start(card.since, self._alerts.of(name))
+                outage_start = _find_outage_start(card.since, self._alerts.get(name))
                 impact = await read_impact(self._dashboard.history, name, outage_start, ensemble_status)
                 if impact:
                     self.impacts[name] = impact
@@ -250,7 +255,7 @@ class Cards(dict[str, Card]):
         """Return permissions with which a cluster's row looks the same, so that most people share one rendering."""
         on_ensemble = {name, *self._dashboard.clusters.together(name)}
         fully_visible = frozenset(filter(self.visible_names(viewer).get, on_ensemble))
-        alerts = self._alerts.of(name)
+        alerts = self._alerts.get(name)
         if fully_visible != on_ensemble and (alerts.groups or alerts.is_silenced):
             return viewer
         return _grant_only(fully_visible)
@@ -281,7 +286,7 @@ class Cards(dict[str, Card]):
         meter = self.meters[name]
         ensemble_status = self._dashboard.ensemble.latest(name)
         applications = self._list_applications(card, sees_whole)
-        marks = [] if _is_just_back(card.cluster, ensemble_status) else server_marks(ensemble_status)
+        marks = [] if _is_just_back(card.cluster, ensemble_status) else list_server_marks(ensemble_status)
         titles = list(self._list_application_titles(card, sees_whole))
 
         sort_key = order.sort_key(
@@ -298,22 +303,24 @@ class Cards(dict[str, Card]):
             filter_text=self._build_filter_text(card, sees_whole),
             titles=titles,
             summary=self._summarize_application(name, applications),
-            problems=[f"{app.application.type.title}: {trouble_of(app)}" for app in with_problems(applications)],
+            problems=[
+                f"{app.application.type.title}: {summarize_problems(app)}" for app in keep_with_problems(applications)
+            ],
             note="".join(card.shown_state.why) if card.shown_state.is_unclear else "",
             is_probed=health is not Health.NOT_PROBED,
-            zone_disagreement=self._dashboard.replicas.divided.get(name, ""),
-            alerts=word_attention(self._alerts.of(name), Reader(self._dashboard, viewer)),
+            zone_disagreement=self._dashboard.replicas.zone_disagreements.get(name, ""),
+            alerts=redact_alert_summary(self._alerts.get(name), Reader(self._dashboard, viewer)),
             marks=marks,
             numbers=meter.numbers,
             upgrade=self._find_upgrade(meter.numbers.versions),
-            requests=trend([*meter.requests] if any(meter.requests) else [meter.numbers.requests_per_s]),
+            requests=to_trend_path([*meter.requests] if any(meter.requests) else [meter.numbers.requests_per_s]),
             lane=self._render_lane(card.cluster, now_ms()),
         )
         return TableRow(f"cluster-{name}", sort_key, html, is_healthy=health is Health.HEALTHY)
 
     def _find_upgrade(self, versions: Iterable[str]) -> str:
         """Return the release to which a cluster should be upgraded; empty if none of its versions is known as old."""
-        upgrades = (self._releases.of(version).upgrade for version in versions)
+        upgrades = (self._releases.get_status(version).upgrade for version in versions)
         return next(filter(None, upgrades), "")
 
     def _summarize_application(self, name: str, applications: Sequence[ApplicationStatus]) -> str:
@@ -358,7 +365,7 @@ class Cards(dict[str, Card]):
     def _build_filter_text(self, card: Card, sees_whole: bool) -> str:
         """Return a cluster's text for the filter to search. Words with a leading colon are for the filter by state."""
         states = " ".join(f":{state}" for state in card.filter_states)
-        silenced = " :silenced" if self._alerts.of(card.cluster.name).is_silenced else ""
+        silenced = " :silenced" if self._alerts.get(card.cluster.name).is_silenced else ""
         applications = " ".join(self._list_application_titles(card, sees_whole))
         return f"{card.label} {card.cluster.name} {applications} {card.shown_state.word} {states}{silenced}".lower()
 
@@ -369,7 +376,7 @@ class Cards(dict[str, Card]):
         cards = alike or [card]
         sees_whole = viewer.sees_whole(name)
         ensemble_status = self._dashboard.ensemble.latest(name)
-        alerts = word_attention(self._alerts.of(name), Reader(self._dashboard, viewer))
+        alerts = redact_alert_summary(self._alerts.get(name), Reader(self._dashboard, viewer))
         titles = [app.application.type.title for app in self._list_applications(card, sees_whole) if app.model]
         is_healthy = ensemble_status is not None and ensemble_status.verdict.health is Health.HEALTHY
 
@@ -390,32 +397,34 @@ class Cards(dict[str, Card]):
             numbers=_format_latency_and_connections(ensemble_status) if not card.state.needs_attention else "",
             is_urgent=card.part < Part.CAN_WAIT,
             is_plain=is_healthy and card.part is Part.FINE,
-            zone_disagreement=self._dashboard.replicas.divided.get(name, ""),
+            zone_disagreement=self._dashboard.replicas.zone_disagreements.get(name, ""),
             titles=list(dict.fromkeys(titles)),
-            troubled=with_problems(self._dashboard.apps.latest(name).statuses),
+            troubled=keep_with_problems(self._dashboard.apps.latest(name).statuses),
             names_applications=sees_whole,
-            clients=with_harm(situation(cluster.status, ensemble_status or EnsembleStatus(name)), alerts).clients,
-            trouble_of=trouble_of,
-            application_url=url_of,
-            advice=connection_advice(cluster),
-            marks=server_marks(ensemble_status),
+            clients=with_data_loss(
+                describe_situation(cluster.status, ensemble_status or EnsembleStatus(name)), alerts
+            ).clients,
+            trouble_of=summarize_problems,
+            application_url=build_application_url,
+            advice=render_connection_advice(cluster),
+            marks=list_server_marks(ensemble_status),
             alerts=alerts,
             alert=None if _is_just_back(cluster, ensemble_status) else alerts.alert,
-            observed=observation(alerts.alert) if alerts.alert else "",
+            observed=describe_observation(alerts.alert) if alerts.alert else "",
             lane=self._render_lane(cluster, now_ms()),
         )
 
     def _render_lane(self, cluster: ClusterFacts, now: int) -> Markup:
         """Return a cluster's lane. Without a change, it stays the same for a while, because browsers move it."""
-        lane = lane_of(cluster, self._lanes.get(cluster.name, ()), now)
+        lane = build_lane(cluster, self._lanes.get(cluster.name, ()), now)
         fingerprint = [(span.word, span.start) for span in lane], now // LANE_RENDER_INTERVAL_MS
         cached = self._rendered_lanes.get(cluster.name)
         if cached is not None and cached.fingerprint == fingerprint:
             return cached.html
 
         start = min(self.watched_since(now) or now - LANE_MS, now - 1)  # or the present state has no width
-        end = max(now, start + SHORTEST_MS)
-        html = swimlane(cluster.name, lane, start, end, live=LANE_MS)
+        end = max(now, start + MIN_LANE_SPAN_MS)
+        html = render_swimlane(cluster.name, lane, start, end, live=LANE_MS)
         self._rendered_lanes[cluster.name] = _RenderedLane(fingerprint, html)
         return html
 
@@ -457,20 +466,20 @@ class Cards(dict[str, Card]):
         lost = []
         for alike in by_problem.values():
             if alike[0].state.display_state is DisplayState.LOST:
-                label = in_common([card.label for card in alike]) if len(alike) > 1 else alike[0].label
+                label = find_common_parts([card.label for card in alike]) if len(alike) > 1 else alike[0].label
                 lost.append((min(card.since for card in alike), label, alike))
             else:
                 same_problems.append(alike)
 
         groups = []
-        for at_once in lost_at_once(lost, len(self._pick_one_per_ensemble(self.list_visible(viewer)))):
+        for at_once in group_simultaneous_losses(lost, len(self._pick_one_per_ensemble(self.list_visible(viewer)))):
             if len(at_once) > 1:
                 groups.append(list(chain.from_iterable(at_once)))
             else:
                 same_problems += at_once
 
         for alike in same_problems:
-            if len(alike) >= FEWEST:
+            if len(alike) >= MIN_GROUP_SIZE:
                 groups.append(alike)
             else:
                 groups.extend([card] for card in alike)
@@ -479,7 +488,7 @@ class Cards(dict[str, Card]):
     def _fingerprint_problem(self, card: Card, viewer: Permissions) -> Hashable:
         """Return a value that is equal for clusters whose rows would say the same."""
         name = card.cluster.name
-        alerts = self._alerts.of(name)
+        alerts = self._alerts.get(name)
         if alerts.is_silenced or not card.shown_state.needs_attention or not self.visible_names(viewer)[name]:
             return name
 
@@ -489,11 +498,11 @@ class Cards(dict[str, Card]):
             card.shown_state.look,
             alerts.acknowledged and alerts.acknowledged.acknowledged_by,
         )
-        troubled = with_problems(self._list_applications(card, sees_whole=True))
-        applications = tuple((status.application.type.title, trouble_of(status)) for status in troubled)
+        troubled = keep_with_problems(self._list_applications(card, sees_whole=True))
+        applications = tuple((status.application.type.title, summarize_problems(status)) for status in troubled)
         if card.state.needs_attention:
             return handling, applications, self._get_ensemble_name(card), card.cluster.status.missing_path
-        return handling, applications, alerts.alert and (alerts.alert.rule, observation(alerts.alert))
+        return handling, applications, alerts.alert and (alerts.alert.rule, describe_observation(alerts.alert))
 
     def _get_ensemble_name(self, card: Card) -> str:
         """Return the name of the first cluster on the same servers."""
@@ -506,7 +515,7 @@ class Cards(dict[str, Card]):
     def _list_unacknowledged(self, cards: Sequence[Card]) -> list[str]:
         """Return the names of the clusters that have something to acknowledge, or else of all."""
         names = [card.cluster.name for card in cards]
-        return [name for name in names if self._alerts.of(name).waits] or names
+        return [name for name in names if self._alerts.get(name).waits] or names
 
     def _render_group(self, group: Sequence[Card], viewer: Permissions) -> tuple[str, Markup]:
         name = group[0].cluster.name
@@ -525,8 +534,8 @@ class Cards(dict[str, Card]):
             "overview/_together.html",
             clusters=[card.cluster for card in group],
             is_nearly_all=len(self._pick_one_per_ensemble(group))
-            >= NEARLY_ALL * len(self._pick_one_per_ensemble(self.list_visible(viewer))),
-            common=in_common([card.label for card in group]),
+            >= NEARLY_ALL_RATIO * len(self._pick_one_per_ensemble(self.list_visible(viewer))),
+            common=find_common_parts([card.label for card in group]),
             display_state=DisplayState.LOST,
             word=state_words.pop() if len(state_words) == 1 else "lost",
             since=min(card.since for card in group),
@@ -534,7 +543,7 @@ class Cards(dict[str, Card]):
             filter_text=" ".join(
                 self._build_filter_text(card, self.visible_names(viewer)[card.cluster.name]) for card in group
             ),
-            alerts=word_attention(self._alerts.of(waiting[0]), Reader(self._dashboard, viewer)),
+            alerts=redact_alert_summary(self._alerts.get(waiting[0]), Reader(self._dashboard, viewer)),
             waiting=waiting,
             clients=sum(self.impacts[card.cluster.name].connections for card in ensembles.values()),
             lane=self._render_lane(group[0].cluster, now_ms()),
@@ -549,7 +558,7 @@ def _grant_only(clusters: frozenset[str]) -> Permissions:
 
 def _determine_state(cluster: ClusterFacts, ensemble_status: EnsembleStatus | None) -> ClusterState:
     """Return a cluster's state. One that served before zkdash was started isn't called "never connected"."""
-    state = cluster_state(cluster.status, ensemble_status)
+    state = determine_cluster_state(cluster.status, ensemble_status)
     if cluster.has_worked and state.word == SESSION_WORDS[Cause.NEVER_CONNECTED]:
         return replace(state, word="lost")
     return state
@@ -557,7 +566,7 @@ def _determine_state(cluster: ClusterFacts, ensemble_status: EnsembleStatus | No
 
 def _describe_location(ensemble_status: EnsembleStatus | None) -> str:
     """Say where the clusters of an ensemble are: "on zk1:2181", "in the ensemble of zk1"."""
-    names = list(short_names(ensemble_status.servers).values()) if ensemble_status else []
+    names = list(shorten_server_names(ensemble_status.servers).values()) if ensemble_status else []
     if not names:
         return "on the same servers"
     return f"on {names[0]}" if len(names) == 1 else f"in the ensemble of {names[0]}"
@@ -580,7 +589,7 @@ def _find_state_start(cluster: ClusterFacts, state: ClusterState, previous: Card
     return now_ms(), previous is not None
 
 
-def _find_problem_start(card: Card, alerts: Attention) -> int:
+def _find_problem_start(card: Card, alerts: AlertSummary) -> int:
     """Return since when (UTC ms) the cluster has had the problem that its row names."""
     since = card.since if card.is_since_exact else min(card.since, alerts.opened_at or card.since)
     if card.shown_state.word != card.state.word:  # an alert or an application makes it worse
@@ -590,7 +599,7 @@ def _find_problem_start(card: Card, alerts: Attention) -> int:
     return _find_outage_start(since, alerts)
 
 
-def _choose_part(state: ClusterState, shown_state: ClusterState, alerts: Attention) -> Part:
+def _choose_part(state: ClusterState, shown_state: ClusterState, alerts: AlertSummary) -> Part:
     """Return the part of the overview where a cluster belongs."""
     if shown_state.display_state is DisplayState.CONNECTING:
         return Part.CONNECTING
@@ -606,12 +615,12 @@ def _choose_part(state: ClusterState, shown_state: ClusterState, alerts: Attenti
     return Part.SOMEBODY
 
 
-def _has_open_critical_incident(alerts: Attention) -> bool:
+def _has_open_critical_incident(alerts: AlertSummary) -> bool:
     incidents = chain.from_iterable(group.incidents for group in alerts.groups)
     return any(incident.is_open and incident.severity is Severity.CRITICAL for incident in incidents)
 
 
-def _has_unacknowledged_critical_incident(alerts: Attention, *, is_lost: bool) -> bool:
+def _has_unacknowledged_critical_incident(alerts: AlertSummary, *, is_lost: bool) -> bool:
     for incident in alerts.waiting:
         if is_lost and is_about_data(incident.rule):
             continue  # applications fail along with their cluster
@@ -637,7 +646,7 @@ def _list_good_samples(ensemble_status: EnsembleStatus | None, *, full: bool = F
     return [sample for sample in samples if sample.ok and sample.server not in ensemble_status.verdict.foreign]
 
 
-def _find_outage_start(since: int, alerts: Attention) -> int:
+def _find_outage_start(since: int, alerts: AlertSummary) -> int:
     """Return when a cluster was lost (UTC ms), which may be before zkdash was started and saw its state begin."""
     first = alerts.group.first if alerts.group else None
     if first is None or first.rule not in CLUSTER_IS_GONE or first.flapping_since is not None:
@@ -652,7 +661,7 @@ def _format_latency(ensemble_status: EnsembleStatus | None) -> str:
         for sample in _list_good_samples(ensemble_status)
         if (value := sample.metrics.get("avg_latency")) is not None
     ]
-    return value_in_words(round(max(latencies), 1), "ms") if latencies else ""
+    return format_value(round(max(latencies), 1), "ms") if latencies else ""
 
 
 def _format_latency_and_connections(ensemble_status: EnsembleStatus | None) -> str:
@@ -692,4 +701,4 @@ def list_missing_settings(ensemble_status: EnsembleStatus | None) -> tuple[str, 
     if ensemble_status is not None:
         for refusal in chain.from_iterable(ensemble_status.refusals.values()):
             settings.extend(refusal.settings)
-    return merged(settings)
+    return merge_settings(settings)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from itertools import combinations
 
-from zkdash.web.components.labels import MOST_PARTS, parts
+from zkdash.web.components.labels import MAX_LABEL_PARTS, split_label
 
 MAX_CACHED_LEVELS = 100
 """The maximum number of visibility levels in each cache."""
@@ -48,7 +48,7 @@ class Grouping:
 
     def split(self, label: str) -> tuple[str, str]:
         """Return a cluster's group ("" for none) and the rest of its label."""
-        pieces = parts(label)
+        pieces = split_label(label)
         if len(pieces) <= max(self.parts, default=-1):
             return "", label
 
@@ -63,7 +63,7 @@ def parse_grouping(text: str) -> Grouping | None:
         return Grouping()
     if text == "label":
         return Grouping((0,))  # as in views that were saved by earlier versions
-    if not re.fullmatch(rf"[1-{MOST_PARTS}](-[1-{MOST_PARTS}])?", text):
+    if not re.fullmatch(rf"[1-{MAX_LABEL_PARTS}](-[1-{MAX_LABEL_PARTS}])?", text):
         return None
     return Grouping(tuple(int(part) - 1 for part in text.split("-")))
 
@@ -71,8 +71,8 @@ def parse_grouping(text: str) -> Grouping | None:
 @lru_cache(MAX_CACHED_LEVELS)
 def list_groupings(labels: tuple[str, ...]) -> dict[Grouping, str]:
     """Return the groupings that make sense for these labels, each described by its first groups."""
-    split_labels = [parts(label) for label in labels]
-    candidates = [*combinations(range(MOST_PARTS), 1), *combinations(range(MOST_PARTS), 2)]
+    split_labels = [split_label(label) for label in labels]
+    candidates = [*combinations(range(MAX_LABEL_PARTS), 1), *combinations(range(MAX_LABEL_PARTS), 2)]
 
     descriptions: dict[Grouping, str] = {}
     offered_partitions: set[tuple[int, ...]] = set()

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.web.components.numbers import Numbers, answers, numbers_of
+from zkdash.web.components.numbers import Numbers, compute_numbers, list_serving_samples
 
 SPARKLINE_MINUTES = 30
 """The length of the sparkline of requests."""
@@ -24,20 +24,20 @@ class Meter:
 
     def end_minute(self, ensemble_status: EnsembleStatus | None) -> None:
         """Take the numbers at the end of a minute."""
-        self.numbers = numbers_of(ensemble_status, self._previous_samples)
+        self.numbers = compute_numbers(ensemble_status, self._previous_samples)
         self.requests.append(self.numbers.requests_per_s)
-        self._previous_samples = answers(ensemble_status)
+        self._previous_samples = list_serving_samples(ensemble_status)
 
     def fill_in_unknown(self, ensemble_status: EnsembleStatus | None) -> bool:
         """Take the numbers before the minute ends if more of them are known now. Return whether that's so."""
-        numbers = numbers_of(ensemble_status, self._previous_samples)
+        numbers = compute_numbers(ensemble_status, self._previous_samples)
         if numbers.requests_per_s is None:
             numbers = replace(numbers, requests_per_s=self.numbers.requests_per_s)
 
-        if len(self._previous_samples) < len(answers(ensemble_status)):
-            self._previous_samples = answers(ensemble_status)
+        if len(self._previous_samples) < len(list_serving_samples(ensemble_status)):
+            self._previous_samples = list_serving_samples(ensemble_status)
 
-        if numbers.known <= self.numbers.known:
+        if numbers.known_count <= self.numbers.known_count:
             return False
         self.numbers = numbers
         return True

@@ -17,16 +17,23 @@ from zkdash.common.clock import now_ms
 from zkdash.features.overview.board import BOARD, Board
 from zkdash.features.overview.groups import Grouping, parse_grouping
 from zkdash.features.overview.table import BY_NAME, TITLES, Order, parse_order
-from zkdash.web.components.notified import Attention
+from zkdash.web.components.notified import AlertSummary
 from zkdash.web.core import RAIL_VIEWS, ZKDASH, forms
-from zkdash.web.core.assets import compress, encoding_for, shipped
+from zkdash.web.core.assets import choose_encoding, compress, get_assets
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.elements import is_update
-from zkdash.web.core.forms import InvalidFields, page_of_form, read_form
+from zkdash.web.core.forms import InvalidFields, find_form_page_url, read_form
 from zkdash.web.core.permissions import cluster_not_found, require_operator, require_person
-from zkdash.web.core.rendering import FLASH_LIVES_S, flash_message, is_partial, own_clusters, page, render
+from zkdash.web.core.rendering import (
+    FLASH_TTL_S,
+    is_partial,
+    read_flash_message,
+    read_pinned_and_recent_clusters,
+    render,
+    render_page,
+)
 from zkdash.web.core.urls import at, url_for_cluster, with_query
-from zkdash.web.core.visibility import level_of, visible_to
+from zkdash.web.core.visibility import get_permissions_key, visible_to
 
 PAGE_TTL_S = 1.0
 """How long a page is cached if nothing changes."""
@@ -83,7 +90,7 @@ class PageCache:
 
 async def index(request: web.Request) -> web.Response:
     """GET /?q=&state=&group=&sort=&view="""
-    viewer = level_of(request)
+    viewer = get_permissions_key(request)
     board = request.app[BOARD]
     order = _read_order(request)
     await board.render_missing_rows(viewer, order)
@@ -93,7 +100,7 @@ async def index(request: web.Request) -> web.Response:
         return render(request, "overview/wall.html", content=board.render_wall(viewer))
 
     grouping, state = _read_grouping_and_state(request)
-    if not (request.query or is_partial(request) or flash_message(request)):  # else the page contains its own URL
+    if not (request.query or is_partial(request) or read_flash_message(request)):  # else the page contains its own URL
         return _respond_from_cache(request, viewer, grouping)
 
     variables = _build_variables(request, viewer, grouping, text=request.query.get("q", ""), state=state, order=order)
@@ -124,19 +131,19 @@ def _read_grouping_and_state(request: web.Request) -> tuple[Grouping | None, str
 
 
 def _respond_from_cache(request: web.Request, viewer: Permissions, grouping: Grouping | None) -> web.Response:
-    encoding = encoding_for(request)
+    encoding = choose_encoding(request)
     key = PageKey(
         viewer=viewer,
         user=require_person(request).name,
         grouping=grouping,
-        rail=(own_clusters(request), request.get(RAIL_VIEWS, ())),
+        rail=(read_pinned_and_recent_clusters(request), request.get(RAIL_VIEWS, ())),
         shows_getting_started=_shows_getting_started(request, viewer),
         may_add_clusters=_may_add_clusters(request),
         encoding=encoding,
     )
 
     def render_body() -> bytes:
-        html = page(request, "overview/page.html", **_build_variables(request, viewer, grouping))
+        html = render_page(request, "overview/page.html", **_build_variables(request, viewer, grouping))
         return compress(html.encode(), encoding)
 
     body = request.app[PAGE_CACHE].get(request.app[BOARD], key, render_body)
@@ -163,7 +170,7 @@ async def follow(request: web.Request) -> AsyncGenerator[None, None]:
     version = request.app[BOARD].version
     number = version.number
     while True:
-        number = await version.after(number)
+        number = await version.wait_for_change(number)
         yield
 
 
@@ -258,7 +265,7 @@ def _hide_unmatched(content: Markup, words: Sequence[str]) -> Markup:
 
 async def favicon(request: web.Request) -> web.Response:
     """GET /favicon.svg?state=…: the worst state as shape and colour."""
-    files = shipped().files
+    files = get_assets().files
     asset = files.get(f"favicon/{request.query.get('state', 'none')}.svg") or files["favicon/none.svg"]
     return web.Response(
         body=asset.body, content_type="image/svg+xml", headers={"Cache-Control": "public, max-age=86400"}
@@ -275,15 +282,15 @@ async def acknowledge(request: web.Request) -> web.Response:
     clusters = _select_operated_clusters(request, person, form["clusters"])
 
     problems: dict[str, str] = {}
-    by = forms.name_of_actor(request, person, form, problems)
+    by = forms.determine_actor(request, person, form, problems)
     if problems:
         raise InvalidFields(problems)
 
     for cluster in clusters:
         await _change_acknowledgements(request, cluster, by, undo=bool(form["undo"]))
 
-    message = "unacknowledged" if form["undo"] else forms.acknowledged(clusters)
-    response = forms.redirect(page_of_form(request, form, at("/")), message)
+    message = "unacknowledged" if form["undo"] else forms.to_acknowledged_flash(clusters)
+    response = forms.redirect(find_form_page_url(request, form, at("/")), message)
     return forms.remember_name(response, by)
 
 
@@ -306,7 +313,7 @@ def _select_operated_clusters(request: web.Request, person: Person, comma_separa
 
 async def _change_acknowledgements(request: web.Request, cluster: str, by: str, *, undo: bool) -> None:
     alerts = request.app[ZKDASH].alerts
-    attention = request.app[BOARD].alerts.of(cluster)
+    attention = request.app[BOARD].alerts.get(cluster)
     incidents = _find_undoable_incidents(attention, by, now_ms()) if undo else attention.waiting
     change: Callable[..., Awaitable[Incident]] = alerts.unacknowledge if undo else alerts.acknowledge
     action = "incident-unacknowledge" if undo else "incident-acknowledge"
@@ -317,9 +324,9 @@ async def _change_acknowledgements(request: web.Request, cluster: str, by: str, 
             await write_audit_entry(request, action, f"incident {incident.id}", cluster=cluster, by=by)
 
 
-def _find_undoable_incidents(alerts: Attention, by: str, now: int) -> list[Incident]:
+def _find_undoable_incidents(alerts: AlertSummary, by: str, now: int) -> list[Incident]:
     """Return an incident of each cause that this person has acknowledged within the last minute."""
-    since = now - FLASH_LIVES_S * 1000
+    since = now - FLASH_TTL_S * 1000
     incidents = []
     for group in alerts.groups:
         first = next((incident for incident in group.incidents if incident.acknowledged_by == by), None)

@@ -10,7 +10,7 @@ from zkdash.features.recorder.changes import Change, Operation
 from zkdash.features.recorder.pages import FILTERS, RECORDER, ShownChange, read_changes, read_changes_query
 from zkdash.web.api import Fields, Flag, Id, Keywords, Limit, SessionId, Time, ZnodePath, get, read_limit
 from zkdash.web.core.query import Query
-from zkdash.web.core.visibility import cluster_of
+from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.data_view import for_json
 
 
@@ -127,7 +127,7 @@ async def list_changes(request: web.Request) -> Changes:
     """
     asked = Query(request)
     asked.flag("only")
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     query, problems = read_changes_query(cluster.name, request.query)
     if problems:
         raise web.HTTPBadRequest(text=" ".join(problems.values()))

@@ -10,7 +10,7 @@ from typing import Any
 
 from kazoo.protocol.states import ZnodeStat
 
-from zkdash.store.rows import Row, of_row, storable, words
+from zkdash.store.rows import Row, from_row, to_row, to_storable_text
 from zkdash.zookeeper.protocol import UNSIGNED_64
 from zkdash.zookeeper.states import signed
 from zkdash.zookeeper.watches import ChangeKind, ZnodeChange
@@ -77,11 +77,11 @@ class Change:
         return self.has_value and not self.hash
 
 
-def row_of(change: Change) -> dict[str, Any]:
+def change_to_row(change: Change) -> dict[str, Any]:
     """Return a change as a row without its id."""
-    row = words(change)
+    row = to_row(change)
     del row["id"]
-    row["path"], row["client"] = storable(change.path), storable(change.client)
+    row["path"], row["client"] = to_storable_text(change.path), to_storable_text(change.client)
     row["session"], row["owner"] = signed(change.session), signed(change.owner)
     return row
 
@@ -89,7 +89,7 @@ def row_of(change: Change) -> dict[str, Any]:
 def change_from_row(row: Row) -> Change:
     """Return a row as a change."""
     sessions = {name: None if row[name] is None else row[name] & UNSIGNED_64 for name in ("session", "owner")}
-    return of_row(Change, row, **sessions)
+    return from_row(Change, row, **sessions)
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,7 +199,7 @@ def step_to_change(cluster: str, path: str, step: Step, at: int) -> Change:
     known = KnownZnode() if step.now is None else step.now.known
     # Only its owner can have created an ephemeral znode. Others may have written to it later.
     writer = known.owner if step.operation is Operation.CREATE and known.version == 0 else None
-    return Change(cluster, path, step.operation, at, session=writer, writes=step.writes, **words(known))
+    return Change(cluster, path, step.operation, at, session=writer, writes=step.writes, **to_row(known))
 
 
 def missed_step_to_change(cluster: str, path: str, step: Step, since: int, at: int) -> Change:
@@ -229,7 +229,7 @@ def rows_to_known_znodes(rows: Iterable[Row]) -> dict[str, KnownZnode]:
     }
 
 
-def columns_of(masked: bytes | None) -> dict[str, Any]:
+def value_to_columns(masked: bytes | None) -> dict[str, Any]:
     """Return a masked value as columns; a long one as its beginning and a hash."""
     if masked is None or len(masked) <= MAX_VALUE_BYTES:
         return {"value": None if masked is None else bytes(masked), "size": len(masked or b"")}

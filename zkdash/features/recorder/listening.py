@@ -31,7 +31,7 @@ from zkdash.features.recorder.subtree import (
     to_masked_rows,
 )
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.rows import Row, storable
+from zkdash.store.rows import Row, to_storable_text
 from zkdash.store.schema import Connection
 from zkdash.zookeeper import ClusterUnavailable, paths
 from zkdash.zookeeper.crawl import CrawlStopped
@@ -42,10 +42,10 @@ from zkdash.zookeeper.observer import (
     TransactionsMissed,
     WriteKind,
     ZnodeWrite,
+    fetch_last_zxid,
+    find_quorum_servers,
     is_recent,
-    last_transaction,
     listen,
-    servers_of,
 )
 
 if TYPE_CHECKING:
@@ -116,7 +116,7 @@ class ListeningRecorder(Recorder):
             self.recorded()
             await asyncio.sleep(RETRY_S)
 
-    async def miss(self) -> None:
+    async def open_gap(self) -> None:
         if self._position and self._received_at is not None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S):
@@ -169,8 +169,8 @@ class ListeningRecorder(Recorder):
 
     async def _listen(self) -> None:
         """Listen to the first server that accepts the connection, usually the leader. Never returns."""
-        members, addresses = await servers_of(self.container)
-        last = await last_transaction(self.container)
+        members, addresses = await find_quorum_servers(self.container)
+        last = await fetch_last_zxid(self.container)
         after = (
             self._received_zxid if self._received_zxid is not None and is_recent(self._received_zxid, last) else last
         )
@@ -371,7 +371,7 @@ class ListeningRecorder(Recorder):
         clients = await self.writers.clients({change.session for change, _ in changes if change.session is not None})
         rows = await to_masked_rows(changes, self.rules())
         for row, (change, _) in zip(rows, changes, strict=True):
-            row["client"] = storable(clients.get(change.session or 0, ""))
+            row["client"] = to_storable_text(clients.get(change.session or 0, ""))
         await self._write(rows, position)
         if changes:
             self.recorded()
@@ -452,7 +452,7 @@ class ListeningRecorder(Recorder):
         self._position = 0
         while True:
             try:
-                await last_transaction(self.container)  # sync: reads must not be older than received transactions
+                await fetch_last_zxid(self.container)  # sync: reads must not be older than received transactions
                 self._read_error = ""
                 for root, gap in gaps.items():
                     await self._reread_subtree(root, zxid, gap, newest if gap else 0)
@@ -477,7 +477,7 @@ class ListeningRecorder(Recorder):
 
     async def _wait_until_caught_up(self) -> None:
         """Wait until every transaction committed so far is received, or the connection is lost."""
-        last = await last_transaction(self.container)
+        last = await fetch_last_zxid(self.container)
         while self.server and self._received_zxid is not None and self._received_zxid < last:
             self._wake.clear()
             await self._wake.wait()

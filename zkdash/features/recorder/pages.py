@@ -17,13 +17,13 @@ from zkdash.features.recorder.changes import CHANGES, Change, Operation
 from zkdash.features.recorder.restore import change_commands
 from zkdash.features.recorder.service import Gap, RecorderService
 from zkdash.features.recorder.writers import Writer
-from zkdash.web.components.applications import application_at, holders_in
+from zkdash.web.components.applications import find_application_title, list_owner_roles
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.query import Query, minute, moment
+from zkdash.web.core.query import Query, format_datetime_local, parse_time
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.time_range import event_number
+from zkdash.web.core.time_range import parse_event_id
 from zkdash.web.core.urls import url_for_cluster, with_query
-from zkdash.web.core.visibility import cluster_of
+from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes import data_view
 from zkdash.znodes.commands import ShellCommand
 from zkdash.znodes.diff import Difference, difference
@@ -86,8 +86,8 @@ class ChangesQuery:
             "only": 1 if view.only else "",
             "client": view.client,
             "operation": [str(operation) for operation in view.operations],
-            "from": minute(view.start),
-            "to": minute(view.end),
+            "from": format_datetime_local(view.start),
+            "to": format_datetime_local(view.end),
             "before": view.before,
         }
 
@@ -117,7 +117,7 @@ def read_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[ChangesQ
     if unknown := asked - set(FILTERS):
         problems["operation"] = f"There is no operation {min(unknown)!r}. Allowed: {', '.join(FILTERS)}."
 
-    start, end = (moment(query.get(key, ""), key, problems) for key in ("from", "to"))
+    start, end = (parse_time(query.get(key, ""), key, problems) for key in ("from", "to"))
     if start is not None and end is not None and end <= start:
         problems["to"] = "The end must be after the beginning."
 
@@ -129,7 +129,7 @@ def read_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[ChangesQ
         operations=tuple(operation for operation in FILTERS if operation in asked),
         start=start,
         end=end,
-        before=event_number(query.get("before", ""), "before", problems),
+        before=parse_event_id(query.get("before", ""), "before", problems),
     )
     return filters, problems
 
@@ -188,7 +188,7 @@ async def read_changes(
     has_more = len(changes) > limit
     changes = changes[:limit]
 
-    previous_by_id = await recorder.previous(changes)
+    previous_by_id = await recorder.find_previous(changes)
     visible = []
     for change in changes:
         redacted = await _redact(cluster, change, may_see_clients)
@@ -369,7 +369,7 @@ def _render_list(
         recorded=recorded,
         is_recorded=query.path == "/" or any(_subtrees_overlap(query.path, root) for root in recorded),
         writers=writers,
-        application_at=lambda path: application_at(dashboard.apps.latest(cluster.name), path),
+        application_at=lambda path: find_application_title(dashboard.apps.latest(cluster.name), path),
         names=find_client_names(app, cluster, listed) if listed.clients else {},
         troubles=troubles if listed.clients else [],
         updates=query.includes_now and not troubles and all(gap.until is not None for gap in listed.gaps),
@@ -384,18 +384,18 @@ def find_client_names(app: web.Application, cluster: ClusterReader, listed: Chan
     The names come from their ephemeral znodes, including deleted ones in this list.
     """
     changes = [shown.change for shown in listed.changes]
-    owned = app[RECORDER].owned(cluster.name, {change.session for change in changes if change.session})
+    owned = app[RECORDER].find_ephemerals(cluster.name, {change.session for change in changes if change.session})
     for change in changes:
         if change.owner:
             owned.setdefault(change.owner, []).append(change.path)
     applications = app[ZKDASH].apps.latest(cluster.name)
-    return {session: holders_in(applications, owned_paths) for session, owned_paths in owned.items()}
+    return {session: list_owner_roles(applications, owned_paths) for session, owned_paths in owned.items()}
 
 
 async def index(request: web.Request) -> web.Response:
     """GET /clusters/{name}/changes?path=&only=&client=&operation=&from=&to=&before="""
     Query(request, FIELDS)
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     query, problems = read_changes_query(cluster.name, request.query)
     return render(
         request,

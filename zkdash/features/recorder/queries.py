@@ -8,8 +8,8 @@ from typing import TypedDict, Unpack
 from sqlalchemy import delete, func, insert, select, update
 from sqlalchemy.sql import ColumnElement
 
-from zkdash.store.events import serialize
-from zkdash.store.queries import delete_first, fetch, fetch_one, get, given, insert_into
+from zkdash.store.events import take_event_lock
+from zkdash.store.queries import build_conditions, delete_first, fetch, fetch_one, find_row, insert_into
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, recorder_gaps, recorder_positions, znode_changes
 
@@ -25,7 +25,7 @@ _OF_DATA = _c.operation.not_in(("acl", "children"))
 
 async def add(connection: Connection, rows: Sequence[Row]) -> None:
     """Insert changes in this order, except those that another replica has already recorded."""
-    await serialize(connection)
+    await take_event_lock(connection)
     deleted = {(row["cluster"], row["path"]) for row in rows if row["operation"] == "delete"}
     new = await _without_repeated_deletions(connection, rows, deleted) if deleted else rows
     if new:
@@ -139,7 +139,7 @@ class ChangeFilter(TypedDict, total=False):
 async def find(connection: Connection, cluster: str, **filters: Unpack[ChangeFilter]) -> list[Row]:
     """Return the changes of a cluster's znodes that match the filter."""
     path = filters.get("path", "/")
-    conditions = given(
+    conditions = build_conditions(
         (filters.get("client") or None, lambda client: func.substr(_c.client, 1, len(client)) == client),
         (filters.get("session"), lambda session: _c.session == session),
         (filters.get("operations") or None, _c.operation.in_),
@@ -272,7 +272,7 @@ async def find_position(connection: Connection, cluster: str) -> Row | None:
 
     None if the cluster was never recorded that way, or has been recorded with watches since.
     """
-    return await get(connection, recorder_positions, cluster=cluster)
+    return await find_row(connection, recorder_positions, cluster=cluster)
 
 
 async def set_position(connection: Connection, cluster: str, paths: str, zxid: int, at: int) -> None:

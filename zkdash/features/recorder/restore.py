@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 
 from kazoo.protocol.states import ZnodeStat
 
-from zkdash.common.invisible import visible
+from zkdash.common.invisible import escape_invisible
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.znodes.commands import ShellCommand, pasteable, python, shell
 from zkdash.znodes.masking.fields import MARK
@@ -114,7 +114,7 @@ def past_znodes(changes: Iterable[Change]) -> list[WalkedZnode]:
 
 def only_counted(parents: Sequence[str]) -> str:
     """Return a warning that some children of these znodes are unknown."""
-    names = ", ".join(visible(path) for path in parents[:MAX_NAMED_ZNODES])
+    names = ", ".join(escape_invisible(path) for path in parents[:MAX_NAMED_ZNODES])
     if len(parents) > MAX_NAMED_ZNODES:
         names += f" and {len(parents) - MAX_NAMED_ZNODES:,} other znodes"
     return (

@@ -8,14 +8,14 @@ from dataclasses import replace
 
 from aiohttp import web
 
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.features.recorder.pages import RECORDER, ShownChange, explain_change, may_be_masked
 from zkdash.features.recorder.restore import Restorable, Since, compare, only_counted, python_script, shell_script
 from zkdash.features.recorder.service import RecorderService
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
-from zkdash.web.core.visibility import cluster_of
+from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 
@@ -26,7 +26,7 @@ MAX_LISTED_DIFFERENCES = 100
 async def show(request: web.Request) -> web.Response:
     """GET /clusters/{name}/restore?path=&at=&before="""
     query = Query(request, ("path", "at", "before"))
-    cluster, recorder = cluster_of(request), request.app[RECORDER]
+    cluster, recorder = require_cluster(request), request.app[RECORDER]
     path = paths.from_text(query.text("path", "/"))
     at = await read_requested_time(recorder, cluster, query, path)
 
@@ -35,7 +35,7 @@ async def show(request: web.Request) -> web.Response:
     counted: list[str] = []
     unknown, deletion = "", None
     if at is not None:
-        deletion = await recorder.last_deletion(cluster.name, path, at, cluster.may_see)
+        deletion = await recorder.find_last_deletion(cluster.name, path, at, cluster.may_see)
         unknown = await recorder.unknown_at(cluster.name, path, at, cluster.may_list)
         if unknown and cluster.may_see_all():
             unknown = " ".join([unknown, *recorder.trouble(cluster.name)])
@@ -64,7 +64,7 @@ async def show(request: web.Request) -> web.Response:
         cluster=cluster,
         path=path,
         at_time=at,
-        typed="" if at is None else iso(at).removesuffix("Z"),
+        typed="" if at is None else format_iso_time(at).removesuffix("Z"),
         why_unknown=unknown,
         deletion=deletion,
         incomplete=only_counted(counted) if counted else "",
@@ -84,13 +84,13 @@ async def read_requested_time(recorder: RecorderService, cluster: ClusterReader,
         raise web.HTTPBadRequest(text="Give either at or before.")
     if before is None:
         return at
-    deletion = await recorder.last_deletion(cluster.name, path, before, cluster.may_see)
+    deletion = await recorder.find_last_deletion(cluster.name, path, before, cluster.may_see)
     return before - 1 if deletion is None else deletion.before
 
 
 async def read(recorder: RecorderService, cluster: ClusterReader, path: str, at: int) -> list[Change]:
     """Return the last change of each visible znode at a time (UTC ms). Raises StoreUnavailable."""
-    znodes = [znode for znode in await recorder.at(cluster.name, path, at) if cluster.may_see(znode.path)]
+    znodes = [znode for znode in await recorder.read_subtree_at(cluster.name, path, at) if cluster.may_see(znode.path)]
     values = await cluster.mask_all((znode.path, znode.value) for znode in znodes)
     return [replace(znode, value=value) for znode, value in zip(znodes, values, strict=True)]
 
@@ -117,7 +117,7 @@ async def read_counted(
     recorder: RecorderService, cluster: ClusterReader, path: str, at: int, changes: Collection[Change]
 ) -> list[str]:
     """Return the paths of visible znodes whose children were counted but not recorded. Raises StoreUnavailable."""
-    parents = await recorder.counted_at(cluster.name, path, at, changes)
+    parents = await recorder.find_counted_parents(cluster.name, path, at, changes)
     return [parent for parent in parents if cluster.may_see(parent)]
 
 

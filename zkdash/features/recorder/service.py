@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Unpack
 
 from zkdash.common.bus import TICK, Bus, Subscriber
-from zkdash.common.clock import iso, now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.services import Service
 from zkdash.common.spans import DAY_MS
@@ -24,7 +24,7 @@ from zkdash.features.recorder.topics import ZNODES_RECORDED
 from zkdash.features.recorder.writers import Writer, Writers, top_writers
 from zkdash.store import BATCH, Store, prune
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.rows import of_row
+from zkdash.store.rows import from_row
 from zkdash.znodes.masking.rules import rules_of
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.facts import ClusterFacts
@@ -88,12 +88,12 @@ class RecordedChanges:
     def __init__(self, store: Store) -> None:
         self._store = store
 
-    async def at(self, cluster: str, path: str, at: int) -> list[Change]:
+    async def read_subtree_at(self, cluster: str, path: str, at: int) -> list[Change]:
         """Return the last change of each znode of a subtree before a time (UTC ms), deletions included."""
         rows = await self._store.read(queries.find_last_changes, cluster, below=path, at=at)
         return [change_from_row(row) for row in rows]
 
-    async def counted_at(self, cluster: str, path: str, at: int, recorded: Collection[Change]) -> list[str]:
+    async def find_counted_parents(self, cluster: str, path: str, at: int, recorded: Collection[Change]) -> list[str]:
         """Return the znodes whose children weren't all recorded at a time (UTC ms).
 
         `recorded` are the recorded znodes of the subtree. If `path` itself isn't among them, it may be such a child.
@@ -102,7 +102,7 @@ class RecordedChanges:
         is_known = any(change.path == path for change in recorded)
         return [parent for parent in parents if paths.is_within(parent, path) or not is_known]
 
-    async def last_deletion(
+    async def find_last_deletion(
         self, cluster: str, path: str, at: int, may_see: Callable[[str], bool] = lambda _: True
     ) -> RecursiveDeletion | None:
         """Return the recursive deletion in a subtree that ended at a time (UTC ms) or up to PAUSE_MS before.
@@ -159,16 +159,18 @@ class RecordedChanges:
         for gap in covering_gaps:
             if gap.since <= at and (gap.until is None or at < gap.until):
                 if gap.since and gap.until is not None:
-                    return f"zkdash didn't watch {path} from {iso(gap.since)} to {iso(gap.until)}."
+                    return (
+                        f"zkdash didn't watch {path} from {format_iso_time(gap.since)} to {format_iso_time(gap.until)}."
+                    )
                 if gap.since:
-                    return f"zkdash hasn't watched {path} since {iso(gap.since)}."
+                    return f"zkdash hasn't watched {path} since {format_iso_time(gap.since)}."
                 if gap.until:
-                    return f"Nothing is recorded before {iso(gap.until)}."
+                    return f"Nothing is recorded before {format_iso_time(gap.until)}."
                 return f"zkdash doesn't know all of {path}."
         return ""
 
     async def _stored_gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
-        return [of_row(Gap, row) for row in await self._store.read(queries.gaps, cluster, since, until)]
+        return [from_row(Gap, row) for row in await self._store.read(queries.gaps, cluster, since, until)]
 
     async def _unstored_gaps(self, _cluster: str) -> list[Gap]:
         """Return gaps that aren't stored yet."""
@@ -251,7 +253,7 @@ class RecorderService(Service, RecordedChanges):
         async def end() -> None:
             await cancel(*running.tasks)
             for recorder in running.recorders:
-                await recorder.miss()
+                await recorder.open_gap()
             await running.writers.stop()
 
         add_task(self._ending, end())
@@ -295,7 +297,7 @@ class RecorderService(Service, RecordedChanges):
         running = self._running.get(cluster)
         return next((recorder.server for recorder in running.recorders if recorder.server), "") if running else ""
 
-    def owned(self, cluster: str, sessions: Collection[int]) -> dict[int, list[str]]:
+    def find_ephemerals(self, cluster: str, sessions: Collection[int]) -> dict[int, list[str]]:
         """Return the existing recorded ephemeral znodes of these sessions, by session (unsigned). Thread-safe."""
         running = self._running.get(cluster)
         if running is None or not sessions:
@@ -325,7 +327,7 @@ class RecorderService(Service, RecordedChanges):
         )
         return top_writers(writes, MAX_TOP_WRITERS)
 
-    async def previous(self, changes: Collection[Change]) -> dict[int, Change]:
+    async def find_previous(self, changes: Collection[Change]) -> dict[int, Change]:
         """Return the change that preceded each of these changes to the same znode, keyed by the later change's id."""
         if not changes:
             return {}

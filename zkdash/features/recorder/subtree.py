@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from zkdash.common.log import get_logger
-from zkdash.common.tasks import rest_after
+from zkdash.common.tasks import pause_after_work
 from zkdash.features.recorder import queries
 from zkdash.features.recorder.changes import (
     Change,
@@ -22,15 +22,15 @@ from zkdash.features.recorder.changes import (
     Operation,
     ReadZnode,
     Step,
-    columns_of,
+    change_to_row,
     derive_missed_steps,
     derive_steps,
     find_ephemeral_owner,
     find_last_changed_children,
     missed_step_to_change,
-    row_of,
     rows_to_known_znodes,
     step_to_change,
+    value_to_columns,
 )
 from zkdash.features.recorder.frequent import FrequentChanges
 from zkdash.store import Store
@@ -40,7 +40,7 @@ from zkdash.znodes.masking.cache import VALUES, on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
 from zkdash.zookeeper.bulk_reads import BulkReads
-from zkdash.zookeeper.container import features_of, watch
+from zkdash.zookeeper.container import fetch_features, watch
 from zkdash.zookeeper.crawl import CrawlStopped, crawl
 from zkdash.zookeeper.observer import ZnodeWrite
 from zkdash.zookeeper.states import signed
@@ -112,7 +112,7 @@ class Recorder(ABC):
         """Open a gap if changes arrive through zkdash's session, which was lost."""
 
     @abstractmethod
-    async def miss(self) -> None:
+    async def open_gap(self) -> None:
         """Open a gap, because recording stops now."""
 
 
@@ -164,13 +164,13 @@ class SubtreeRecorder(Recorder):
                     batch, self._pending = [*self._pending, *subscription.take()], []
                     await self._record_or_retry(batch, subscription)
                     window_s = max(MIN_BATCH_WINDOW_S, min(len(batch) / BUSY_BATCH_SIZE, BUSY_BATCH_WINDOW_S))
-                    await rest_after(began, BATCH_WINDOW_FACTOR, window_s)
+                    await pause_after_work(began, BATCH_WINDOW_FACTOR, window_s)
 
     async def _record_or_retry(self, batch: list[ZnodeChange], subscription: Subscription) -> None:
         try:
             await self._record_batch(batch, subscription)
         except (ClusterUnavailable, CrawlStopped):
-            await self.miss()
+            await self.open_gap()
             if self.container.is_connected():  # the server was slow; after a reconnect, the watch reports a gap
                 self._pending = [ZnodeChange(ChangeKind.GAP, self.root)]
         except Exception as error:
@@ -205,9 +205,9 @@ class SubtreeRecorder(Recorder):
 
     async def lost_connection(self) -> None:
         # Changes since the server's last message may have been missed as well.
-        await self.miss(round(self.container.status.session_timeout_s * 2000 / 3))
+        await self.open_gap(round(self.container.status.session_timeout_s * 2000 / 3))
 
-    async def miss(self, silence_ms: int = 0) -> None:
+    async def open_gap(self, silence_ms: int = 0) -> None:
         """Open a gap, because watching stops now. The server's last message arrived at most `silence_ms` ago."""
         if self._progress is Progress.COMPLETE and self._complete_until is not None:
             self._complete_until = max(self._complete_until, self.now() - silence_ms)
@@ -239,7 +239,7 @@ class SubtreeRecorder(Recorder):
 
     async def _explain_shallow_watch(self) -> None:
         """Say why the subtree isn't watched. A server that answers late isn't an old one, so try again then."""
-        features = await features_of(self.container)
+        features = await fetch_features(self.container)
         trouble = TOO_OLD if features.is_known and not features.persistent_watches else VERSION_UNKNOWN
         if trouble != self.trouble:
             self.trouble = trouble
@@ -405,7 +405,7 @@ class SubtreeRecorder(Recorder):
 
     async def _find_deletion_zxids(self, last_deleted: Mapping[str, str], subscription: Subscription) -> dict[str, int]:
         """Return the zxids of the latest deletions, by path. `last_deleted` has each parent's last deleted child."""
-        if not last_deleted or not (await features_of(self.container)).is_apache:
+        if not last_deleted or not (await fetch_features(self.container)).is_apache:
             return {}  # on ClickHouse Keeper, a parent's pzxid is that of the latest creation
 
         parents = [parent for parent in last_deleted if paths.is_within(parent, self.root)][-MAX_PARENT_READS:]
@@ -531,11 +531,11 @@ def _to_rows(changes: Sequence[ChangeWithData], masked_by_index: dict[int, bytes
     """Return the rows. A value that couldn't be checked is stored as unknown, not as one that was all secret."""
     rows = []
     for index, (change, now) in enumerate(changes):
-        row = row_of(change)
+        row = change_to_row(change)
         if now is not None:
             value = masked_by_index.get(index, now.value)
             if NOT_CHECKED not in masked_by(value):
-                row |= columns_of(value)
+                row |= value_to_columns(value)
         rows.append(row)
     return rows
 

@@ -9,12 +9,12 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from zkdash.features.recorder.changes import Operation
-from zkdash.znodes.holders import Holders, MissingAnswer, gaps_of
+from zkdash.znodes.holders import Holders, MissingAnswer, find_missing_answers
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper.admin import Command, CommandAnswer
-from zkdash.zookeeper.admin.answers import ClientConnection, connections
-from zkdash.zookeeper.admin.commands import LOOP_BYTES
+from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections
+from zkdash.zookeeper.admin.commands import MAX_PARSED_ON_LOOP_BYTES
 from zkdash.zookeeper.container import ClusterContainer
 
 PAUSE_FACTOR = 10.0
@@ -69,7 +69,7 @@ class Writers:
             return []
         members = await self._holders.members(self._reader)
         answers = await self._holders.everywhere(self._reader, members, Command.CONS)
-        self.gaps = gaps_of(members, answers)
+        self.gaps = find_missing_answers(members, answers)
         took_s = time.monotonic() - began
         self._paused_until = began + took_s + min(PAUSE_FACTOR * took_s, MAX_PAUSE_S)
 
@@ -126,6 +126,6 @@ def top_writers(writes: Iterable[tuple[str, str, str, int]], most: int) -> list[
 
 
 async def _parse_connections(answer: CommandAnswer) -> tuple[ClientConnection, ...]:
-    if len(answer.body) <= LOOP_BYTES:
-        return connections(answer)
-    return await asyncio.to_thread(connections, answer)
+    if len(answer.body) <= MAX_PARSED_ON_LOOP_BYTES:
+        return parse_connections(answer)
+    return await asyncio.to_thread(parse_connections, answer)

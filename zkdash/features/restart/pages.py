@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from zkdash.access.permissions import may_silence
+from zkdash.access.permissions import find_reason_against_silencing
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import Application
 from zkdash.common.clock import now_ms
 from zkdash.features.forecast.pages import FORECASTS
 from zkdash.features.restart.advice import MAX_RESTART_DURATION_MS, RULES, advise
 from zkdash.features.restart.service import is_for_restart
-from zkdash.web.components.applications import url_of, visible_applications
+from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import submit_action
@@ -19,7 +19,7 @@ from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_cluster
-from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.reader import ClusterReader
 
 REASON = "Rolling restart"
@@ -28,7 +28,7 @@ REASON = "Rolling restart"
 async def show_restart(request: web.Request) -> web.Response:
     """GET /clusters/{name}/restart"""
     Query(request, ())
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     visible = visible_to(request)
 
     silences = await visible.alerts.silences()
@@ -44,10 +44,10 @@ async def show_restart(request: web.Request) -> web.Response:
         silence=silence,
         advice=None if status is None else advise(status, began_at, blocker),
         is_standalone=status is not None and bool(status.verdict.standalone),
-        is_ensemble_shared=len(visible.clusters.together(cluster.name)) > 1,
-        name=forms.remembered_name(request),
+        is_ensemble_shared=len(visible.clusters.clusters_on_same_ensemble(cluster.name)) > 1,
+        name=forms.read_remembered_name(request),
         cautions=_list_cautions(request, cluster),
-        url_for_application=url_of,
+        url_for_application=build_application_url,
     )
 
 
@@ -67,14 +67,14 @@ async def begin_restart(request: web.Request) -> web.Response:
 
     The silence includes the other clusters that are paths of the same ensemble, if the user may silence them.
     """
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     permissions = require_person(request).permissions
-    if refusal := may_silence(permissions, (cluster.name,)):
+    if refusal := find_reason_against_silencing(permissions, (cluster.name,)):
         raise web.HTTPForbidden(text=refusal)
 
     silenced_clusters = []
-    for name in visible_to(request).clusters.together(cluster.name):
-        refusal = may_silence(permissions, (name,))
+    for name in visible_to(request).clusters.clusters_on_same_ensemble(cluster.name):
+        refusal = find_reason_against_silencing(permissions, (name,))
         if not refusal:
             silenced_clusters.append(name)
 

@@ -40,7 +40,7 @@ class RestartSilences(Service):
 
     def _on_samples(self, _message: str, clusters: Iterable[str], *_: object) -> None:
         for cluster in clusters:
-            for silence in self._alerts.current(cluster).partly:
+            for silence in self._alerts.current(cluster).partial_silences:
                 if silence.id in self._ending or not is_for_restart(silence, cluster):
                     continue
                 status = self._ensemble.latest(cluster)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from zkdash.ensemble.clients import as_listed
+from zkdash.ensemble.clients import to_zookeeper_notation
 from zkdash.features.sessions.losses import Loss, LostSession
-from zkdash.features.sessions.views import get_sight, read_harmless, read_losses
+from zkdash.features.sessions.views import get_visibility, read_harmless, read_losses
 from zkdash.web.api import Fields, Id, Limit, Time, get, read_limit
 from zkdash.web.core.query import Query
-from zkdash.web.core.visibility import whole_cluster_of
+from zkdash.web.core.visibility import require_whole_cluster
 
 
 class LostSessionJson(Fields, of=LostSession):
@@ -89,17 +89,17 @@ class LossesQuery(Fields):
 async def list_losses(request: web.Request) -> Losses:
     """List the sessions that clients have lost, and why."""
     query = Query(request)
-    cluster = whole_cluster_of(request)
+    cluster = require_whole_cluster(request)
     limit = read_limit(query)
     since = query.time("since") or 0
     until = query.time("until")
-    client = as_listed(query.text("client"))
+    client = to_zookeeper_notation(query.text("client"))
     before = query.integer("before")
 
     page = await read_losses(request, cluster, limit + 1, client=client, since=since, until=until, before=before)
     next_before = page[limit - 1].id if len(page) > limit else None
 
-    sight = get_sight(request, cluster)
+    sight = get_visibility(request, cluster)
     harmless = await read_harmless(request, cluster, client)
     return Losses.of(
         sight,

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from zkdash.common.words import count
-from zkdash.ensemble.samples import Sample, increase
+from zkdash.ensemble.samples import Sample, compute_counter_increase
 from zkdash.features.sessions.known import EXPIRED, SESSION_RETENTION_MS
-from zkdash.features.sessions.verdict import Finding, Kind
-from zkdash.store.rows import storable
+from zkdash.features.sessions.verdict import Finding, LossKind
+from zkdash.store.rows import to_storable_text
 
 EPHEMERALS = "ephemerals_count"
 COMPARED_INTERVALS = 8
@@ -58,7 +58,7 @@ class ExpiryCounter:
             if before.at == sample.at:
                 continue
 
-            number = int(increase(before.metrics[EXPIRED], sample.metrics[EXPIRED]))
+            number = int(compute_counter_increase(before.metrics[EXPIRED], sample.metrics[EXPIRED]))
             if number:
                 seem_harmless = self._seem_harmless(number, before, sample)
                 expiries = Expiries(
@@ -86,8 +86,8 @@ def add_to_row(
     cluster: str, expiries: Expiries, stored: Mapping[int, Mapping[str, Any]], *, is_refused: bool
 ) -> tuple[int, dict[str, Any]]:
     """Return the id of the stored loss that these expiries continue, 0 for none, and its new row."""
-    kind = Kind.NOT_CLOSED if expiries.seem_harmless else Kind.UNKNOWN
-    identity = {"kind": kind.value, "finding": Finding.ONLY_COUNTED.value, "subject": storable(expiries.server)}
+    kind = LossKind.NOT_CLOSED if expiries.seem_harmless else LossKind.UNKNOWN
+    identity = {"kind": kind.value, "finding": Finding.ONLY_COUNTED.value, "subject": to_storable_text(expiries.server)}
     continued_after = expiries.since - (SESSION_RETENTION_MS if expiries.seem_harmless else MAX_GAP_IN_LOSS_MS)
 
     loss_id = 0
@@ -101,5 +101,5 @@ def add_to_row(
     # It's stored, so it gives no advice: that may have been followed by the time somebody reads it.
     reason = "dump wasn't allowed, so it's not known whose" if is_refused else "zkdash got no list of them"
     sentence = f"{count(number, 'session')} expired on {expiries.server}; {reason}"
-    row |= {"last": expiries.until, "number": number, "sentence": storable(sentence)}
+    row |= {"last": expiries.until, "number": number, "sentence": to_storable_text(sentence)}
     return loss_id, row | {"evidence": "[]", "sessions": "[]"}

@@ -21,7 +21,7 @@ MAX_PAUSE_MS = 60_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Sight:
+class SessionVisibility:
     """What zkdash can see of an ensemble's sessions. Times are UTC ms."""
 
     losses: CheckResult
@@ -36,7 +36,7 @@ class Sight:
     """Whether the servers' settings or their software keep it from seeing losses, so that waiting won't help."""
 
     @classmethod
-    def nothing(cls, reason: str, remedy: str = "") -> Sight:
+    def nothing(cls, reason: str, remedy: str = "") -> SessionVisibility:
         return cls(losses=LOSSES.not_checked(reason, remedy=remedy), addresses=ADDRESSES.not_checked(reason))
 
 
@@ -53,7 +53,7 @@ class Coverage:
     """Follows which commands work. `sight` is the result as of the last `update`."""
 
     def __init__(self) -> None:
-        self.sight = Sight.nothing(NOT_ASKED_YET)
+        self.sight = SessionVisibility.nothing(NOT_ASKED_YET)
         self._failing: dict[tuple[str, Command], _FailureStreak] = {}
         self._answered: set[Command] = set()
         self._why_not_asked = ""
@@ -140,7 +140,7 @@ class Coverage:
             if lost:
                 losses = replace(losses, outcome=Outcome.FINDING, reason=f"{count(lost, 'session')} expired lately")
 
-        self.sight = Sight(
+        self.sight = SessionVisibility(
             losses=_with_since(losses, self.sight.losses, now),
             addresses=_with_since(self._check_addresses(), self.sight.addresses, now),
             checked_since=checked_since,
@@ -187,4 +187,4 @@ def _is_setting(failure: CommandFailure) -> bool:
 
 
 def _with_since(result: CheckResult, previous: CheckResult, now: int) -> CheckResult:
-    return result.after(None if previous.since is None else previous, now)
+    return result.with_since_from(None if previous.since is None else previous, now)

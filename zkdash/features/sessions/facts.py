@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import accumulate, pairwise
 
-from zkdash.ensemble.networks import network_of
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, resumed_leaders, states_during
+from zkdash.ensemble.networks import guess_network
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders, find_states_during
 from zkdash.features.sessions.known import CLOCK_PRECISION_MS
 from zkdash.features.sessions.session import Session, is_brief
 
@@ -56,7 +56,7 @@ class _Lifetimes:
 
 
 @dataclass(eq=False)
-class Facts:
+class LossEvidence:
     """What is known about an ensemble at `now` (UTC ms). Creating it is cheap: the work is done when it's asked."""
 
     sessions: list[Session]
@@ -86,7 +86,7 @@ class Facts:
 
     @cached_property
     def _leaders(self) -> list[ServerStateChange]:
-        resumed = resumed_leaders(self.changes)  # one that was frozen claims to lead until it notices another one
+        resumed = find_resumed_leaders(self.changes)  # one that was frozen claims to lead until it notices another one
         return [change for change in self.changes if change.now is ServerState.LEADER and resumed.get(change, True)]
 
     @cached_property
@@ -158,7 +158,7 @@ class Facts:
     def _states(self) -> list[tuple[int, list[frozenset[ServerState]]]]:
         """The states of all servers after each change."""
         times = [change.at for change in self.changes]
-        return [(at, list(states_during(self.changes, at, at).values())) for at in times]
+        return [(at, list(find_states_during(self.changes, at, at).values())) for at in times]
 
     def were_together_in(self, states: Set[ServerState], share: float, since: int, until: int) -> bool:
         """Return whether this share of the servers was in one of these states at the same time."""
@@ -187,7 +187,7 @@ class Facts:
         """By server, by address and by network."""
         groups: dict[str, _Lifetimes] = defaultdict(_Lifetimes)
         for address, sessions in list(self.by_address.items()):
-            network = network_of(address)
+            network = guess_network(address)
             for session in sessions:
                 end = self._active_until(session)
                 groups[address].add(session.began_at, end)
@@ -250,7 +250,7 @@ class Facts:
             if other.began_at < expired_at and (other.last_listed_at or 0) >= expired_at - 2 * self.late_ms:
                 connections_by_server[other.server] += 1
 
-        states = states_during(self.changes, session.silent_since, expired_at)
+        states = find_states_during(self.changes, session.silent_since, expired_at)
         serving = [server for server in states if all(state.serves for state in states[server])]
         return bool(serving) and all(connections_by_server[server] >= self.limit for server in serving)
 

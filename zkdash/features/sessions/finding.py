@@ -6,7 +6,7 @@ import asyncio
 import ipaddress
 from collections.abc import Sequence
 
-from zkdash.ensemble.clients import as_listed
+from zkdash.ensemble.clients import to_zookeeper_notation
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.service import SessionService
 from zkdash.store.errors import StoreUnavailable
@@ -21,7 +21,7 @@ async def find_clients(
     dashboard: Dashboard, sessions: SessionService, clusters: Sequence[str], part_of_address: str
 ) -> FoundClients:
     """Return the connected clients whose address contains the text, and the one with that address if it has left."""
-    address = as_listed(part_of_address.lower())
+    address = to_zookeeper_notation(part_of_address.lower())
     connected = await asyncio.to_thread(_find_connected, sessions, clusters, address)
 
     with_connection = {client.cluster for client in connected.clients if client.address == address}

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from zkdash.common.spans import DAY_MS
 from zkdash.features.sessions.session import Session, is_brief
 from zkdash.zookeeper.admin import Command, CommandAnswer
-from zkdash.zookeeper.admin.answers import all_ephemerals
+from zkdash.zookeeper.admin.answers import parse_all_ephemerals
 from zkdash.zookeeper.admin.sessions import EXPIRED as EXPIRED
 from zkdash.zookeeper.admin.sessions import (
     is_complete_list,
@@ -67,7 +67,7 @@ class _CounterReading(NamedTuple):
     session_ids: set[int]
 
 
-class KnownSessions:
+class SessionTracker:
     """The sessions of an ensemble, by id (unsigned). Its methods may be called from several threads."""
 
     def __init__(self, tick_ms: int = 2000) -> None:
@@ -195,7 +195,7 @@ class KnownSessions:
                 session.packets_received = sys.maxsize  # they weren't counted then
         self._listed_at |= newer
 
-    def add(self, answers: Iterable[CommandAnswer], asked_at: int) -> None:
+    def add_answers(self, answers: Iterable[CommandAnswer], asked_at: int) -> None:
         """Add servers' answers to `cons`, and the leader's to `dump` and `mntr`. They were asked at `asked_at`."""
         for answer in answers:
             if answer.command is Command.DUMP:
@@ -417,7 +417,7 @@ class KnownSessions:
         if not paths:
             return
 
-        for id, path in all_ephemerals(before):
+        for id, path in parse_all_ephemerals(before):
             if id in paths:
                 paths[id].append(path)
         for id, ephemerals in paths.items():
@@ -465,7 +465,7 @@ class KnownSessions:
                     abandoned.add(id)
 
         if abandoned:
-            abandoned.difference_update(id for id, _ in all_ephemerals(answer))
+            abandoned.difference_update(id for id, _ in parse_all_ephemerals(answer))
         return {id: silent_ms for id, silent_ms in silent.items() if id not in abandoned}
 
     def _was_left_at_once(self, session: Session, expiry: Expiry) -> bool:

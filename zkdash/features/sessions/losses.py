@@ -10,11 +10,11 @@ import orjson
 
 from zkdash.common import released_texts
 from zkdash.features.sessions import queries
-from zkdash.features.sessions.facts import Facts
+from zkdash.features.sessions.facts import LossEvidence
 from zkdash.features.sessions.session import Session
-from zkdash.features.sessions.verdict import Finding, Kind, Verdict, explain
+from zkdash.features.sessions.verdict import Finding, LossKind, LossVerdict, explain
 from zkdash.store import Store
-from zkdash.store.rows import Row, of_row, storable
+from zkdash.store.rows import Row, from_row, to_storable_text
 
 MAX_STORED_SESSIONS = 1000
 """For each loss."""
@@ -48,7 +48,7 @@ class Loss:
     """Sessions that were lost together, and why. The `first` and the `last` of them ended at these times (UTC ms)."""
 
     id: int
-    kind: Kind
+    kind: LossKind
     subject: str
     sentence: str
     evidence: tuple[str, ...]
@@ -70,7 +70,7 @@ def _to_loss(row: Row) -> Loss:
     finding = row["finding"]
     if finding is None:
         finding = released_texts.find_loss_finding(row["sentence"], evidence)
-    return of_row(Loss, row, evidence=evidence, sessions=sessions, finding=Finding(finding))
+    return from_row(Loss, row, evidence=evidence, sessions=sessions, finding=Finding(finding))
 
 
 class ExplainedLoss(NamedTuple):
@@ -80,7 +80,7 @@ class ExplainedLoss(NamedTuple):
     session_ids: set[int]
 
 
-def explain_as_rows(cluster: str, facts: Facts) -> list[ExplainedLoss]:
+def explain_as_rows(cluster: str, facts: LossEvidence) -> list[ExplainedLoss]:
     """Explain all losses."""
     losses = []
     for verdict in explain(facts):
@@ -89,7 +89,7 @@ def explain_as_rows(cluster: str, facts: Facts) -> list[ExplainedLoss]:
     return losses
 
 
-def _to_row(cluster: str, verdict: Verdict, facts: Facts) -> dict[str, Any]:
+def _to_row(cluster: str, verdict: LossVerdict, facts: LossEvidence) -> dict[str, Any]:
     """Return a verdict as a row without its number. The sessions with the most ephemeral znodes come first."""
     by_ephemerals = sorted(verdict.sessions, key=lambda session: len(session.paths or ()), reverse=True)
     sessions = [_to_lost_session(session, facts) for session in by_ephemerals[:MAX_STORED_SESSIONS]]
@@ -101,14 +101,14 @@ def _to_row(cluster: str, verdict: Verdict, facts: Facts) -> dict[str, Any]:
         "last": max(end_times),
         "kind": verdict.kind.value,
         "finding": verdict.finding.value,
-        "subject": storable(verdict.subject),
-        "sentence": storable(verdict.sentence),
-        "evidence": storable(orjson.dumps(verdict.evidence).decode()),
-        "sessions": storable(orjson.dumps(sessions).decode()),
+        "subject": to_storable_text(verdict.subject),
+        "sentence": to_storable_text(verdict.sentence),
+        "evidence": to_storable_text(orjson.dumps(verdict.evidence).decode()),
+        "sessions": to_storable_text(orjson.dumps(sessions).decode()),
     }
 
 
-def _to_lost_session(session: Session, facts: Facts) -> LostSession:
+def _to_lost_session(session: Session, facts: LossEvidence) -> LostSession:
     paths = session.paths or ()
     return LostSession(
         session_id=f"0x{session.id:x}",

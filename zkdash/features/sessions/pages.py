@@ -10,14 +10,14 @@ from aiohttp import web
 from zkdash.common.checks import Outcome
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
-from zkdash.ensemble.clients import as_listed, fetch_clients
+from zkdash.ensemble.clients import fetch_clients, to_zookeeper_notation
 from zkdash.features.sessions.losses import Loss
-from zkdash.features.sessions.views import get_sight, read_harmless, read_losses, what_to_check
-from zkdash.web.components.applications import holders_in
+from zkdash.features.sessions.views import advise_on_loss, get_visibility, read_harmless, read_losses
+from zkdash.web.components.applications import list_owner_roles
 from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
-from zkdash.web.core.visibility import visible_to, whole_cluster_of
+from zkdash.web.core.visibility import require_whole_cluster, visible_to
 from zkdash.web.core.words import OPERATIONS
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
@@ -27,7 +27,7 @@ PAGE_SIZE = 50
 
 async def show_losses(request: web.Request) -> web.Response:
     """GET /clusters/{name}/losses?before="""
-    cluster = whole_cluster_of(request)
+    cluster = require_whole_cluster(request)
     before = Query(request, ("before",)).integer("before")
 
     losses = await read_losses(request, cluster, PAGE_SIZE + 1, before=before)
@@ -39,8 +39,8 @@ async def show_losses(request: web.Request) -> web.Response:
 async def show_client(request: web.Request) -> web.Response:
     """GET /clusters/{name}/clients/{address}"""
     Query(request, ())
-    cluster = whole_cluster_of(request)
-    address = as_listed(request.match_info["address"])
+    cluster = require_whole_cluster(request)
+    address = to_zookeeper_notation(request.match_info["address"])
 
     losses = []
     ephemeral_paths: list[str] = []
@@ -53,14 +53,14 @@ async def show_client(request: web.Request) -> web.Response:
     all_clients = await fetch_clients(request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=False)
     connected = next((client for client in all_clients.clients if client.address == address), None)
     if connected is not None:
-        ephemeral_paths += all_clients.paths_of(connected.sessions)
+        ephemeral_paths += all_clients.list_ephemeral_paths(connected.sessions)
 
     return await _render(
         request,
         "sessions/client.html",
         cluster,
         address=address,
-        names=holders_in(request.app[ZKDASH].apps.latest(cluster.name), ephemeral_paths),
+        names=list_owner_roles(request.app[ZKDASH].apps.latest(cluster.name), ephemeral_paths),
         losses=losses,
         connected=connected,
         census=all_clients,
@@ -78,7 +78,7 @@ async def _render(
         period for period in reversed(periods[1:]) if period.state is None
     ]  # before zkdash's first start, it's none
 
-    sight = get_sight(request, cluster)
+    sight = get_visibility(request, cluster)
     missing = [result for result in (sight.losses, sight.addresses) if result.outcome is Outcome.NOT_CHECKED]
     checked_since = sight.checked_since
     if address and checked_since is not None:
@@ -91,7 +91,7 @@ async def _render(
         address=address,
         losses=sorted(losses, key=lambda loss: loss.last, reverse=True),  # some were noticed late
         harmless=await read_harmless(request, cluster, address),
-        what_to_check=what_to_check,
+        what_to_check=advise_on_loss,
         sight=sight,
         checked_since=checked_since,
         not_checked=missing[0] if missing else None,

@@ -11,7 +11,7 @@ from sqlalchemy import delete, func, select
 from zkdash import store
 from zkdash.common.log import get_logger
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.queries import change, delete_first, fetch, insert_one
+from zkdash.store.queries import delete_first, fetch, insert_one, update_row
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, losses
 
@@ -26,7 +26,7 @@ async def put(connection: Connection, loss_id: int, loss: Row) -> int:
     """Insert a loss if its id is 0, or update columns of an earlier one. Returns its id."""
     if not loss_id:
         return await insert_one(connection, losses, loss)
-    await change(connection, losses, loss_id, **loss)
+    await update_row(connection, losses, loss_id, **loss)
     return loss_id
 
 

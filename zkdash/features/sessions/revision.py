@@ -13,7 +13,7 @@ from typing import Any
 
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.session import Session
-from zkdash.features.sessions.verdict import Kind
+from zkdash.features.sessions.verdict import LossKind
 from zkdash.store.schema import Connection
 
 Rows = dict[int, dict[str, Any]]
@@ -74,7 +74,7 @@ class Revision:
         self.new_loss_ids |= dict.fromkeys(session_ids, loss_id)
         if is_final:
             self.final_loss_ids.add(loss_id)
-        if row["kind"] == Kind.NOT_CLOSED:
+        if row["kind"] == LossKind.NOT_CLOSED:
             self._harmless_session_ids |= session_ids
         else:
             self.new_sessions_by_kind[row["kind"]] += len(self.find_new_sessions(session_ids))

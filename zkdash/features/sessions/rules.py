@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from zkdash.common.sentences import Text
 from zkdash.config.rules import RuleConfig, Unit
-from zkdash.rules.rule import CauseGroup, Readings, Rule, RuleReading
+from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Rule
 from zkdash.zookeeper.states import Severity
 
 
@@ -27,26 +27,26 @@ class ClientCounts:
     silent: ClientCount
 
 
-def _too_many_lost(counts: ClientCounts, settings: RuleConfig) -> Readings:
+def _too_many_lost(counts: ClientCounts, settings: RuleConfig) -> Evaluations:
     return {"": _compare_with_limits(counts.lost, settings)}
 
 
-def _too_many_silent(counts: ClientCounts, settings: RuleConfig) -> Readings:
+def _too_many_silent(counts: ClientCounts, settings: RuleConfig) -> Evaluations:
     return {"": _compare_with_limits(counts.silent, settings)}
 
 
-def _compare_with_limits(clients: ClientCount, settings: RuleConfig) -> RuleReading:
+def _compare_with_limits(clients: ClientCount, settings: RuleConfig) -> Evaluation:
     for severity, limit in ((Severity.CRITICAL, settings.critical), (Severity.WARNING, settings.warning)):
         if limit is not None and clients.number > limit:
-            return RuleReading(
+            return Evaluation(
                 True,
                 severity,
                 clients.description,
                 limit=f"{limit:,.0f}",
-                next="its lost sessions",
+                advice="its lost sessions",
                 number=clients.number,
             )
-    return RuleReading(False if clients.complete else None, saw=clients.description)
+    return Evaluation(False if clients.complete else None, summary=clients.description)
 
 
 RULES = (

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import orjson
 
 from zkdash.common.bus import HOUSEKEEPING, TICK, Bus, Subscriber
-from zkdash.common.clock import duration
+from zkdash.common.clock import format_duration
 from zkdash.common.log import get_logger
 from zkdash.common.sentences import Phrase, Text, to_phrases
 from zkdash.common.services import Service
@@ -24,23 +24,23 @@ from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.counter import Expiries, ExpiryCounter, add_to_row, has_counter
-from zkdash.features.sessions.coverage import Coverage, Sight
-from zkdash.features.sessions.facts import RECONNECT_WINDOW_MS, Facts
-from zkdash.features.sessions.known import EXPIRED, SESSION_RETENTION_MS, KnownSessions
+from zkdash.features.sessions.coverage import Coverage, SessionVisibility
+from zkdash.features.sessions.facts import RECONNECT_WINDOW_MS, LossEvidence
+from zkdash.features.sessions.known import EXPIRED, SESSION_RETENTION_MS, SessionTracker
 from zkdash.features.sessions.losses import MAX_STORED_SESSIONS, ExplainedLoss, explain_as_rows
 from zkdash.features.sessions.revision import Revision, Rows
 from zkdash.features.sessions.rules import RULES, ClientCount, ClientCounts
 from zkdash.features.sessions.topics import SESSIONS_LOST, SESSIONS_SIGHT_CHANGED
-from zkdash.features.sessions.verdict import Finding, Kind
+from zkdash.features.sessions.verdict import Finding, LossKind
 from zkdash.history.state_log import ServerStateLog
 from zkdash.rules.engine import RuleEngine
-from zkdash.rules.rule import RuleReading
+from zkdash.rules.rule import Evaluation
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 from zkdash.timeline.events import SESSIONS_SUBJECT
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, CommandTarget, FailureReason
-from zkdash.zookeeper.admin.commands import LOOP_BYTES, ask
-from zkdash.zookeeper.members import members_of
+from zkdash.zookeeper.admin.commands import MAX_PARSED_ON_LOOP_BYTES, ask
+from zkdash.zookeeper.members import find_members
 from zkdash.zookeeper.observer import SESSIONS_HEARD
 from zkdash.zookeeper.protocol import UNSIGNED_64
 from zkdash.zookeeper.service import ClusterService
@@ -93,7 +93,7 @@ class FollowedEnsemble:
 
     container: ClusterContainer
     since: int
-    known: KnownSessions = field(default_factory=KnownSessions)
+    tracker: SessionTracker = field(default_factory=SessionTracker)
     coverage: Coverage = field(default_factory=Coverage)
     settings: Mapping[str, str] = field(default_factory=dict)
     max_timeouts: dict[str, int] = field(default_factory=dict)
@@ -130,7 +130,7 @@ class FollowedEnsemble:
 
     def find_unchanged_servers(self, connections_by_server: Mapping[str, float | None]) -> set[str]:
         """Return the servers that needn't list their connections: they have done so lately, and still have as many."""
-        if not self.known.is_stable:
+        if not self.tracker.is_stable:
             return set()
 
         cutoff = time.monotonic() - MAX_LISTING_AGE_S
@@ -141,7 +141,7 @@ class FollowedEnsemble:
 
         # Between two probes, a server can be frozen for long enough to cost these clients their sessions.
         short_timeout_ms = 2000 * self.container.config.probe_every_s
-        sessions = list(self.known.by_id.values())
+        sessions = list(self.tracker.by_id.values())
         return unchanged - {session.server for session in sessions if 0 < session.timeout_ms < short_timeout_ms}
 
     def note_connections(self, reply: CommandAnswer | CommandFailure, connections: float | None, at: float) -> None:
@@ -156,7 +156,7 @@ class FollowedEnsemble:
             self.settings = config.settings or self.settings
             if longest := (config.settings or {}).get("max_session_timeout"):
                 self.max_timeouts[server] = int(longest)
-        self.known.tick_ms = int(self.settings.get("tick_time", self.known.tick_ms))
+        self.tracker.tick_ms = int(self.settings.get("tick_time", self.tracker.tick_ms))
 
     def count_lost(self, now: int) -> int:
         """Return how many sessions were lost in the last RULE_WINDOW_MS, and forget earlier ones."""
@@ -177,17 +177,17 @@ class FollowedEnsemble:
     def needs_explaining(self, now: int) -> bool:
         if self.stored_losses is None:
             return True
-        lost_at = max(self.known.lost_at, self.counted_at)
+        lost_at = max(self.tracker.lost_at, self.counted_at)
         return lost_at > 0 and any(self.explained_at <= lost_at + after <= now for after in EXPLAIN_AFTER_MS)
 
 
-def _explain_and_measure(cluster: str, facts: Facts) -> tuple[list[ExplainedLoss], float]:
+def _explain_and_measure(cluster: str, facts: LossEvidence) -> tuple[list[ExplainedLoss], float]:
     """Explain all losses like `explain_as_rows`, and also return the CPU time (s) that it took."""
     began = time.thread_time()
     return explain_as_rows(cluster, facts), time.thread_time() - began
 
 
-def _choose_poll_interval_s(tracker: KnownSessions) -> float:
+def _choose_poll_interval_s(tracker: SessionTracker) -> float:
     shortest_timeout_s = tracker.list_timeouts()[0] / 1000
     return min(max(shortest_timeout_s / 4, MIN_POLL_INTERVAL_S), MAX_POLL_INTERVAL_S)
 
@@ -238,7 +238,7 @@ def _describe_loss(row: dict[str, Any], max_evidence: int = 0) -> Phrase:
 
 def _describe_recent_losses(*, listed: int, total: int, stored: Rows) -> Text:
     """Describe the sessions that were lost lately. Only those that were `listed` are known to have had a client."""
-    harmful = [row for row in stored.values() if row["kind"] != Kind.NOT_CLOSED]
+    harmful = [row for row in stored.values() if row["kind"] != LossKind.NOT_CLOSED]
     explained = [row for row in harmful if row["finding"] != Finding.ONLY_COUNTED]
     newest = max(explained, key=lambda row: int(row["last"]), default=None) if listed else None
 
@@ -257,7 +257,7 @@ def _describe_recent_losses(*, listed: int, total: int, stored: Rows) -> Text:
 
 
 def _waits_for_announcement(row: dict[str, Any]) -> bool:
-    return row["kind"] not in (row["announced"], Kind.NOT_CLOSED)
+    return row["kind"] not in (row["announced"], LossKind.NOT_CLOSED)
 
 
 def _forget_losses(stored: Rows, obsolete_ids: Collection[int], now: int) -> None:
@@ -315,11 +315,11 @@ class SessionService(Service):
         followed = self._followed.get(self._clusters.together(cluster)[0])
         if followed is None:
             return None
-        sessions = list(followed.known.by_id.values())
+        sessions = list(followed.tracker.by_id.values())
         addresses = {session.address for session in sessions if session.address and session.ended_at is None}
         return addresses if addresses or followed.listings else None
 
-    def get_sight(self, cluster: str) -> Sight | None:
+    def get_sight(self, cluster: str) -> SessionVisibility | None:
         """Return what zkdash can see of a cluster's sessions; None if this process doesn't follow them."""
         followed = self._followed.get(self._clusters.together(cluster)[0])
         return None if followed is None else followed.coverage.sight
@@ -339,12 +339,12 @@ class SessionService(Service):
                 add_task(followed.tasks, self._follow(followed), "zkdash: follow sessions")
 
         # The rules of a cluster that is no longer followed would fire forever.
-        for name in (self._rules.held.keys() & set(clusters.names())) - self._followed.keys():
+        for name in (self._rules.states_by_cluster.keys() & set(clusters.names())) - self._followed.keys():
             readings = dict.fromkeys(
-                self._rules.held[name], RuleReading(False, saw="Its sessions aren't followed here now")
+                self._rules.states_by_cluster[name], Evaluation(False, summary="Its sessions aren't followed here now")
             )
             self._rules.report(name, readings, self._log.now())
-            del self._rules.held[name]
+            del self._rules.states_by_cluster[name]
 
     # Facts
 
@@ -354,7 +354,7 @@ class SessionService(Service):
             return
         followed.coverage.note_listening(self._log.now())
         if transactions:
-            followed.known.add_transactions(transactions, self._log.now())
+            followed.tracker.add_transactions(transactions, self._log.now())
             followed.new_session_ids |= {
                 transaction.session for transaction in transactions if transaction.timeout is not None
             }
@@ -375,13 +375,13 @@ class SessionService(Service):
 
             pause_s = NEW_SESSION_DELAY_S
             try:
-                only = () if is_full_round else set(map(followed.known.guess_first_server, new_session_ids))
+                only = () if is_full_round else set(map(followed.tracker.guess_first_server, new_session_ids))
                 received_bytes = await self._poll(followed, only)
                 pause_s = max(pause_s, received_bytes / MAX_BYTES_PER_SECOND)
             except Exception:
                 L.exception("Sessions couldn't be followed.", struct_data={"cluster": followed.container.name})
             if is_full_round:
-                next_round_at = began_at + max(pause_s, _choose_poll_interval_s(followed.known))
+                next_round_at = began_at + max(pause_s, _choose_poll_interval_s(followed.tracker))
 
             await asyncio.sleep(pause_s)
             with suppress(TimeoutError):
@@ -407,14 +407,14 @@ class SessionService(Service):
 
         samples = status.samples
         if not any(sample.ok for sample in samples.values()):
-            followed.known.note_no_leader(reached=False, at=self._log.now())
+            followed.tracker.note_no_leader(reached=False, at=self._log.now())
             followed.coverage.note_servers((), "", self._log.now())
             return 0
         if _is_keeper(samples.values()):
             followed.coverage.note_keeper()
             return 0
 
-        members = await members_of(followed.container)
+        members = await find_members(followed.container)
         failed = {server for server, sample in samples.items() if not sample.ok}
         answering = {target.name: target for target in members.targets if target.name not in failed}
         leader = _find_leader(samples, answering)
@@ -423,7 +423,7 @@ class SessionService(Service):
 
         received_bytes = await self._ask_servers(followed, samples, answering, leader="" if only else leader, only=only)
         if not leader and not only:
-            followed.known.note_no_leader(reached=True, at=asked_at)
+            followed.tracker.note_no_leader(reached=True, at=asked_at)
         if leader and (full_sample := status.full.get(leader)) is not None:
             await self._ask_counter(followed, answering[leader], full_sample, asked_at)
         return received_bytes
@@ -442,7 +442,7 @@ class SessionService(Service):
         probed = answering.keys() & samples.keys()
         connections_by_server = {server: samples[server].metrics.get("num_alive_connections") for server in probed}
         unchanged = set() if only else followed.find_unchanged_servers(connections_by_server)
-        followed.known.note_unchanged_connections({server: samples[server].at for server in unchanged})
+        followed.tracker.note_unchanged_connections({server: samples[server].at for server in unchanged})
 
         to_list = only or answering.keys() - unchanged
         requests = _plan_requests(followed.coverage, samples, answering, to_list=to_list, leader=leader, now=asked_at)
@@ -450,10 +450,10 @@ class SessionService(Service):
 
         answers = [reply for reply in replies if isinstance(reply, CommandAnswer)]
         received_bytes = sum(len(answer.body) for answer in answers)
-        if received_bytes > LOOP_BYTES:
-            await asyncio.to_thread(followed.known.add, answers, asked_at)
+        if received_bytes > MAX_PARSED_ON_LOOP_BYTES:
+            await asyncio.to_thread(followed.tracker.add_answers, answers, asked_at)
         else:
-            followed.known.add(answers, asked_at)
+            followed.tracker.add_answers(answers, asked_at)
 
         for reply in replies:
             if reply.command is Command.CONS:
@@ -468,7 +468,7 @@ class SessionService(Service):
     ) -> None:
         """Note whether the leader has listed its sessions. Behind a load balancer, one of the replies is enough."""
         for reply in replies:
-            if isinstance(reply, CommandAnswer) and reply.at == followed.known.dumped_at:
+            if isinstance(reply, CommandAnswer) and reply.at == followed.tracker.dumped_at:
                 followed.coverage.note_reply(reply, asked_at)
                 return
 
@@ -477,7 +477,7 @@ class SessionService(Service):
             failure = CommandFailure(failure.server, Command.DUMP, FailureReason.NONSENSE, "it lists no sessions")
         followed.coverage.note_reply(failure, asked_at)
         if followed.coverage.needs_counter(asked_at):
-            followed.known.forget_expiry_times()  # or the next answer would show the same losses again
+            followed.tracker.forget_expiry_times()  # or the next answer would show the same losses again
         if failure.refuses_word or failure.trouble is FailureReason.NONSENSE:
             return  # a server that answers isn't frozen
 
@@ -485,18 +485,18 @@ class SessionService(Service):
         status = self._ensemble.latest(followed.container.name)
         sample = None if status is None else status.samples.get(failure.server)
         is_serving = sample is not None and sample.ok and sample.at > asked_at
-        followed.known.note_no_leader(reached=not is_serving, at=asked_at)
+        followed.tracker.note_no_leader(reached=not is_serving, at=asked_at)
 
     async def _ask_counter(
         self, followed: FollowedEnsemble, leader: CommandTarget, full_sample: Sample, asked_at: int
     ) -> None:
         """Let the leader's counter decide whether sessions have expired, if the lists leave that open."""
-        tracker = followed.known
+        tracker = followed.tracker
         tracker.count_expired(leader.name, full_sample.metrics.get(EXPIRED, float("nan")), full_sample.at)
         if tracker.needs_counter_after and (EXPIRED in full_sample.metrics or not full_sample.ok):
             answer = await ask(leader, Command.MNTR)
             if isinstance(answer, CommandAnswer):
-                tracker.add([answer], asked_at)
+                tracker.add_answers([answer], asked_at)
 
     # Causes
 
@@ -514,11 +514,11 @@ class SessionService(Service):
         """Use the latest probes, and announce if zkdash can see more or less than before."""
         full_samples: Collection[Sample] = ()
         if (status := self._ensemble.latest(followed.container.name)) is not None:
-            followed.known.note_answers({server: sample.at for server, sample in status.samples.items() if sample.ok})
+            followed.tracker.note_answers({server: sample.at for server, sample in status.samples.items() if sample.ok})
             full_samples = status.full.values()
         for sample in full_samples:
             if sample.ok and sample.uptime_ms is not None:
-                followed.known.note_start(sample.server, sample.at - sample.uptime_ms)
+                followed.tracker.note_start(sample.server, sample.at - sample.uptime_ms)
 
         coverage = followed.coverage
         if coverage.lists_sessions() or coverage.is_listening(now):
@@ -560,11 +560,11 @@ class SessionService(Service):
             followed.ignored_ids |= {int(session["session_id"], 16) for session in orjson.loads(row["sessions"])}
         return {row["id"]: dict(row) for row in rows}
 
-    async def _gather_facts(self, followed: FollowedEnsemble, now: int) -> Facts:
-        tracker = followed.known
+    async def _gather_facts(self, followed: FollowedEnsemble, now: int) -> LossEvidence:
+        tracker = followed.tracker
         sessions = [session for session in list(tracker.by_id.values()) if session.id not in followed.ignored_ids]
         since = min((session.silent_since for session in sessions if session.expired), default=now)
-        return Facts(
+        return LossEvidence(
             sessions=sessions,
             changes=await self._server_states.between(followed.container.name, since - SESSION_RETENTION_MS, now),
             now=now,
@@ -600,7 +600,7 @@ class SessionService(Service):
         revision = Revision(
             stored=stored,
             old_loss_ids=followed.loss_id_by_session,
-            sessions=followed.known.by_id,
+            sessions=followed.tracker.by_id,
             final_loss_ids=followed.final_loss_ids,
         )
 
@@ -612,7 +612,7 @@ class SessionService(Service):
                     continue  # what proved the reason may be forgotten
 
                 await revision.store_loss(connection, row, session_ids, is_final=age_ms >= EXPLAIN_AFTER_MS[-1])
-                if row["kind"] != Kind.NOT_CLOSED and age_ms < RULE_WINDOW_MS:
+                if row["kind"] != LossKind.NOT_CLOSED and age_ms < RULE_WINDOW_MS:
                     followed.noticed_at_by_session |= dict.fromkeys(revision.find_new_sessions(session_ids), now)
 
             obsolete_ids = revision.find_obsolete_losses()
@@ -637,7 +637,7 @@ class SessionService(Service):
     async def _announce(self, cluster: str, stored: Rows, now: int) -> None:
         """Add losses to the event log once no more sessions follow, and once more if another cause was found."""
         for loss_id, row in stored.items():
-            may_be_explained = row["kind"] == Kind.UNKNOWN and row["finding"] != Finding.ONLY_COUNTED
+            may_be_explained = row["kind"] == LossKind.UNKNOWN and row["finding"] != Finding.ONLY_COUNTED
             quiet_ms = RECONNECT_WINDOW_MS if may_be_explained else SETTLED_MS
             is_settled = now - row["last"] >= quiet_ms or now - row["first"] >= MAX_ANNOUNCEMENT_DELAY_MS + quiet_ms
             if is_settled and _waits_for_announcement(row):
@@ -671,7 +671,7 @@ class SessionService(Service):
         if not followed.coverage.lists_sessions():
             return ClientCount(0, "", complete=False)
 
-        tracker = followed.known
+        tracker = followed.tracker
         silent_ms_by_id = {}
         for id, silent_ms in tracker.silent_ms_by_id.items():
             session = tracker.by_id.get(id)
@@ -684,7 +684,9 @@ class SessionService(Service):
         longest_id = max(silent_ms_by_id, key=lambda id: silent_ms_by_id[id], default=0)
         if (session := tracker.by_id.get(longest_id)) is not None:
             whole_seconds = silent_ms_by_id.get(longest_id, 0) // 1000
-            description += f" for up to {duration(whole_seconds * 1000)} of {duration(session.timeout_ms)}"
+            description += (
+                f" for up to {format_duration(whole_seconds * 1000)} of {format_duration(session.timeout_ms)}"
+            )
         return ClientCount(number, description, complete=now >= followed.since + MINUTE_MS)
 
     async def _on_housekeeping(self, _message: str) -> None:

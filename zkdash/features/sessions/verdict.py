@@ -30,11 +30,11 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import NamedTuple
 
-from zkdash.common.clock import duration
+from zkdash.common.clock import format_duration
 from zkdash.common.words import count, listed
-from zkdash.ensemble.networks import network_of
-from zkdash.ensemble.server_states import ServerState, states_during
-from zkdash.features.sessions.facts import LEADER_LOSS_NOTICE_MS, RECONNECT_WINDOW_MS, Facts, Failure
+from zkdash.ensemble.networks import guess_network
+from zkdash.ensemble.server_states import ServerState, find_states_during
+from zkdash.features.sessions.facts import LEADER_LOSS_NOTICE_MS, RECONNECT_WINDOW_MS, Failure, LossEvidence
 from zkdash.features.sessions.known import ANY_LEADER, CLOCK_PRECISION_MS
 from zkdash.features.sessions.session import Session, is_brief
 
@@ -45,7 +45,7 @@ MAX_LOOP_PAUSE_MS = 120_000
 NEVER = sys.maxsize
 
 
-class Kind(enum.StrEnum):
+class LossKind(enum.StrEnum):
     """Why sessions were lost."""
 
     CLIENT = "client"
@@ -76,18 +76,18 @@ class Finding(enum.StrEnum):
 class Cause(NamedTuple):
     """Whose fault a loss was. `subject` is an address, a network or a server."""
 
-    kind: Kind
+    kind: LossKind
     subject: str = ""
 
 
-NOT_KNOWN = Cause(Kind.UNKNOWN)
+NOT_KNOWN = Cause(LossKind.UNKNOWN)
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class LossVerdict:
     """Why some sessions were lost: a sentence, and the evidence. `subject` is an address, a network or a server."""
 
-    kind: Kind
+    kind: LossKind
     subject: str
     sentence: str
     evidence: tuple[str, ...]
@@ -95,7 +95,7 @@ class Verdict:
     finding: Finding = Finding.NONE
 
 
-def explain(facts: Facts) -> list[Verdict]:
+def explain(facts: LossEvidence) -> list[LossVerdict]:
     """Explain all losses."""
     lost = [session for session in facts.sessions if _is_lost(session, facts)]
     lost.sort(key=lambda session: session.silent_since)
@@ -114,14 +114,14 @@ def explain(facts: Facts) -> list[Verdict]:
         if rest := [session for session in sessions if session not in explained]:
             verdicts.append(_build_verdict(cause, rest, facts))
     if harmless:
-        verdicts.append(Verdict(Kind.NOT_CLOSED, "", NOT_CLOSED, (), tuple(harmless)))
+        verdicts.append(LossVerdict(LossKind.NOT_CLOSED, "", NOT_CLOSED, (), tuple(harmless)))
     return verdicts
 
 
 # 1. Which sessions were lost?
 
 
-def _is_lost(session: Session, facts: Facts) -> bool:
+def _is_lost(session: Session, facts: LossEvidence) -> bool:
     """Return whether the servers ended a session because they didn't hear from its client.
 
     An administrator can end sessions too, and some clients close theirs with a request of number 0, like the servers.
@@ -152,7 +152,7 @@ def _was_heard(session: Session) -> bool:
 # 2. Why was each of them lost?
 
 
-def _find_cause(session: Session, facts: Facts) -> Cause:
+def _find_cause(session: Session, facts: LossEvidence) -> Cause:
     return (
         _check_missing_facts(session, facts)
         or _check_election(session, facts)
@@ -167,7 +167,7 @@ def _find_cause(session: Session, facts: Facts) -> Cause:
     )
 
 
-def _check_missing_facts(session: Session, facts: Facts) -> Cause | None:
+def _check_missing_facts(session: Session, facts: LossEvidence) -> Cause | None:
     """Without probes of its server, nothing proves that the client is to blame."""
     was_probed = any(state.serves or state.fails for state in _states_of_server(session, facts))
     if session.timeout_ms and session.address and was_probed:
@@ -175,7 +175,7 @@ def _check_missing_facts(session: Session, facts: Facts) -> Cause | None:
     return NOT_KNOWN
 
 
-def _check_election(session: Session, facts: Facts) -> Cause | None:
+def _check_election(session: Session, facts: LossEvidence) -> Cause | None:
     """An election closes every connection, and starts the time of every session again."""
     elected_at = _find_fatal_election(session, facts)
     if elected_at is None:
@@ -184,28 +184,28 @@ def _check_election(session: Session, facts: Facts) -> Cause | None:
     old_leader = facts.leader_at(stable_at)
 
     if _had_left_before_election(session, facts, old_leader, elected_at):
-        return Cause(Kind.CLIENT, session.address)
+        return Cause(LossKind.CLIENT, session.address)
     if facts.had_no_connection_left(session):
-        return Cause(Kind.LIMIT, session.address)
+        return Cause(LossKind.LIMIT, session.address)
 
     for failure in facts.find_failures(session.server, stable_at, session.expired_at):
         if failure.start <= elected_at + facts.late_ms and failure.end >= session.expired_at:
-            return Cause(Kind.SERVER, session.server)  # it didn't come back in time
+            return Cause(LossKind.SERVER, session.server)  # it didn't come back in time
 
     # zkdash may have noticed the new leader before its epoch, as if there had been two elections.
     for former_leader in (old_leader, facts.leader_at(elected_at - 1)):
         if _was_misled_by(former_leader, session, facts):
-            return Cause(Kind.SERVER, former_leader)
+            return Cause(LossKind.SERVER, former_leader)
 
     never_returned = not facts.saw_new_session(session) and facts.now > session.expired_at + RECONNECT_WINDOW_MS
     if never_returned:
-        return Cause(Kind.CLIENT, session.address)
+        return Cause(LossKind.CLIENT, session.address)
     if facts.were_together_in({ServerState.DOWN, ServerState.SILENT}, share=0.5, since=stable_at, until=elected_at):
-        return Cause(Kind.ENSEMBLE)
-    return _check_replaced_session(session, facts) or Cause(Kind.ELECTION)
+        return Cause(LossKind.ENSEMBLE)
+    return _check_replaced_session(session, facts) or Cause(LossKind.ELECTION)
 
 
-def _find_fatal_election(session: Session, facts: Facts) -> int | None:
+def _find_fatal_election(session: Session, facts: LossEvidence) -> int | None:
     """Return the time of the election after which a session expired without being connected again."""
     elected_at = max((at for at in facts.elections if at <= session.expired_at), default=None)
     if elected_at is None:
@@ -218,7 +218,7 @@ def _find_fatal_election(session: Session, facts: Facts) -> int | None:
     return elected_at
 
 
-def _had_left_before_election(session: Session, facts: Facts, old_leader: str, elected_at: int) -> bool:
+def _had_left_before_election(session: Session, facts: LossEvidence, old_leader: str, elected_at: int) -> bool:
     """Return whether the client had closed its connection before its server or the leader failed."""
     closed_at = _closed_by_client_at(session, facts)
     for server in (session.server, old_leader):
@@ -228,7 +228,7 @@ def _had_left_before_election(session: Session, facts: Facts, old_leader: str, e
     return False
 
 
-def _was_misled_by(former_leader: str, session: Session, facts: Facts) -> bool:
+def _was_misled_by(former_leader: str, session: Session, facts: LossEvidence) -> bool:
     """Return whether a leader that had been frozen told the client that its session had expired."""
     expired_at = session.expired_at
     for pause in facts.find_failures(former_leader, session.silent_since - facts.slack_ms, expired_at):
@@ -240,15 +240,15 @@ def _was_misled_by(former_leader: str, session: Session, facts: Facts) -> bool:
     return False
 
 
-def _check_replaced_session(session: Session, facts: Facts) -> Cause | None:
+def _check_replaced_session(session: Session, facts: LossEvidence) -> Cause | None:
     """ClickHouse never resumes a session, and Curator gives its own up after the timeout."""
     failure = _find_interruption(session, facts)
     if failure is not None and failure.closed_connections and facts.was_replaced(session):
-        return Cause(Kind.SERVER, session.server)
+        return Cause(LossKind.SERVER, session.server)
     return None
 
 
-def _check_zkdash_cut_off(session: Session, facts: Facts) -> Cause | None:
+def _check_zkdash_cut_off(session: Session, facts: LossEvidence) -> Cause | None:
     since = session.silent_since - facts.slack_ms
     until = session.expired_at
 
@@ -260,7 +260,7 @@ def _check_zkdash_cut_off(session: Session, facts: Facts) -> Cause | None:
     return _check_restart(session, facts) or NOT_KNOWN  # a server that has restarted was really gone
 
 
-def _check_long_failure(session: Session, facts: Facts) -> Cause | None:
+def _check_long_failure(session: Session, facts: LossEvidence) -> Cause | None:
     failure = _find_long_failure(session, facts)
     if failure is None:
         return None
@@ -270,10 +270,10 @@ def _check_long_failure(session: Session, facts: Facts) -> Cause | None:
     had_time_to_return = failure.end < session.expired_at - session.ping_interval_ms
     if had_time_to_return and not facts.was_replaced(session):
         return _check_restart(session, facts) or NOT_KNOWN
-    return _check_connection_limit(session, facts) or Cause(Kind.SERVER, session.server)
+    return _check_connection_limit(session, facts) or Cause(LossKind.SERVER, session.server)
 
 
-def _find_long_failure(session: Session, facts: Facts) -> Failure | None:
+def _find_long_failure(session: Session, facts: LossEvidence) -> Failure | None:
     """Return a failure of its server that silenced a connected client, and lasted for half of its timeout."""
     closed_at = _closed_by_client_at(session, facts)
     since = session.silent_since - facts.slack_ms
@@ -288,7 +288,7 @@ def _find_long_failure(session: Session, facts: Facts) -> Failure | None:
     return None
 
 
-def _check_paused_leader(session: Session, facts: Facts) -> Cause | None:
+def _check_paused_leader(session: Session, facts: LossEvidence) -> Cause | None:
     """When the leader is back, it ends the sessions that it hasn't heard of."""
     since = session.silent_since - facts.slack_ms
     expired_at = session.expired_at
@@ -300,25 +300,25 @@ def _check_paused_leader(session: Session, facts: Facts) -> Cause | None:
         is_long = pause.lasted_ms >= _fatal_gap_ms(session) - facts.tick_ms
         was_connected = _closed_by_client_at(session, facts) > pause.start + session.ping_interval_ms
         if is_long and was_connected and expired_at <= pause.end + facts.slack_ms:
-            return Cause(Kind.SERVER, leader)
+            return Cause(LossKind.SERVER, leader)
     return None
 
 
-def _check_connection_limit(session: Session, facts: Facts) -> Cause | None:
-    return Cause(Kind.LIMIT, session.address) if facts.had_no_connection_left(session) else None
+def _check_connection_limit(session: Session, facts: LossEvidence) -> Cause | None:
+    return Cause(LossKind.LIMIT, session.address) if facts.had_no_connection_left(session) else None
 
 
-def _check_restart(session: Session, facts: Facts) -> Cause | None:
+def _check_restart(session: Session, facts: LossEvidence) -> Cause | None:
     """A standalone server starts the time of every session again, so its restart is over when a client seems silent."""
     failure = _find_interruption(session, facts)
     if failure is None:
         return None
     if failure.restarted or (facts.was_replaced(session) and failure.lasted_ms >= session.ping_interval_ms):
-        return Cause(Kind.SERVER, session.server)
+        return Cause(LossKind.SERVER, session.server)
     return NOT_KNOWN if failure.closed_connections else None
 
 
-def _check_client(session: Session, facts: Facts) -> Cause | None:
+def _check_client(session: Session, facts: LossEvidence) -> Cause | None:
     """Probes may have missed that a server was frozen, but that shows in the times of its answers."""
     if _was_heard(session):
         return None
@@ -341,7 +341,7 @@ def _check_client(session: Session, facts: Facts) -> Cause | None:
         was_open = -facts.slack_ms <= expired_at - (session.last_listed_at or 0) < fatal_gap_ms
         if not was_open or facts.find_failures(session.server, session.silent_since - facts.slack_ms, expired_at):
             return None
-    return Cause(Kind.CLIENT, session.address)
+    return Cause(LossKind.CLIENT, session.address)
 
 
 def _fatal_gap_ms(session: Session) -> int:
@@ -349,13 +349,13 @@ def _fatal_gap_ms(session: Session) -> int:
     return session.timeout_ms * 2 // 3
 
 
-def _states_of_server(session: Session, facts: Facts) -> frozenset[ServerState]:
+def _states_of_server(session: Session, facts: LossEvidence) -> frozenset[ServerState]:
     """Return the states that a session's server had while its client was silent."""
-    states = states_during(facts.changes, session.silent_since - facts.slack_ms, session.expired_at)
+    states = find_states_during(facts.changes, session.silent_since - facts.slack_ms, session.expired_at)
     return states.get(session.server, frozenset())
 
 
-def _find_interruption(session: Session, facts: Facts) -> Failure | None:
+def _find_interruption(session: Session, facts: LossEvidence) -> Failure | None:
     """Return the failure of its server that began while a session had its last connection, and was still in use."""
     if session.last_listed_at is None:
         return None
@@ -368,7 +368,7 @@ def _find_interruption(session: Session, facts: Facts) -> Failure | None:
     return max(failures, key=lambda failure: failure.closed_connections, default=None)
 
 
-def _closed_by_client_at(session: Session, facts: Facts) -> int:
+def _closed_by_client_at(session: Session, facts: LossEvidence) -> int:
     """Return when a client had closed its connection; NEVER if a server may have closed it."""
     if session.disconnected_at is None:
         return NEVER
@@ -388,14 +388,14 @@ def _closed_by_client_at(session: Session, facts: Facts) -> int:
 # 3. Did it matter?
 
 
-def _did_no_harm(session: Session, cause: Cause, facts: Facts) -> bool:
-    return cause.kind in (Kind.CLIENT, Kind.UNKNOWN) and facts.is_harmless(session)
+def _did_no_harm(session: Session, cause: Cause, facts: LossEvidence) -> bool:
+    return cause.kind in (LossKind.CLIENT, LossKind.UNKNOWN) and facts.is_harmless(session)
 
 
 # 4. Which losses belong together?
 
 
-def _group_losses(causes: Mapping[Session, Cause], facts: Facts) -> list[tuple[Cause, list[Session]]]:
+def _group_losses(causes: Mapping[Session, Cause], facts: LossEvidence) -> list[tuple[Cause, list[Session]]]:
     """Group sessions, which are sorted by when they fell silent, by that moment and their cause."""
     groups: dict[tuple[Cause, int], list[Session]] = defaultdict(list)
     for moment, simultaneous in enumerate(_split_by_moment(causes, facts)):
@@ -406,13 +406,15 @@ def _group_losses(causes: Mapping[Session, Cause], facts: Facts) -> list[tuple[C
         for cause, sessions in _combine_networks(by_cause, facts).items():
             occasion = moment
             # One failure ends sessions with different timeouts, which seem to fall silent at different moments.
-            if cause.kind is Kind.SERVER and (failures := facts.find_failures(cause.subject, 0, _last_end(sessions))):
+            if cause.kind is LossKind.SERVER and (
+                failures := facts.find_failures(cause.subject, 0, _last_end(sessions))
+            ):
                 occasion = failures[-1].start
             groups[cause, occasion] += sessions
     return [(cause, sessions) for (cause, _), sessions in groups.items()]
 
 
-def _split_by_moment(lost: Iterable[Session], facts: Facts, extra_gap_ms: int = 0) -> list[list[Session]]:
+def _split_by_moment(lost: Iterable[Session], facts: LossEvidence, extra_gap_ms: int = 0) -> list[list[Session]]:
     """Group sessions whose clients fell silent together, or at most `extra_gap_ms` apart.
 
     Clients send something every third of their timeout.
@@ -426,12 +428,12 @@ def _split_by_moment(lost: Iterable[Session], facts: Facts, extra_gap_ms: int = 
     return moments
 
 
-def _combine_networks(by_cause: Mapping[Cause, list[Session]], facts: Facts) -> dict[Cause, list[Session]]:
+def _combine_networks(by_cause: Mapping[Cause, list[Session]], facts: LossEvidence) -> dict[Cause, list[Session]]:
     """Combine the clients of a network if all of them fell silent together, with open connections."""
     by_network: dict[str, list[Cause]] = defaultdict(list)
     for cause, lost in by_cause.items():
-        if cause.kind is Kind.CLIENT and all(session.had_open_connection for session in lost):
-            by_network[network_of(cause.subject)].append(cause)
+        if cause.kind is LossKind.CLIENT and all(session.had_open_connection for session in lost):
+            by_network[guess_network(cause.subject)].append(cause)
 
     combined = dict(by_cause)
     for network, causes in by_network.items():
@@ -439,17 +441,17 @@ def _combine_networks(by_cause: Mapping[Cause, list[Session]], facts: Facts) -> 
         if len(causes) > 1 and not facts.count_unaffected(network, _first_silence(lost), _last_end(lost)):
             for cause in causes:
                 del combined[cause]
-            combined[Cause(Kind.NETWORK, network)] = lost
+            combined[Cause(LossKind.NETWORK, network)] = lost
     return combined
 
 
-def _explain_repeated_losses(groups: Iterable[tuple[Cause, list[Session]]], facts: Facts) -> list[Verdict]:
+def _explain_repeated_losses(groups: Iterable[tuple[Cause, list[Session]]], facts: LossEvidence) -> list[LossVerdict]:
     by_address: dict[str, list[Session]] = defaultdict(list)
     for cause, sessions in groups:
-        if cause.kind is Kind.CLIENT:
+        if cause.kind is LossKind.CLIENT:
             by_address[cause.subject] += sessions
 
-    verdicts: list[Verdict] = []
+    verdicts: list[LossVerdict] = []
     for address, lost in by_address.items():
         episodes = _split_by_moment(lost, facts, MAX_LOOP_PAUSE_MS)
         loops = [loop for episode in episodes if (loop := _explain_loop(address, episode, facts))]
@@ -460,7 +462,7 @@ def _explain_repeated_losses(groups: Iterable[tuple[Cause, list[Session]]], fact
     return verdicts
 
 
-def _explain_loop(address: str, lost: Sequence[Session], facts: Facts) -> Verdict | None:
+def _explain_loop(address: str, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict | None:
     """Explain the losses of a client that restarts in a loop: most sessions are brief, and one follows the other."""
     brief = [session for session in lost if _was_used_briefly(session, facts)]
     if len(brief) < MIN_LOOP_SESSIONS or len(brief) <= len(lost) / 2:
@@ -478,14 +480,14 @@ def _explain_loop(address: str, lost: Sequence[Session], facts: Facts) -> Verdic
     else:  # the servers may have listed only some of them
         sentence = f"A client on {address} keeps opening new sessions and doesn't close them"
     evidence = f"{len(lost):,} of its sessions expired. It crashes or gives up soon after each start."
-    return Verdict(Kind.CLIENT, address, sentence, evidence=(evidence,), sessions=tuple(lost))
+    return LossVerdict(LossKind.CLIENT, address, sentence, evidence=(evidence,), sessions=tuple(lost))
 
 
-def _was_used_briefly(session: Session, facts: Facts) -> bool:
+def _was_used_briefly(session: Session, facts: LossEvidence) -> bool:
     return is_brief(session.silent_since - session.began_at, session.timeout_ms, facts.tick_ms)
 
 
-def _explain_pauses(address: str, lost: Sequence[Session], facts: Facts) -> Verdict | None:
+def _explain_pauses(address: str, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict | None:
     """Explain the losses of a client that is back within its timeout each time, and then loses that session too.
 
     If it's back before its session has expired, or its connections were closed, it didn't pause: it was started again.
@@ -509,13 +511,13 @@ def _explain_pauses(address: str, lost: Sequence[Session], facts: Facts) -> Verd
         f"client was silent for up to {longest_ms / 1000:.1f} s"
     )
     evidence = f"It lost {count(len(sessions), 'session')}, and was back soon each time."
-    verdict = Verdict(Kind.TIMEOUT, address, sentence, evidence=(evidence,), sessions=sessions)
+    verdict = LossVerdict(LossKind.TIMEOUT, address, sentence, evidence=(evidence,), sessions=sessions)
     if _had_longest_timeout(sessions, facts):
         return replace(verdict, evidence=(evidence, AT_MAXIMUM), finding=Finding.LONGEST_TIMEOUT)
     return verdict
 
 
-def _had_longest_timeout(lost: Iterable[Session], facts: Facts) -> bool:
+def _had_longest_timeout(lost: Iterable[Session], facts: LossEvidence) -> bool:
     return all(session.timeout_ms == facts.max_timeouts.get(session.server) for session in lost)
 
 
@@ -544,20 +546,20 @@ _STATE_PHRASES = {
 }
 
 
-def _build_verdict(cause: Cause, lost: Sequence[Session], facts: Facts) -> Verdict:
+def _build_verdict(cause: Cause, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict:
     clients = _describe_lost_clients(lost)
-    draft = Verdict(cause.kind, cause.subject, clients, (), tuple(lost))
+    draft = LossVerdict(cause.kind, cause.subject, clients, (), tuple(lost))
     match cause.kind:
-        case Kind.SERVER:
+        case LossKind.SERVER:
             return _explain_server_loss(draft, facts)
-        case Kind.ELECTION | Kind.ENSEMBLE:
+        case LossKind.ELECTION | LossKind.ENSEMBLE:
             return _explain_election_loss(draft, facts)
-        case Kind.CLIENT:
+        case LossKind.CLIENT:
             return _explain_client_loss(draft, facts)
-        case Kind.LIMIT:
+        case LossKind.LIMIT:
             sentence = f"{cause.subject} couldn't reconnect: it already had {facts.limit:,} connections to each server"
             return replace(draft, sentence=sentence, evidence=(f"{clients}. The limit is maxClientCnxns.",))
-        case Kind.NETWORK:
+        case LossKind.NETWORK:
             sentence = f"The clients in {cause.subject} were cut off or froze together: {clients}"
             return replace(draft, sentence=sentence, evidence=_describe_unaffected(draft, facts))
 
@@ -567,7 +569,7 @@ def _build_verdict(cause: Cause, lost: Sequence[Session], facts: Facts) -> Verdi
     return replace(unknown, evidence=("zkdash hasn't seen these connections, so the clients' addresses aren't known.",))
 
 
-def _explain_server_loss(draft: Verdict, facts: Facts) -> Verdict:
+def _explain_server_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdict:
     server = draft.subject
     lost = draft.sessions
     since = _first_silence(lost)
@@ -593,17 +595,17 @@ def _explain_server_loss(draft: Verdict, facts: Facts) -> Verdict:
     return verdict
 
 
-def _describe_failure(failure: Failure, facts: Facts) -> str:
-    lasted = duration(round(failure.lasted_ms, -3))
+def _describe_failure(failure: Failure, facts: LossEvidence) -> str:
+    lasted = format_duration(round(failure.lasted_ms, -3))
     if failure.restarted:
         return f"restarted, which took {lasted}" if failure.lasted_ms > facts.late_ms else "restarted"
     did = _STATE_PHRASES.get(failure.state, "failed")
     return f"{did} for {lasted}" if failure.end < facts.now else did
 
 
-def _explain_election_loss(draft: Verdict, facts: Facts) -> Verdict:
+def _explain_election_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdict:
     lost = draft.sessions
-    if draft.kind is Kind.ENSEMBLE:
+    if draft.kind is LossKind.ENSEMBLE:
         start = f"The ensemble had no quorum. {_describe_lost_clients(lost)}"
         when = "after that"
     else:
@@ -618,7 +620,7 @@ def _explain_election_loss(draft: Verdict, facts: Facts) -> Verdict:
     )
 
 
-def _describe_replaced(lost: Sequence[Session], facts: Facts) -> str:
+def _describe_replaced(lost: Sequence[Session], facts: LossEvidence) -> str:
     """Say that clients opened new sessions instead of resuming theirs; "" unless most of them did."""
     replaced = sum(map(facts.was_replaced, lost))
     if 2 * replaced <= len(lost):
@@ -628,7 +630,7 @@ def _describe_replaced(lost: Sequence[Session], facts: Facts) -> str:
     return f"{replaced:,} of them opened a new session instead of resuming the old one."
 
 
-def _explain_client_loss(draft: Verdict, facts: Facts) -> Verdict:
+def _explain_client_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdict:
     lost = draft.sessions
     since = _first_silence(lost)
     is_shared = facts.count_unaffected(draft.subject, since, _last_end(lost)) > 0
@@ -640,7 +642,7 @@ def _explain_client_loss(draft: Verdict, facts: Facts) -> Verdict:
     if finding is Finding.FROZEN_CLIENT:
         returned_at = facts.returned_at(lost[0]) or 0
         if len(lost) == 1 and returned_at > _last_end(lost):
-            delay = duration(round(returned_at - since, -3))
+            delay = format_duration(round(returned_at - since, -3))
             evidence.append(f"A new session came from this address {delay} after it fell silent.")
         if _had_longest_timeout(lost, facts):
             evidence.append(AT_MAXIMUM)
@@ -659,7 +661,7 @@ def _describe_who_lost(address: str, number: int, *, is_shared: bool) -> str:
     return f"{address} lost {number:,} sessions"
 
 
-def _describe_silence(lost: Sequence[Session], pronoun: str, facts: Facts) -> tuple[str, Finding]:
+def _describe_silence(lost: Sequence[Session], pronoun: str, facts: LossEvidence) -> tuple[str, Finding]:
     """Say what a client did instead of pinging."""
     timeout = _format_shortest_timeout(lost)
     if all(session.had_open_connection for session in lost):
@@ -672,7 +674,7 @@ def _describe_silence(lost: Sequence[Session], pronoun: str, facts: Facts) -> tu
     return f"ended without closing it, or didn't reconnect within {timeout}", Finding.ENDED_CLIENT
 
 
-def _may_have_been_connected(session: Session, facts: Facts) -> bool:
+def _may_have_been_connected(session: Session, facts: LossEvidence) -> bool:
     """Return whether its connection was open, was listed too rarely to tell, or was closed by an election."""
     if session.had_open_connection or facts.late_ms > session.ping_interval_ms:
         return True
@@ -680,7 +682,7 @@ def _may_have_been_connected(session: Session, facts: Facts) -> bool:
     return met_election and _closed_by_client_at(session, facts) == NEVER
 
 
-def _describe_unaffected(draft: Verdict, facts: Facts) -> tuple[str, ...]:
+def _describe_unaffected(draft: LossVerdict, facts: LossEvidence) -> tuple[str, ...]:
     """Return the evidence that clears the servers."""
     since = _first_silence(draft.sessions)
     until = _last_end(draft.sessions)
@@ -705,7 +707,7 @@ def _describe_lost_clients(lost: Sequence[Session]) -> str:
 
 def _format_shortest_timeout(lost: Iterable[Session]) -> str:
     """Return the shortest of their timeouts, because what is said about it is true for all of them."""
-    return duration(min(session.timeout_ms for session in lost))
+    return format_duration(min(session.timeout_ms for session in lost))
 
 
 def _earliest_last_listing(lost: Iterable[Session]) -> int:

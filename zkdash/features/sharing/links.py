@@ -9,11 +9,11 @@ from urllib.parse import urlsplit
 from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 
-from zkdash.access.permissions import Person, Role, covers, restricted_to
+from zkdash.access.permissions import Person, Role, covers, restrict_to_scope
 from zkdash.access.sharing import NewShareLink, ShareLink
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.clock import now_ms
-from zkdash.common.spans import span_words, spans_ms
+from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.config.values import is_loopback
 from zkdash.features.sharing.pages import (
     MAX_TITLE_LENGTH,
@@ -29,18 +29,18 @@ from zkdash.features.sharing.service import SHARING
 from zkdash.features.sharing.viewer import audit_link
 from zkdash.features.timeline.address import spell_out_defaults
 from zkdash.web.core import ZKDASH, forms
-from zkdash.web.core.audit import LONGEST, write_audit_entry
-from zkdash.web.core.forms import read_form, text_field
-from zkdash.web.core.page_address import shows
+from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
+from zkdash.web.core.forms import read_form, read_text_field
+from zkdash.web.core.page_address import is_page_visible
 from zkdash.web.core.permissions import require_person
-from zkdash.web.core.query import Query, number
+from zkdash.web.core.query import Query, parse_id
 from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import absolute_url, at
 from zkdash.web.core.visibility import visible_to
 from zkdash.zookeeper import ClusterUnavailable
 
-LIFETIMES_MS = spans_ms("1h", "1d", "7d", "30d", "90d")
+LIFETIMES_MS = parse_spans_ms("1h", "1d", "7d", "30d", "90d")
 DEFAULT_LIFETIME = "7d"
 FORM_FIELDS = ("of", "title", "lasts", "kind", "password")
 MAX_PASSWORD_LENGTH = 200
@@ -82,7 +82,7 @@ async def list_links(request: web.Request) -> web.Response:
 async def _may_see_title_and_url(request: web.Request, share: ShareLink) -> bool:
     person = require_person(request)
     is_own = share.made_by == person.name
-    if not await shows(request, share.address, person.permissions, typed_by_them=is_own):
+    if not await is_page_visible(request, share.address, person.permissions, typed_by_them=is_own):
         return False
     return is_own or visible_to(request).reader.may_read_name(share.title)
 
@@ -119,7 +119,7 @@ def _list_lifetimes(request: web.Request) -> dict[str, str]:
     allowed = [lifetime for lifetime, lifetime_ms in LIFETIMES_MS.items() if lifetime_ms <= max_lifetime_ms]
     if not allowed:
         return {"1h": "the maximum"}
-    return span_words(allowed)
+    return format_spans(allowed)
 
 
 async def create_link(request: web.Request) -> web.Response:
@@ -128,7 +128,7 @@ async def create_link(request: web.Request) -> web.Response:
     person = require_person(request)
     unread_request = request.clone()  # a request can't be cloned once its body was read
     form = ShareForm(await read_form(request, FORM_FIELDS))
-    title = text_field(form.typed, "title", MAX_TITLE_LENGTH, form.problems)
+    title = read_text_field(form.typed, "title", MAX_TITLE_LENGTH, form.problems)
     _check_options(request, form)
 
     try:
@@ -145,7 +145,11 @@ async def create_link(request: web.Request) -> web.Response:
 
     share_id, token = await request.app[SHARING].links.make(draft, person)
     await write_audit_entry(
-        request, "share-create", f"share {share_id}: {draft.title}", of=draft.address[:LONGEST], kind=form.typed["kind"]
+        request,
+        "share-create",
+        f"share {share_id}: {draft.title}",
+        of=draft.address[:MAX_AUDIT_TEXT_LENGTH],
+        kind=form.typed["kind"],
     )
 
     link = absolute_url(at(f"/s/{token}"), request)
@@ -210,7 +214,7 @@ def _restrict_to_page(creator: Person, page: SharedPage) -> Person:
     operator_permissions = creator.permissions.at_least(Role.OPERATOR)
     if not covers(operator_permissions, page.scope):
         raise NotShared("This requires the role operator on every cluster of the page.")
-    return Person(restricted_to(operator_permissions, page.scope), creator.name, creator.groups, via="share")
+    return Person(restrict_to_scope(operator_permissions, page.scope), creator.name, creator.groups, via="share")
 
 
 async def _require_content(page: SharedPage, viewer: Person, *, max_retries: int) -> str:
@@ -253,7 +257,7 @@ async def release_link(request: web.Request) -> web.Response:
 
 async def _require_own_link(request: web.Request, person: Person) -> ShareLink:
     """Return the link in the URL. Raises 404 unless it's the user's own or the user is an admin."""
-    share_id = number(request.match_info["id"])
+    share_id = parse_id(request.match_info["id"])
     share = None if share_id is None else await request.app[SHARING].links.get(share_id)
     if share is None or (share.made_by != person.name and not person.is_admin):
         raise web.HTTPNotFound(text="Link not found.")

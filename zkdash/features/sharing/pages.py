@@ -12,14 +12,14 @@ from markupsafe import Markup
 from yarl import URL
 
 from zkdash.access.permissions import Decision, Person, RequiredRole, Scope, decide
-from zkdash.common.clock import duration
+from zkdash.common.clock import format_duration
 from zkdash.common.moments import is_moment
 from zkdash.features.sharing.sanitizing import sanitize
 from zkdash.features.timeline.story_view import name_affected_clusters, require_report
 from zkdash.web.core import SHARED, ZKDASH, Shared, menus
-from zkdash.web.core.elements import not_collected
-from zkdash.web.core.page_address import LONGEST_ADDRESS, PageAddress
-from zkdash.web.core.permissions import PERSON, route_of
+from zkdash.web.core.elements import pause_collecting
+from zkdash.web.core.page_address import MAX_PAGE_URL_LENGTH, PageAddress
+from zkdash.web.core.permissions import PERSON, get_route
 from zkdash.web.core.visibility import visible_to
 from zkdash.web.live.endpoint import content_request
 from zkdash.zookeeper import InvalidPath
@@ -27,7 +27,7 @@ from zkdash.zookeeper.states import State
 
 MAX_TITLE_LENGTH = 120
 RESULTS_POLL_INTERVAL_S = 0.5
-STILL_RUNS = 'data-results="incomplete"'
+INCOMPLETE_RESULTS_ATTRIBUTE = 'data-results="incomplete"'
 """The attribute that a page has while it's still collecting its results."""
 
 
@@ -47,14 +47,14 @@ class SharedPage:
 
 async def find_shared_page(request: web.Request, address: str) -> SharedPage:
     """Return the page at a URL, given without base_path. Raises NotShared."""
-    if len(address) > LONGEST_ADDRESS or not address.startswith("/") or address.startswith("//"):
+    if len(address) > MAX_PAGE_URL_LENGTH or not address.startswith("/") or address.startswith("//"):
         raise NotShared("Only zkdash's own pages can be shared.")
     try:
         page_request = await content_request(request, address)
     except ValueError:
         raise NotShared("The URL has parameters that can't be read.") from None
 
-    route = route_of(page_request)
+    route = get_route(page_request)
     sharing_mode = request.app[SHARED].get(route)
     if page_request.match_info.http_exception is not None or sharing_mode is None:
         raise NotShared("This page can't be shared.")
@@ -85,7 +85,7 @@ def find_scope(request: web.Request, sharing_mode: Shared) -> Scope:
 
 def _find_clusters_in_query(request: web.Request) -> tuple[str, ...]:
     parameters = {name: request.query.getall(name) for name in request.query}
-    clusters = [cluster for cluster, _path in PageAddress({}, parameters).places() if cluster]
+    clusters = [cluster for cluster, _path in PageAddress({}, parameters).list_znodes() if cluster]
     return tuple(dict.fromkeys(clusters))
 
 
@@ -108,7 +108,7 @@ async def build_outage_title(page: SharedPage, *, as_ongoing: bool = False) -> s
     if evidence.end is None or as_ongoing:
         title = f"{label}: {state} since {began_at:%H:%M} UTC, {day}"
     else:
-        title = f"{label}: {state} for {duration(evidence.end - evidence.start)}, {day}"
+        title = f"{label}: {state} for {format_duration(evidence.end - evidence.start)}, {day}"
     return title[:MAX_TITLE_LENGTH]
 
 
@@ -121,12 +121,12 @@ def build_menu_title(page: SharedPage) -> str:
     """Return what the menus call a page, such as "Timeline" or "Orders: Charts"; "" if they don't have it."""
     url_fields = page.request.match_info
     if "name" not in url_fields:
-        return _find_menu_text(menus.main(), page.route)
+        return _find_menu_text(menus.list_main_pages(), page.route)
 
     if "path" in url_fields:
         page_name = f"/{url_fields['path']}"
     else:
-        page_name = _find_menu_text(menus.items(menus.Menu.CLUSTER), page.route)
+        page_name = _find_menu_text(menus.list_items(menus.Menu.CLUSTER), page.route)
     if not page_name:
         return ""
 
@@ -150,7 +150,7 @@ async def render_content(page: SharedPage, person: Person, *, max_retries: int =
 
     html = await _request_html(page.request)
     for _ in range(max_retries):
-        if STILL_RUNS not in html:
+        if INCOMPLETE_RESULTS_ATTRIBUTE not in html:
             break
         await asyncio.sleep(RESULTS_POLL_INTERVAL_S)
         html = await _request_html(page.request)
@@ -158,7 +158,7 @@ async def render_content(page: SharedPage, person: Person, *, max_retries: int =
 
 
 async def _request_html(request: web.Request) -> str:
-    with not_collected():  # links and forms must not get into an update
+    with pause_collecting():  # links and forms must not get into an update
         response = await request.match_info.handler(request)
     if response.status != 200 or response.content_type != "text/html" or not isinstance(response, web.Response):
         raise NotShared("This URL doesn't show a page.")  # a file or plain text would be taken for HTML

@@ -13,10 +13,10 @@ from zkdash.common.bus import MINUTE, Subscriber
 from zkdash.common.tasks import Work
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import RAIL_VIEWS, Dashboard, SitePart
-from zkdash.web.core.page_address import NO_PAGES, page_at, shows
+from zkdash.web.core.page_address import NON_PAGE_PREFIXES, is_page_visible, resolve_page
 from zkdash.web.core.permissions import current_person, require_person
 from zkdash.web.core.rendering import is_partial
-from zkdash.web.core.urls import own_path
+from zkdash.web.core.urls import path_without_base
 from zkdash.web.core.visibility import visible_to
 
 MAX_VIEWS_KEPT = 5000
@@ -45,7 +45,7 @@ class ViewCache(SitePart):
     async def refresh(self) -> None:
         """Read the views again. While the database is away, the old ones stay."""
         with suppress(StoreUnavailable):
-            self._views = await self._saved_views.of_everybody(MAX_VIEWS_KEPT)
+            self._views = await self._saved_views.list_for_everybody(MAX_VIEWS_KEPT)
 
     def list_views_for(self, user: str) -> list[SavedView]:
         """Return the views of the team and of a user."""
@@ -58,7 +58,11 @@ VIEW_CACHE: web.AppKey[ViewCache] = web.AppKey("view cache")
 @web.middleware
 async def add_rail_views(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Choose the views for the rail, if the request is for a whole page."""
-    is_whole_page = request.method == "GET" and not is_partial(request) and not own_path(request).startswith(NO_PAGES)
+    is_whole_page = (
+        request.method == "GET"
+        and not is_partial(request)
+        and not path_without_base(request).startswith(NON_PAGE_PREFIXES)
+    )
     if is_whole_page and current_person(request) is not None:
         request[RAIL_VIEWS] = await _find_first_visible_views(request)
     return await handler(request)
@@ -78,11 +82,11 @@ async def _find_first_visible_views(request: web.Request) -> tuple[SavedView, ..
 async def is_view_visible(request: web.Request, view: SavedView) -> bool:
     """Return whether the user may see all that a view's URL names, and its name if somebody else has chosen it."""
     is_own = bool(view.owner)
-    if not await shows(request, view.address, require_person(request).permissions, typed_by_them=is_own):
+    if not await is_page_visible(request, view.address, require_person(request).permissions, typed_by_them=is_own):
         return False
     if is_own:
         return True
 
-    address = await page_at(request, view.address)
-    clusters = [] if address is None else [cluster for cluster, _path in address.places()]
+    address = await resolve_page(request, view.address)
+    clusters = [] if address is None else [cluster for cluster, _path in address.list_znodes()]
     return visible_to(request).reader.may_read_name(view.name, clusters)

@@ -14,8 +14,8 @@ from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 from markupsafe import Markup
 
-from zkdash.access.permissions import Person, Role, covers, restricted_to
-from zkdash.access.sessions import digest, new_secret
+from zkdash.access.permissions import Person, Role, covers, restrict_to_scope
+from zkdash.access.sessions import hash_secret, new_secret
 from zkdash.access.sharing import ShareLink, ShareLinks
 from zkdash.access.throttle import GuessThrottle
 from zkdash.access.topics import ACCESS_CHANGED
@@ -28,7 +28,7 @@ from zkdash.features.sharing.pages import NotShared, SharedPage, build_outage_ti
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.elements import is_update
-from zkdash.web.core.failures import failure_of
+from zkdash.web.core.failures import to_failure
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 
@@ -99,13 +99,13 @@ class Sharing(SitePart):
         }
 
         secret = new_secret()
-        self._tickets_by_hash[digest(secret)] = _Ticket(share_id=share.id, expires_at=now + TICKET_TTL_S)
+        self._tickets_by_hash[hash_secret(secret)] = _Ticket(share_id=share.id, expires_at=now + TICKET_TTL_S)
         return secret
 
     def is_unlocked(self, share: ShareLink, secret: str) -> bool:
         if not share.password_hash:
             return True
-        ticket = self._tickets_by_hash.get(digest(secret))
+        ticket = self._tickets_by_hash.get(hash_secret(secret))
         return ticket is not None and ticket.share_id == share.id and ticket.expires_at > time.monotonic()
 
     async def require_working_link(self, request: web.Request, share: ShareLink) -> LinkAccess:
@@ -120,12 +120,12 @@ class Sharing(SitePart):
     async def require_creator_access(self, request: web.Request, share: ShareLink) -> LinkAccess:
         """Return the page behind a link, and its creator. Raises NotShared if the creator may no longer share it."""
         page = await find_shared_page(request, share.address)
-        permissions = self._dashboard.access.again(share.made_by, share.groups, share.via)
+        permissions = self._dashboard.access.get_creator_permissions(share.made_by, share.groups, share.via)
         operator_permissions = permissions.at_least(Role.OPERATOR)
         if not covers(operator_permissions, page.scope, share.clusters):
             raise NotShared
 
-        page_permissions = restricted_to(operator_permissions, page.scope)
+        page_permissions = restrict_to_scope(operator_permissions, page.scope)
         creator = Person(page_permissions, share.made_by, share.groups, via="share", session=f"share {share.id}")
         return LinkAccess(page, creator)
 
@@ -148,7 +148,7 @@ async def _render_live_view(share: ShareLink, access: LinkAccess) -> SharedView:
     try:
         content = await render_content(access.page, access.creator)
     except (ClusterUnavailable, NoNodeError, NoAuthError) as error:
-        failure = failure_of(error, access.page.request)
+        failure = to_failure(error, access.page.request)
         content = Markup('<p class="blank"><strong>{0.title}.</strong> {0.detail}</p>').format(failure)
     except web.HTTPException:
         raise NotShared from None

@@ -11,11 +11,11 @@ from zkdash.config.web import StatusConfig
 from zkdash.features.sharing.status_content import StatusPage, build_status_page, describe_state
 from zkdash.timeline.events import WINDOW_WORDS, WINDOWS_MS
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.permissions import SIGN_IN, current_person, sign_in_required
+from zkdash.web.core.permissions import SIGN_IN_MESSAGE, current_person, sign_in_required
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import absolute_url, at
-from zkdash.web.core.visibility import level_of
+from zkdash.web.core.visibility import get_permissions_key
 from zkdash.web.core.words import DisplayState
 
 STATUS_TTL_S = 5.0
@@ -98,10 +98,10 @@ async def _require_status_page(request: web.Request) -> StatusPage:
     is_public = config is not None and config.public
     if current_person(request) is None and not is_public:
         if request.path.endswith(SUFFIXES_FOR_PROGRAMS):
-            raise web.HTTPUnauthorized(text=SIGN_IN)
+            raise web.HTTPUnauthorized(text=SIGN_IN_MESSAGE)
         raise sign_in_required(request)
 
-    user_permissions = level_of(request)
+    user_permissions = get_permissions_key(request)
     if config is None or not (is_public or user_permissions.role_anywhere):
         raise web.HTTPNotFound(text="Status page not found.")
 

@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
 from zkdash.access.permissions import Permissions
-from zkdash.alerts.causes import by_cause
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterNames, Incident
+from zkdash.alerts.causes import group_by_cause
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
 from zkdash.alerts.queries import PublicNote
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import HOUR_MS
@@ -20,12 +20,12 @@ from zkdash.config.web import StatusConfig
 from zkdash.rules.catalog import is_about_data
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.events import WINDOWS_MS, Availability, Outage
-from zkdash.timeline.service import availability_by_window
-from zkdash.web.components.applications import with_problems
-from zkdash.web.components.cluster_state import cluster_state
+from zkdash.timeline.service import compute_availability_by_window
+from zkdash.web.components.applications import keep_with_problems
+from zkdash.web.components.cluster_state import determine_cluster_state
 from zkdash.web.core import Dashboard
-from zkdash.web.core.formatting import percent
-from zkdash.web.core.words import TEXTS, DisplayState, display_state, worst
+from zkdash.web.core.formatting import format_percent
+from zkdash.web.core.words import TEXTS, DisplayState, display_state, find_worst_state
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Severity
 
@@ -103,7 +103,7 @@ class StatusPage:
     @property
     def display_state(self) -> str:
         """The worst state of the page's clusters, or "none" if it has no clusters."""
-        return worst([row.display_state for row in self.rows]) or "none"
+        return find_worst_state([row.display_state for row in self.rows]) or "none"
 
     @property
     def state_text(self) -> str:
@@ -135,7 +135,7 @@ async def build_status_page(dashboard: Dashboard, config: StatusConfig, permissi
 
 async def _build_row(dashboard: Dashboard, cluster: ClusterFacts, now: int) -> StatusRow:
     state = _assess_state(dashboard, cluster)
-    availabilities = await availability_by_window(dashboard.events, cluster, now)
+    availabilities = await compute_availability_by_window(dashboard.events, cluster, now)
     filters = IncidentFilter(clusters=(cluster.name,), rules=(APP_UNAVAILABLE,), since=now - max(WINDOWS_MS.values()))
     app_incidents = await dashboard.alerts.incidents(filters, MAX_INCIDENTS, open_first=False)
 
@@ -143,7 +143,7 @@ async def _build_row(dashboard: Dashboard, cluster: ClusterFacts, now: int) -> S
     for window in WINDOWS_MS:
         availability = availabilities[window]
         cells_by_window[window] = AvailabilityCell(
-            percent=percent(compute_usable_share(availability, app_incidents)),
+            percent=format_percent(compute_usable_share(availability, app_incidents)),
             remark=_describe_monitored_share(availability.known),
         )
 
@@ -164,14 +164,14 @@ def _assess_state(dashboard: Dashboard, cluster: ClusterFacts) -> DisplayState:
     if _has_unavailable_application(dashboard, cluster.name):
         return DisplayState.LOST
 
-    overall_state = cluster_state(cluster.status, dashboard.ensemble.latest(cluster.name)).display_state
+    overall_state = determine_cluster_state(cluster.status, dashboard.ensemble.latest(cluster.name)).display_state
     if overall_state is DisplayState.LOST:
         return DisplayState.LOST
     return display_state(cluster.status.state, cluster.status.cause)
 
 
 def _has_unavailable_application(dashboard: Dashboard, cluster: str) -> bool:
-    applications = with_problems(dashboard.apps.latest(cluster).statuses)
+    applications = keep_with_problems(dashboard.apps.latest(cluster).statuses)
     if any(application.severity is Severity.CRITICAL for application in applications):
         return True
     # After a restart, incidents are known before applications are.
@@ -196,7 +196,7 @@ def compute_usable_share(availability: Availability, app_incidents: Iterable[Inc
 def _describe_monitored_share(share: float) -> str:
     if share >= MIN_MONITORED_SHARE:
         return ""
-    return f"of the {percent(share)} that were monitored"
+    return f"of the {format_percent(share)} that were monitored"
 
 
 async def _build_public_incidents(
@@ -213,7 +213,7 @@ async def _build_public_incidents(
     notes_by_id = await dashboard.alerts.public_notes([incident.id for incident in copies])
 
     entries = []
-    for group in by_cause(copies, ClusterNames()):
+    for group in group_by_cause(copies, ClusterLookup()):
         most_severe = _select_most_severe(group.incidents)
         main_incident = most_severe[0]
         oldest_incident = min(group.incidents, key=lambda incident: incident.id)
@@ -251,10 +251,12 @@ def _copy_for_affected_clusters(
     dashboard: Dashboard, incidents: Iterable[Incident], clusters: Collection[str]
 ) -> list[Incident]:
     """Clusters on the same servers share incidents, but each service has its own entries."""
-    lookup = ClusterNames(together=dashboard.clusters.together)
+    lookup = ClusterLookup(clusters_on_same_ensemble=dashboard.clusters.together)
     copies: list[Incident] = []
     for incident in incidents:
-        copies.extend(replace(incident, cluster=name) for name in lookup.of(incident) if name in clusters)
+        copies.extend(
+            replace(incident, cluster=name) for name in lookup.affected_clusters(incident) if name in clusters
+        )
     return copies
 
 

@@ -8,14 +8,14 @@ from typing import Any
 
 from aiohttp import web
 
-from zkdash.access.passwords import Lane, TooManySignIns
+from zkdash.access.passwords import PasswordQueue, TooManySignIns
 from zkdash.access.sharing import ShareLink
 from zkdash.access.throttle import TooManyGuesses
 from zkdash.common.clock import now_ms
 from zkdash.features.sharing.pages import NotShared
 from zkdash.features.sharing.service import SHARING, TICKET_TTL_S, SharedView
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.audit import LONGEST, write_audit_entry
+from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
 from zkdash.web.core.elements import end_updates, is_update, render_again
 from zkdash.web.core.forms import read_form
 from zkdash.web.core.middleware import refuse_foreign_origin
@@ -24,7 +24,7 @@ from zkdash.web.core.urls import at
 from zkdash.web.live.endpoint import content_request, serve_pages
 
 COOKIE = "zkdash-share"
-REFUSED_S = 0.3
+MIN_REJECTION_TIME_S = 0.3
 """The minimum response time for invalid links, so that timing doesn't reveal why a link was rejected."""
 RENDER_INTERVAL_S = 5.0
 HEADERS = {"X-Robots-Tag": "noindex, nofollow", "Referrer-Policy": "no-referrer", "Cache-Control": "no-store"}
@@ -89,11 +89,11 @@ async def _check_password(request: web.Request, share: ShareLink, password: str)
     client_address = request.remote or ""
 
     async with throttle.turn(client_address):
-        is_correct = await passwords.matches(share.password_hash, password, Lane.SHARE_LINK)
+        is_correct = await passwords.matches(share.password_hash, password, PasswordQueue.SHARE_LINK)
         if is_correct:
-            throttle.right(client_address)
+            throttle.record_success(client_address)
         else:
-            throttle.wrong(client_address)
+            throttle.record_failure(client_address)
     return is_correct
 
 
@@ -142,7 +142,9 @@ def _render_last_update() -> web.Response:
 
 async def audit_link(request: web.Request, action: str, share: ShareLink, **details: str) -> None:
     """Record an action on a share link in the audit log."""
-    await write_audit_entry(request, action, f"share {share.id}: {share.title}", **details, of=share.address[:LONGEST])
+    await write_audit_entry(
+        request, action, f"share {share.id}: {share.title}", **details, of=share.address[:MAX_AUDIT_TEXT_LENGTH]
+    )
 
 
 async def _find_link(request: web.Request) -> ShareLink | None:
@@ -171,12 +173,12 @@ async def _reject_link(request: web.Request, started_at: float) -> web.Response:
     client_address = request.remote or ""
     try:
         async with throttle.turn(client_address):
-            throttle.wrong(client_address)
+            throttle.record_failure(client_address)
     except TooManyGuesses:
         return _reject_too_many_guesses()
 
     elapsed_s = time.monotonic() - started_at
-    await asyncio.sleep(max(REFUSED_S - elapsed_s, 0))
+    await asyncio.sleep(max(MIN_REJECTION_TIME_S - elapsed_s, 0))
     return _render_bare_page("sharing/link_expired.html", status=410)
 
 

@@ -8,11 +8,11 @@ from zkdash.access.permissions import Role
 from zkdash.access.sharing import SavedView, SavedViews
 from zkdash.features.sharing.rail import VIEW_CACHE, is_view_visible
 from zkdash.web.core import ZKDASH, forms
-from zkdash.web.core.audit import LONGEST, write_audit_entry
-from zkdash.web.core.forms import read_form, text_field
-from zkdash.web.core.page_address import is_page, page_at, shows
+from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
+from zkdash.web.core.forms import read_form, read_text_field
+from zkdash.web.core.page_address import is_page, is_page_visible, resolve_page
 from zkdash.web.core.permissions import require_person
-from zkdash.web.core.query import Query, number
+from zkdash.web.core.query import Query, parse_id
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import at
 
@@ -72,7 +72,7 @@ async def save_view(request: web.Request) -> web.Response:
         await _get_saved_views(request).save(name, address, owner, person.name, pinned=form["pinned"] == "yes")
     except ValueError as error:
         return await _render_list(unread_request, form=form, problems={"name": f"{str(error).capitalize()}."})
-    await write_audit_entry(request, "view-save", name, of=address[:LONGEST])
+    await write_audit_entry(request, "view-save", name, of=address[:MAX_AUDIT_TEXT_LENGTH])
     await request.app[VIEW_CACHE].refresh()
     return forms.redirect(at("/views"), "saved")
 
@@ -89,7 +89,7 @@ async def change_view(request: web.Request) -> web.Response:
         return await _render_list(unread_request, form=EMPTY_FORM, problems=problems)
 
     await _get_saved_views(request).change(view.id, name, pinned=form["pinned"] == "yes")
-    await write_audit_entry(request, "view-save", name, of=view.address[:LONGEST])
+    await write_audit_entry(request, "view-save", name, of=view.address[:MAX_AUDIT_TEXT_LENGTH])
     await request.app[VIEW_CACHE].refresh()
     return forms.redirect(at("/views"), "saved")
 
@@ -100,7 +100,7 @@ async def remove_view(request: web.Request) -> web.Response:
     await read_form(request, ())
 
     await _get_saved_views(request).remove(view.id)
-    await write_audit_entry(request, "view-remove", view.name, of=view.address[:LONGEST])
+    await write_audit_entry(request, "view-remove", view.name, of=view.address[:MAX_AUDIT_TEXT_LENGTH])
     await request.app[VIEW_CACHE].refresh()
     return forms.redirect(at("/views"), "removed")
 
@@ -112,7 +112,7 @@ def _get_saved_views(request: web.Request) -> SavedViews:
 
 def _read_name(form: dict[str, str], problems: dict[str, str]) -> str:
     """Return the name in the form, and add its error to `problems`."""
-    name = text_field(form, "name", MAX_NAME_LENGTH, problems)
+    name = read_text_field(form, "name", MAX_NAME_LENGTH, problems)
     if not name:
         problems.setdefault("name", "Enter a name.")
     return name
@@ -120,7 +120,7 @@ def _read_name(form: dict[str, str], problems: dict[str, str]) -> str:
 
 async def _require_changeable_view(request: web.Request) -> SavedView:
     """Return the view in the URL if the user may change it. Raises 404."""
-    view_id = number(request.match_info["id"])
+    view_id = parse_id(request.match_info["id"])
     view = None if view_id is None else await _get_saved_views(request).get(view_id)
     if view is None or not await _may_change(request, view):
         raise web.HTTPNotFound(text="View not found, or you may not change it.")
@@ -138,11 +138,11 @@ async def _is_operator_of_page(request: web.Request, address: str) -> bool:
     """Return whether the user is an operator of everything that a URL names, or of a whole cluster if it names none."""
     permissions = require_person(request).permissions
     operator_permissions = permissions.at_least(Role.OPERATOR)
-    page = await page_at(request, address)
-    if page is None or not await shows(request, address, operator_permissions):
+    page = await resolve_page(request, address)
+    if page is None or not await is_page_visible(request, address, operator_permissions):
         return False
 
-    znodes = page.places()
+    znodes = page.list_znodes()
     if not znodes:
         return permissions.operates_some
     return all(operator_permissions.sees(cluster, path) for cluster, path in znodes)

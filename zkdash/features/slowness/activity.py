@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from zkdash.ensemble.samples import Sample, ServerRole, metric
+from zkdash.ensemble.samples import Sample, ServerRole, get_metric
 from zkdash.features.slowness.stalls import LONGEST_SYNC
 from zkdash.zookeeper.admin import PathLoad
 from zkdash.zookeeper.admin.stats import MAX_PATHS
@@ -90,8 +90,8 @@ def measure_activity(before: Sample, after: Sample, probes: Sequence[float] = ()
 
     rates = {}
     for name in COUNTERS:
-        old_value = metric(before.metrics, name)
-        new_value = metric(after.metrics, name)
+        old_value = get_metric(before.metrics, name)
+        new_value = get_metric(after.metrics, name)
         if old_value is not None and new_value is not None:
             rates[name] = (new_value - old_value) / seconds
 
@@ -111,7 +111,7 @@ def measure_activity(before: Sample, after: Sample, probes: Sequence[float] = ()
 
 def _measure_paths(before: Sample, after: Sample, seconds: float) -> dict[str, PathLoad]:
     """Return the load per second below each top-level znode. A server lists one only after its first request."""
-    has_listed_all = len(before.paths) < MAX_PATHS and (before.paths or metric(before.metrics, "cnt_readlatency"))
+    has_listed_all = len(before.paths) < MAX_PATHS and (before.paths or get_metric(before.metrics, "cnt_readlatency"))
 
     loads = {}
     for path, load in after.paths.items():

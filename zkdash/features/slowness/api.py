@@ -8,7 +8,7 @@ from zkdash.common.checks import Outcome
 from zkdash.features.slowness.causes import Slowness
 from zkdash.features.slowness.pages import SLOWNESS, describe_cause
 from zkdash.web.api import Fields, get
-from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.web.core.visibility import require_cluster, visible_to
 
 
 class SlownessJson(Fields, of=Slowness):
@@ -36,7 +36,7 @@ class Causes(Fields):
 @get("/api/v1/clusters/{name}/slowness", "clusters")
 async def explain_slowness(request: web.Request) -> Causes:
     """Say why a cluster is slow."""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     service = request.app[SLOWNESS]
     reader = visible_to(request).reader
     causes = [

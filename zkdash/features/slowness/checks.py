@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from zkdash.common.checks import CheckResult, Outcome
 from zkdash.common.words import listed
-from zkdash.ensemble.samples import metric
+from zkdash.ensemble.samples import get_metric
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.slowness.causes import Slowness
 from zkdash.zookeeper.admin import Command, FailureReason
@@ -68,7 +68,9 @@ def _check_load(causes: Sequence[Slowness], compared: Collection[str], without_h
 def _find_servers_without(status: EnsembleStatus, metric_name: str) -> list[str]:
     """Return the serving servers that don't report a metric."""
     return [
-        server for server, sample in status.full.items() if sample.ok and metric(sample.metrics, metric_name) is None
+        server
+        for server, sample in status.full.items()
+        if sample.ok and get_metric(sample.metrics, metric_name) is None
     ]
 
 

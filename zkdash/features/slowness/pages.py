@@ -51,4 +51,4 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
 def describe_cause(cause: Slowness, cluster: ClusterReader, reader: Reader) -> str:
     """Return a cause with the names that the reader may see."""
     sentence = Sentence(cause.to_phrases(with_path=cluster.config.path == "/"), cluster.name)
-    return f"{as_sentence(reader.word_sentence(sentence))}."
+    return f"{as_sentence(reader.redact_sentence(sentence))}."

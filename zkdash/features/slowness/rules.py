@@ -9,16 +9,16 @@ from zkdash.config.rules import RuleConfig
 from zkdash.features.slowness.causes import ADVICE
 from zkdash.features.slowness.stalls import Stall
 from zkdash.rules.probes import WINDOW_MS
-from zkdash.rules.rule import UNKNOWN, CauseGroup, Explanations, Readings, Rule, RuleReading
+from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Explanations, Rule
 from zkdash.zookeeper.states import Severity
 
 
-def _is_slow(causes: Explanations | None, _settings: RuleConfig) -> Readings:
+def _is_slow(causes: Explanations | None, _settings: RuleConfig) -> Evaluations:
     if causes is None:
         return {"": UNKNOWN}
     if "" in causes:
-        return {"": RuleReading(True, Severity.INFO, "the servers are slower or busier than usual")}
-    return {"": RuleReading(False, Severity.INFO, "nothing unusual is known any more")}
+        return {"": Evaluation(True, Severity.INFO, "the servers are slower or busier than usual")}
+    return {"": Evaluation(False, Severity.INFO, "nothing unusual is known any more")}
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,14 +30,14 @@ class LastStalls:
     watched_ms: int
 
 
-def _have_stalled(stalls: LastStalls, _settings: RuleConfig) -> Readings:
+def _have_stalled(stalls: LastStalls, _settings: RuleConfig) -> Evaluations:
     readings = {}
     for server, stall in stalls.by_server.items():
         if stall is not None and stalls.now - stall.at < WINDOW_MS:
             severity = Severity.WARNING if stall.felt else Severity.INFO
-            readings[server] = RuleReading(True, severity, stall.describe(), next=ADVICE["stalls"])
+            readings[server] = Evaluation(True, severity, stall.describe(), advice=ADVICE["stalls"])
         elif stalls.watched_ms >= WINDOW_MS:
-            readings[server] = RuleReading(False, saw=f"zkdash has seen no stall on {server} for 5 minutes")
+            readings[server] = Evaluation(False, summary=f"zkdash has seen no stall on {server} for 5 minutes")
     return readings
 
 

@@ -7,9 +7,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from zkdash.ensemble.clients import address_of
+from zkdash.ensemble.clients import get_client_address
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandTarget
-from zkdash.zookeeper.admin.answers import ClientConnection, all_ephemerals, connections
+from zkdash.zookeeper.admin.answers import ClientConnection, parse_all_ephemerals, parse_connections
 from zkdash.zookeeper.admin.commands import ask
 
 LOCAL_PROXIES = frozenset({"127.0.0.1", "127.0.0.6", "::1", "::6", "0:0:0:0:0:0:0:1", "0:0:0:0:0:0:0:6"})
@@ -66,7 +66,7 @@ async def _list_connections(targets: Sequence[CommandTarget]) -> dict[str, Listi
     listings = {}
     for answer in await asyncio.gather(*(ask(target, Command.CONS) for target in targets)):
         if isinstance(answer, CommandAnswer):
-            listings[answer.server] = Listing(answer.at, await asyncio.to_thread(connections, answer))
+            listings[answer.server] = Listing(answer.at, await asyncio.to_thread(parse_connections, answer))
     return listings
 
 
@@ -79,7 +79,7 @@ async def _read_owned(target: CommandTarget, senders: Iterable[Sender]) -> dict[
 
 def _parse_owned(dump: CommandAnswer, names: Mapping[int | None, str]) -> dict[str, tuple[str, ...]]:
     owned = defaultdict[str, list[str]](list)
-    for session, path in all_ephemerals(dump):
+    for session, path in parse_all_ephemerals(dump):
         if session in names:
             owned[names[session]].append(path[:MAX_PATH_CHARS])
     return {name: tuple(sorted(paths)) for name, paths in owned.items()}
@@ -95,7 +95,7 @@ def find_busiest(before: Listing, after: Listing) -> Sender | None:
     by_address = defaultdict[str, dict[int, float]](dict)
     for connection in after.connections:
         sent = (connection.received or 0) - earlier.get(connection.client, 0)
-        by_address[address_of(connection)][connection.session] = max(0, sent) / seconds
+        by_address[get_client_address(connection)][connection.session] = max(0, sent) / seconds
 
     senders = [_name_sender(address, rates) for address, rates in by_address.items()]
     return max(senders, key=lambda sender: sender.rate)
@@ -126,4 +126,4 @@ def find_reconnecting(before: Iterable[Listing], after: Iterable[Listing]) -> Se
 
     if len(moved) != 1:
         return None
-    return Sender(_name_session(address_of(moved[0]), moved[0].session), session=moved[0].session)
+    return Sender(_name_session(get_client_address(moved[0]), moved[0].session), session=moved[0].session)

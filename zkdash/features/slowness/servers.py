@@ -10,7 +10,7 @@ import math
 from collections.abc import Collection, Iterator, Sequence
 from statistics import median
 
-from zkdash.common.clock import duration
+from zkdash.common.clock import format_duration
 from zkdash.common.words import listed
 from zkdash.ensemble.samples import ServerRole
 from zkdash.features.slowness.activity import IDLE, Activities, Activity
@@ -137,7 +137,9 @@ def _describe_disks(current: Activities, slow: Sequence[str]) -> str:
     if longest_ms < STALL_MS:
         return f"{disks} {mean_ms:.0f} ms for each write"
     # A few stalls have the same average as many slow writes.
-    return f"{disks} {mean_ms:.0f} ms on average, and the longest write since the start took {duration(longest_ms)}"
+    return (
+        f"{disks} {mean_ms:.0f} ms on average, and the longest write since the start took {format_duration(longest_ms)}"
+    )
 
 
 def _assess_waiting(current: Activities, slow: Sequence[str], stopped: Collection[str]) -> tuple[bool, str]:

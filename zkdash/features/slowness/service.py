@@ -10,14 +10,14 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from zkdash.common.bus import Bus, Subscriber, Topic
-from zkdash.common.checks import CheckResult, with_since
+from zkdash.common.checks import CheckResult, carry_over_since
 from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.sentences import Text, to_full_text, to_phrases
 from zkdash.common.services import Service
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.tasks import TimedCache
-from zkdash.ensemble.samples import Sample, metric
+from zkdash.ensemble.samples import Sample, get_metric
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.features.slowness.activity import COUNTERS, IDLE_BASELINES, RECEIVED, Activities, Activity, measure_activity
@@ -76,7 +76,7 @@ class _Observations:
         if not sample.ok:
             self.full_samples.pop(sample.server, None)
         elif sample.full:
-            values = {name: metric(sample.metrics, name) for name in (*COUNTERS, LONGEST_SYNC)}
+            values = {name: get_metric(sample.metrics, name) for name in (*COUNTERS, LONGEST_SYNC)}
             metrics = {name: value for name, value in values.items() if value is not None}
             self.full_samples[sample.server].append(replace(sample, metrics=metrics))
         else:
@@ -174,7 +174,7 @@ class SlownessService(Service):
         """Return the last stall of each server's disk."""
         return {server: watch.last for server, watch in self._get_observations(cluster).stalls.items()}
 
-    def loads(self, cluster: str) -> dict[str, PathLoad]:
+    def get_path_loads(self, cluster: str) -> dict[str, PathLoad]:
         """Return the requests per second below each top-level znode of the servers in the last minute.
 
         Each server counts its own reads, but the writes of all.
@@ -208,7 +208,7 @@ class SlownessService(Service):
 
     def _on_sampled(self, _message: str, clusters: Sequence[str], samples: Collection[Sample]) -> None:
         cluster = clusters[0]
-        self._clock.look()
+        self._clock.check_for_jump()
         if self._first_of_ensemble(cluster) != cluster:
             return
         if cluster not in self._observations:
@@ -250,7 +250,7 @@ class SlownessService(Service):
         results = check_slowness(
             status, observations.causes, compared=observations.compared, without_history=observations.without_history
         )
-        observations.checks = with_since(results, observations.checks, now_ms())
+        observations.checks = carry_over_since(results, observations.checks, now_ms())
 
     def _choose_clearest(self, cluster: str, observations: _Observations) -> Explanations:
         containers = map(self._clusters.get, self._clusters.together(cluster))

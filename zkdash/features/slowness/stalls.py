@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from zkdash.common.clock import duration
-from zkdash.ensemble.samples import Sample, ServerRole, metric
+from zkdash.common.clock import format_duration
+from zkdash.ensemble.samples import Sample, ServerRole, get_metric
 from zkdash.features.slowness.causes import Slowness
 
 LONGEST_SYNC = "max_fsynctime"
@@ -23,9 +23,8 @@ class Stall:
     felt: bool
 
     def describe(self) -> str:
-        text = (
-            f"the disk of {self.server} has stalled: a single write took up to {duration(round(self.longest_ms, -2))}"
-        )
+        longest = format_duration(round(self.longest_ms, -2))
+        text = f"the disk of {self.server} has stalled: a single write took up to {longest}"
         return f"{text}, and clients had to wait" if self.felt else text
 
     def to_cause(self) -> Slowness:
@@ -73,7 +72,7 @@ class StallWatch:
             self.stuck_at = sample.at
 
     def _add_full(self, sample: Sample, any_stuck_at: int) -> None:
-        total_ms = metric(sample.metrics, "sum_fsynctime")
+        total_ms = get_metric(sample.metrics, "sum_fsynctime")
         if total_ms is None:
             return
 

@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from statistics import median, median_low
 
 from zkdash.common.spans import DAY_MS, HOUR_MS
-from zkdash.ensemble.samples import CHARTED
+from zkdash.ensemble.samples import CHARTED_METRICS
 from zkdash.features.slowness.activity import COUNTERS, RECEIVED, Activities, Activity
 from zkdash.history import HistoryService
 from zkdash.history.rollups import Bucket, Series
 
-STORED_COUNTERS = tuple(name for name in COUNTERS if name in CHARTED)
+STORED_COUNTERS = tuple(name for name in COUNTERS if name in CHARTED_METRICS)
 RECENT_MS = 3 * HOUR_MS
 """How far zkdash looks back if it doesn't know this time of the day from earlier days."""
 RECENT_POINTS = 1000

@@ -16,7 +16,7 @@ def setup(app: App) -> None:
         clusters=app.clusters,
         ensemble=app.ensemble,
         history=app.history,
-        on_stall=app.server_rules.judge_all_again,
+        on_stall=app.server_rules.forget_quiet_clusters,
     )
     app.services.add(service)
 

@@ -9,18 +9,18 @@ from urllib.parse import parse_qsl
 
 from multidict import MultiDict, MultiMapping
 
-from zkdash.common.spans import MINUTE_MS, span_words
+from zkdash.common.spans import MINUTE_MS, format_spans
 from zkdash.web.core.time_range import (
     DEFAULT_RANGE,
     TIMELINE_RANGES_MS,
     TimelineQuery,
-    event_number,
     floor_to_second,
+    parse_event_id,
     parse_timeline_query,
 )
 from zkdash.web.core.urls import at, with_query
 
-RANGE_WORDS = span_words(("1h", "6h", "24h", "7d", "30d"))
+RANGE_WORDS = format_spans(("1h", "6h", "24h", "7d", "30d"))
 DEFAULT_TIMELINE_RANGE = "24h"
 LEGACY_EVENT_RANGES = ("5m", "15m")
 """Bookmarks with these ranges were made to follow single events, and still list them."""
@@ -139,7 +139,7 @@ def parse_address(query: MultiMapping[str], *, is_shared: bool = False) -> tuple
         problems["view"] = f"Unknown view {requested_view!r}. Allowed: {', '.join(View)}."
 
     search = " ".join(query.get("q", "").split())
-    outage = event_number(query.get("outage", ""), "outage", problems)
+    outage = parse_event_id(query.get("outage", ""), "outage", problems)
     return TimelineAddress(time=time, view=view, search=search, outage=outage), problems
 
 

@@ -12,7 +12,7 @@ import orjson
 from aiohttp import WSCloseCode, web
 
 from zkdash.common.bus import Subscriber
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.common.log import get_logger
 from zkdash.features.sessions.losses import LostSession
 from zkdash.features.timeline import story_report
@@ -23,12 +23,12 @@ from zkdash.features.timeline.story_view import require_event, require_report
 from zkdash.store.errors import StoreUnavailable
 from zkdash.timeline.events import Event
 from zkdash.timeline.topics import EVENT_RECORDED
-from zkdash.web.api import SESSION_STATE, Fields, Id, Limit, SessionId, Time, get, read_limit
+from zkdash.web.api import SESSION_STATE_DESCRIPTION, Fields, Id, Limit, SessionId, Time, get, read_limit
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.middleware import refuse_foreign_origin
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import Visible, visible_to
-from zkdash.web.live.viewers import send_away, websocket
+from zkdash.web.live.viewers import close_websockets, websocket
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper.states import State
 
@@ -72,7 +72,7 @@ class EventStreams(SitePart):
         """Close every websocket (1001, "come back"), and wait until nothing reads the log any more."""
         self._stopping = True
         await super().stop()
-        await send_away(listener.response for listener in self.listeners)
+        await close_websockets(listener.response for listener in self.listeners)
         for listener in list(self.listeners):
             async with listener.reading:
                 pass
@@ -167,7 +167,7 @@ class EventJson(Fields, of=Event):
     """
 
     from_: State | None
-    to: Annotated[State | None, f"For a transition: the new state. {SESSION_STATE}"]
+    to: Annotated[State | None, f"For a transition: the new state. {SESSION_STATE_DESCRIPTION}"]
     lasted: float | None
     rule: str | None
     subject: str | None
@@ -256,7 +256,7 @@ def to_event_json(event: Event) -> EventJson:
     fields = {  # written out because it's quicker, and the stream sends each event at once
         "id": event.id,
         "cluster": event.cluster,
-        "at": iso(event.at),
+        "at": format_iso_time(event.at),
         "kind": event.kind,
         "from": event.from_state,
         "to": event.to_state,

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, states_at, states_during
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_states_at, find_states_during
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import State
 
@@ -146,11 +146,11 @@ class ServerDuringOutage:
 
 def summarize_servers(evidence: Evidence) -> tuple[ServerDuringOutage, ...]:
     """Return the states of each server before, during and after the outage. Servers without data are left out."""
-    states_before = states_at(evidence.changes, evidence.probes_since)
+    states_before = find_states_at(evidence.changes, evidence.probes_since)
     states_after: Mapping[str, ServerState] = {}
     current_states: Mapping[str, ServerState] = {}
     if evidence.is_ongoing:
-        current_states = states_at(evidence.changes, evidence.probes_until)
+        current_states = find_states_at(evidence.changes, evidence.probes_until)
     else:
         states_after = _find_settled_states(evidence.changes, evidence.probes_until)
 
@@ -169,7 +169,7 @@ def summarize_servers(evidence: Evidence) -> tuple[ServerDuringOutage, ...]:
 
 def _list_probed_servers(evidence: Evidence) -> list[str]:
     """Return the servers that were probed during the outage. Among members of an ensemble, no standalone one counts."""
-    states_by_server = states_during(evidence.changes, evidence.probes_since, evidence.probes_until)
+    states_by_server = find_states_during(evidence.changes, evidence.probes_since, evidence.probes_until)
     is_ensemble = any(MEMBER_STATES & states for states in states_by_server.values())
     if not is_ensemble:
         return sorted(states_by_server)
@@ -187,7 +187,7 @@ def _list_states_during(evidence: Evidence, server: str, state_before: ServerSta
 
 def _find_settled_states(changes: Sequence[ServerStateChange], ended_at: int) -> dict[str, ServerState]:
     """Return the states in which the servers were after the outage, before any of them failed again."""
-    states = states_at(changes, ended_at)
+    states = find_states_at(changes, ended_at)
     failed_again: set[str] = set()
     for change in changes:
         if not ended_at < change.at <= ended_at + EVIDENCE_MARGIN_MS or change.server in failed_again:
@@ -233,7 +233,7 @@ def _was_restart_detected(evidence: Evidence, server: str, deadline: int) -> boo
     since = evidence.probes_since
     changes = [change for change in evidence.changes if change.server == server]
 
-    earlier_states = states_during(changes, since - RESTART_DETECTION_MS, since).get(server, frozenset())
+    earlier_states = find_states_during(changes, since - RESTART_DETECTION_MS, since).get(server, frozenset())
     if any(state.fails for state in earlier_states):
         return False
     return any(change.restarted and since < change.at <= deadline for change in changes)

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.common.words import count
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, resumed_leaders
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders
 from zkdash.features.recorder.changes import Operation
 from zkdash.features.recorder.pages import ChangeList, ChangesQuery, read_changes
 from zkdash.features.recorder.service import RecorderService
 from zkdash.features.timeline import queries
-from zkdash.store.rows import of_row
+from zkdash.store.rows import from_row
 from zkdash.web.core.urls import url_for_server
 from zkdash.web.core.visibility import Visible
 from zkdash.znodes.reader import ClusterReader
@@ -51,10 +51,10 @@ class Happenings:
 async def read_elections(visible: Visible, clusters: Sequence[ClusterReader], since: int, until: int) -> Happenings:
     """Return the elections of a period. Raises StoreUnavailable."""
     names = [cluster.name for cluster in clusters]
-    rows = await visible.whole.store.read(queries.find_leader_changes, names, since, until, MAX_LEADER_CHANGES)
+    rows = await visible.unfiltered.store.read(queries.find_leader_changes, names, since, until, MAX_LEADER_CHANGES)
     changes_by_cluster: dict[str, list[ServerStateChange]] = {}
     for row in rows:
-        changes_by_cluster.setdefault(row["cluster"], []).append(of_row(ServerStateChange, row))
+        changes_by_cluster.setdefault(row["cluster"], []).append(from_row(ServerStateChange, row))
 
     elections: list[Happening] = []
     for leader_changes in changes_by_cluster.values():
@@ -67,7 +67,7 @@ async def read_elections(visible: Visible, clusters: Sequence[ClusterReader], si
 
 def _find_elections(leader_changes: Sequence[ServerStateChange]) -> Iterator[Happening]:
     """Yield the elections among a cluster's changes to a leader, which are sorted by time."""
-    resumed = resumed_leaders(leader_changes)
+    resumed = find_resumed_leaders(leader_changes)
     previous = None
     for change in leader_changes:
         if change in resumed:
@@ -145,7 +145,9 @@ def _describe_gaps(cluster: str, changes: ChangeList, since: int) -> Iterator[Ha
             at=gap.since or gap.until or since,
             cluster=cluster,
             subject=gap.path,
-            what="isn't being recorded." if gap.until is None else f"wasn't recorded until {iso(gap.until)}.",
+            what="isn't being recorded."
+            if gap.until is None
+            else f"wasn't recorded until {format_iso_time(gap.until)}.",
             href=ChangesQuery(cluster, gap.path).url(),
         )
 

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.alerts.incidents import Incident
-from zkdash.common.clock import duration
+from zkdash.common.clock import format_duration
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count
 from zkdash.features.timeline.outages import OutageRow
-from zkdash.web.components.lanes import TROUBLE, LaneSpan
+from zkdash.web.components.lanes import TROUBLE_STATES, LaneSpan
 from zkdash.zookeeper.states import Severity
 
 MIN_GAP_SHARE = 0.01
@@ -35,17 +35,17 @@ class ClusterLane:
 
     @property
     def is_down_now(self) -> bool:
-        return self.current_state in TROUBLE
+        return self.current_state in TROUBLE_STATES
 
     @property
     def is_uneventful(self) -> bool:
-        if self.is_down_now or any(span.word in TROUBLE for span in self.spans):
+        if self.is_down_now or any(span.word in TROUBLE_STATES for span in self.spans):
             return False
         return all(incident.severity is not Severity.CRITICAL for incident in self.incidents)
 
     @property
     def down_ms(self) -> int:
-        return sum(span.end - span.start for span in self.spans if span.word in TROUBLE)
+        return sum(span.end - span.start for span in self.spans if span.word in TROUBLE_STATES)
 
     @property
     def watched_ms(self) -> int:
@@ -59,7 +59,7 @@ class ClusterLane:
         if self.outage_count > 1:
             return f"{self.outage_count} times"
         if self.down_ms:
-            return duration(self.down_ms)
+            return format_duration(self.down_ms)
         return count(len(self.incidents), "incident") if self.incidents else ""
 
 

@@ -15,8 +15,8 @@ from zkdash.features.timeline.outages import ClusterOutage, OutageRow, group_int
 from zkdash.features.timeline.story_report import SIMULTANEOUS_OUTAGE_MS, StoryLine, StoryReport
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
-from zkdash.timeline.events import LaneSegment, Outage, outages_of
-from zkdash.web.components.notified import delivery_line
+from zkdash.timeline.events import LaneSegment, Outage, find_outages
+from zkdash.web.components.notified import describe_delivery
 from zkdash.web.core.visibility import Visible
 from zkdash.zookeeper.states import State
 
@@ -73,9 +73,9 @@ async def _extend_cut_lanes(visible: Visible, lanes: Lanes, since: int, until: i
 
 
 def _find_outages(visible: Visible, name: str, lane: Sequence[LaneSegment], since: int, until: int) -> list[Outage]:
-    cluster = visible.whole.clusters.get(name)
+    cluster = visible.unfiltered.clusters.get(name)
     session_timeout_ms = 0 if cluster is None else round(cluster.config.session_timeout_s * 1000)
-    return [outage for outage in outages_of(lane, session_timeout_ms) if outage.end > since and outage.start < until]
+    return [outage for outage in find_outages(lane, session_timeout_ms) if outage.end > since and outage.start < until]
 
 
 def _may_be_cut(visible: Visible, name: str, lane: Sequence[LaneSegment], since: int, until: int) -> bool:
@@ -88,7 +88,7 @@ def _may_be_cut(visible: Visible, name: str, lane: Sequence[LaneSegment], since:
 
 
 def _to_cluster_outage(visible: Visible, name: str, outage: Outage, lane: Sequence[LaneSegment]) -> ClusterOutage:
-    cluster = visible.whole.clusters.get(name)
+    cluster = visible.unfiltered.clusters.get(name)
     has_reconnected = any(segment.state is State.CONNECTED and segment.start >= outage.end for segment in lane)
     return ClusterOutage(
         cluster=name,
@@ -135,7 +135,7 @@ class OutageReader:
             return self._causes_by_event_id[outage.event_id]
 
         event = await visible.events.get(outage.event_id)
-        evidence = None if event is None else await story_report.read_own_evidence(visible.whole, event, now)
+        evidence = None if event is None else await story_report.read_own_evidence(visible.unfiltered, event, now)
         if evidence is None:
             return ""
 
@@ -160,7 +160,7 @@ async def _read_explanation(visible: Visible, row: OutageRow, now: int) -> Expla
     event = await visible.events.get(row.id)
     if event is None:
         return Explanation(row)
-    report = await story_report.read_report(visible.whole, event, visible.clusters.names(), now)
+    report = await story_report.read_report(visible.unfiltered, event, visible.clusters.names(), now)
     if report is None:
         return Explanation(row)
 
@@ -174,8 +174,8 @@ async def _read_explanation(visible: Visible, row: OutageRow, now: int) -> Expla
 def _list_short_steps(evidence: Evidence) -> list[StoryLine]:
     """Return what happened in the words of a cluster's summary. The outage's page has the details."""
     cluster = evidence.transitions[0].cluster
-    session_lines = sequence.lines_of_events([*evidence.transitions, *evidence.notices])
-    server_lines = sequence.without_passing_roles(sequence.lines_of_servers(cluster, evidence.changes))
+    session_lines = sequence.describe_events([*evidence.transitions, *evidence.notices])
+    server_lines = sequence.drop_transient_roles(sequence.describe_server_changes(cluster, evidence.changes))
 
     return [
         StoryLine(at=line.at, who=line.who, what=line.what, is_bad=line.display_state != "connected")
@@ -188,7 +188,7 @@ async def find_incident(visible: Visible, evidence: Evidence) -> Incident | None
     """Return the incident of an outage; None if it was too short for one. Raises StoreUnavailable."""
     cluster = evidence.transitions[0].cluster
     filters = IncidentFilter((cluster,), rules=STATE_RULES, since=evidence.start + 1, until=evidence.until + 1)
-    incidents = await visible.alerts.page(filters, len(STATE_RULES))
+    incidents = await visible.alerts.find_incidents(filters, len(STATE_RULES))
 
     # The incident of a cluster that comes and goes stays open from one loss to the next.
     was_lost = any(event.to_state is State.LOST for event in evidence.transitions)
@@ -207,7 +207,7 @@ async def _read_incident_steps(visible: Visible, incident: Incident) -> list[Sto
     """Return who was notified of an incident, and who acknowledged it."""
     steps = []
     for delivery in await visible.alerts.deliveries(DeliveryFilter(incident=incident.id), MAX_DELIVERY_STEPS):
-        line = delivery_line(delivery)
+        line = describe_delivery(delivery)
         if line.at and not line.ahead:
             steps.append(StoryLine(at=line.at, who="", what=line.text, is_bad=line.bad))
 

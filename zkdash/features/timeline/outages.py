@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from zkdash.common.clock import duration
+from zkdash.common.clock import format_duration
 from zkdash.common.words import first_sentence
 from zkdash.features.timeline.evidence import Evidence
 from zkdash.features.timeline.story import FaultLocation, explain_outage
-from zkdash.web.components.labels import in_common
-from zkdash.web.components.lost_at_once import AT_ONCE_MS, FEWEST, lost_at_once
+from zkdash.web.components.labels import find_common_parts
+from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE, SIMULTANEOUS_WINDOW_MS, group_simultaneous_losses
 from zkdash.zookeeper.states import explain
 
 MIN_REPEATS_TO_FOLD = 4
@@ -66,7 +66,7 @@ class OutageRow:
     @property
     def location_suffix(self) -> str:
         """What the labels of clusters that failed at once have in common, such as " in US"; may be empty."""
-        common_parts = in_common([outage.label for outage in self.outages])
+        common_parts = find_common_parts([outage.label for outage in self.outages])
         return f" in {common_parts}" if common_parts else ""
 
     @property
@@ -83,11 +83,11 @@ class OutageRow:
         durations_ms = [outage.end - outage.start for outage in self.outages]
         have_all_ended = all(outage.ended for outage in self.outages)
         if self.is_repeated:
-            total = duration(sum(durations_ms))
+            total = format_duration(sum(durations_ms))
             return f"{total} in all" if have_all_ended else f"at least {total} in all"
 
-        shortest = duration(min(durations_ms))
-        longest = duration(max(durations_ms))
+        shortest = format_duration(min(durations_ms))
+        longest = format_duration(max(durations_ms))
         if not have_all_ended:
             return f"at least {shortest}"
         return longest if shortest == longest else f"up to {longest}"
@@ -146,7 +146,7 @@ def _split_into_bursts(outages: Sequence[ClusterOutage]) -> list[list[ClusterOut
     bursts: list[dict[str, ClusterOutage]] = []
     previous_start = 0
     for outage in outages:
-        if not bursts or outage.cluster in bursts[-1] or outage.start - previous_start > AT_ONCE_MS:
+        if not bursts or outage.cluster in bursts[-1] or outage.start - previous_start > SIMULTANEOUS_WINDOW_MS:
             bursts.append({})
         bursts[-1][outage.cluster] = outage
         previous_start = outage.start
@@ -154,9 +154,9 @@ def _split_into_bursts(outages: Sequence[ClusterOutage]) -> list[list[ClusterOut
 
 
 def _group_by_location(burst: Sequence[ClusterOutage], cluster_count: int) -> list[list[ClusterOutage]]:
-    if len(burst) < FEWEST:
+    if len(burst) < MIN_GROUP_SIZE:
         return [[outage] for outage in burst]
-    return lost_at_once([(outage.start, outage.label, outage) for outage in burst], cluster_count)
+    return group_simultaneous_losses([(outage.start, outage.label, outage) for outage in burst], cluster_count)
 
 
 def _fold_repeats(outages: Sequence[ClusterOutage], max_gap_ms: int) -> Iterator[OutageRow]:

@@ -9,8 +9,8 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.alerts.incidents import STATE_RULES, Incident
-from zkdash.common.clock import duration
-from zkdash.features.sessions.views import what_to_check
+from zkdash.common.clock import format_duration
+from zkdash.features.sessions.views import advise_on_loss
 from zkdash.features.timeline import story_report
 from zkdash.features.timeline.address import RANGE_WORDS, VIEW_WORDS, TimelineAddress, parse_address
 from zkdash.features.timeline.outage_list import find_incident
@@ -25,7 +25,7 @@ from zkdash.features.timeline.story_view import (
 from zkdash.features.timeline.views import TIMELINE, TimelineView
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.timeline.events import SESSIONS_SUBJECT, Event
-from zkdash.timeline.wording import title_of
+from zkdash.timeline.wording import format_event_title
 from zkdash.web.components.outage import read_impact
 from zkdash.web.components.outage_page import INCIDENT_PAGE
 from zkdash.web.core import ZKDASH
@@ -35,7 +35,7 @@ from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import TimelineQuery
 from zkdash.web.core.urls import absolute_url, url_for_event
 from zkdash.web.core.visibility import Visible, visible_to
-from zkdash.web.core.words import STATE_WORDS, of_event
+from zkdash.web.core.words import STATE_WORDS, name_event_state
 from zkdash.zookeeper.states import Cause, EventKind, State
 
 MAX_STEPS_SHOWN = 10
@@ -54,7 +54,7 @@ async def show_timeline(request: web.Request) -> web.Response:
     visible = visible_to(request)
     views = request.app[TIMELINE]
     address, problems = parse_address(request.query, is_shared=is_for_share_link(request))
-    content = TimelineView(address, visible.level) if problems else await views.read(address, visible.level)
+    content = TimelineView(address, visible.permissions) if problems else await views.read(address, visible.permissions)
 
     watched_names = visible.clusters.names()
     selected_names = address.time.clusters
@@ -91,7 +91,7 @@ async def show_event(request: web.Request) -> web.Response:
     if report is not None:
         return await _render_outage_page(request, report, link, details)
 
-    headline = "clients lost their sessions" if event.subject == SESSIONS_SUBJECT else title_of(event)
+    headline = "clients lost their sessions" if event.subject == SESSIONS_SUBJECT else format_event_title(event)
     title = f"{visible.clusters.label(event.cluster)}: {headline}"
     return _render_event_page(request, event, title=title, link=link, parts=details)
 
@@ -150,13 +150,13 @@ async def _render_event_details(visible: Visible, event: Event) -> Markup:
         event=event,
         is_watched=visible.clusters.get(event.cluster) is not None,
         about=await visible.events.get(event.about) if event.about is not None else None,
-        notices=await visible.events.about(event.id),
+        notices=await visible.events.find_notices(event.id),
         previous_event=earlier_events[0] if earlier_events else None,
         next_event=later_events[0] if later_events else None,
         previous_state=name_previous_state(event, earlier_events),
         lasted_ms=_find_state_duration_ms(event, later_events),
         is_ongoing=_is_state_ongoing(visible, event),
-        incidents=await visible.alerts.of_event(event.id),
+        incidents=await visible.alerts.find_incidents_of_event(event.id),
         deliveries=await visible.alerts.deliveries(DeliveryFilter(event=event.id), MAX_DELIVERIES_SHOWN),
     )
 
@@ -171,7 +171,7 @@ def name_previous_state(event: Event, earlier_events: Sequence[Event]) -> str:
 
     for earlier in earlier_events:
         if earlier.kind is EventKind.STATE and earlier.to_state is event.from_state:
-            return of_event(earlier)
+            return name_event_state(earlier)
         if earlier.kind is EventKind.STATE or earlier.cause is Cause.NEVER_CONNECTED:
             break
     return STATE_WORDS[event.from_state]
@@ -199,8 +199,8 @@ async def _render_story(request: web.Request, report: StoryReport) -> Markup:
     evidence = report.evidence
     first_event_id = evidence.transitions[0].id
 
-    incidents = await visible.alerts.of_event(first_event_id)
-    applications = dashboard.apps.latest(name).statuses if visible.level.sees_whole(name) else ()
+    incidents = await visible.alerts.find_incidents_of_event(first_event_id)
+    applications = dashboard.apps.latest(name).statuses if visible.permissions.sees_whole(name) else ()
     timeline = TimelineAddress(TimelineQuery())
     return fragment(
         "timeline/_story.html",
@@ -216,7 +216,7 @@ async def _render_story(request: web.Request, report: StoryReport) -> Markup:
         lines=story_report.list_story_lines(evidence),
         cluster=visible.clusters.get(name),
         losses=report.losses,
-        what_to_check=what_to_check,
+        what_to_check=advise_on_loss,
     )
 
 
@@ -245,7 +245,7 @@ def to_markdown(report: StoryReport, title: str, url: str = "") -> str:
         url=url,
         report=report,
         evidence=evidence,
-        lasted=duration(evidence.until - evidence.start),
+        lasted=format_duration(evidence.until - evidence.start),
         lines=story_report.list_story_lines(evidence),
         md=escape_markdown,
     )

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 
 from zkdash.common import released_texts
 from zkdash.common.words import count, listed
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, states_at
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_states_at
 from zkdash.features.timeline.evidence import (
     FAILURE_DETECTION_MS,
     MEMBER_STATES,
@@ -165,7 +165,7 @@ def _take_snapshots(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -
 
     snapshots: list[StatesByServer] = []
     for at in (since, *change_times):
-        states = states_at(evidence.changes, at)
+        states = find_states_at(evidence.changes, at)
         snapshots.append({name: state for name, state in states.items() if name in names})
     return snapshots
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Protocol
 
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, resumed_leaders
+from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders
 from zkdash.features.timeline.evidence import (
     EVIDENCE_MARGIN_MS,
     FAILURE_DETECTION_MS,
@@ -16,7 +16,7 @@ from zkdash.features.timeline.evidence import (
 )
 from zkdash.features.timeline.story import Story, explain_outage
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import what_happened
+from zkdash.timeline.wording import describe_event
 from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, State
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ def list_story_lines(evidence: Evidence) -> list[StoryLine]:
     It contains the states of the session and the servers, and the rules that fired or resolved.
     """
     lines = [_event_to_line(event) for event in (*evidence.transitions, *evidence.notices, *evidence.rules)]
-    still_leads = resumed_leaders(evidence.changes)
+    still_leads = find_resumed_leaders(evidence.changes)
     lines += [_change_to_line(change, still_leads.get(change)) for change in evidence.changes if change.was is not None]
 
     lines_of_outage = [line for line in lines if is_near_outage(line.at, evidence)]
@@ -73,7 +73,7 @@ def _event_to_line(event: Event) -> StoryLine:
         return StoryLine(
             at=event.at,
             who=event.subject or event.cluster,
-            what=what_happened(event).rstrip("."),
+            what=describe_event(event).rstrip("."),
             is_bad=event.cause is Cause.FIRING,
             event_id=event.id,
         )

@@ -8,9 +8,9 @@ from aiohttp import web
 
 from zkdash.common.clock import now_ms
 from zkdash.common.words import listed
-from zkdash.ensemble.failures import MOST_NAMED
+from zkdash.ensemble.failures import MAX_NAMED_SERVERS
 from zkdash.features.sessions.losses import Loss
-from zkdash.features.sessions.views import get_sight, read_losses
+from zkdash.features.sessions.views import get_visibility, read_losses
 from zkdash.features.timeline import story_report
 from zkdash.features.timeline.evidence import Evidence
 from zkdash.features.timeline.story_report import SIMULTANEOUS_OUTAGE_MS, StoryReport
@@ -53,7 +53,7 @@ async def read_visible_report(request: web.Request, event: Event) -> StoryReport
     if report is None:
         return None
 
-    readable_rules = tuple(visible.reader.word_event(rule) for rule in report.evidence.rules)
+    readable_rules = tuple(visible.reader.redact_event(rule) for rule in report.evidence.rules)
     evidence = replace(report.evidence, rules=readable_rules)
     return replace(report, evidence=evidence, losses=await _read_visible_losses(request, event.cluster, evidence))
 
@@ -67,7 +67,7 @@ async def _read_visible_losses(request: web.Request, name: str, evidence: Eviden
     losses = await read_losses(
         request, cluster, MAX_LOSSES, since=evidence.start, until=evidence.until + LOST_SESSION_MARGIN_MS
     )
-    if not losses and get_sight(request, cluster).is_ruled_out:
+    if not losses and get_visibility(request, cluster).is_ruled_out:
         return None
     return tuple(losses)
 
@@ -75,7 +75,7 @@ async def _read_visible_losses(request: web.Request, name: str, evidence: Eviden
 async def name_affected_clusters(visible: Visible, report: StoryReport) -> str:
     """Return the labels of all clusters on the same servers that had the outage, that of the event first."""
     own_name = report.event.cluster
-    neighbours = [name for name in visible.clusters.together(own_name) if name != own_name]
+    neighbours = [name for name in visible.clusters.clusters_on_same_ensemble(own_name) if name != own_name]
 
     names = [own_name]
     if neighbours:
@@ -85,4 +85,4 @@ async def name_affected_clusters(visible: Visible, report: StoryReport) -> str:
         )
         disconnected = {event.cluster for event in events if event.from_state is State.CONNECTED}
         names += [name for name in neighbours if name in disconnected]
-    return listed([visible.clusters.label(name) for name in names], MOST_NAMED)
+    return listed([visible.clusters.label(name) for name in names], MAX_NAMED_SERVERS)

@@ -24,13 +24,20 @@ from zkdash.features.timeline.outages import OutageRow
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.events import SESSIONS_SUBJECT, Event
 from zkdash.timeline.topics import EVENT_RECORDED
-from zkdash.timeline.wording import what_happened
+from zkdash.timeline.wording import describe_event
 from zkdash.web.components import lanes
-from zkdash.web.components.cluster_state import cluster_state
-from zkdash.web.components.lanes import MOST, LaneSpan, Tick, by_cluster, lane_of, swimlane
+from zkdash.web.components.cluster_state import determine_cluster_state
+from zkdash.web.components.lanes import (
+    MAX_MARKED_INCIDENTS,
+    LaneSpan,
+    Tick,
+    build_lane,
+    group_by_cluster,
+    render_swimlane,
+)
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.elements import is_update, render_again
-from zkdash.web.core.failures import if_readable
+from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.time_range import TimelineQuery
 from zkdash.web.core.visibility import Visible
@@ -147,7 +154,7 @@ class TimelineViews(SitePart):
         cache = self._view_cache if is_update() else {}
         view = cache.get((address, permissions))
         if view is None or not view.is_fresh(now_ms()):
-            view = await if_readable(self._dashboard, self._read_period(address, permissions))
+            view = await read_or_none(self._dashboard, self._read_period(address, permissions))
             if view is None:
                 return TimelineView(address, permissions, error=UNREADABLE_DATABASE)
             view = await self._add_list(view)
@@ -167,12 +174,12 @@ class TimelineViews(SitePart):
 
         segments = await visible.events.lanes(_find_matching_clusters(visible, address), since, until)
         filters = IncidentFilter(clusters=tuple(_to_cluster_filter(visible, address) or ()), since=since, until=until)
-        incidents = await visible.alerts.page(filters, MOST)
+        incidents = await visible.alerts.find_incidents(filters, MAX_MARKED_INCIDENTS)
         return TimelineView(
             address=address,
             permissions=permissions,
             segments=segments,
-            incidents=by_cluster(incidents),
+            incidents=group_by_cluster(incidents),
             all_outages=await read_outage_rows(visible, segments, since, until),
             read_at=now,
         )
@@ -207,7 +214,7 @@ class TimelineViews(SitePart):
         )
         page = events[:EVENTS_PER_PAGE]
 
-        incidents = await self._dashboard.alerts.opened_by([event.id for event in page])
+        incidents = await self._dashboard.alerts.find_incidents_opened_by([event.id for event in page])
         incident_id_by_event = {incident.opened_event_id: incident.id for incident in incidents}
 
         # Some events are recorded later than they happened, such as lost sessions.
@@ -226,7 +233,7 @@ class TimelineViews(SitePart):
         now = now_ms()
         since, until = time.since(now), time.until(now)
         if time.live:  # monitoring may have begun later
-            since = lanes.starts_at(view.segments.values(), since, until)
+            since = lanes.find_axis_start(view.segments.values(), since, until)
 
         lanes_by_cluster = self._make_cluster_lanes(view, now)
         if time.clusters:
@@ -241,11 +248,11 @@ class TimelineViews(SitePart):
         folds = {}
         for group in groups:
             if group.title:
-                spans = lanes.folded(lane.spans for lane in group.lanes)
+                spans = lanes.merge_lanes(lane.spans for lane in group.lanes)
                 folds[group.key] = render_lane(name=f"~{group.key}", title=group.title, spans=spans, incidents=())
 
         tick_count = 8 if until - since <= 36 * HOUR_MS else 6
-        ticks = lanes.axis(since, until, tick_count, runs_on=bool(time.live))
+        ticks = lanes.list_ticks(since, until, tick_count, runs_on=bool(time.live))
         return RenderedLanes(groups=groups, markup=markup, folds=folds, ticks=ticks, since=since, until=until)
 
     def _make_cluster_lanes(self, view: TimelineView, now: int) -> dict[str, ClusterLane]:
@@ -257,7 +264,7 @@ class TimelineViews(SitePart):
         lanes_by_cluster = {}
         for name in view.segments or _find_matching_clusters(visible, view.address):
             cluster = self._dashboard.clusters.get(name) if visible.clusters.sees(name) else None
-            spans = lane_of(cluster, view.segments.get(name, ()), now, to_now=extends_to_now)
+            spans = build_lane(cluster, view.segments.get(name, ()), now, to_now=extends_to_now)
 
             current_state = ""
             failure = ""
@@ -277,7 +284,7 @@ class TimelineViews(SitePart):
 
     def _find_failure(self, cluster: ClusterFacts) -> str:
         """Return why a cluster is red on other pages, such as "no quorum"; empty if its servers can serve."""
-        state = cluster_state(cluster.status, self._dashboard.ensemble.latest(cluster.name))
+        state = determine_cluster_state(cluster.status, self._dashboard.ensemble.latest(cluster.name))
         return state.word if state.display_state is DisplayState.LOST else ""
 
     def _render_lane(
@@ -301,7 +308,7 @@ class TimelineViews(SitePart):
         if cached is not None and cached.fingerprint == fingerprint:
             return cached.markup
 
-        markup = swimlane(name, spans, since, time.until(now), live=time.live, incidents=incidents, title=title)
+        markup = render_swimlane(name, spans, since, time.until(now), live=time.live, incidents=incidents, title=title)
         if len(self._lane_cache) >= MAX_CACHED_LANES:
             self._lane_cache.clear()
         self._lane_cache[key] = _CachedLane(fingerprint, markup)
@@ -328,5 +335,5 @@ def _to_cluster_filter(visible: Visible, address: TimelineAddress) -> list[str] 
 
 def _render_event_row(event: Event, label: str, incident_id: int | None) -> Markup:
     """Render an event of the cluster with this label."""
-    description = what_happened(event)
+    description = describe_event(event)
     return fragment("timeline/_event.html", event=event, label=label, incident_id=incident_id, description=description)

@@ -95,7 +95,9 @@ def _get_versions(request: web.Request, cluster: ClusterReader) -> ClusterVersio
             servers_without_version.append(server.name)
 
     releases = request.app[RELEASES]
-    servers_by_release = {releases.of(version): servers for version, servers in sorted(servers_by_version.items())}
+    servers_by_release = {
+        releases.get_status(version): servers for version, servers in sorted(servers_by_version.items())
+    }
     return ClusterVersions(cluster, servers_by_release, servers_without_version)
 
 

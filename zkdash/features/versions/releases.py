@@ -88,7 +88,7 @@ class Releases:
     vulnerabilities: tuple[Vulnerability, ...]
     data_loss: tuple[Vulnerability, ...] = ()
 
-    def of(self, version: str) -> ReleaseStatus:
+    def get_status(self, version: str) -> ReleaseStatus:
         """Return the status of a version, as servers report it, such as "3.8.4"."""
         match = re.match(r"3\.\d+\.\d+", version)
         numbers = _parse_version(match[0]) if match else ()

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal
 from aiohttp import web
 from kazoo.protocol.states import ZnodeStat
 
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.features.recorder.pages import RECORDER
 from zkdash.features.recorder.restore import only_counted, past_znodes
 from zkdash.features.recorder.restore_page import read as read_recorded
@@ -17,7 +17,7 @@ from zkdash.features.recorder.restore_page import read_counted, read_requested_t
 from zkdash.features.znodes.pages import LISTER
 from zkdash.features.znodes.view import parse_children_query
 from zkdash.web.api import (
-    UNMASK,
+    UNMASK_DESCRIPTION,
     Fields,
     Flag,
     Id,
@@ -30,10 +30,10 @@ from zkdash.web.api import (
     get,
     read_limit,
 )
-from zkdash.web.api.streams import has_gone, stream
-from zkdash.web.core.audit import unmask, write_audit_entry
+from zkdash.web.api.streams import has_disconnected, stream
+from zkdash.web.core.audit import authorize_unmasking, write_audit_entry
 from zkdash.web.core.query import Query
-from zkdash.web.core.visibility import cluster_of
+from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.children import ChildrenPage
 from zkdash.znodes.data_view import for_json
 from zkdash.znodes.export import MAX_ZIPPED, TYPES, ExportFormat, ExportOptions, export, export_known
@@ -67,8 +67,8 @@ class Stat(Fields):
     czxid: Annotated[int, f"The zxid of the transaction that created the znode. {ZXID}"]
     mzxid: Annotated[int, f"The zxid of the last change of its data. {ZXID}"]
     pzxid: Annotated[int, f"The zxid of the last change of its list of children. {ZXID}"]
-    ctime: Annotated[str, iso]
-    mtime: Annotated[str, iso]
+    ctime: Annotated[str, format_iso_time]
+    mtime: Annotated[str, format_iso_time]
     ctime_ms: int
     mtime_ms: int
     version: int
@@ -196,7 +196,7 @@ class ZnodesParameters(Fields):
     sort: Annotated[Sort, Keywords(default=Sort.NAME)]
     skip: Id
     limit: Limit
-    unmask: Annotated[Flag, UNMASK]
+    unmask: Annotated[Flag, UNMASK_DESCRIPTION]
 
 
 @get("/api/v1/clusters/{name}/znodes", "clusters", 503, query=ZnodesParameters)
@@ -206,8 +206,8 @@ async def get_znode(request: web.Request) -> ZnodeJson:
     path = paths.from_text(query.text("path", "/"))
     children_query = parse_children_query(query)
     limit = read_limit(query)
-    unmasked = query.flag("unmask") and await unmask(request, request.match_info["name"], path)
-    cluster = cluster_of(request, unmask=unmasked)
+    unmasked = query.flag("unmask") and await authorize_unmasking(request, request.match_info["name"], path)
+    cluster = require_cluster(request, unmask=unmasked)
 
     (value, stat), listing = await asyncio.gather(
         cluster.data(path), _read_sorted_children(request, cluster, path, children_query, limit)
@@ -245,7 +245,7 @@ async def _read_sorted_children(
 ) -> ChildrenPage:
     """Return the requested page of children, fully sorted. Raises 400 for an impossible order or filter."""
     listing = await request.app[LISTER].page(cluster, path, children_query, limit)
-    while listing.progress is not None and not has_gone(request):
+    while listing.progress is not None and not has_disconnected(request):
         listing = await request.app[LISTER].page(cluster, path, children_query, limit)
     if listing.trouble:
         await cluster.stat(path)  # raises an error that says why
@@ -259,7 +259,7 @@ async def count_znodes(request: web.Request) -> Count:
 
     The server counts them, so this is quick. It needs ZooKeeper 3.6 or later, and access to the whole subtree.
     """
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     path = paths.from_text(Query(request).text("path", "/"))
     return Count(path=path, znodes=await cluster.count(path))
 
@@ -281,7 +281,7 @@ class ExportQuery(PathParameters):
     stat: Switch
     acl: Switch
     wait: Annotated[int, Keywords(minimum=0, maximum=MAX_WAIT_S, default=0)]
-    unmask: Annotated[Switch, UNMASK]
+    unmask: Annotated[Switch, UNMASK_DESCRIPTION]
 
 
 @get(
@@ -310,9 +310,9 @@ async def export_subtree(request: web.Request) -> web.StreamResponse:
             text="Secrets in recorded changes were masked before they were stored: leave out unmask."
         )
     if unmasked:
-        await unmask(request, request.match_info["name"], path, "unmask-export")
+        await authorize_unmasking(request, request.match_info["name"], path, "unmask-export")
 
-    cluster = cluster_of(request, unmask=unmasked)
+    cluster = require_cluster(request, unmask=unmasked)
     at = await read_requested_time(request.app[RECORDER], cluster, query, path)
     options = ExportOptions(
         cluster=cluster.name,
@@ -360,7 +360,7 @@ async def _stream_live_export(
     request: web.Request, cluster: ClusterReader, options: ExportOptions, wait_s: float
 ) -> web.StreamResponse:
     reads = cluster.bulk()
-    if options.format is ExportFormat.ZIP and (await reads.total(options.path) or 0) > MAX_ZIPPED:
+    if options.format is ExportFormat.ZIP and (await reads.count_subtree(options.path) or 0) > MAX_ZIPPED:
         raise web.HTTPBadRequest(text=f"A zip has at most {MAX_ZIPPED:,} znodes: take json or yaml, or a part of it.")
 
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))

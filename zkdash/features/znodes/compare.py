@@ -17,7 +17,7 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.visibility import VisibleClusters, visible_to
 from zkdash.znodes.compare import CompareJob, IgnoreRules
-from zkdash.znodes.patterns import BadPattern, MatchMode, of_names
+from zkdash.znodes.patterns import BadPattern, MatchMode, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import InvalidPath, paths
 
@@ -108,7 +108,7 @@ class CompareQuery:
         compared.append("the next sequence number of znodes that have sequential children or none")
         return f"Compared: {listed(compared)}. Not compared: {listed(skipped)}."
 
-    def pieces(self, job: CompareJob) -> Mapping[str, Markup]:
+    def render_elements(self, job: CompareJob) -> Mapping[str, Markup]:
         rows, position = read_result_page(job.records, self.page, PAGE_SIZE)
         results = fragment("znodes/_compare_results.html", query=self, job=job, rows=rows, **position)
         return {
@@ -126,7 +126,7 @@ def parse_fields(fields: Fields, clusters: VisibleClusters) -> tuple[CompareQuer
     ignored_paths = _split_lines(fields, "ignore")
     for pattern in ignored_paths:
         try:
-            of_names(pattern, MatchMode.GLOB)
+            compile_name_matcher(pattern, MatchMode.GLOB)
         except BadPattern as error:
             problems["ignore"] = f"Ignored paths: {error}"
     for name in ("acl", "ephemerals"):

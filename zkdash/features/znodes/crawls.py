@@ -20,7 +20,7 @@ from zkdash.zookeeper.topics import CLUSTER_CONNECTED, CLUSTERS_CHANGED
 
 STOP_TIMEOUT_S = 0.5
 MIN_UPDATE_INTERVAL_S = 0.2
-AT_ONCE_S = 0.15
+FIRST_RESULTS_TIMEOUT_S = 0.15
 """Results that are available within this time are part of the first response."""
 MAX_AUTOMATIC_RESUMES = 3
 """How often a crawl on an open page continues by itself after an outage, in case it causes the outages."""
@@ -39,7 +39,7 @@ class CrawlQuery(Protocol[J]):
     def create_job(self) -> J:
         """Create the job."""
 
-    def pieces(self, job: J) -> Mapping[str, Markup]:
+    def render_elements(self, job: J) -> Mapping[str, Markup]:
         """Return the rendered elements of the page that change, by id."""
 
     def url(self) -> str:
@@ -59,7 +59,7 @@ async def crawl_context(request: web.Request, query: CrawlQuery[J] | None) -> Ma
     jobs = request.app[CRAWLS].jobs
     if is_update():  # it's rendered again and again, so it only reads
         current_job = cast(J, jobs.find(query.key) or jobs.open(query.key, query.create_job))
-        return {"job": current_job, "elements": query.pieces(current_job), "refresh": False}
+        return {"job": current_job, "elements": query.render_elements(current_job), "refresh": False}
 
     action = Query(request).text("run")
     if action == "stop":
@@ -73,8 +73,8 @@ async def crawl_context(request: web.Request, query: CrawlQuery[J] | None) -> Ma
         raise web.HTTPSeeOther(query.url())
 
     job = jobs.open(query.key, query.create_job)
-    await _wait_for_end(job, AT_ONCE_S)
-    return {"job": job, "elements": query.pieces(job), "refresh": not job.phase.ended}
+    await _wait_for_end(job, FIRST_RESULTS_TIMEOUT_S)
+    return {"job": job, "elements": query.render_elements(job), "refresh": not job.phase.ended}
 
 
 async def _stop_crawl(jobs: Jobs, query: CrawlQuery[J]) -> Mapping[str, Any]:
@@ -85,7 +85,7 @@ async def _stop_crawl(jobs: Jobs, query: CrawlQuery[J]) -> Mapping[str, Any]:
         return NO_JOB
 
     await _wait_for_end(job, STOP_TIMEOUT_S)
-    return {"job": job, "elements": query.pieces(cast(J, job)), "refresh": False, "live_page": ""}
+    return {"job": job, "elements": query.render_elements(cast(J, job)), "refresh": False, "live_page": ""}
 
 
 def parse_page_number(text: str) -> int:
@@ -143,6 +143,6 @@ def crawl_updates(parse_query: Callable[[web.Request], CrawlQuery[J] | None]) ->
                     version = job.number
                     yield
                     await asyncio.sleep(MIN_UPDATE_INTERVAL_S)
-                    await job.after(version)
+                    await job.wait_for_change(version)
 
     return Live(follow=follow)

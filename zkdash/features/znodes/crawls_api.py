@@ -13,9 +13,9 @@ from zkdash.features.znodes import search as search_page
 from zkdash.features.znodes import usage as usage_page
 from zkdash.features.znodes.crawls import CRAWLS
 from zkdash.web.api import Fields, Flag, Keywords, PathParameters, Rounded, ZnodePath, get
-from zkdash.web.api.streams import has_gone, stream
+from zkdash.web.api.streams import has_disconnected, stream
 from zkdash.web.core.query import Query
-from zkdash.web.core.visibility import cluster_of, visible_to
+from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.compare import CompareJob, CompareSide, Counts, DifferenceKind
 from zkdash.znodes.jobs import Job, Part, ResultFile
 from zkdash.znodes.patterns import MatchMode
@@ -368,14 +368,14 @@ async def get_usage(request: web.Request) -> UsageJson:
     zkdash reads the whole subtree first, which takes a while if it's large.
     """
     parameters = Query(request)
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     query = usage_page.UsageQuery(cluster, paths.from_text(parameters.text("path", "/")))
     if not cluster.is_connected():
         await cluster.stat(query.path)  # raises an error that says why
 
     with request.app[CRAWLS].jobs.viewing(query.key, query.create_job) as job:
-        while not job.phase.ended and not has_gone(request):
-            await job.after(job.number, DISCONNECT_POLL_INTERVAL_S)
+        while not job.phase.ended and not has_disconnected(request):
+            await job.wait_for_change(job.number, DISCONNECT_POLL_INTERVAL_S)
 
     usage = job.usage
 
@@ -408,7 +408,7 @@ async def _stream_results(
             sent = min(len(get_results()), sent + MAX_RECORDS_PER_WRITE)
         if has_ended:
             break
-        await job.after(version, DISCONNECT_POLL_INTERVAL_S)
+        await job.wait_for_change(version, DISCONNECT_POLL_INTERVAL_S)
 
     yield orjson.dumps({"end": summarize()}, option=orjson.OPT_APPEND_NEWLINE)
 

@@ -16,7 +16,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.clock import now_ms
-from zkdash.common.invisible import visible
+from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import is_moment
 from zkdash.features.znodes.view import (
     MISSING,
@@ -27,17 +27,17 @@ from zkdash.features.znodes.view import (
     read_znode_context,
 )
 from zkdash.features.znodes.watched import ZNODES, ZnodeNotice, ZnodeSnapshot, build_news_context
-from zkdash.web.components.applications import about_znode
+from zkdash.web.components.applications import render_znode_purpose
 from zkdash.web.core import CHILDREN, HOLDERS, ZKDASH, urls
-from zkdash.web.core.audit import unmask
+from zkdash.web.core.audit import authorize_unmasking
 from zkdash.web.core.elements import is_update, mark_outdated, render_again
-from zkdash.web.core.failures import Failure, failure_of
+from zkdash.web.core.failures import Failure, to_failure
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
-from zkdash.web.core.visibility import asked_znode, cluster_of
+from zkdash.web.core.visibility import require_cluster, require_znode
 from zkdash.web.core.words import OPERATIONS
 from zkdash.znodes import data_view
-from zkdash.znodes.children import ChildrenLister, TreeLevel, with_looks
+from zkdash.znodes.children import ChildrenLister, TreeLevel, add_summaries
 from zkdash.znodes.commands import commands
 from zkdash.znodes.data_view import Charset
 from zkdash.znodes.reader import ClusterReader
@@ -69,7 +69,7 @@ async def show(request: web.Request) -> web.StreamResponse:
     `?raw=1` returns the data as a file (`opened=1`: decompressed), `?text=1` as plain text in one view.
     """
     query = Query(request)
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     if "complete" in query:
         return await render_completions(request, cluster, query.text("path").strip())
     if "path" in query:
@@ -78,8 +78,8 @@ async def show(request: web.Request) -> web.StreamResponse:
     path = parse_path(request)
     if is_update():
         return await render_update(request, cluster, path, ZnodeQuery.parse(query))
-    if query.flag("unmask") and await unmask(request, cluster.name, path):
-        cluster = cluster_of(request, unmask=True)
+    if query.flag("unmask") and await authorize_unmasking(request, cluster.name, path):
+        cluster = require_cluster(request, unmask=True)
 
     try:
         return await _show_znode(request, cluster, path, query)
@@ -153,7 +153,7 @@ def head_context(request: web.Request, cluster: ClusterReader, path: str, znode_
     dashboard = request.app[ZKDASH]
     real_path = paths.server_path(cluster.config.path, path)
     return {
-        "about": about_znode(dashboard.apps.latest(cluster.name), cluster, path),
+        "about": render_znode_purpose(dashboard.apps.latest(cluster.name), cluster, path),
         "commands": commands(cluster.connection_string, real_path, znode_stat.version),
         "version": znode_stat.version,
         "editor": editor_link(dashboard.config.web.editor, cluster.name, real_path),
@@ -221,7 +221,7 @@ async def _read_tree(
     request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery
 ) -> tuple[TreeLevel, ...]:
     after = query.children.after if not query.children.filter else ""
-    return await with_looks(cluster, await request.app[CHILDREN].branches(cluster, path, after))
+    return await add_summaries(cluster, await request.app[CHILDREN].read_tree_levels(cluster, path, after))
 
 
 async def render_tree_level(request: web.Request, cluster: ClusterReader, path: str, side: TreeSide) -> web.Response:
@@ -231,9 +231,9 @@ async def render_tree_level(request: web.Request, cluster: ClusterReader, path: 
     try:
         children, _ = await request.app[CHILDREN].page(cluster, path, after)
     except READ_ERRORS as error:
-        failure = failure_of(error, request)
+        failure = to_failure(error, request)
         return render(request, "znodes/_trouble.html", status=failure.status, failure=failure, after=after, **context)
-    (branch,) = await with_looks(cluster, (TreeLevel(path, children),))
+    (branch,) = await add_summaries(cluster, (TreeLevel(path, children),))
     return render(request, "znodes/_rows.html", branch=branch, ends=(side,), **context)
 
 
@@ -279,10 +279,10 @@ async def render_missing(request: web.Request, cluster: ClusterReader, path: str
 
     A znode that the user may not see gets the same response, but never appears.
     """
-    nearest = await request.app[CHILDREN].nearest(cluster, path)
-    detail = f"{visible(path)} doesn't exist, or it has just been deleted."
+    nearest = await request.app[CHILDREN].find_existing_ancestor(cluster, path)
+    detail = f"{escape_invisible(path)} doesn't exist, or it has just been deleted."
     if is_moment(cluster.name):
-        detail = f"{visible(path)} didn't exist at this moment."
+        detail = f"{escape_invisible(path)} didn't exist at this moment."
     elif path == "/":
         detail = f"The path that is configured for this cluster, {cluster.config.path}, doesn't exist."
 
@@ -310,7 +310,9 @@ def _list_links_from_missing(cluster: ClusterReader, path: str, nearest_ancestor
     elif cluster.config.record:
         links.append(("Its recorded changes", history_url))
     if path != "/":
-        links.append((f"Up to {visible(nearest_ancestor)}", urls.url_for_znode(cluster.name, nearest_ancestor)))
+        links.append(
+            (f"Up to {escape_invisible(nearest_ancestor)}", urls.url_for_znode(cluster.name, nearest_ancestor))
+        )
     if not is_moment(cluster.name):
         links.append((f"Cluster {cluster.label}", cluster_url))
     links.append(("Overview", urls.at("/")))
@@ -340,7 +342,7 @@ def parse_path(request: web.Request) -> str:
 
 async def show_holder(request: web.Request) -> web.Response:
     """GET /clusters/{name}/holder?path=: the session that owns an ephemeral znode."""
-    cluster, path = asked_znode(request)
+    cluster, path = require_znode(request)
     holding = await request.app[HOLDERS].holding(cluster, path)
     template = "znodes/_holder.html" if is_partial(request) else "znodes/holder_page.html"
     return render(request, template, cluster=cluster, path=path, holding=holding, operations=OPERATIONS)
@@ -348,7 +350,7 @@ async def show_holder(request: web.Request) -> web.Response:
 
 async def show_watchers(request: web.Request) -> web.Response:
     """GET /clusters/{name}/watchers?path=: the sessions that watch a znode."""
-    cluster, path = asked_znode(request)
+    cluster, path = require_znode(request)
     watching = await request.app[HOLDERS].watching(cluster, path)
     template = "znodes/_watchers.html" if is_partial(request) else "znodes/watchers_page.html"
     return render(request, template, cluster=cluster, path=path, watching=watching)

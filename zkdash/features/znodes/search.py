@@ -69,7 +69,7 @@ class SearchQuery:
         search = self.parsed.search
         return search.data if search.data_as is MatchMode.TEXT and len(search.data) <= MAX_FIND_CHARS else ""
 
-    def pieces(self, job: SearchJob) -> Mapping[str, Markup]:
+    def render_elements(self, job: SearchJob) -> Mapping[str, Markup]:
         hits, position = read_result_page(job.hits, self.page, PAGE_SIZE)
         return {
             "run": fragment("znodes/_search_run.html", query=self, job=job, total=position["total"]),

@@ -18,9 +18,9 @@ from zkdash.web.core import CHILDREN
 from zkdash.web.core.elements import mark_outdated
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.visibility import cluster_of, visible_to
-from zkdash.znodes.children import ChildrenReader, TreeLevel, with_looks
-from zkdash.znodes.pages import page_of
+from zkdash.web.core.visibility import require_cluster, visible_to
+from zkdash.znodes.children import ChildrenReader, TreeLevel, add_summaries
+from zkdash.znodes.pages import find_page_after
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, ReplyTooLarge, paths
 
@@ -47,7 +47,7 @@ class OpenBranch:
 
 async def show(request: web.Request) -> web.Response:
     """GET /clusters/{name}/tree?branch=&branch=: the present rows of these branches, for an open page of a znode."""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     rows_by_branch = {}
     try:
         for branch in parse_branches(request):
@@ -122,7 +122,9 @@ async def read_branch(children: ChildrenReader, cluster: ClusterReader, branch: 
     names, _ = await children.names(cluster, branch.path)
     start = bisect_left(names, branch.first)
     after = names[start - 1] if start else ""
-    page = page_of(names, after, branch.size)
-    page = replace(page, previous=page_of(names, after).previous)  # earlier rows are loaded one usual page at a time
-    (level,) = await with_looks(cluster, (TreeLevel(branch.path, page),))
+    page = find_page_after(names, after, branch.size)
+    page = replace(
+        page, previous=find_page_after(names, after).previous
+    )  # earlier rows are loaded one usual page at a time
+    (level,) = await add_summaries(cluster, (TreeLevel(branch.path, page),))
     return level

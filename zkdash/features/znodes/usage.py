@@ -15,7 +15,7 @@ from zkdash.features.znodes.crawls import crawl_context
 from zkdash.web.core import urls
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, is_partial, render
-from zkdash.web.core.visibility import cluster_of
+from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.treemap import squarify
 from zkdash.znodes.usage import SubtreeTotals, Usage, UsageJob
@@ -62,7 +62,7 @@ class UsageQuery:
         """Return the URL of this page."""
         return urls.with_query(f"{urls.url_for_cluster(self.cluster.name)}/usage", self.parameters(**changes))
 
-    def pieces(self, job: UsageJob) -> Mapping[str, Markup]:
+    def render_elements(self, job: UsageJob) -> Mapping[str, Markup]:
         usage = job.usage
         largest_children = usage.largest(self.by)
         results = fragment(
@@ -116,10 +116,10 @@ def parse_request(request: web.Request) -> UsageQuery:
     query = Query(request, ("path", "by", "run"))
     path = paths.from_text(query.text("path", "/"))
     unit = query.choice("by", UsageUnit) or UsageUnit.BYTES
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
 
     is_server_root = path == "/" and cluster.config.path == "/"
-    loads = request.app[SLOWNESS].loads(cluster.name) if is_server_root else {}
+    loads = request.app[SLOWNESS].get_path_loads(cluster.name) if is_server_root else {}
     return UsageQuery(cluster=cluster, path=path, by=unit, loads=loads)
 
 
@@ -139,7 +139,7 @@ async def index(request: web.Request) -> web.StreamResponse:
 
 async def count(request: web.Request) -> web.Response:
     """GET /clusters/{name}/count?path=: the number of znodes, read with one request. htmx gets only the number."""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     path = paths.from_text(Query(request, ("path",)).text("path", "/"))
     znodes = await cluster.count(path)
 

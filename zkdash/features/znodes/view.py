@@ -14,10 +14,10 @@ from markupsafe import Markup, escape
 
 from zkdash.common.clock import now_ms
 from zkdash.web.core import urls
-from zkdash.web.core.formatting import SHORT_KEEPS, child_name, name, number, time
+from zkdash.web.core.formatting import SHORT_TAIL_LENGTH, render_child_name, render_name, render_number, render_time
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment
-from zkdash.web.core.words import mark_icons
+from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes import data_view, stat
 from zkdash.znodes.children import ChildrenLister
 from zkdash.znodes.data_view import Charset, TextPosition, View
@@ -26,7 +26,7 @@ from zkdash.znodes.pages import ChildrenQuery, Match, Sort
 from zkdash.znodes.quotas import read_quotas
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import ZnodeSummary
-from zkdash.znodes.syntax import with_colours
+from zkdash.znodes.syntax import add_colours
 from zkdash.zookeeper import paths
 
 MIN_SPANS_FOR_THREAD = 300
@@ -36,7 +36,7 @@ MAX_LIVE_PATH_BYTES = 4000
 """Pages of longer paths aren't live, because the URL of their websocket would be too long."""
 MAX_FIND_CHARS = 200
 MAX_FILTER_CHARS = 1000
-_format_number = lru_cache(4096)(number)
+_format_number = lru_cache(4096)(render_number)
 """Cached, because rows often have the same numbers."""
 NUMBER_CELLS = '<td class="table__number">{}</td>' * 4
 UNKNOWN_NUMBER_CELLS = NUMBER_CELLS.format(*"––––")
@@ -99,7 +99,7 @@ async def read_znode_context(
 
 async def _render_lines(data: data_view.DataView, line_notes: Mapping[int, str]) -> Markup:
     """Render the lines of the data with their colours and notes, in a thread if there are many."""
-    sheet = (await with_colours(data)).sheet
+    sheet = (await add_colours(data)).sheet
     notes = {f"L{line_number}": note for line_number, note in line_notes.items()}
     if sheet is None or sum(len(line.spans) for line in sheet.lines) < MIN_SPANS_FOR_THREAD:
         return fragment("znodes/_lines.html", sheet=sheet, notes=notes)
@@ -249,8 +249,8 @@ def render_child_rows(parent_url: str, names: Iterable[str], summaries: Mapping[
 
 
 def _render_child_row(parent_url: Markup, child: str, summary: ZnodeSummary) -> str:
-    label = child_name(child)
-    preview = name(summary.start)
+    label = render_child_name(child)
+    preview = render_name(summary.start)
     url = f"{parent_url}/{paths.to_url(child)}"  # an encoded path has no characters that HTML would have to escape
     return (
         f'<tr><th scope="row" class="mono"><a href="{url}" data-step{_render_hover_text(label)}>{label}</a></th>'
@@ -262,15 +262,15 @@ def _render_child_row(parent_url: Markup, child: str, summary: ZnodeSummary) -> 
 
 def _render_hover_text(text: Markup) -> str:
     """Return the attribute that shows all of a text when it's hovered, if it may be cut off."""
-    return f' data-whole="{escape(text.striptags())}"' if len(text) > 2 * SHORT_KEEPS else ""
+    return f' data-whole="{escape(text.striptags())}"' if len(text) > 2 * SHORT_TAIL_LENGTH else ""
 
 
 def _render_number_cells(summary: ZnodeSummary) -> str:
     stat = summary.stat
     if stat is None:
         return UNKNOWN_NUMBER_CELLS
-    modified = time(stat.mtime or None, "ago")  # 0 for ZooKeeper's own znodes
-    created = modified if stat.ctime == stat.mtime else time(stat.ctime or None, "ago")
+    modified = render_time(stat.mtime or None, "ago")  # 0 for ZooKeeper's own znodes
+    created = modified if stat.ctime == stat.mtime else render_time(stat.ctime or None, "ago")
     return NUMBER_CELLS.format(
         _format_number(stat.numChildren), f"{_format_number(stat.dataLength)} B", modified, created
     )
@@ -279,4 +279,5 @@ def _render_number_cells(summary: ZnodeSummary) -> str:
 def _render_kind(marks: tuple[str, ...]) -> str:
     if not marks:
         return ""
-    return f'<span aria-hidden="true">{mark_icons(marks)}</span><span class="children__kind">{", ".join(marks)}</span>'
+    icons = render_mark_icons(marks)
+    return f'<span aria-hidden="true">{icons}</span><span class="children__kind">{", ".join(marks)}</span>'

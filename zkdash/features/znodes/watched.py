@@ -17,12 +17,12 @@ from zkdash.access.permissions import Permissions
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
-from zkdash.common.tasks import Version, rest_after
+from zkdash.common.tasks import Version, pause_after_work
 from zkdash.features.znodes.view import ZnodeQuery
 from zkdash.web.core import Dashboard, SitePart
-from zkdash.web.core.visibility import Visible, level_of
+from zkdash.web.core.visibility import Visible, get_permissions_key
 from zkdash.znodes import data_view
-from zkdash.znodes.diff import Difference, difference, line_notes
+from zkdash.znodes.diff import Difference, describe_changed_lines, difference
 from zkdash.znodes.masking import masked_by
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
@@ -64,12 +64,12 @@ class WatchedZnodes(SitePart):
 
     def get(self, request: web.Request, path: str) -> WatchedZnode | None:
         """Return the watched znode behind an open page."""
-        return self._znodes.get((request.match_info["name"], path, level_of(request)))
+        return self._znodes.get((request.match_info["name"], path, get_permissions_key(request)))
 
     async def follow(self, request: web.Request, path: str) -> AsyncGenerator[None, None]:
         """Watch a znode while its page is open, and yield whenever there is something new to show."""
         cluster = request.match_info["name"]
-        permissions = level_of(request)
+        permissions = get_permissions_key(request)
         key = cluster, path, permissions
         znode = self._znodes.get(key)
         if znode is None:
@@ -82,7 +82,7 @@ class WatchedZnodes(SitePart):
             await znode.wait_for_first_read()
             version = -1
             while True:
-                version = await znode.version.after(version)
+                version = await znode.version.wait_for_change(version)
                 yield
         finally:
             znode.viewers -= 1
@@ -106,7 +106,7 @@ async def build_news_context(news: ZnodeNotice, now: ZnodeSnapshot | None, query
 def _compare_values(before: bytes, after: bytes, query: ZnodeQuery) -> tuple[Difference, dict[int, str]]:
     old_text = data_view.as_text(before, query.view, query.codec) if before else ""
     new_text = data_view.as_text(after, query.view, query.codec) if after else ""
-    return difference(old_text, new_text), line_notes(old_text, new_text)
+    return difference(old_text, new_text), describe_changed_lines(old_text, new_text)
 
 
 async def keep_watching(
@@ -222,7 +222,7 @@ class WatchedZnode:
                     self.version.increase()
             except Exception:  # whatever goes wrong with one reading, the page must follow later changes
                 L.exception("Reading a displayed znode failed.", struct_data={"path": self.path})
-            await rest_after(began, PAUSE_FACTOR, at_least_s=MIN_PAUSE_S, at_most_s=MAX_PAUSE_S)
+            await pause_after_work(began, PAUSE_FACTOR, at_least_s=MIN_PAUSE_S, at_most_s=MAX_PAUSE_S)
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,8 +20,8 @@ from aiohttp import web
 
 from zkdash.access.permissions import RequiredRole
 from zkdash.apps.application import application_types
-from zkdash.common.clock import iso
-from zkdash.common.docstrings import docstring
+from zkdash.common.clock import format_iso_time
+from zkdash.common.docstrings import read_docstring
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import json_response
 from zkdash.web.core.words import TEXTS
@@ -39,7 +39,9 @@ class Keywords:
         self.keywords = keywords
 
 
-Time = Annotated[str, Keywords(format="date-time", pattern=r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$"), iso]
+Time = Annotated[
+    str, Keywords(format="date-time", pattern=r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$"), format_iso_time
+]
 """UTC milliseconds in zkdash."""
 SessionId = Annotated[str, Keywords(pattern=r"^0x[0-9a-f]{1,16}$"), hex_id]
 Rounded = Annotated[float, partial(round, ndigits=3)]
@@ -55,8 +57,8 @@ Limit = Annotated[int, Keywords(minimum=1, maximum=MAX_LIMIT, default=DEFAULT_LI
 Flag = Annotated[Literal["0", "1"], Keywords(default="0")]
 Switch = Annotated[Literal[0, 1], Keywords(default=1)]
 ZnodePath = Annotated[str, Keywords(default="/")]
-UNMASK = "1: return secrets unmasked. This requires permission and is recorded in the audit log."
-SESSION_STATE = (
+UNMASK_DESCRIPTION = "1: return secrets unmasked. This requires permission and is recorded in the audit log."
+SESSION_STATE_DESCRIPTION = (
     "The state of zkdash's ZooKeeper session with the cluster. SUSPENDED: the connection broke, but the session may "
     "still be valid. LOST: there is no session, because it ended or none has been opened yet."
 )
@@ -189,7 +191,7 @@ class Fields(dict[str, Any]):
 
 def _parse_docstring(shape: type) -> tuple[str, dict[str, str]]:
     """Split a class's docstring into its description and those of its fields."""
-    parts = re.split(r"^(\w+): ", docstring(shape), flags=re.MULTILINE)
+    parts = re.split(r"^(\w+): ", read_docstring(shape), flags=re.MULTILINE)
     description, *names_and_meanings = (" ".join(part.split()) for part in parts)
     return description, dict(zip(names_and_meanings[::2], names_and_meanings[1::2], strict=True))
 
@@ -280,7 +282,7 @@ class Operation:
         result = await self.handler(request)
         return result if isinstance(result, web.StreamResponse) else json_response(result, self.ok)
 
-    def described(self) -> Schema:
+    def to_openapi(self) -> Schema:
         """Return the operation as in the document."""
         summary, _, details = (inspect.getdoc(self.handler) or "").partition("\n\n")
         verb, *other_words = self.handler.__name__.split("_")
@@ -406,6 +408,6 @@ class ProblemJson(Fields, optional=("cluster", "state", "since", "reference", "e
 
     type: Annotated[str, Keywords(const="about:blank")]
     status: int
-    state: Annotated[State, SESSION_STATE]
+    state: Annotated[State, SESSION_STATE_DESCRIPTION]
     since: Time | None
     errors: list[InvalidField]

@@ -12,7 +12,7 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.zookeeper import ClusterUnavailable, InvalidReply
 
 
-def has_gone(request: web.Request) -> bool:
+def has_disconnected(request: web.Request) -> bool:
     """Return whether the client has disconnected."""
     return request.transport is None or request.transport.is_closing()
 
@@ -34,7 +34,7 @@ async def stream(
         try:
             await response.write(first)
             async for piece in pieces:
-                if has_gone(request):
+                if has_disconnected(request):
                     return response
                 await response.write(piece)
             await response.write_eof()

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from markupsafe import Markup
 
-from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications, meaning_of
-from zkdash.apps.rules import subject_of
+from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications, describe_znode
+from zkdash.apps.rules import to_incident_subject
 from zkdash.common.words import count
 from zkdash.config.rules import RuleConfig
 from zkdash.web.core.rendering import fragment
@@ -36,7 +36,7 @@ def _keep_visible_parts(status: ApplicationStatus, cluster: ClusterReader) -> Ap
     return replace(status, model=model, unclear=unclear)
 
 
-def with_problems(statuses: Iterable[ApplicationStatus]) -> tuple[ApplicationStatus, ...]:
+def keep_with_problems(statuses: Iterable[ApplicationStatus]) -> tuple[ApplicationStatus, ...]:
     """Return the applications that currently have a problem, ignoring outdated statuses."""
     return tuple(
         status
@@ -45,41 +45,48 @@ def with_problems(statuses: Iterable[ApplicationStatus]) -> tuple[ApplicationSta
     )
 
 
-def worst_problem(statuses: Iterable[ApplicationStatus], rules: Mapping[str, RuleConfig | None]) -> Severity | None:
+def find_worst_severity(
+    statuses: Iterable[ApplicationStatus], rules: Mapping[str, RuleConfig | None]
+) -> Severity | None:
     """Return the severity of the applications' worst problem, if any. It doesn't count if its rule is turned off."""
     severities: set[Severity] = set()
-    for status in with_problems(statuses):
+    for status in keep_with_problems(statuses):
         severities.update(problem.severity for problem in status.problems if rules.get(problem.rule) is not None)
     return next((severity for severity in (Severity.CRITICAL, Severity.WARNING) if severity in severities), None)
 
 
-def application_of(applications: ClusterApplications, cluster: ClusterReader, subject: str) -> ApplicationStatus | None:
+def find_application(
+    applications: ClusterApplications, cluster: ClusterReader, subject: str
+) -> ApplicationStatus | None:
     """Return the application that an incident is about, if the user can see it."""
     statuses = visible_applications(applications, cluster).statuses
-    return next((status for status in statuses if subject_of(status.application) == subject), None)
+    return next((status for status in statuses if to_incident_subject(status.application) == subject), None)
 
 
-def trouble_of(status: ApplicationStatus) -> str:
+def summarize_problems(status: ApplicationStatus) -> str:
     """Return what doesn't work in an application, worst first: "No node is live. 3 more problems."."""
     worst, *others = sorted(status.problems, key=lambda problem: problem.severity.rank)
     more = f" {count(len(others), 'more problem')}." if others else ""
     return f"{worst.text.rstrip('.')}.{more}"
 
 
-def applications_section(applications: ClusterApplications, cluster: ClusterReader) -> Markup:
+def render_applications_section(applications: ClusterApplications, cluster: ClusterReader) -> Markup:
     """Render the section "Applications" of a cluster's page; empty if there are none."""
     return fragment(
-        "apps/_section.html", cluster=cluster, known=visible_applications(applications, cluster), url=url_of
+        "apps/_section.html",
+        cluster=cluster,
+        known=visible_applications(applications, cluster),
+        url=build_application_url,
     )
 
 
-def url_of(cluster: str, application: Application, path: str = "") -> str:
+def build_application_url(cluster: str, application: Application, path: str = "") -> str:
     """Return the URL of an application's page, or of a part of it that has its own `path`."""
     root = path or (application.root if application.root != "/" else "")
     return with_query(f"{url_for_cluster(cluster)}/apps/{application.type.name}", {"path": root})
 
 
-def holders_in(applications: ClusterApplications, ephemeral_paths: Iterable[str]) -> tuple[str, ...]:
+def list_owner_roles(applications: ClusterApplications, ephemeral_paths: Iterable[str]) -> tuple[str, ...]:
     """Return the roles of the client that owns these ephemeral znodes: ("Kafka broker 3", "Kafka controller")."""
     roles: list[str] = []
     for path in ephemeral_paths:
@@ -89,11 +96,11 @@ def holders_in(applications: ClusterApplications, ephemeral_paths: Iterable[str]
 
 def _find_owner_role(status: ApplicationStatus, path: str) -> str:
     """Return what the owner of an ephemeral znode is in an application; "" if nothing is known."""
-    _, default_role = meaning_of(status.application, path) or ("", "")
+    _, default_role = describe_znode(status.application, path) or ("", "")
     return default_role if status.model is None else status.model.owner_roles.get(path, default_role)
 
 
-def application_at(applications: ClusterApplications, path: str) -> str:
+def find_application_title(applications: ClusterApplications, path: str) -> str:
     """Return the title of the application that a znode belongs to, "" for none."""
     for status in applications.statuses:
         if any(paths.is_within(path, location.path) for location in status.application.places):
@@ -101,16 +108,16 @@ def application_at(applications: ClusterApplications, path: str) -> str:
     return ""
 
 
-def about_znode(applications: ClusterApplications, cluster: ClusterReader, path: str) -> Markup:
+def render_znode_purpose(applications: ClusterApplications, cluster: ClusterReader, path: str) -> Markup:
     """Render a znode's purpose in its application, with a link to the application; empty if it has none."""
     for status in visible_applications(applications, cluster).statuses:
         application = status.application
-        meaning = meaning_of(application, path)
+        meaning = describe_znode(application, path)
         enclosing_paths = [location.path for location in application.places if paths.is_within(path, location.path)]
         if meaning is None and not (enclosing_paths and path == enclosing_paths[0]):
             continue
 
-        href = url_of(
+        href = build_application_url(
             cluster.name, application, enclosing_paths[0] if application.type.together and enclosing_paths else ""
         )
         text = meaning[0] if meaning is not None else ""

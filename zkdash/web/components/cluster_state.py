@@ -9,12 +9,17 @@ from typing import NamedTuple
 
 from markupsafe import Markup
 
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterNames, Incident
-from zkdash.alerts.wording import harm
-from zkdash.common.words import capitalised, count, listed
-from zkdash.ensemble.failures import all_known, clients_without_quorum, failures, without_quorum
-from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, short_names
-from zkdash.web.components.notified import Attention
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
+from zkdash.alerts.wording import describe_known_impact
+from zkdash.common.words import capitalise, count, listed
+from zkdash.ensemble.failures import (
+    are_all_members_known,
+    describe_effect_on_clients,
+    describe_failed_servers,
+    explain_lost_quorum,
+)
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, shorten_server_names
+from zkdash.web.components.notified import AlertSummary
 from zkdash.web.core.words import DISPLAY_STATE_WORDS, HEALTH_DISPLAY_STATES, DisplayState, display_state
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Cause, ClusterStatus, Diagnosis, Severity, State, explain
@@ -77,7 +82,7 @@ class ClusterState:
         return self.display_state in (DisplayState.LOST, DisplayState.SUSPENDED)
 
 
-def cluster_state(status: ClusterStatus, ensemble: EnsembleStatus | None) -> ClusterState:
+def determine_cluster_state(status: ClusterStatus, ensemble: EnsembleStatus | None) -> ClusterState:
     """Return a cluster's state: the worse one of zkdash's session and of the ensemble."""
     if ensemble is not None and is_outdated(status, ensemble):
         ensemble = None
@@ -114,7 +119,7 @@ def _describe_unhealthy_ensemble(ensemble: EnsembleStatus) -> ClusterState:
     )
 
 
-def with_alerts(state: ClusterState, alerts: Attention, problem: Severity | None) -> ClusterState:
+def with_alerts(state: ClusterState, alerts: AlertSummary, problem: Severity | None) -> ClusterState:
     """Return the state to show on pages. A cluster isn't fine with an alert, or an application's `problem`."""
     if state.display_state is DisplayState.CONNECTING:
         return state
@@ -135,7 +140,7 @@ def with_alerts(state: ClusterState, alerts: Attention, problem: Severity | None
     return ClusterState(DisplayState.SUSPENDED, word, state.why, is_critical)
 
 
-def connection_advice(cluster: ClusterFacts) -> Markup:
+def render_connection_advice(cluster: ClusterFacts) -> Markup:
     """Return what to check if zkdash has never been able to connect to a cluster.
 
     The text is empty if it has, even before zkdash was started, or if the reason already names the setting to change.
@@ -157,10 +162,10 @@ def is_outdated(status: ClusterStatus, ensemble: EnsembleStatus) -> bool:
     return status.since > max((sample.at for sample in ensemble.samples.values()), default=0)
 
 
-def sentence_of(ensemble: EnsembleStatus) -> str:
+def format_verdict_sentence(ensemble: EnsembleStatus) -> str:
     """Return the verdict's sentence, capitalised unless it starts with a server's name."""
     text = _FAILURE_TOLERANCE.sub(_reword_tolerance, ensemble.verdict.sentence)
-    return text if text.partition(" ")[0] in short_names(ensemble.servers).values() else capitalised(text)
+    return text if text.partition(" ")[0] in shorten_server_names(ensemble.servers).values() else capitalise(text)
 
 
 def _reword_tolerance(found: re.Match[str]) -> str:
@@ -170,17 +175,17 @@ def _reword_tolerance(found: re.Match[str]) -> str:
 def _describe_servers(ensemble: EnsembleStatus) -> Reason:
     """Describe an ensemble: how many servers are serving, how many more can fail, and what is wrong with the rest."""
     verdict = ensemble.verdict
-    if not all_known(verdict):
-        return Reason(f"{sentence_of(ensemble)}.")
+    if not are_all_members_known(verdict):
+        return Reason(f"{format_verdict_sentence(ensemble)}.")
 
     headline = f"{verdict.serving} of {verdict.servers} servers serve"
-    failed_servers = "; ".join(failures(verdict, short_names(ensemble.servers)))
+    failed_servers = "; ".join(describe_failed_servers(verdict, shorten_server_names(ensemble.servers)))
     match verdict.health:
         case Health.NO_WRITES:
             details = f": {count(verdict.serving, 'server')} of {verdict.servers} serve reads only."
             return Reason("", "Nothing can be written", details)
         case Health.NO_QUORUM:
-            return Reason(*without_quorum(ensemble))
+            return Reason(*explain_lost_quorum(ensemble))
         case Health.AT_RISK:
             details = f": {failed_servers}." if failed_servers else "."
             return Reason(f"{headline}, ", "it can't lose another one", details)
@@ -190,7 +195,7 @@ def _describe_servers(ensemble: EnsembleStatus) -> Reason:
             return Reason("Its only server serves.")
         case Health.HEALTHY if verdict.serving >= verdict.servers:
             return Reason(f"{headline}{_describe_tolerance(verdict)}.")
-    return Reason(f"{sentence_of(ensemble)}.")
+    return Reason(f"{format_verdict_sentence(ensemble)}.")
 
 
 def _describe_tolerance(verdict: Verdict) -> str:
@@ -212,15 +217,15 @@ class ServerMark:
     """A server's symbol. `look` is "leader", "unknown" or a DisplayState; `words` describe it."""
 
     look: str
-    words: str
+    description: str
 
 
-def server_marks(ensemble: EnsembleStatus | None) -> list[ServerMark]:
+def list_server_marks(ensemble: EnsembleStatus | None) -> list[ServerMark]:
     """Return a mark for each known server of the ensemble."""
     if ensemble is None or ensemble.verdict.health is Health.NOT_PROBED:
         return []
 
-    names = short_names(ensemble.servers)
+    names = shorten_server_names(ensemble.servers)
     members = [server.name for server in ensemble.servers if server.name not in ensemble.verdict.foreign]
     return [_mark_server(server, names[server], ensemble.verdict) for server in members]
 
@@ -249,11 +254,11 @@ class Situation:
     clients: str
 
 
-def situation(status: ClusterStatus, ensemble: EnsembleStatus) -> Situation:
+def describe_situation(status: ClusterStatus, ensemble: EnsembleStatus) -> Situation:
     """Describe a cluster's situation. It only states facts that zkdash's session or the servers' answers prove."""
     verdict = ensemble.verdict
     if verdict.health is Health.NO_QUORUM:
-        return Situation("lost", _describe_missing_quorum(verdict), clients_without_quorum(verdict))
+        return Situation("lost", _describe_missing_quorum(verdict), describe_effect_on_clients(verdict))
     if verdict.health is Health.NO_WRITES:
         return Situation("lost", "Nothing can be written.", "Clients can read, but get no answer when they write.")
 
@@ -306,19 +311,21 @@ def _describe_answering_servers(ensemble: EnsembleStatus) -> str:
     return f"{count(answering, 'server')} answer, but none is serving."
 
 
-def find_data_loss(current: Situation, alerts: Attention) -> Incident | None:
+def find_data_loss(current: Situation, alerts: AlertSummary) -> Incident | None:
     """Return the open incident about lost data, unless the cluster is lost, which comes first."""
     if current.display_state == "lost":
         return None
     return next((incident for incident in alerts.incidents if incident.rule == "data-lost" and incident.is_open), None)
 
 
-def with_harm(current: Situation, alerts: Attention) -> Situation:
+def with_data_loss(current: Situation, alerts: AlertSummary) -> Situation:
     """Correct a situation: servers that have lost data look well, but refuse their clients."""
     data_loss = find_data_loss(current, alerts)
     if data_loss is None:
         return current
-    return replace(current, sentence="The cluster has lost data.", clients=harm(data_loss, ClusterNames()))
+    return replace(
+        current, sentence="The cluster has lost data.", clients=describe_known_impact(data_loss, ClusterLookup())
+    )
 
 
 def _describe_missing_quorum(verdict: Verdict) -> str:
@@ -406,7 +413,9 @@ def _describe_missing_path(path: str, verdict: Verdict) -> Situation:
     )
 
 
-def since_of(status: ClusterStatus, state: str, changed_at: int | None, incidents: Sequence[Incident]) -> int | None:
+def find_situation_start(
+    status: ClusterStatus, state: str, changed_at: int | None, incidents: Sequence[Incident]
+) -> int | None:
     """Return the time (UTC ms) since when a cluster's sentence has been true; None if unknown.
 
     `changed_at` is the time when the ensemble's health last changed. `incidents` are the open ones of the worst group.

@@ -13,28 +13,28 @@ REGION = re.compile(
 )
 """A cloud region. Its hyphens don't separate parts: eu-1, us-east-1, europe-west4."""
 SEPARATOR = re.compile(r"[\s,_.:-]+")
-MOST_PARTS = 5
+MAX_LABEL_PARTS = 5
 
 
 @lru_cache(5000)
-def parts(label: str) -> tuple[str, ...]:
+def split_label(label: str) -> tuple[str, ...]:
     """Split a label or a name into its parts: "payments-prod-eu-1" -> ("payments", "prod", "eu-1").
 
     Slashes separate parts that consist of several words.
     """
     if "/" in label:
-        return tuple(part.strip() for part in label.split("/") if part.strip())[:MOST_PARTS]
+        return tuple(part.strip() for part in label.split("/") if part.strip())[:MAX_LABEL_PARTS]
 
     with_protected_hyphens = REGION.sub(lambda region: region[0].replace("-", "\0"), label)
-    return tuple(part.replace("\0", "-") for part in SEPARATOR.split(with_protected_hyphens) if part)[:MOST_PARTS]
+    return tuple(part.replace("\0", "-") for part in SEPARATOR.split(with_protected_hyphens) if part)[:MAX_LABEL_PARTS]
 
 
-def in_common(labels: Sequence[str]) -> str:
+def find_common_parts(labels: Sequence[str]) -> str:
     """Return the parts that all labels share: "eu-1"."""
-    others = [folded_parts(label) for label in labels[1:]]
-    return " ".join(part for part in parts(labels[0]) if all(part.casefold() in other for other in others))
+    others = [casefold_parts(label) for label in labels[1:]]
+    return " ".join(part for part in split_label(labels[0]) if all(part.casefold() in other for other in others))
 
 
-def folded_parts(label: str) -> frozenset[str]:
+def casefold_parts(label: str) -> frozenset[str]:
     """Return a label's parts for comparisons that ignore case."""
-    return frozenset(part.casefold() for part in parts(label))
+    return frozenset(part.casefold() for part in split_label(label))

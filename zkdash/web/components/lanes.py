@@ -12,13 +12,13 @@ from itertools import chain, pairwise
 from markupsafe import Markup
 
 from zkdash.alerts.incidents import STATE_RULES, Incident
-from zkdash.common.clock import duration
+from zkdash.common.clock import format_duration
 from zkdash.common.spans import HOUR_MS
 from zkdash.common.words import count
 from zkdash.timeline.events import LaneSegment
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_incident
-from zkdash.web.core.words import STATE_WORDS, display_state, rule_words
+from zkdash.web.core.words import STATE_WORDS, display_state, format_rule_name
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import State
 
@@ -28,17 +28,17 @@ MIN_TROUBLE_PERCENT = 0.3
 """The minimum width of an outage in percent, so that short ones are visible."""
 MIN_PRESENT_PERCENT = 0.8
 """The minimum width of the current state in a live lane."""
-DRAWN = ("connected", "unknown", "connecting", "suspended", "lost")
+DRAWING_ORDER = ("connected", "unknown", "connecting", "suspended", "lost")
 """The states in drawing order. Later ones are drawn on top."""
-TROUBLE = ("suspended", "lost")
+TROUBLE_STATES = ("suspended", "lost")
 WORST_FIRST = ("lost", "suspended", "connected", "connecting")
-SHORTEST_MS = 60_000
+MIN_LANE_SPAN_MS = 60_000
 """The shortest time span of a lane."""
 TICK_STEPS_MS = tuple(
     minutes * 60_000
     for minutes in (1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 7200, 14400, 43200, 129600, 525600)
 )
-MOST = 500
+MAX_MARKED_INCIDENTS = 500
 """The maximum number of marked incidents, newest first."""
 MIN_MARK_DISTANCE_PERCENT = 1.0
 """Marks closer together than this (percent of the width) are combined into one, with the worst severity."""
@@ -59,7 +59,7 @@ class LaneSpan:
 class Bar:
     """A span's position in its lane, in percent of the width."""
 
-    stretch: LaneSpan
+    span: LaneSpan
     x: float
     width: float
 
@@ -74,7 +74,7 @@ class Tick:
     text: str
 
 
-def stretches(segments: Sequence[LaneSegment], session_timeout_ms: int) -> tuple[LaneSpan, ...]:
+def to_spans(segments: Sequence[LaneSegment], session_timeout_ms: int) -> tuple[LaneSpan, ...]:
     """Return the recorded states in words, with "unknown" for times when zkdash wasn't watching.
 
     A loss directly after such a gap that lasts at most `session_timeout_ms` only means that zkdash was connecting.
@@ -89,7 +89,7 @@ def stretches(segments: Sequence[LaneSegment], session_timeout_ms: int) -> tuple
     return tuple(spans)
 
 
-def with_present(recorded: Iterable[LaneSpan], word: str, since: int, now: int) -> tuple[LaneSpan, ...]:
+def append_current_state(recorded: Iterable[LaneSpan], word: str, since: int, now: int) -> tuple[LaneSpan, ...]:
     """Return the recorded states followed by the current one, which may not have been recorded."""
     past = [span for span in recorded if span.start < since]
     if past:  # the last state lasted until then, even if that hasn't been recorded yet
@@ -98,20 +98,20 @@ def with_present(recorded: Iterable[LaneSpan], word: str, since: int, now: int) 
     return (*past, LaneSpan(word, since, max(now, since), event_id))
 
 
-def starts_at(recorded: Iterable[Sequence[LaneSegment]], since: int, until: int) -> int:
+def find_axis_start(recorded: Iterable[Sequence[LaneSegment]], since: int, until: int) -> int:
     """Return the start of the time axis (UTC ms): `since`, or the time when zkdash began to watch if that was later."""
     segments = chain.from_iterable(recorded)
     watched_since = min((segment.start for segment in segments if segment.state is not None), default=since)
-    return max(since, min(watched_since, until - SHORTEST_MS))
+    return max(since, min(watched_since, until - MIN_LANE_SPAN_MS))
 
 
-def bars(
+def lay_out_bars(
     lane: Sequence[LaneSpan],
     since: int,
     until: int,
     runs_on: bool = False,
-    drawing_order: Sequence[str] = DRAWN,
-    trouble: Collection[str] = TROUBLE,
+    drawing_order: Sequence[str] = DRAWING_ORDER,
+    trouble: Collection[str] = TROUBLE_STATES,
 ) -> list[Bar]:
     """Return the bars of a lane from `since` to `until`, in drawing order. States in `trouble` have a minimum width.
 
@@ -137,13 +137,13 @@ def bars(
         lane_bars.append(Bar(span, round(x, 3), round(width, 3)))
 
     if not runs_on or not lane_bars:
-        return sorted(lane_bars, key=lambda bar: drawing_order.index(bar.stretch.word))
+        return sorted(lane_bars, key=lambda bar: drawing_order.index(bar.span.word))
 
     # The present is drawn last, because it may overlap earlier states. Trouble moves out from under it.
     *past, present = lane_bars
     max_trouble_x = round(max(present.x - MIN_TROUBLE_PERCENT, 0), 3)
-    past = [replace(bar, x=min(bar.x, max_trouble_x)) if bar.stretch.word in trouble else bar for bar in past]
-    past.sort(key=lambda bar: drawing_order.index(bar.stretch.word))
+    past = [replace(bar, x=min(bar.x, max_trouble_x)) if bar.span.word in trouble else bar for bar in past]
+    past.sort(key=lambda bar: drawing_order.index(bar.span.word))
     return [*past, present]
 
 
@@ -170,7 +170,7 @@ def _merge_into_slots(lane: Sequence[LaneSpan], since: int, until: int, drawing_
     return [*merged, lane[-1]]
 
 
-def folded(lanes: Iterable[Sequence[LaneSpan]]) -> tuple[LaneSpan, ...]:
+def merge_lanes(lanes: Iterable[Sequence[LaneSpan]]) -> tuple[LaneSpan, ...]:
     """Combine lanes into one with the worst state at each time. It's unknown only while all of them are."""
     changes: dict[int, Counter[str]] = {}
     for lane in lanes:
@@ -190,25 +190,25 @@ def folded(lanes: Iterable[Sequence[LaneSpan]]) -> tuple[LaneSpan, ...]:
     return tuple(spans)
 
 
-def in_words(lane: Sequence[LaneSpan], since: int, until: int) -> str:
+def describe_lane(lane: Sequence[LaneSpan], since: int, until: int) -> str:
     """Describe a lane for screen readers: "lost 2 min, connected 2 h 58 min"."""
-    durations_by_state: dict[str, list[int]] = {state: [] for state in DRAWN}
+    durations_by_state: dict[str, list[int]] = {state: [] for state in DRAWING_ORDER}
     for span in lane:
         duration_ms = min(span.end, until) - max(span.start, since)
         if duration_ms > 0:
             durations_by_state.setdefault(span.word, []).append(duration_ms)
 
     phrases = []
-    for state in reversed(DRAWN):
+    for state in reversed(DRAWING_ORDER):
         durations = durations_by_state[state]
-        if state in TROUBLE and len(durations) > 1:
-            phrases.append(f"{state} {duration(sum(durations))} ({len(durations)} times)")
+        if state in TROUBLE_STATES and len(durations) > 1:
+            phrases.append(f"{state} {format_duration(sum(durations))} ({len(durations)} times)")
         elif durations:
-            phrases.append(f"{state} {duration(sum(durations))}")
+            phrases.append(f"{state} {format_duration(sum(durations))}")
     return ", ".join(phrases) or "nothing recorded"
 
 
-def axis(since: int, until: int, marks: int = 6, runs_on: bool = False) -> list[Tick]:
+def list_ticks(since: int, until: int, marks: int = 6, runs_on: bool = False) -> list[Tick]:
     """Return about `marks` ticks at round UTC times. With `runs_on`, they continue into the future."""
     span = max(until - since, 1)
     step = next((step for step in TICK_STEPS_MS if span / step <= marks), TICK_STEPS_MS[-1])
@@ -224,7 +224,7 @@ def axis(since: int, until: int, marks: int = 6, runs_on: bool = False) -> list[
     return ticks
 
 
-def lane_of(
+def build_lane(
     cluster: ClusterFacts | None, recorded: Sequence[LaneSegment], now: int, *, to_now: bool = True
 ) -> tuple[LaneSpan, ...]:
     """Return a cluster's lane. With `to_now`, it ends with the current state.
@@ -232,15 +232,15 @@ def lane_of(
     `cluster` is None if the cluster is no longer watched.
     """
     if cluster is None:
-        return stretches(recorded, 0)
-    lane = stretches(recorded, round(cluster.config.session_timeout_s * 1000))
+        return to_spans(recorded, 0)
+    lane = to_spans(recorded, round(cluster.config.session_timeout_s * 1000))
     if not to_now:
         return lane
     status = cluster.status
-    return with_present(lane, display_state(status.state, status.cause), status.since, now)
+    return append_current_state(lane, display_state(status.state, status.cause), status.since, now)
 
 
-def swimlane(
+def render_swimlane(
     name: str,
     lane: Sequence[LaneSpan],
     since: int,
@@ -255,15 +255,15 @@ def swimlane(
     `live` is the full length (ms) of a live lane, 0 for a fixed one. The browser extends a live lane to this length and
     then moves it to the left. Screen readers say `title` instead of the name.
     """
-    marks = on_lane(incidents, since, until)
+    marks = place_incident_marks(incidents, since, until)
     incident_count = sum(mark.incidents for mark in marks)
     return fragment(
         "components/_lane.html",
         name=name,
         title=title or name,
-        bars=bars(lane, since, until, runs_on=bool(live)),
+        bars=lay_out_bars(lane, since, until, runs_on=bool(live)),
         marks=marks,
-        words=in_words(lane, since, until) + (f"; {count(incident_count, 'incident')}" if marks else ""),
+        words=describe_lane(lane, since, until) + (f"; {count(incident_count, 'incident')}" if marks else ""),
         since=since,
         until=until,
         live=live,
@@ -287,7 +287,7 @@ class LaneMark:
     """Whether the lane itself shows it, so that the mark is only a link."""
 
 
-def by_cluster(incidents: Iterable[Incident]) -> dict[str, list[Incident]]:
+def group_by_cluster(incidents: Iterable[Incident]) -> dict[str, list[Incident]]:
     """Group incidents by cluster."""
     groups: dict[str, list[Incident]] = {}
     for incident in incidents:
@@ -295,7 +295,7 @@ def by_cluster(incidents: Iterable[Incident]) -> dict[str, list[Incident]]:
     return groups
 
 
-def on_lane(incidents: Iterable[Incident], since: int, until: int) -> list[LaneMark]:
+def place_incident_marks(incidents: Iterable[Incident], since: int, until: int) -> list[LaneMark]:
     """Return the incident marks of a lane from `since` to `until` (UTC ms), sorted by time."""
     span = max(until - since, 1)
     groups: list[list[Incident]] = []
@@ -325,5 +325,7 @@ def _to_mark(group: list[Incident], since: int, span: int) -> LaneMark:
 def _describe_incident(incident: Incident) -> str:
     """Describe an incident in one line: "server down zk2:2181, warning, for 3 min"."""
     about = f" {incident.subject}" if incident.subject else ""
-    lasts = "open" if incident.resolved_at is None else f"for {duration(incident.resolved_at - incident.opened_at)}"
-    return f"{rule_words(incident.rule)}{about}, {incident.severity}, {lasts}"
+    lasts = (
+        "open" if incident.resolved_at is None else f"for {format_duration(incident.resolved_at - incident.opened_at)}"
+    )
+    return f"{format_rule_name(incident.rule)}{about}, {incident.severity}, {lasts}"

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Generic, TypeVar
 
-from zkdash.web.components.labels import folded_parts
+from zkdash.web.components.labels import casefold_parts
 
-AT_ONCE_MS = 120_000
+SIMULTANEOUS_WINDOW_MS = 120_000
 """Clusters that are lost within this time of each other probably have the same problem."""
-FEWEST = 3
-NEARLY_ALL = 0.8
+MIN_GROUP_SIZE = 3
+NEARLY_ALL_RATIO = 0.8
 """If this share of all clusters is lost at once, zkdash's own network is the likeliest cause."""
 T = TypeVar("T")
 
@@ -25,13 +25,13 @@ class _Loss(Generic[T]):
     item: T
 
 
-def lost_at_once(lost: Iterable[tuple[int, str, T]], total: int) -> list[list[T]]:
+def group_simultaneous_losses(lost: Iterable[tuple[int, str, T]], total: int) -> list[list[T]]:
     """Group clusters that were lost at about the same time and share a part of their labels, such as the region.
 
     `lost` has each one's time (UTC ms), its label and what to return for it. If nearly all of `total` clusters were
     lost at once, they're one group, whatever they're called. Each of the other clusters is a group of its own.
     """
-    ungrouped = [_Loss(at, folded_parts(label), item) for at, label, item in lost]
+    ungrouped = [_Loss(at, casefold_parts(label), item) for at, label, item in lost]
     ungrouped.sort(key=lambda loss: loss.at)
 
     groups = []
@@ -45,13 +45,13 @@ def lost_at_once(lost: Iterable[tuple[int, str, T]], total: int) -> list[list[T]
 def _find_next_group(losses: list[_Loss[T]], cluster_count: int) -> list[_Loss[T]]:
     """Return the largest group among the losses around the earliest one; otherwise that one alone."""
     earliest = losses[0]
-    simultaneous = [loss for loss in losses if loss.at - earliest.at <= AT_ONCE_MS]
-    if len(simultaneous) >= max(FEWEST, NEARLY_ALL * cluster_count):
+    simultaneous = [loss for loss in losses if loss.at - earliest.at <= SIMULTANEOUS_WINDOW_MS]
+    if len(simultaneous) >= max(MIN_GROUP_SIZE, NEARLY_ALL_RATIO * cluster_count):
         return simultaneous
 
     part_counts = Counter(chain.from_iterable(loss.label_parts for loss in simultaneous))
     if part_counts:
         commonest_part, occurrences = part_counts.most_common(1)[0]
-        if occurrences >= FEWEST:
+        if occurrences >= MIN_GROUP_SIZE:
             return [loss for loss in simultaneous if commonest_part in loss.label_parts]
     return [earliest]

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Delivery, DeliveryState, Notification, NotificationState
-from zkdash.alerts.incidents import STATE_RULES, ClusterNames, Incident
+from zkdash.alerts.incidents import STATE_RULES, ClusterLookup, Incident
 from zkdash.alerts.queries import DeliveryProgress
 from zkdash.alerts.silences import Matchers, Silence
 from zkdash.common.clock import now_ms
@@ -16,7 +16,7 @@ from zkdash.common.words import count, listed
 from zkdash.config.alerts import AlertConfig
 from zkdash.web.core import Dashboard
 from zkdash.web.core.reader import Reader
-from zkdash.web.core.words import TEXTS, rule_words
+from zkdash.web.core.words import TEXTS, format_rule_name
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Severity
 
@@ -37,7 +37,7 @@ class NotificationLine:
     ahead: bool = False
 
 
-def notification_line(
+def describe_notification(
     notification: Notification, arrival: DeliveryProgress | None, *, is_open: bool = True
 ) -> NotificationLine:
     """Describe a route's notification of an incident. `arrival` is the delivery state of its newest message."""
@@ -88,7 +88,7 @@ def _describe_undelivered(
     return NotificationLine(route, f"{route} wasn't notified: the message was dropped", bad=is_open)
 
 
-def delivery_line(delivery: Delivery) -> NotificationLine:
+def describe_delivery(delivery: Delivery) -> NotificationLine:
     """Describe a single message, and what the receiver answered if it refused it."""
     if delivery.state is DeliveryState.SENT:
         return NotificationLine(delivery.route, f"{delivery.route} {_SENT_WORDS[delivery.kind]}", delivery.sent_at)
@@ -96,7 +96,7 @@ def delivery_line(delivery: Delivery) -> NotificationLine:
     return replace(line, at=delivery.created_at)
 
 
-def lines_of_group(
+def describe_group_notifications(
     incidents: Collection[Incident],
     notifications: Mapping[int, Iterable[Notification]],
     progress: Mapping[tuple[int, str], DeliveryProgress],
@@ -118,7 +118,7 @@ def lines_of_group(
                 notified_routes.add(route)
             if is_first_sent or route not in line_by_route:
                 arrival = progress.get((incident.id, route))
-                line_by_route[route] = notification_line(notification, arrival, is_open=incident.is_open)
+                line_by_route[route] = describe_notification(notification, arrival, is_open=incident.is_open)
 
     for upcoming in expected:
         has_failed = upcoming.route in line_by_route and line_by_route[upcoming.route].bad
@@ -132,12 +132,12 @@ def _describe_expected(expected: ExpectedNotification, incidents: Iterable[Incid
     if any(incident.rule == expected.rule for incident in incidents):
         text = f"If this lasts, {expected.route} will be notified at about"
     else:
-        text = f"If this lasts, {expected.route} will be notified of “{rule_words(expected.rule)}” at about"
+        text = f"If this lasts, {expected.route} will be notified of “{format_rule_name(expected.rule)}” at about"
     return NotificationLine(expected.route, text, expected.at, ahead=True)
 
 
 @dataclass(frozen=True, slots=True)
-class Attention:
+class AlertSummary:
     """The alerts of a cluster, for its page and its row on the overview.
 
     `groups` are the open incidents by cause, worst first. `notified` describes the notifications of the first group,
@@ -151,7 +151,7 @@ class Attention:
     next: NotificationLine | None = None
     silence: Silence | None = None
     silenced_until: int | None = None
-    partly: Silence | None = None
+    partial_silence: Silence | None = None
     worsens: bool = False
 
     @property
@@ -204,7 +204,7 @@ class Attention:
     @property
     def is_silenced(self) -> bool:
         """Whether a silence covers the cluster or a part of it."""
-        return self.silence is not None or self.partly is not None
+        return self.silence is not None or self.partial_silence is not None
 
     @property
     def unacknowledged(self) -> Incident | None:
@@ -219,16 +219,16 @@ class Attention:
         return next((incident for incident in self.group.incidents if incident.acknowledged_at is not None), None)
 
 
-def attention(dashboard: Dashboard, cluster: str, now: int) -> Attention:
+def summarize_alerts(dashboard: Dashboard, cluster: str, now: int) -> AlertSummary:
     """Return a cluster's alerts, without informational incidents. Pages show them after `word_attention`."""
     alerts = dashboard.alerts.current(cluster)
-    partial_silence = None if alerts.silence else next(iter(alerts.partly), None)
+    partial_silence = None if alerts.silence else next(iter(alerts.partial_silences), None)
     silence = alerts.silence or partial_silence
-    without_incidents = Attention(
+    without_incidents = AlertSummary(
         silence=alerts.silence,
         silenced_until=silence.until(now) if silence else None,
-        partly=partial_silence,
-        worsens=alerts.worsens,
+        partial_silence=partial_silence,
+        worsens=alerts.is_about_to_worsen,
     )
 
     groups = tuple(group for group in alerts.groups if group.first.severity is not Severity.INFO)
@@ -244,17 +244,19 @@ def attention(dashboard: Dashboard, cluster: str, now: int) -> Attention:
     return replace(
         without_incidents,
         groups=groups,
-        notified=lines_of_group(worst.incidents, notifications, alerts.progress, alerts.expected_of(worst)),
+        notified=describe_group_notifications(
+            worst.incidents, notifications, alerts.progress, alerts.get_expected_notifications(worst)
+        ),
         next=_find_next_escalation(worst, notifications, routes, now),
     )
 
 
-def word_attention(alerts: Attention, reader: Reader) -> Attention:
+def redact_alert_summary(alerts: AlertSummary, reader: Reader) -> AlertSummary:
     """Return a cluster's alerts without what the reader may not see."""
-    groups = tuple(IncidentGroup(tuple(map(reader.word_incident, group.incidents))) for group in alerts.groups)
+    groups = tuple(IncidentGroup(tuple(map(reader.redact_incident, group.incidents))) for group in alerts.groups)
     silence = _without_hidden_reason(alerts.silence, reader)
-    partly = _without_hidden_reason(alerts.partly, reader)
-    return replace(alerts, groups=groups, silence=silence, partly=partly)
+    partly = _without_hidden_reason(alerts.partial_silence, reader)
+    return replace(alerts, groups=groups, silence=silence, partial_silence=partly)
 
 
 def _without_hidden_reason(silence: Silence | None, reader: Reader) -> Silence | None:
@@ -299,17 +301,17 @@ def _find_escalation_time(notification: Notification, route: AlertConfig) -> int
     return notification.told_at + round(route.escalate_after_s * 1000)
 
 
-class AttentionCache:
+class AlertSummaryCache:
     """Caches the Attention of each cluster until its alerts change."""
 
     def __init__(self, dashboard: Dashboard) -> None:
         self._dashboard = dashboard
-        self._by_cluster: dict[str, Attention] = {}
+        self._by_cluster: dict[str, AlertSummary] = {}
 
-    def of(self, cluster: str) -> Attention:
+    def get(self, cluster: str) -> AlertSummary:
         """Return a cluster's Attention, from the cache if possible."""
         if cluster not in self._by_cluster:
-            self._by_cluster[cluster] = attention(self._dashboard, cluster, now_ms())
+            self._by_cluster[cluster] = summarize_alerts(self._dashboard, cluster, now_ms())
         return self._by_cluster[cluster]
 
     def forget(self, clusters: Iterable[str]) -> None:
@@ -318,29 +320,31 @@ class AttentionCache:
             self._by_cluster.pop(cluster, None)
 
 
-def silence_preview(matchers: Matchers, clusters: Iterable[ClusterFacts], dashboard: Dashboard) -> str:
+def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashboard: Dashboard) -> str:
     """Describe the clusters and open incidents that a silence would cover now: "Silences 1 cluster, 2 open incidents.".
 
     Limits to rules, severities or servers are appended: "…, 1 open incident: only its rule never-connected.". So is
     the limit if other clusters on the same servers aren't covered.
     """
     labels = {cluster.name: cluster.label for cluster in clusters}
-    covered = [name for name, label in labels.items() if matchers.covers(name, label)]
+    covered = [name for name, label in labels.items() if matchers.matches_cluster(name, label)]
     if not covered:
         return "No cluster matches."
 
-    names = ClusterNames(lambda name: labels.get(name, name), dashboard.clusters.together)
+    names = ClusterLookup(lambda name: labels.get(name, name), dashboard.clusters.together)
     incident_ids: set[int] = set()
     for name in covered:
         for group in dashboard.alerts.current(name).groups:
-            incident_ids.update(incident.id for incident in group.incidents if matchers.match(incident, names))
+            incident_ids.update(
+                incident.id for incident in group.incidents if matchers.matches_incident(incident, names)
+            )
 
     preview = f"Silences {count(len(covered), 'cluster')}, {count(len(incident_ids), 'open incident')}"
     if limits := _describe_limits(matchers):
         preview += f": only its {limits}" if len(covered) == 1 else f": only their {limits}"
 
     covered_names = set(covered)
-    if all(covered_names.issuperset(names.together(name)) for name in covered):
+    if all(covered_names.issuperset(names.clusters_on_same_ensemble(name)) for name in covered):
         return f"{preview}."
     return f"{preview}. Incidents that also affect other clusters on the same servers aren't silenced."
 

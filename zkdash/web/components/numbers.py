@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from zkdash.ensemble.samples import MAX_GAP_MS, Sample, increase
+from zkdash.ensemble.samples import MAX_GAP_MS, Sample, compute_counter_increase
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.history.rollups import Series
 
@@ -14,7 +14,7 @@ REQUESTS = "packets_received"
 CONNECTIONS = "num_alive_connections"
 ZNODES = "znode_count"
 DATA = "approximate_data_size"
-ADDED_UP = (REQUESTS, CONNECTIONS)
+SUMMED_METRICS = (REQUESTS, CONNECTIONS)
 """The metrics of which each server has a share. Of the others, the highest value counts."""
 
 
@@ -31,13 +31,13 @@ class Numbers:
     is_partial: bool = True
 
     @property
-    def known(self) -> int:
+    def known_count(self) -> int:
         """How many facts are known."""
         values = self.latency_ms, self.requests_per_s, self.connections, self.znodes
         return sum(value is not None for value in values) + (not self.is_partial)
 
 
-def answers(ensemble: EnsembleStatus | None) -> list[Sample]:
+def list_serving_samples(ensemble: EnsembleStatus | None) -> list[Sample]:
     """Return the latest answers of the ensemble's own servers that serve."""
     if ensemble is None:
         return []
@@ -46,9 +46,9 @@ def answers(ensemble: EnsembleStatus | None) -> list[Sample]:
     ]
 
 
-def numbers_of(ensemble: EnsembleStatus | None, earlier: Sequence[Sample] = ()) -> Numbers:
+def compute_numbers(ensemble: EnsembleStatus | None, earlier: Sequence[Sample] = ()) -> Numbers:
     """Return an ensemble's numbers. The requests are those since the `earlier` answers."""
-    samples = answers(ensemble)
+    samples = list_serving_samples(ensemble)
     if ensemble is None or not samples:
         return Numbers()
 
@@ -84,13 +84,13 @@ def _requests_per_s(earlier: Sequence[Sample], latest: Sequence[Sample]) -> floa
         elapsed_ms = sample.at - before.at
         if not 0 < elapsed_ms <= MAX_GAP_MS or REQUESTS not in before.metrics or REQUESTS not in sample.metrics:
             return None
-        total += increase(before.metrics[REQUESTS], sample.metrics[REQUESTS]) * 1000 / elapsed_ms
+        total += compute_counter_increase(before.metrics[REQUESTS], sample.metrics[REQUESTS]) * 1000 / elapsed_ms
     return total
 
 
-def history_of(recorded: Series, metric: str) -> list[float | None]:
+def combine_history(recorded: Series, metric: str) -> list[float | None]:
     """Combine the servers' averages of a metric into one value for each time; None where none has reported it."""
-    combine: Callable[[list[float]], float] = sum if metric in ADDED_UP else max
+    combine: Callable[[list[float]], float] = sum if metric in SUMMED_METRICS else max
     server_series = [buckets for (_, name), buckets in recorded.series.items() if name == metric]
     points: list[float | None] = []
     for buckets in zip(*server_series, strict=True):

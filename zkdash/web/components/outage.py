@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
 from zkdash.common.words import count
-from zkdash.ensemble.failures import answering
+from zkdash.ensemble.failures import count_answering_servers
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
-from zkdash.ensemble.verdict import EnsembleStatus, short_names
+from zkdash.ensemble.verdict import EnsembleStatus, shorten_server_names
 from zkdash.history import HistoryService
 from zkdash.history.rollups import Series
 from zkdash.timeline.events import Outage
@@ -17,7 +17,7 @@ from zkdash.timeline.events import Outage
 CONNECTIONS, EPHEMERALS = "num_alive_connections", "ephemerals_count"
 IMPACT_LOOKBACK_MS = 120_000
 """How long before an outage the servers' last answers are still looked for."""
-STAYS_MS = 3_600_000
+RECOVERY_SHOWN_FOR_MS = 3_600_000
 """How long a cluster's page still shows an outage after the recovery."""
 AWAY_STATES = (ServerState.DOWN, ServerState.SILENT, ServerState.CLOSING)
 
@@ -107,11 +107,11 @@ class Progress:
         return f"{self.answering or 'None'} of the {self.needed} servers needed {verb}."
 
 
-def progress_of(ensemble: EnsembleStatus, changes: Iterable[ServerStateChange], began: int | None) -> Progress:
+def assess_progress(ensemble: EnsembleStatus, changes: Iterable[ServerStateChange], began: int | None) -> Progress:
     """Return the progress of an outage that `began` at this time (UTC ms), from the changes of its servers' states."""
     verdict = ensemble.verdict
     needed = verdict.quorum_size or (1 if verdict.servers == 1 else 0)
-    unchanged = Progress(answering(verdict), needed, changed_at=began)
+    unchanged = Progress(count_answering_servers(verdict), needed, changed_at=began)
     if began is None:
         return unchanged
 
@@ -121,7 +121,7 @@ def progress_of(ensemble: EnsembleStatus, changes: Iterable[ServerStateChange], 
 
     newest = max(transitions, key=lambda change: change.at)
     has_returned = newest.was in AWAY_STATES and newest.now not in AWAY_STATES
-    short_name = short_names(ensemble.servers).get(newest.server, newest.server)
+    short_name = shorten_server_names(ensemble.servers).get(newest.server, newest.server)
     return replace(unchanged, changed_at=newest.at, back=short_name if has_returned else "")
 
 
@@ -140,7 +140,7 @@ class OutageContext:
     applications: tuple[str, ...] = ()
 
 
-def recovered_lately(outages: Collection[Outage], now: int) -> Outage | None:
+def find_recent_recovery(outages: Collection[Outage], now: int) -> Outage | None:
     """Return the latest outage if the cluster has recovered from it within the last hour."""
     latest = next(iter(outages), None)
-    return latest if latest and latest.lost and latest.ended and now - latest.end < STAYS_MS else None
+    return latest if latest and latest.lost and latest.ended and now - latest.end < RECOVERY_SHOWN_FOR_MS else None

@@ -14,7 +14,7 @@ from zkdash.common.bus import Topic
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.failures import AWAY_S, PATIENCE_S
+from zkdash.web.core.failures import STORE_TIMEOUT_S, UNAVAILABLE_STORE_TIMEOUT_S
 from zkdash.web.core.rendering import fragment
 from zkdash.znodes.reader import ClusterReader
 
@@ -63,12 +63,12 @@ async def render_slot(request: web.Request, slot: Slot, cluster: ClusterReader) 
 async def _render_section(request: web.Request, section: Section, cluster: ClusterReader) -> Markup:
     store = request.app[ZKDASH].store
     try:
-        async with asyncio.timeout(AWAY_S if store.is_away else PATIENCE_S):
+        async with asyncio.timeout(UNAVAILABLE_STORE_TIMEOUT_S if store.is_unavailable else STORE_TIMEOUT_S):
             return await section.render(request, cluster)
     except StoreUnavailable:
         why = "database"
     except TimeoutError:
-        why = "database" if store.is_away else "slow"
+        why = "database" if store.is_unavailable else "slow"
     except Exception:
         _warning_about(section.id)(section=section.id, cluster=cluster.name)
         why = "error"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from zkdash.web.core.formatting import value_in_words
+from zkdash.web.core.formatting import format_value
 
-BUCKETS = 60
+SPARKLINE_POINTS = 60
 """The number of points in a sparkline."""
 WIDTH = 120
 HEIGHT = 24
@@ -19,7 +19,7 @@ FLAT_MS = 5.0
 """The scale for latencies ends at this value or higher."""
 
 
-def path(points: Sequence[float | None], floor: float = 1.0) -> str:
+def to_svg_path(points: Sequence[float | None], floor: float = 1.0) -> str:
     """Return a sparkline's line as an SVG path of WIDTH x HEIGHT; "" if there's no data.
 
     The scale starts at 0 and ends at the highest value, or at `floor` if that's higher, so that noise stays flat.
@@ -46,13 +46,15 @@ def path(points: Sequence[float | None], floor: float = 1.0) -> str:
     return "".join(commands)
 
 
-def trend(points: Sequence[float | None]) -> str:
+def to_trend_path(points: Sequence[float | None]) -> str:
     """Return a line from the first known value to the last, which has the whole width also if the history is short."""
     value_by_index = {index: value for index, value in enumerate(points) if value is not None}
     if not value_by_index:
         return ""
     trimmed = list(points[min(value_by_index) : max(value_by_index) + 1])
-    return path(trimmed if len(trimmed) > 1 else trimmed * 2, floor=max(HEADROOM * max(value_by_index.values()), 1.0))
+    return to_svg_path(
+        trimmed if len(trimmed) > 1 else trimmed * 2, floor=max(HEADROOM * max(value_by_index.values()), 1.0)
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,12 +65,12 @@ class Sparkline:
     words: str
 
 
-def sparkline(latencies: Sequence[float | None]) -> Sparkline:
+def build_latency_sparkline(latencies: Sequence[float | None]) -> Sparkline:
     """Return the sparkline of a server's latencies (ms) in the last hour."""
     values = [value for value in latencies if value is not None]
     if not values:
         return Sparkline("", "latency: no data in the last hour")
 
-    highest = value_in_words(max(values), "ms")
-    last = value_in_words(values[-1], "ms")
-    return Sparkline(path(latencies, FLAT_MS), f"latency in the last hour: up to {highest}, last {last}")
+    highest = format_value(max(values), "ms")
+    last = format_value(values[-1], "ms")
+    return Sparkline(to_svg_path(latencies, FLAT_MS), f"latency in the last hour: up to {highest}, last {last}")

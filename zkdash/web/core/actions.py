@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from aiohttp import web
 
-from zkdash.access.permissions import Permissions, Person, Role, may_silence
+from zkdash.access.permissions import Permissions, Person, Role, find_reason_against_silencing
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import visible_to
@@ -19,10 +19,14 @@ def can_operate(person: Person | None, cluster: str) -> bool:
 
 def operates_some_clusters(person: Person | None) -> bool:
     """Return whether the user is an operator of at least one cluster."""
-    return person is not None and person.role >= Role.OPERATOR and bool(may_silence(person.permissions, ()))
+    return (
+        person is not None
+        and person.role >= Role.OPERATOR
+        and bool(find_reason_against_silencing(person.permissions, ()))
+    )
 
 
-def sheet_of(permissions: Permissions, clusters: Iterable[str]) -> str:
+def build_actions_stylesheet(permissions: Permissions, clusters: Iterable[str]) -> str:
     """Return a stylesheet that hides the actions on clusters that the user doesn't operate."""
     exceptions = [f'[data-acts-on="{_escape_css(name)}"]' for name in clusters if permissions.operates(name)]
     selector = "[data-acts-on]"
@@ -36,8 +40,8 @@ def _escape_css(text: str) -> str:
     return "".join(char if char.isalnum() or char in "-_." else f"\\{ord(char):x} " for char in text)
 
 
-async def stylesheet(request: web.Request) -> web.Response:
+async def serve_actions_stylesheet(request: web.Request) -> web.Response:
     """GET /acts.css"""
     Query(request, ())
-    text = sheet_of(require_person(request).permissions, visible_to(request).clusters.names())
+    text = build_actions_stylesheet(require_person(request).permissions, visible_to(request).clusters.names())
     return web.Response(text=text, content_type="text/css", headers={"Cache-Control": "private, no-cache"})

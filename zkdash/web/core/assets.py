@@ -46,7 +46,7 @@ def accepts_encoding(request: web.Request, encoding: str) -> bool:
     return False
 
 
-def encoding_for(request: web.Request) -> str:
+def choose_encoding(request: web.Request) -> str:
     """Return the Content-Encoding of a page for this client, "" for none."""
     return next((encoding for encoding in (ZSTD, GZIP) if accepts_encoding(request, encoding)), "")
 
@@ -60,7 +60,7 @@ def compress(body: bytes, encoding: str) -> bytes:
     return body
 
 
-def assets_root() -> Path:
+def find_assets_root() -> Path:
     """Return the directory that contains templates/ and static/: the package of a wheel, or the top of the checkout."""
     package = Path(zkdash.__file__).parent
     return package if (package / "templates").is_dir() else package.parent
@@ -128,9 +128,9 @@ class Assets:
 
 
 @cache
-def shipped() -> Assets:
+def get_assets() -> Assets:
     """Return zkdash's own assets. Raises StartError if they haven't been built."""
-    return Assets(assets_root() / "static")
+    return Assets(find_assets_root() / "static")
 
 
 def _load_asset(path: Path) -> Asset:
@@ -142,9 +142,9 @@ def _load_asset(path: Path) -> Asset:
     return Asset(body, content_type)
 
 
-async def serve(request: web.Request) -> web.Response:
+async def serve_asset(request: web.Request) -> web.Response:
     """GET /static/{version}/{path}. Requests for another version get the current file, uncached."""
-    assets = shipped()
+    assets = get_assets()
     asset = assets.files.get(request.match_info["path"])
     if asset is None:
         raise web.HTTPNotFound(text="There is no such file.")

@@ -11,16 +11,16 @@ from aiohttp import web
 from zkdash.access.audit import AuditEntry
 from zkdash.access.permissions import Permissions, ZnodePermissions
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.page_address import shows
+from zkdash.web.core.page_address import is_page_visible
 from zkdash.web.core.permissions import current_person, require_person
 from zkdash.web.core.reader import NO_PERMISSION, Reader
-from zkdash.web.core.visibility import level_of
+from zkdash.web.core.visibility import get_permissions_key
 
-LONGEST = 300
+MAX_AUDIT_TEXT_LENGTH = 300
 """The maximum number of characters of a text in the log."""
 UNMASK_REPEAT_WINDOW_S = 60.0
 """Repeated requests for the same znode within this time are recorded once."""
-UNMASKED: web.AppKey[RecentUnmasking] = web.AppKey("unmasked")
+RECENT_UNMASKING: web.AppKey[RecentUnmasking] = web.AppKey("unmasked")
 
 
 async def write_audit_entry(
@@ -29,13 +29,13 @@ async def write_audit_entry(
     """Write an entry. `by` is the name that the user entered; it's only recorded if they aren't signed in."""
     person = current_person(request)
     if by and not (person and person.name):
-        details["by"] = by[:LONGEST]
+        details["by"] = by[:MAX_AUDIT_TEXT_LENGTH]
     await request.app[ZKDASH].audit.record(
-        action, person, what[:LONGEST], cluster=cluster, address=request.remote or "", **details
+        action, person, what[:MAX_AUDIT_TEXT_LENGTH], cluster=cluster, address=request.remote or "", **details
     )
 
 
-async def visible_entry(request: web.Request, entry: AuditEntry) -> AuditEntry:
+async def redact_entry(request: web.Request, entry: AuditEntry) -> AuditEntry:
     """Return the entry without names of znodes that the sender of the request has no permission to see."""
     permissions = require_person(request).permissions
     if permissions.sees_everything or await _may_read_entry(request, entry, permissions):
@@ -55,9 +55,9 @@ async def _may_read_entry(request: web.Request, entry: AuditEntry, permissions: 
 
     page_url = entry.details.get("of")
     if page_url is not None:
-        return len(page_url) < LONGEST and await shows(request, page_url, permissions)
+        return len(page_url) < MAX_AUDIT_TEXT_LENGTH and await is_page_visible(request, page_url, permissions)
     if entry.cluster and entry.what.startswith("/"):
-        return len(entry.what) < LONGEST and permissions.passes(entry.cluster, entry.what)
+        return len(entry.what) < MAX_AUDIT_TEXT_LENGTH and permissions.sees_name(entry.cluster, entry.what)
     if entry.action.startswith("silence-"):  # it contains the reason
         return reader.may_read_text(entry.what)
     return not entry.action.startswith("share-")  # entries of earlier versions don't say what was shared
@@ -69,7 +69,7 @@ class RecentUnmasking:
     def __init__(self) -> None:
         self._expiries: dict[tuple[str, str, str], float] = {}
 
-    def is_new(self, who: str, cluster: str, path: str) -> bool:
+    def should_record(self, who: str, cluster: str, path: str) -> bool:
         """Return whether this request must be recorded, because it isn't a recent repeat."""
         now = time.monotonic()
         self._expiries = {key: expiry for key, expiry in self._expiries.items() if expiry > now}
@@ -80,18 +80,18 @@ class RecentUnmasking:
         return True
 
 
-async def unmask(request: web.Request, cluster: str, path: str, what: str = "unmask") -> bool:
+async def authorize_unmasking(request: web.Request, cluster: str, path: str, what: str = "unmask") -> bool:
     """Record that the user sees a znode's unmasked values. Return True, or raise 403 without permission.
 
     Share links never show them.
     """
     person = current_person(request)
-    permissions = ZnodePermissions(level_of(request), cluster, unmask=True)
+    permissions = ZnodePermissions(get_permissions_key(request), cluster, unmask=True)
     if person is None or person.via == "share" or not permissions.unmasks(path):
         raise web.HTTPForbidden(
             text="You don't have permission to see masked values. It requires a grant with unmask = yes."
         )
 
-    if request.app[UNMASKED].is_new(f"{person.name} {person.session}", cluster, path):
+    if request.app[RECENT_UNMASKING].should_record(f"{person.name} {person.session}", cluster, path):
         await write_audit_entry(request, what, path, cluster=cluster)
     return True

@@ -21,19 +21,19 @@ Elements = Mapping[str, str]
 _MARKER = re.compile("\0([^\0]*)\0")
 
 
-class Collected(dict[str, str]):
+class LiveElements(dict[str, str]):
     """The live elements of a page that has been rendered.
 
     If `again_s` is set, it must be rendered again by then. If `is_over`, it won't change any more. If
     `is_outdated`, it shows the last known data.
     """
 
-    again_s: float | None = None
+    render_again_after_s: float | None = None
     is_over = False
     is_outdated = False
 
 
-_collected: ContextVar[Collected | None] = ContextVar("live elements", default=None)
+_collected: ContextVar[LiveElements | None] = ContextVar("live elements", default=None)
 
 
 def live_part(element_id: str, html: Markup | None = None, caller: Callable[[], Markup] | None = None) -> Markup:
@@ -59,7 +59,7 @@ def render_again(after_s: float) -> None:
     """Render an open page again after this time, because something on it is in progress."""
     elements = _collected.get()
     if elements is not None:
-        elements.again_s = after_s
+        elements.render_again_after_s = after_s
 
 
 def mark_outdated() -> None:
@@ -77,22 +77,22 @@ def end_updates() -> None:
 
 
 @contextmanager
-def collected() -> Iterator[Collected]:
+def collect_elements() -> Iterator[LiveElements]:
     """Collect the live elements that are rendered in the meantime."""
-    elements = Collected()
+    elements = LiveElements()
     with _collecting(elements):
         yield elements
 
 
 @contextmanager
-def not_collected() -> Iterator[None]:
+def pause_collecting() -> Iterator[None]:
     """Render a whole page for use in an update of another one."""
     with _collecting(None):
         yield
 
 
 @contextmanager
-def _collecting(elements: Collected | None) -> Iterator[None]:
+def _collecting(elements: LiveElements | None) -> Iterator[None]:
     token = _collected.set(elements)
     try:
         yield
@@ -100,12 +100,12 @@ def _collecting(elements: Collected | None) -> Iterator[None]:
         _collected.reset(token)
 
 
-def whole(elements: Elements, element_id: str) -> str:
+def expand_element(elements: Elements, element_id: str) -> str:
     """Return an element with all elements in it."""
 
     def expand_marker(marker: re.Match[str]) -> str:
         inner_id = marker[1]
-        return whole(elements, inner_id) if inner_id in elements else marker[0]
+        return expand_element(elements, inner_id) if inner_id in elements else marker[0]
 
     return _MARKER.sub(expand_marker, elements[element_id])
 
@@ -118,14 +118,14 @@ def _find_root_ids(elements: Elements) -> list[str]:
     return [element_id for element_id in elements if element_id not in inner_ids]
 
 
-def stamp(route: str, elements: Elements) -> str:
+def build_stamp(route: str, elements: Elements) -> str:
     """Return the end of a message, which says what ids the page's elements with the attribute `data-part` have now."""
     checksum = sum(zlib.crc32(element_id.encode()) for element_id in elements) % 2**32
     fields = {"route": route, "roots": _find_root_ids(elements), "checksum": checksum}
     return f"<hx-stamp>{htmlsafe_json_dumps(fields)}</hx-stamp>"
 
 
-def changes(before: Elements, after: Elements) -> Iterator[str]:
+def diff_elements(before: Elements, after: Elements) -> Iterator[str]:
     """Return the parts of a message that turns the elements `before` into `after`; {} replaces all of them.
 
     htmx finds the targets of all parts before it swaps any, so each target is an element that the page already has.
@@ -149,26 +149,26 @@ class _Outline:
 
 def _diff_element(element_id: str, before: Elements, after: Elements) -> Iterator[str]:
     if element_id not in before:
-        yield partial(element_id, whole(after, element_id))
+        yield to_hx_partial(element_id, expand_element(after, element_id))
         return
 
     old = _Outline.from_markup(before[element_id])
     new = _Outline.from_markup(after[element_id])
     if old != new and not _differs_only_in_rows(old, new):
-        yield partial(element_id, whole(after, element_id))
+        yield to_hx_partial(element_id, expand_element(after, element_id))
         return
 
     common_ids = set(old.inner_ids) & set(new.inner_ids)
     for inner_id in old.inner_ids:
         if inner_id not in common_ids:
-            yield partial(inner_id, "", "delete")
+            yield to_hx_partial(inner_id, "", "delete")
 
     for previous_id, added_ids in _group_added_rows(new.inner_ids, common_ids).items():
-        html = "".join(whole(after, inner_id) for inner_id in added_ids)
+        html = "".join(expand_element(after, inner_id) for inner_id in added_ids)
         if previous_id is None:
-            yield partial(element_id, html, "afterbegin")
+            yield to_hx_partial(element_id, html, "afterbegin")
         else:
-            yield partial(previous_id, html, "afterend")
+            yield to_hx_partial(previous_id, html, "afterend")
 
     for inner_id in new.inner_ids:  # last, because a morph may replace an element that others are added after
         if inner_id in common_ids:
@@ -211,6 +211,6 @@ def _is_single_start_tag(text: str) -> bool:
     return text.count("<") == 1 and text.rstrip().endswith(">")
 
 
-def partial(element_id: str, html: str, swap: str = "outerMorph") -> str:
+def to_hx_partial(element_id: str, html: str, swap: str = "outerMorph") -> str:
     """Return markup that htmx swaps into the element with this id."""
     return f'<hx-partial id="{escape(element_id)}" hx-swap="{swap}">{html}</hx-partial>'

@@ -13,9 +13,9 @@ import orjson
 from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 
-from zkdash.common.clock import iso
+from zkdash.common.clock import format_iso_time
 from zkdash.common.log import get_logger
-from zkdash.common.words import capitalised
+from zkdash.common.words import capitalise
 from zkdash.config.access import ALLOW_SILENCING
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import Dashboard, formatting, urls
@@ -31,14 +31,16 @@ from zkdash.zookeeper.states import State
 L = get_logger(__name__)
 FORWARDED_HEADERS = ("WWW-Authenticate", "HX-Redirect", "Retry-After")
 """The headers of an exception that are kept in the response."""
-FORBIDDEN = "The znode's ACL doesn't allow zkdash to read it. Set credentials with the option auth of the cluster."
-BROKEN = "Try again. If the problem remains, look at zkdash's log."
+ACL_DENIED_MESSAGE = (
+    "The znode's ACL doesn't allow zkdash to read it. Set credentials with the option auth of the cluster."
+)
+INTERNAL_ERROR_ADVICE = "Try again. If the problem remains, look at zkdash's log."
 T = TypeVar("T")
-PATIENCE_S = 10.0
+STORE_TIMEOUT_S = 10.0
 """How long a page waits for the database."""
-AWAY_S = 1.0
+UNAVAILABLE_STORE_TIMEOUT_S = 1.0
 """How long a page waits for the database if it didn't respond last time."""
-RETRY_S = 2.0
+LIVE_RETRY_DELAY_S = 2.0
 """The delay before live updates retry after an error."""
 
 
@@ -61,7 +63,7 @@ class Failure:
     """The cluster's state as pages show it."""
 
 
-def failure_of(error: Exception, request: web.Request) -> Failure:
+def to_failure(error: Exception, request: web.Request) -> Failure:
     """Return the response for an exception. Unexpected ones are logged with a reference."""
     match error:
         case ClusterUnavailable():
@@ -69,7 +71,7 @@ def failure_of(error: Exception, request: web.Request) -> Failure:
         case NoNodeError():
             return Failure(404, "Znode not found", "This znode doesn't exist, or it has just been deleted.")
         case NoAuthError():
-            return Failure(403, "Not allowed to read", FORBIDDEN)
+            return Failure(403, "Not allowed to read", ACL_DENIED_MESSAGE)
         case ReplyTooLarge():
             return Failure(502, "Too large to read", f"{error}")
         case InvalidPath():
@@ -88,7 +90,7 @@ def _describe_unavailable_cluster(error: ClusterUnavailable, request: web.Reques
     label = error.cluster if is_for_api(request) else visible_to(request).clusters.label(error.cluster)
     display_state = DisplayState.CONNECTING if error.starting else DisplayState(STATE_WORDS[error.state])
     title = f"{label} does not answer" if error.state is State.CONNECTED else f"{label} is {display_state}"
-    detail = capitalised(error.reason) or f"It is {display_state} since {formatting.utc(error.since)}"
+    detail = capitalise(error.reason) or f"It is {display_state} since {formatting.format_utc(error.since)}"
 
     return Failure(
         status=503,
@@ -143,10 +145,10 @@ def _log_unexpected_error(request: web.Request) -> Failure:
         "Request failed.",
         struct_data={"reference": reference, "method": request.method, "path": loggable_path(request)},
     )
-    return Failure(500, "Something went wrong in zkdash", BROKEN, retry=True, reference=reference)
+    return Failure(500, "Something went wrong in zkdash", INTERNAL_ERROR_ADVICE, retry=True, reference=reference)
 
 
-def answer(request: web.Request, failure: Failure) -> web.Response:
+def respond_with_failure(request: web.Request, failure: Failure) -> web.Response:
     """Respond with a failure: problem+json under /api/, a fragment for htmx, otherwise an error page."""
     response = _to_problem_json(failure, request.path) if is_for_api(request) else _render_error(request, failure)
     response.headers.extend(failure.headers)
@@ -176,7 +178,7 @@ def _render_error(request: web.Request, failure: Failure) -> web.Response:
 
 def is_for_api(request: web.Request) -> bool:
     """Return whether this is a request to the API, which responds with JSON."""
-    return urls.own_path(request).startswith("/api/")
+    return urls.path_without_base(request).startswith("/api/")
 
 
 def _to_problem_json(failure: Failure, instance: str) -> web.Response:
@@ -190,7 +192,7 @@ def _to_problem_json(failure: Failure, instance: str) -> web.Response:
     }
     if failure.cluster is not None:
         body |= {"cluster": failure.cluster, "state": failure.state}
-        body["since"] = iso(failure.since) if failure.since is not None else None
+        body["since"] = format_iso_time(failure.since) if failure.since is not None else None
     if failure.errors:
         body["errors"] = [{"field": field, "detail": detail} for field, detail in failure.errors]
     if failure.reference is not None:
@@ -200,7 +202,7 @@ def _to_problem_json(failure: Failure, instance: str) -> web.Response:
 
 def _find_cluster_page_name(request: web.Request) -> str:
     """Return the name of the requested page of a cluster: "znodes" for /clusters/prod/znodes/a; "" for others."""
-    segments = urls.own_path(request).split("/")
+    segments = urls.path_without_base(request).split("/")
     return segments[3] if len(segments) > 3 else ""
 
 
@@ -225,13 +227,13 @@ def _list_links_back(request: web.Request) -> list[tuple[str, str]]:
     return [*links, overview_link]
 
 
-async def if_readable(dashboard: Dashboard, reading: Awaitable[T]) -> T | None:
+async def read_or_none(dashboard: Dashboard, reading: Awaitable[T]) -> T | None:
     """Return the result of `reading`, or None if the database can't be read or doesn't answer in time."""
     try:
-        async with asyncio.timeout(AWAY_S if dashboard.store.is_away else PATIENCE_S):
+        async with asyncio.timeout(UNAVAILABLE_STORE_TIMEOUT_S if dashboard.store.is_unavailable else STORE_TIMEOUT_S):
             return await reading
     except StoreUnavailable:
         return None
     except TimeoutError:
-        dashboard.store.is_away = True
+        dashboard.store.is_unavailable = True
         return None

@@ -11,15 +11,15 @@ from unicodedata import east_asian_width
 
 from markupsafe import Markup, escape
 
-from zkdash.common.clock import duration, iso
-from zkdash.common.invisible import is_plain, name_pieces, visible
-from zkdash.common.words import size_in_words
-from zkdash.web.core.query import minute, moment
+from zkdash.common.clock import format_duration, format_iso_time
+from zkdash.common.invisible import escape_invisible, is_plain, split_name_at_invisible
+from zkdash.common.words import format_size
+from zkdash.web.core.query import format_datetime_local, parse_time
 from zkdash.znodes import stat
 from zkdash.znodes.stat import SEQUENTIAL
 
 ISO_TIME = re.compile(r"\b(\d{4}-[01]\d-[0-3]\dT[0-2]\d:[0-5]\d:[0-5]\d(?:\.\d+)?Z)")
-SHORT_KEEPS = 14
+SHORT_TAIL_LENGTH = 14
 """The number of characters at the end of a shortened text that stay visible. Also used in static/css/short.css."""
 SHORT_PATH_TAIL_LENGTH = 24
 NUMBER = re.compile(
@@ -42,17 +42,17 @@ PATH_OR_HOST = re.compile(
 TAG = re.compile(r"(<[^>]*>)")
 
 
-def date_field(text: str) -> Markup:
+def render_date_attributes(text: str) -> Markup:
     """Return the type and the value of a field for a time in UTC. Invalid input is kept as typed."""
-    normalized = minute(moment(text, "", {}))
+    normalized = format_datetime_local(parse_time(text, "", {}))
     if text and not normalized:
         return Markup('type="text" value="{}"').format(text)
     return Markup('type="datetime-local" value="{}"').format(normalized)
 
 
-def utc(ms: int) -> str:
+def format_utc(ms: int) -> str:
     """Format UTC ms for people, to the second: "2026-11-03 12:00:05 UTC"."""
-    return _iso_to_readable(iso(ms))
+    return _iso_to_readable(format_iso_time(ms))
 
 
 def _iso_to_readable(text: str) -> str:
@@ -60,7 +60,7 @@ def _iso_to_readable(text: str) -> str:
 
 
 @lru_cache(4096)
-def time(ms: int | None, style: str = "") -> Markup:
+def render_time(ms: int | None, style: str = "") -> Markup:
     """Render UTC ms as `<time>`, "–" for None.
 
     `style` selects how the browser formats it: "" date and time, "clock" the time (with the date unless it's
@@ -69,56 +69,56 @@ def time(ms: int | None, style: str = "") -> Markup:
     """
     if ms is None:
         return Markup("–")
-    iso_time = iso(ms)  # neither the time nor the style needs escaping
+    iso_time = format_iso_time(ms)  # neither the time nor the style needs escaping
     style_attribute = f' data-as="{style}"' if style else ""
     return Markup(f'<time datetime="{iso_time}"{style_attribute}>{_iso_to_readable(iso_time)}</time>')  # noqa: S704 - as said
 
 
-def name(text: str) -> Markup:
+def render_name(text: str) -> Markup:
     """Render a znode's name with its invisible characters made visible and marked."""
     if is_plain(text):
         return escape(text)
     parts = (
         f'<span class="unseen">{escape(piece.text)}</span>' if piece.marked else escape(piece.text)
-        for piece in name_pieces(text)
+        for piece in split_name_at_invisible(text)
     )
     return Markup("".join(parts))  # noqa: S704 - each part is escaped
 
 
-def child_name(text: str) -> Markup:
+def render_child_name(text: str) -> Markup:
     """Render a znode's name for a list. Encoded URLs are decoded.
 
     A long sequential name is shortened in the middle, so that its number stays visible.
     """
     if url := stat.decoded_url(text):
-        return name(url)
-    if len(text) <= 2 * SHORT_KEEPS or not SEQUENTIAL.search(text):
-        return name(text)
+        return render_name(url)
+    if len(text) <= 2 * SHORT_TAIL_LENGTH or not SEQUENTIAL.search(text):
+        return render_name(text)
 
-    start = name(text[:-SHORT_KEEPS])
-    tail = name(text[-SHORT_KEEPS:])
+    start = render_name(text[:-SHORT_TAIL_LENGTH])
+    tail = render_name(text[-SHORT_TAIL_LENGTH:])
     return Markup('<span class="numbered"><span class="numbered__start">{}</span>{}</span>').format(start, tail)
 
 
-def short(text: str) -> Markup:
+def render_shortened(text: str) -> Markup:
     """Render a host or path, shortened in the middle if it doesn't fit. Copies and screen readers get the whole text.
 
     A path keeps more of its end than a host, because its last component matters most.
     """
-    if len(text) <= 2 * SHORT_KEEPS:
-        return Markup('<span class="mono">{}</span>').format(name(text))
+    if len(text) <= 2 * SHORT_TAIL_LENGTH:
+        return Markup('<span class="mono">{}</span>').format(render_name(text))
 
     is_path = text.startswith("/")
-    tail_start = _find_tail_start(text, SHORT_PATH_TAIL_LENGTH if is_path else SHORT_KEEPS)
+    tail_start = _find_tail_start(text, SHORT_PATH_TAIL_LENGTH if is_path else SHORT_TAIL_LENGTH)
     # With the role and the label, screen readers read both parts as one word.
     return Markup(
         '<span class="short{modifier} mono" role="img" aria-label="{full_text}" data-whole="{full_text}">'
         '{head}<span class="short__tail">{tail}</span></span>'
     ).format(
         modifier=" short--path" if is_path else "",
-        full_text=visible(text),
-        head=name(text[:tail_start]),
-        tail=name(text[tail_start:]),
+        full_text=escape_invisible(text),
+        head=render_name(text[:tail_start]),
+        tail=render_name(text[tail_start:]),
     )
 
 
@@ -129,7 +129,7 @@ def _find_tail_start(text: str, columns: int) -> int:
 
     tail_columns = 0
     for index in reversed(range(len(text))):
-        tail_columns += _count_columns(visible(text[index]))
+        tail_columns += _count_columns(escape_invisible(text[index]))
         if tail_columns > columns:
             return index + 1
     return 0
@@ -139,7 +139,7 @@ def _count_columns(text: str) -> int:
     return sum(2 if east_asian_width(char) in "WF" else 1 for char in text)
 
 
-def timed(text: str) -> Markup:
+def mark_times(text: str) -> Markup:
     """Replace ISO 8601 times in a sentence by `<time>`, so that the browser can localise them."""
     pieces = ISO_TIME.split(text)  # text and times in turn
     return Markup("").join(
@@ -149,12 +149,12 @@ def timed(text: str) -> Markup:
 
 def _render_iso_time(text: str) -> Markup:
     try:
-        return time(int(datetime.fromisoformat(text).timestamp() * 1000), "clock")
+        return render_time(int(datetime.fromisoformat(text).timestamp() * 1000), "clock")
     except ValueError:
         return escape(text)
 
 
-def figures(text: str) -> Markup:
+def mark_numbers(text: str) -> Markup:
     """Escape a text and put its numbers into `<data>`, so that the browser can localise them. Not for attributes."""
     return Markup(NUMBER.sub(_to_data_element, str(escape(text))))  # noqa: S704 - escaped
 
@@ -163,21 +163,21 @@ def _to_data_element(match: re.Match[str]) -> str:
     return f'<data value="{match[0].replace(",", "")}">{match[0]}</data>'
 
 
-def number(value: float | None) -> Markup:
+def render_number(value: float | None) -> Markup:
     """Format a number: 1,234; "–" for None. Not for attributes."""
     if value is None:
         return Markup("–")
     text = f"{value:,}"
-    return Markup(text) if text.isdigit() else figures(text)  # noqa: S704 - digits
+    return Markup(text) if text.isdigit() else mark_numbers(text)  # noqa: S704 - digits
 
 
-def sentence(text: str) -> Markup:
+def render_sentence(text: str) -> Markup:
     """Render a sentence in which the browser localises numbers and shortens long hosts and paths.
 
     Not for attributes.
     """
-    html = figures(text)
-    if len(html) <= 2 * SHORT_KEEPS:
+    html = mark_numbers(text)
+    if len(html) <= 2 * SHORT_TAIL_LENGTH:
         return html
 
     pieces = TAG.split(str(html))  # text and tags in turn
@@ -188,10 +188,10 @@ def sentence(text: str) -> Markup:
 def _shorten_match(match: re.Match[str]) -> str:
     text = unescape(match[0])
     path_or_host = text.rstrip(".:")
-    if len(path_or_host) <= 2 * SHORT_KEEPS:
+    if len(path_or_host) <= 2 * SHORT_TAIL_LENGTH:
         return match[0]
     punctuation = text.removeprefix(path_or_host)
-    return f"{short(path_or_host)}{escape(punctuation)}"
+    return f"{render_shortened(path_or_host)}{escape(punctuation)}"
 
 
 def hex_id(number: int | None) -> str:
@@ -210,7 +210,7 @@ SYSTEMS = (
 )
 
 
-def browser(user_agent: str) -> str:
+def format_user_agent(user_agent: str) -> str:
     """Format a User-Agent: "Firefox on Linux"; unchanged if it isn't a known browser, "–" for none."""
     browser_name = next((title for token, title in BROWSERS if token in user_agent), None)
     if browser_name is None:
@@ -219,7 +219,7 @@ def browser(user_agent: str) -> str:
     return f"{browser_name} on {system}" if system else browser_name
 
 
-def percent(ratio: float | None) -> str:
+def format_percent(ratio: float | None) -> str:
     """Format a ratio, rounded down so that an outage never shows as 100 %. "–" for None.
 
     It has one decimal, or three near 0 % and 100 %, where they matter.
@@ -233,16 +233,16 @@ def percent(ratio: float | None) -> str:
     return f"{floored:g} %"
 
 
-def value_in_words(value: float, unit: str = "") -> str:
+def format_value(value: float, unit: str = "") -> str:
     """Format a metric's value with its unit: "1,204", "3.2 ms", "18 MiB"; "–" for ZooKeeper's -1, which means no
     value yet.
     """
     if not math.isfinite(value) or (value < 0 and unit in ("B", "ms")):
         return "–"
     if unit == "B":
-        return size_in_words(value)
+        return format_size(value)
     if unit == "ms":
-        return f"{_format_decimal(round(value, 2))} ms" if value < 1000 else duration(value)
+        return f"{_format_decimal(round(value, 2))} ms" if value < 1000 else format_duration(value)
     return _format_decimal(value)
 
 

@@ -11,11 +11,11 @@ import orjson
 from aiohttp import web
 
 from zkdash.access.permissions import Person
-from zkdash.common.words import capitalised
+from zkdash.common.words import capitalise
 from zkdash.web.core.permissions import require_person, safe_return_url
-from zkdash.web.core.rendering import FLASH_COOKIE, FLASH_LIVES_S
+from zkdash.web.core.rendering import FLASH_COOKIE, FLASH_TTL_S
 from zkdash.web.core.urls import at
-from zkdash.web.core.words import SOMEBODY
+from zkdash.web.core.words import ANONYMOUS_ACTOR
 
 MAX_BODY_BYTES = 64 * 1024
 MAX_FIELDS = 50
@@ -23,10 +23,10 @@ BODY_TIMEOUT_S = 10.0
 MAX_QUOTED_CHARS = 60
 NAME_COOKIE = "zkdash-by"
 NAME_COOKIE_TTL_S = 365 * 86_400
-LONGEST_ACTOR_NAME = 80
+MAX_ACTOR_NAME_LENGTH = 80
 MAX_UNDO_CLUSTERS = 50
 """The maximum number of clusters in the cookie that offers to undo an acknowledgement."""
-SCRIPT = "a script"
+SCRIPT_ACTOR = "a script"
 """The name that is recorded if a script doesn't give one."""
 
 
@@ -45,7 +45,7 @@ def as_conflict(error: LookupError) -> Exception:
     """
     if type(error) is not LookupError:
         return error
-    return web.HTTPConflict(text=f"{capitalised(str(error))}.")
+    return web.HTTPConflict(text=f"{capitalise(str(error))}.")
 
 
 async def read_form(request: web.Request, allowed: Collection[str]) -> dict[str, str]:
@@ -89,7 +89,7 @@ async def read_json(request: web.Request, allowed: Collection[str]) -> dict[str,
     return fields
 
 
-def text_field(body: Mapping[str, Any], field: str, longest: int, errors: dict[str, str]) -> str:
+def read_text_field(body: Mapping[str, Any], field: str, longest: int, errors: dict[str, str]) -> str:
     """Return a text field, "" if it's missing or invalid. Errors are added to `errors`.
 
     Line breaks and repeated spaces become single spaces.
@@ -134,30 +134,35 @@ def _refuse_unknown_fields(names: Collection[str], allowed: Collection[str]) -> 
     raise InvalidFields({unknown: f"Unknown field “{unknown}”. {hint}"})
 
 
-def remembered_name(request: web.Request) -> str:
+def read_remembered_name(request: web.Request) -> str:
     """Return the name that this browser used last; empty for none."""
     try:
         name = unquote(request.cookies.get(NAME_COOKIE, ""), errors="strict")
     except UnicodeDecodeError:
         return ""
-    return name if len(name) <= LONGEST_ACTOR_NAME and name.isprintable() else ""
+    return name if len(name) <= MAX_ACTOR_NAME_LENGTH and name.isprintable() else ""
 
 
-def name_of_actor(request: web.Request, person: Person, body: Mapping[str, Any], errors: dict[str, str]) -> str:
+def determine_actor(request: web.Request, person: Person, body: Mapping[str, Any], errors: dict[str, str]) -> str:
     """Return the name of the signed-in user, else the field `by`, else the remembered name, else SOMEBODY."""
-    return person.name or text_field(body, "by", LONGEST_ACTOR_NAME, errors) or remembered_name(request) or SOMEBODY
+    return (
+        person.name
+        or read_text_field(body, "by", MAX_ACTOR_NAME_LENGTH, errors)
+        or read_remembered_name(request)
+        or ANONYMOUS_ACTOR
+    )
 
 
 def remember_name(response: web.Response, name: str) -> web.Response:
     """Store the name in a cookie for the next form."""
-    if name != SOMEBODY:
+    if name != ANONYMOUS_ACTOR:
         response.set_cookie(
             NAME_COOKIE, quote(name), max_age=NAME_COOKIE_TTL_S, path=at("/"), httponly=True, samesite="Strict"
         )
     return response
 
 
-def acknowledged(clusters: Sequence[str]) -> str:
+def to_acknowledged_flash(clusters: Sequence[str]) -> str:
     """Return the message for `redirect` after incidents of these clusters were acknowledged. It offers to undo it."""
     return "~".join(("acknowledged", *clusters[:MAX_UNDO_CLUSTERS]))
 
@@ -165,11 +170,11 @@ def acknowledged(clusters: Sequence[str]) -> str:
 def redirect(address: str, done: str) -> web.Response:
     """Redirect from a form to the page with its result (303, so that a reload doesn't repeat it)."""
     response = web.Response(status=303, headers={"Location": address})
-    response.set_cookie(FLASH_COOKIE, done, max_age=FLASH_LIVES_S, path=at("/"), httponly=True, samesite="Strict")
+    response.set_cookie(FLASH_COOKIE, done, max_age=FLASH_TTL_S, path=at("/"), httponly=True, samesite="Strict")
     return response
 
 
-def page_of_form(request: web.Request, form: Mapping[str, str], default: str) -> str:
+def find_form_page_url(request: web.Request, form: Mapping[str, str], default: str) -> str:
     """Return the URL of the page with the form: the field `back`, else the Referer, else `default`."""
     if form["back"]:
         return safe_return_url(form["back"])
@@ -191,7 +196,7 @@ async def submit_action(request: web.Request, action: Callable[[str], Awaitable[
     person = require_person(request)
     errors: dict[str, str] = {}
     form = await read_form(request, ("by",))
-    actor = name_of_actor(request, person, form, errors)
+    actor = determine_actor(request, person, form, errors)
     if errors:
         raise InvalidFields(errors)
 

@@ -64,7 +64,7 @@ _items: dict[Menu, dict[str, MenuItem]] = {menu: {} for menu in Menu}
 
 def add(menu: Menu, *pages: MenuItem) -> None:
     """List pages in a menu. Raises ValueError if another page has the same shortcut."""
-    href_by_shortcut = {item.shortcut: item.href for item in items(*Menu) if item.shortcut}
+    href_by_shortcut = {item.shortcut: item.href for item in list_items(*Menu) if item.shortcut}
     for page in pages:
         if page.shortcut and href_by_shortcut.setdefault(page.shortcut, page.href) != page.href:
             raise ValueError(
@@ -73,7 +73,7 @@ def add(menu: Menu, *pages: MenuItem) -> None:
     _items[menu].update((page.key, page) for page in pages)
 
 
-def items(*menus: Menu) -> tuple[MenuItem, ...]:
+def list_items(*menus: Menu) -> tuple[MenuItem, ...]:
     """Return the pages in these menus."""
     pages: list[MenuItem] = []
     for menu in menus:
@@ -81,40 +81,40 @@ def items(*menus: Menu) -> tuple[MenuItem, ...]:
     return tuple(pages)
 
 
-def main() -> tuple[MenuItem, ...]:
+def list_main_pages() -> tuple[MenuItem, ...]:
     """Return the entries of the rail."""
-    return items(Menu.MAIN)
+    return list_items(Menu.MAIN)
 
 
-def others(person: Person | None) -> tuple[MenuItem, ...]:
+def list_other_pages(person: Person | None) -> tuple[MenuItem, ...]:
     """Return the pages outside the rail that this user may open."""
     if person is None or person.via in ("none", "token", "share"):
-        return items(Menu.OTHERS)
+        return list_items(Menu.OTHERS)
     if person.is_admin:
-        return items(Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
-    return items(Menu.OTHERS, Menu.SIGNED_IN)
+        return list_items(Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
+    return list_items(Menu.OTHERS, Menu.SIGNED_IN)
 
 
-def rail_entry(page: str) -> str:
+def find_rail_entry(page: str) -> str:
     """Return the key of the rail's entry that a page belongs to."""
-    return _find_parent_key(page, items(Menu.OTHERS))
+    return _find_parent_key(page, list_items(Menu.OTHERS))
 
 
-def rail_parts(page: str) -> list[MenuItem]:
+def list_rail_parts(page: str) -> list[MenuItem]:
     """Return the pages that share an entry of the rail with this one. Their URLs include base_path."""
-    parts = _list_parts(rail_entry(page), items(Menu.MAIN, Menu.OTHERS))
+    parts = _list_parts(find_rail_entry(page), list_items(Menu.MAIN, Menu.OTHERS))
     return [replace(part, href=at(part.href)) for part in parts]
 
 
-def of_cluster(name: str) -> tuple[MenuItem, ...]:
+def list_cluster_pages(name: str) -> tuple[MenuItem, ...]:
     """Return the pages of a cluster. Their URLs include base_path."""
     quoted_name = quote(name, safe="")
-    return tuple(replace(item, href=at(item.href.replace("{name}", quoted_name))) for item in items(Menu.CLUSTER))
+    return tuple(replace(item, href=at(item.href.replace("{name}", quoted_name))) for item in list_items(Menu.CLUSTER))
 
 
-def cluster_menu(name: str, page: str) -> ClusterMenu:
+def build_cluster_menu(name: str, page: str) -> ClusterMenu:
     """Return the menu of a cluster on the page with this key."""
-    pages = of_cluster(name)
+    pages = list_cluster_pages(name)
     current_tab = _find_parent_key(page, pages)
     return ClusterMenu(
         tabs=[item for item in pages if not item.under],

@@ -14,16 +14,16 @@ from urllib.parse import urlsplit
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from zkdash.access.service import is_among, peer_of
+from zkdash.access.service import get_peer_address, is_in_networks
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.config.access import Network
 from zkdash.config.values import is_loopback
 from zkdash.config.web import WebConfig
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.assets import compress, encoding_for
-from zkdash.web.core.failures import answer, failure_of
+from zkdash.web.core.assets import choose_encoding, compress
+from zkdash.web.core.failures import respond_with_failure, to_failure
 from zkdash.web.core.permissions import authorize
-from zkdash.web.core.urls import own_path
+from zkdash.web.core.urls import path_without_base
 
 MIN_COMPRESSED_BYTES = 4096
 """Smaller pages aren't compressed."""
@@ -57,11 +57,11 @@ _warn_of_foreign_origin = RepeatedWarning(
 async def apply_forwarded_headers(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Use the client address, scheme and host that a trusted proxy reports in the X-Forwarded headers."""
     proxies = request.app[ZKDASH].config.access.proxies
-    if not proxies or not is_among(peer_of(request), proxies):
+    if not proxies or not is_in_networks(get_peer_address(request), proxies):
         return await handler(request)
 
     forwarded: dict[str, Any] = {}
-    if remote := client_of(request.headers.getall("X-Forwarded-For", []), proxies):
+    if remote := find_client_address(request.headers.getall("X-Forwarded-For", []), proxies):
         forwarded["remote"] = remote
 
     scheme = _last_header_value(request.headers.getall("X-Forwarded-Proto", [])).lower()
@@ -75,13 +75,13 @@ async def apply_forwarded_headers(request: web.Request, handler: Handler) -> web
     return await handler(request.clone(**forwarded) if forwarded else request)
 
 
-def client_of(lines: list[str], proxies: tuple[Network, ...]) -> str:
+def find_client_address(lines: list[str], proxies: tuple[Network, ...]) -> str:
     """Return the last address in X-Forwarded-For that isn't a trusted proxy. Clients can forge earlier ones."""
     hops = [hop.strip().strip("[]") for hop in ",".join(lines).split(",") if hop.strip()]
     for hop in reversed(hops):
         if not _is_ip_address(hop):
             return ""
-        if not is_among(hop, proxies):
+        if not is_in_networks(hop, proxies):
             return hop
     return hops[0] if hops else ""
 
@@ -103,7 +103,7 @@ async def compress_pages(request: web.Request, handler: Handler) -> web.StreamRe
         and len(response.body) > MIN_COMPRESSED_BYTES
     ):
         response.headers["Vary"] = f"{response.headers.get('Vary', 'HX-Request')}, Accept-Encoding"
-        if encoding := encoding_for(request):
+        if encoding := choose_encoding(request):
             response.body = compress(response.body, encoding)
             response.headers["Content-Encoding"] = encoding
     return response
@@ -119,7 +119,7 @@ async def answer_failures(request: web.Request, handler: Handler) -> web.StreamR
     except Exception as error:
         if isinstance(error, web.HTTPException) and error.status < 400:
             raise
-        return answer(request, failure_of(error, request))
+        return respond_with_failure(request, to_failure(error, request))
 
 
 @web.middleware
@@ -127,14 +127,14 @@ async def refuse_unknown_hosts(request: web.Request, handler: Handler) -> web.St
     """Answer 421 if zkdash doesn't accept the host name in the Host header."""
     config = request.app[ZKDASH].config
     signs_in = config.access.sign_in != "none"
-    if own_path(request) in HEALTH_CHECK_PATHS or host_is_known(request.host, config.web, signs_in=signs_in):
+    if path_without_base(request) in HEALTH_CHECK_PATHS or is_known_host(request.host, config.web, signs_in=signs_in):
         return await handler(request)
     raise web.HTTPMisdirectedRequest(
         text=f"zkdash doesn't accept requests for the host name {request.host}. If it's correct, add it to [web] hosts."
     )
 
 
-def host_is_known(host_header: str, config: WebConfig, *, signs_in: bool = False) -> bool:
+def is_known_host(host_header: str, config: WebConfig, *, signs_in: bool = False) -> bool:
     """Return whether zkdash accepts requests with this Host header.
 
     This prevents DNS rebinding: a malicious website lets its own name resolve to zkdash's address, so that its scripts
@@ -189,7 +189,7 @@ def refuse_foreign_read(request: web.Request) -> None:
     """
     headers = request.headers
     opens_page = headers.get("Sec-Fetch-Mode") == "navigate" and headers.get("Sec-Fetch-Dest", "document") == "document"
-    is_embeddable = own_path(request).startswith(EMBEDDABLE_PREFIX)
+    is_embeddable = path_without_base(request).startswith(EMBEDDABLE_PREFIX)
     if headers.get("Sec-Fetch-Site") in OTHER_ORIGINS and not opens_page and not is_embeddable:
         raise web.HTTPForbidden(text="Pages of other sites can't load this. Open it in a tab of its own.")
 
@@ -203,7 +203,7 @@ def refuse_foreign_change(request: web.Request) -> None:
     is_allowed = is_from_own_page(request)
     if is_allowed is None:
         is_browser = "Sec-Fetch-Site" in request.headers or request.headers.get("User-Agent", "").startswith("Mozilla/")
-        is_allowed = not is_browser and own_path(request).startswith("/api/")
+        is_allowed = not is_browser and path_without_base(request).startswith("/api/")
     if not is_allowed:
         raise web.HTTPForbidden(
             text=f"This request must come from zkdash's own pages, or from a script that uses the API. {WRONG_ORIGIN}"
@@ -243,7 +243,9 @@ def is_from_own_page(request: web.Request) -> bool | None:
 def _knows_scheme(request: web.Request) -> bool:
     """Return whether the browser's scheme is known: a proxy in front of zkdash may use TLS without saying so."""
     proxies = request.app[ZKDASH].config.access.proxies
-    return request.scheme == "https" or ("X-Forwarded-Proto" in request.headers and is_among(peer_of(request), proxies))
+    return request.scheme == "https" or (
+        "X-Forwarded-Proto" in request.headers and is_in_networks(get_peer_address(request), proxies)
+    )
 
 
 def is_same_origin(url: str, other: str) -> bool:

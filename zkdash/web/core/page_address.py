@@ -15,7 +15,7 @@ from zkdash.web.core.visibility import visible_to
 from zkdash.zookeeper import InvalidPath
 from zkdash.zookeeper.paths import from_text
 
-LONGEST_ADDRESS = 4000
+MAX_PAGE_URL_LENGTH = 4000
 CLUSTER_PARAMETERS = ("cluster", "clusters")
 PATH_PARAMETERS = ("path", "root")
 COMPARISON_SIDES = ("left", "right")
@@ -30,7 +30,7 @@ PARAMETERS_WITHOUT_NAMES = frozenset(
     )
 )  # fmt: skip
 """The query parameters that never contain names of clusters or znodes. All others are free text."""
-NO_PAGES = ("/api/", "/s/", "/live", "/static/", "/metrics", "/healthz", "/readyz", "/favicon")
+NON_PAGE_PREFIXES = ("/api/", "/s/", "/live", "/static/", "/metrics", "/healthz", "/readyz", "/favicon")
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ class PageAddress:
             return False
 
         try:
-            znodes = self.places()
+            znodes = self.list_znodes()
             paths = self._list_paths()
         except InvalidPath:
             return False
@@ -67,9 +67,9 @@ class PageAddress:
 
         if not znodes:  # it names no cluster, so it's about all of them
             znodes = list(product(clusters, paths))
-        return bool(znodes) and all(permissions.passes(cluster, path) for cluster, path in znodes)
+        return bool(znodes) and all(permissions.sees_name(cluster, path) for cluster, path in znodes)
 
-    def places(self) -> list[tuple[str, str]]:
+    def list_znodes(self) -> list[tuple[str, str]]:
         """Return the (cluster, path) pairs that the URL names. Raises InvalidPath."""
         znodes: list[tuple[str, str]] = []
         for cluster in self._list_clusters():
@@ -106,9 +106,13 @@ def _parse_comparison_side(text: str, selected_cluster: str) -> tuple[str, str]:
     return cluster, from_text(path)
 
 
-async def page_at(request: web.Request, address: str) -> PageAddress | None:
+async def resolve_page(request: web.Request, address: str) -> PageAddress | None:
     """Return the page at a URL without base_path; None if it isn't one of zkdash's pages."""
-    if not address.startswith("/") or address.startswith(("//", *NO_PAGES)) or len(address) > LONGEST_ADDRESS:
+    if (
+        not address.startswith("/")
+        or address.startswith(("//", *NON_PAGE_PREFIXES))
+        or len(address) > MAX_PAGE_URL_LENGTH
+    ):
         return None
     if "\\" in address or not address.isprintable():
         return None
@@ -123,13 +127,15 @@ async def page_at(request: web.Request, address: str) -> PageAddress | None:
     return PageAddress(dict(match), {name: url.query.getall(name) for name in url.query})
 
 
-async def shows(request: web.Request, address: str, permissions: Permissions, *, typed_by_them: bool = False) -> bool:
+async def is_page_visible(
+    request: web.Request, address: str, permissions: Permissions, *, typed_by_them: bool = False
+) -> bool:
     """Return whether a user with these permissions can see everything that a page's URL names."""
     clusters = tuple(filter(permissions.sees_cluster, visible_to(request).clusters.names()))
-    page = await page_at(request, address)
+    page = await resolve_page(request, address)
     return page is not None and page.is_visible_to(permissions, clusters, typed_by_them=typed_by_them)
 
 
 async def is_page(request: web.Request, address: str) -> bool:
     """Return whether a URL without base_path is one of zkdash's pages."""
-    return await page_at(request, address) is not None
+    return await resolve_page(request, address) is not None

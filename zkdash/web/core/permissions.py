@@ -10,13 +10,13 @@ from aiohttp.typedefs import Handler
 from zkdash.access.permissions import NO_PERMISSIONS, Decision, Permissions, Person, RequiredRole, Role, decide
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.web.core import REQUIRED_ROLES, ZKDASH
-from zkdash.web.core.urls import at, own_path, with_query
+from zkdash.web.core.urls import at, path_without_base, with_query
 
 MAX_LOGGED_PATH_LENGTH = 200
 """The maximum length of a URL in the log."""
 L = get_logger(__name__)
 PERSON: web.RequestKey[Person | None] = web.RequestKey("person")
-SIGN_IN = "Sign in to see this."
+SIGN_IN_MESSAGE = "Sign in to see this."
 NEEDS_TOKEN = "Sign in, or send a valid API token: Authorization: Bearer zkd_…"  # noqa: S105 - an example
 PATHS_FOR_PROGRAMS = ("/api/", "/live", "/metrics")
 MAX_RETURN_URL_LENGTH = 2000
@@ -37,7 +37,7 @@ async def authorize(request: web.Request, handler: Handler) -> web.StreamRespons
     if request.match_info.http_exception is not None:
         return await handler(request)  # which answers 404 or 405
 
-    required_role = required_role_of(request)
+    required_role = get_required_role(request)
     cluster = request.match_info.get("name")
     match decide(person, required_role, cluster):
         case Decision.SIGN_IN:
@@ -76,13 +76,13 @@ def _describe_own_role(role: Role | None) -> str:
     return f"yours is {role.word}" if role else "you have none"
 
 
-def required_role_of(request: web.Request) -> RequiredRole:
+def get_required_role(request: web.Request) -> RequiredRole:
     """Return the role that the route requires."""
     method = "GET" if request.method == "HEAD" else request.method
-    return request.app[REQUIRED_ROLES][method, route_of(request)]
+    return request.app[REQUIRED_ROLES][method, get_route(request)]
 
 
-def route_of(request: web.Request) -> str:
+def get_route(request: web.Request) -> str:
     """Return the request's route without base_path, such as "/clusters/{name}"."""
     resource = request.match_info.route.resource
     if resource is None:
@@ -103,7 +103,7 @@ def require_person(request: web.Request) -> Person:
     return person
 
 
-def permissions_of(request: web.Request) -> Permissions:
+def get_permissions(request: web.Request) -> Permissions:
     """Return the permissions of the user who sent the request; NO_PERMISSIONS if unknown."""
     person = current_person(request)
     return NO_PERMISSIONS if person is None else person.permissions
@@ -138,8 +138,8 @@ def sign_in_required(request: web.Request) -> web.HTTPException:
         headers["HX-Redirect"] = url_for_sign_in(
             f"{page_url.path}?{page_url.query}" if page_url.query else page_url.path
         )
-        return web.HTTPUnauthorized(text=SIGN_IN, headers=headers)
-    if own_path(request).startswith(PATHS_FOR_PROGRAMS):
+        return web.HTTPUnauthorized(text=SIGN_IN_MESSAGE, headers=headers)
+    if path_without_base(request).startswith(PATHS_FOR_PROGRAMS):
         return web.HTTPUnauthorized(text=NEEDS_TOKEN, headers=headers)
     return web.HTTPSeeOther(url_for_sign_in(request.path_qs if request.method in ("GET", "HEAD") else ""))
 

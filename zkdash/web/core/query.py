@@ -14,14 +14,14 @@ from urllib.parse import parse_qs
 
 from aiohttp import web
 
-from zkdash.web.core.urls import own_path
+from zkdash.web.core.urls import path_without_base
 
 E = TypeVar("E", bound=enum.StrEnum)
 T = TypeVar("T")
 MAX_ID = (1 << 63) - 1
 MAX_PARAMETERS = 200
 MAX_QUOTED_CHARS = 60
-IGNORED = web.RequestKey("ignored", list[str])
+IGNORED_PARAMETERS = web.RequestKey("ignored", list[str])
 """The unknown parameters of a page's request."""
 
 
@@ -70,7 +70,7 @@ class Query:
     def time(self, name: str) -> int | None:
         """Return a time in UTC ms; None if it's missing."""
         problems: dict[str, str] = {}
-        at = moment(self.text(name), name, problems)
+        at = parse_time(self.text(name), name, problems)
         if problems:
             raise _bad_request(problems[name])
         return at
@@ -92,14 +92,14 @@ class Query:
         return [_parse_choice(name, text, choices) for text in self.texts(name)]
 
 
-def number(text: str) -> int | None:
+def parse_id(text: str) -> int | None:
     """Parse an id in the URL; None if it can't be one."""
     return int(text) if text.isascii() and text.isdigit() and len(text) < 20 and int(text) <= MAX_ID else None
 
 
 async def find_by_id(request: web.Request, get: Callable[[int], Awaitable[T | None]], missing: str) -> T:
     """Return the record with the id in the URL. Raises 404 with the text `missing`."""
-    record_id = number(request.match_info["id"])
+    record_id = parse_id(request.match_info["id"])
     record = None if record_id is None else await get(record_id)
     if record is None:
         raise web.HTTPNotFound(text=missing)
@@ -121,10 +121,10 @@ def _check_names(request: web.Request, names: Collection[str], allowed: Collecti
     unknown = [name for name in names if name not in allowed]
     if not unknown:
         return
-    if own_path(request).startswith("/api/"):
+    if path_without_base(request).startswith("/api/"):
         hint = f"Allowed: {', '.join(allowed)}." if allowed else "None is allowed here."
         raise _bad_request(f"Unknown parameter {_quote(unknown[0])}. {hint}")
-    request[IGNORED] = [_quote(name) for name in unknown]
+    request[IGNORED_PARAMETERS] = [_quote(name) for name in unknown]
 
 
 def _parse_choice(name: str, text: str, choices: type[E]) -> E:
@@ -145,7 +145,7 @@ def _bad_request(text: str) -> web.HTTPBadRequest:
     return web.HTTPBadRequest(text=text)
 
 
-def moment(text: str, key: str, problems: dict[str, str]) -> int | None:
+def parse_time(text: str, key: str, problems: dict[str, str]) -> int | None:
     """Parse "2026-11-03T12:00" to UTC ms; without a zone it's UTC."""
     if not text:
         return None
@@ -159,7 +159,7 @@ def moment(text: str, key: str, problems: dict[str, str]) -> int | None:
         return None
 
 
-def minute(at: int | None) -> str:
+def format_datetime_local(at: int | None) -> str:
     """Format UTC ms for `datetime-local`, with seconds if there are any."""
     if at is None:
         return ""

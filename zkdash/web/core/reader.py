@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from itertools import product
 
 from zkdash.access.permissions import Permissions, has_address, may_read_text, names_denied_znode
-from zkdash.alerts.incidents import ClusterNames, Incident
+from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.silences import Silence
 from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.config.rules import ZNODE_RULE
@@ -21,7 +21,7 @@ from zkdash.timeline.events import SESSIONS_SUBJECT, Event
 from zkdash.web.core import Dashboard
 from zkdash.zookeeper.states import Cause
 
-UNNAMED = "Only people with access to the whole cluster can see the details."
+DETAILS_HIDDEN = "Only people with access to the whole cluster can see the details."
 NO_PERMISSION = "(no permission)"
 """Shown instead of a text that may mention something the user has no permission to see."""
 _PATH = re.compile(r"(?<![\w/])/[^\s,;)]+")
@@ -73,7 +73,7 @@ class Reader:
 
     # What zkdash wrote
 
-    def word_event(self, event: Event) -> Event:
+    def redact_event(self, event: Event) -> Event:
         """Return an event of a visible cluster without what they may not see."""
         if not event.reason_phrases and _find_fixed_sentence(event) is None:
             return event
@@ -84,7 +84,7 @@ class Reader:
             reason_phrases=self._keep_readable(event.reason_phrases),
         )
 
-    def word_incident(self, incident: Incident) -> Incident:
+    def redact_incident(self, incident: Incident) -> Incident:
         """Return an incident of a visible cluster without what they may not see."""
         resolved_why = incident.resolved_why
         if incident.resolved_why_phrases:
@@ -106,7 +106,7 @@ class Reader:
             acknowledged_note=note,
         )
 
-    def word_sentence(self, sentence: Sentence) -> str:
+    def redact_sentence(self, sentence: Sentence) -> str:
         """Return a sentence with the names that they may see."""
         return to_full_text(self._to_readable(sentence).phrases)
 
@@ -120,7 +120,7 @@ class Reader:
         return self._to_readable(Sentence.from_json(stored)).to_json() if stored else ""
 
     def _word_phrases(self, stored: str) -> str:
-        return self.word_sentence(Sentence.from_json(stored))
+        return self.redact_sentence(Sentence.from_json(stored))
 
     def _word_subject(self, record: Event | Incident) -> str:
         """Return the subject. That of an application or a rule about znodes is a name, and may have a path."""
@@ -136,8 +136,8 @@ class Reader:
         if replacement is None:
             return record.reason
         if record.cause is Cause.RESOLVED:
-            return f"It has resolved. {UNNAMED}"
-        return f"{replacement.text} {UNNAMED}"
+            return f"It has resolved. {DETAILS_HIDDEN}"
+        return f"{replacement.text} {DETAILS_HIDDEN}"
 
     def _find_replacement(self, record: Event | Incident) -> FixedSentence | None:
         """Return what they read in place of a text without phrases; None if they may read the text itself."""
@@ -150,7 +150,7 @@ class Reader:
 
     # What people wrote
 
-    def word_silence(self, silence: Silence) -> Silence:
+    def redact_silence(self, silence: Silence) -> Silence:
         """Return a silence without its reason and subjects if they may mention something that is hidden."""
         matchers = silence.matchers
         if self.may_read_text(" ".join((silence.reason, *matchers.subjects)), matchers.clusters):
@@ -160,7 +160,9 @@ class Reader:
 
     def may_read_note(self, incident: Incident, note: str) -> bool:
         """Return whether they may read what somebody wrote about an incident."""
-        return self.may_read_text(note, ClusterNames(together=self._clusters.together).of(incident))
+        return self.may_read_text(
+            note, ClusterLookup(clusters_on_same_ensemble=self._clusters.together).affected_clusters(incident)
+        )
 
     def may_read_text(self, text: str, patterns: Collection[str] = ()) -> bool:
         """Return whether they may read what somebody wrote about the clusters with these patterns (none: all)."""
@@ -181,7 +183,7 @@ class Reader:
         if has_address(name) and not all(map(self.sees_clients, clusters or self._clusters.names())):
             return False
         places = product(clusters or self._clusters.names(), _PATH.findall(name))
-        return all(self._permissions.passes(cluster, path) for cluster, path in places)
+        return all(self._permissions.sees_name(cluster, path) for cluster, path in places)
 
 
 def _find_fixed_sentence(record: Event | Incident) -> FixedSentence | None:

@@ -20,20 +20,20 @@ from jinja2.bccache import Bucket, FileSystemBytecodeCache
 from markupsafe import Markup
 
 import zkdash
-from zkdash.common.clock import duration, iso, now_ms
-from zkdash.common.invisible import visible
+from zkdash.common.clock import format_duration, format_iso_time, now_ms
+from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import is_moment
-from zkdash.common.words import count, exact_size, size_in_words
+from zkdash.common.words import count, format_exact_size, format_size
 from zkdash.web.core import LIVE, MOMENT_NOTES, RAIL_VIEWS, SHARED, ZKDASH, formatting, menus, urls, words
 from zkdash.web.core.actions import can_operate, operates_some_clusters
-from zkdash.web.core.assets import assets_root, shipped
+from zkdash.web.core.assets import find_assets_root, get_assets
 from zkdash.web.core.elements import is_update, live_part
-from zkdash.web.core.permissions import current_person, route_of
-from zkdash.web.core.query import IGNORED
+from zkdash.web.core.permissions import current_person, get_route
+from zkdash.web.core.query import IGNORED_PARAMETERS
 from zkdash.web.core.template_loader import UnindentingLoader
 from zkdash.web.core.urls import at
-from zkdash.web.core.visibility import level_of, visible_to
-from zkdash.web.core.words import mark_icons
+from zkdash.web.core.visibility import get_permissions_key, visible_to
+from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import CAUSE_WORDS, explain
@@ -47,7 +47,7 @@ MAX_PINNED_CLUSTERS = 20
 MAX_RECENT_CLUSTERS = 5
 PACKAGE = Path(zkdash.__file__).parent
 FLASH_COOKIE = "zkdash-done"
-FLASH_LIVES_S = 60
+FLASH_TTL_S = 60
 
 
 class CompiledTemplates(FileSystemBytecodeCache):
@@ -105,7 +105,7 @@ class _Environment(jinja2.Environment):
 def environment() -> jinja2.Environment:
     """Return the Jinja environment: everything is escaped, and undefined names are errors."""
     env = _Environment(
-        loader=UnindentingLoader(assets_root() / "templates"),
+        loader=UnindentingLoader(find_assets_root() / "templates"),
         autoescape=True,
         undefined=jinja2.StrictUndefined,
         trim_blocks=True,
@@ -121,58 +121,60 @@ def environment() -> jinja2.Environment:
 
 def _add_filters(env: jinja2.Environment) -> None:
     env.filters.update(
-        browser=formatting.browser,
-        child_name=formatting.child_name,
-        date_field=formatting.date_field,
-        figures=formatting.figures,
+        browser=formatting.format_user_agent,
+        child_name=formatting.render_child_name,
+        date_field=formatting.render_date_attributes,
+        figures=formatting.mark_numbers,
         hex_id=formatting.hex_id,
-        name=formatting.name,
-        number=formatting.number,
-        percent=formatting.percent,
-        sentence=formatting.sentence,
-        short=formatting.short,
-        timed=formatting.timed,
-        utc=formatting.utc,
-        iso=iso,
-        visible=visible,
+        name=formatting.render_name,
+        number=formatting.render_number,
+        percent=formatting.format_percent,
+        sentence=formatting.render_sentence,
+        short=formatting.render_shortened,
+        timed=formatting.mark_times,
+        utc=formatting.format_utc,
+        iso=format_iso_time,
+        visible=escape_invisible,
         last_name=paths.last_name,
-        plain_duration=duration,
-        duration=lambda ms: formatting.figures(duration(ms)),
-        size=lambda size: formatting.figures(size_in_words(size)),
-        exact_size=lambda size: formatting.figures(exact_size(size)),
+        plain_duration=format_duration,
+        duration=lambda ms: formatting.mark_numbers(format_duration(ms)),
+        size=lambda size: formatting.mark_numbers(format_size(size)),
+        exact_size=lambda size: formatting.mark_numbers(format_exact_size(size)),
     )
 
 
 def _add_globals(env: jinja2.Environment) -> None:
     env.globals.update({name: function for name, function in vars(urls).items() if name.startswith("url_for_")})
     env.globals.update(
-        asset=lambda name: shipped().url(name),
-        assets=lambda folder, suffix: shipped().urls(folder, suffix),
+        asset=lambda name: get_assets().url(name),
+        assets=lambda folder, suffix: get_assets().urls(folder, suffix),
         icon=icon,
-        time=formatting.time,
-        count=lambda *number_and_noun: formatting.figures(count(*number_and_noun)),
-        explain=lambda cause, reason: formatting.sentence(formatting.timed(explain(cause, reason))),
-        explain_incident=lambda incident: formatting.sentence(formatting.timed(words.explain_incident(incident))),
-        event_word=words.of_event,
+        time=formatting.render_time,
+        count=lambda *number_and_noun: formatting.mark_numbers(count(*number_and_noun)),
+        explain=lambda cause, reason: formatting.render_sentence(formatting.mark_times(explain(cause, reason))),
+        explain_incident=lambda incident: formatting.render_sentence(
+            formatting.mark_times(words.explain_incident(incident))
+        ),
+        event_word=words.name_event_state,
         cause_words=CAUSE_WORDS,
         cause_explained=words.TEXTS["causes"],
         at=urls.at,
         is_moment=is_moment,
         live_part=live_part,
         child_path=paths.join,
-        mark_icons=mark_icons,
+        mark_icons=render_mark_icons,
         with_query=urls.with_query,
-        main_places=menus.main,
-        rail_entry=menus.rail_entry,
-        rail_parts=menus.rail_parts,
-        cluster_menu=menus.cluster_menu,
-        term=words.term,
-        rule_words=words.rule_words,
-        somebody=words.SOMEBODY,
-        matchers_in_words=words.matchers_in_words,
+        main_places=menus.list_main_pages,
+        rail_entry=menus.find_rail_entry,
+        rail_parts=menus.list_rail_parts,
+        cluster_menu=menus.build_cluster_menu,
+        term=words.render_glossary_link,
+        rule_words=words.format_rule_name,
+        somebody=words.ANONYMOUS_ACTOR,
+        matchers_in_words=words.describe_matchers,
         silence_state=words.silence_state,
         kind_words=words.KIND_WORDS,
-        delivery_word=words.delivery_word,
+        delivery_word=words.name_delivery_state,
         delivery_icons=words.STATE_ICONS,
         pid=os.getpid,
     )
@@ -188,7 +190,7 @@ def compile_templates() -> None:
 @cache
 def icon(name: str) -> Markup:
     """Render an icon of static/vendor/icons. Screen readers skip it, because there is text beside it."""
-    return ICON.format(Markup(shipped().icon(name)))  # noqa: S704 - one of our own files
+    return ICON.format(Markup(get_assets().icon(name)))  # noqa: S704 - one of our own files
 
 
 def fragment(template: str, **context: Any) -> Markup:
@@ -207,9 +209,9 @@ def is_partial(request: web.Request) -> bool:
     )
 
 
-def own_clusters(request: web.Request) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def read_pinned_and_recent_clusters(request: web.Request) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the pinned and the recently visited clusters from this browser's cookies (see static/js/side.js)."""
-    if not request.app[FRAMES].is_large(level_of(request)):
+    if not request.app[FRAMES].is_large(get_permissions_key(request)):
         return (), ()
 
     pinned = _read_names_from_cookie(request, PINNED_COOKIE)[:MAX_PINNED_CLUSTERS]
@@ -231,7 +233,7 @@ def _choose_layout(request: web.Request) -> str:
     return "base.html" if current_person(request) else "bare.html"
 
 
-def page(request: web.Request, template: str, **context: Any) -> str:
+def render_page(request: web.Request, template: str, **context: Any) -> str:
     """Return a page's HTML, or only its `main` block for htmx. Pages use `{% extends layout %}`."""
     return environment().get_template(template).render(_build_common_context(request) | context)
 
@@ -239,21 +241,21 @@ def page(request: web.Request, template: str, **context: Any) -> str:
 def _build_common_context(request: web.Request) -> dict[str, Any]:
     """Return the variables that every page has."""
     person = current_person(request)
-    route = route_of(request)
+    route = get_route(request)
     page_url = str(request.rel_url).removeprefix(urls.at("")) or "/"
     is_live = request.method != "POST" and route in request.app[LIVE] and len(page_url) <= MAX_LIVE_URL_LENGTH
 
     return {
         "layout": _choose_layout(request),
         "signed_in": person if person is not None and person.via != "none" else None,
-        "other_places": menus.others(person),
+        "other_places": menus.list_other_pages(person),
         "role": person.role.word if person is not None else "",
         "acts_in_part": operates_some_clusters(person),
         "acts_on": partial(can_operate, person),
         "label": visible_to(request).clusters.label,
         "board": request.app[FRAMES],
-        "viewer": level_of(request),
-        "own": own_clusters(request),
+        "viewer": get_permissions_key(request),
+        "own": read_pinned_and_recent_clusters(request),
         "rail_views": request.get(RAIL_VIEWS, ()),
         "moment_notes": request.get(MOMENT_NOTES, ""),
         "now": now_ms(),
@@ -261,7 +263,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "here": page_url,
         "live_page": page_url if is_live else "",
         "is_shareable": route in request.app[SHARED],
-        "ignored": request.get(IGNORED, ()),
+        "ignored": request.get(IGNORED_PARAMETERS, ()),
         "offers_undo": bool(_find_acknowledged_clusters(request)),
     }
 
@@ -273,7 +275,7 @@ def render(request: web.Request, template: str, *, status: int = 200, **context:
     besides `context`.
     """
     is_whole_page = not is_partial(request)
-    html = page(request, template, **context, done=flash_message(request) if is_whole_page else "")
+    html = render_page(request, template, **context, done=read_flash_message(request) if is_whole_page else "")
 
     response = web.Response(text=html, status=status, content_type="text/html", headers={"Vary": "HX-Request"})
     if is_whole_page and FLASH_COOKIE in request.cookies:
@@ -286,7 +288,7 @@ def json_response(body: Mapping[str, object], status: int = 200) -> web.Response
     return web.Response(body=orjson.dumps(body), status=status, content_type="application/json")
 
 
-def flash_message(request: web.Request) -> str:
+def read_flash_message(request: web.Request) -> str:
     """Return the message about the last action; empty for none.
 
     After an acknowledgement, the cookie also names its clusters, and the message offers to undo it.

@@ -9,15 +9,15 @@ from typing import Any
 
 from multidict import MultiMapping
 
-from zkdash.common.spans import span_words, spans_ms
-from zkdash.web.core.query import minute, moment, number
+from zkdash.common.spans import format_spans, parse_spans_ms
+from zkdash.web.core.query import format_datetime_local, parse_id, parse_time
 from zkdash.web.core.urls import at, with_query
 from zkdash.zookeeper.states import State
 
-RANGES_MS = spans_ms("5m", "15m", "1h", "6h", "24h", "7d")
-RANGE_WORDS = span_words(list(RANGES_MS)[1:])
+RANGES_MS = parse_spans_ms("5m", "15m", "1h", "6h", "24h", "7d")
+RANGE_WORDS = format_spans(list(RANGES_MS)[1:])
 """The ranges to choose from. The shortest is only used for a cluster that has just failed."""
-TIMELINE_RANGES_MS = RANGES_MS | spans_ms("30d")
+TIMELINE_RANGES_MS = RANGES_MS | parse_spans_ms("30d")
 """States are cheap to read, so the timeline reaches further back than charts."""
 DEFAULT_RANGE = "1h"
 CLUSTER_NAME = re.compile(r"[A-Za-z0-9._-]+")
@@ -56,8 +56,8 @@ class TimelineQuery:
         filters = replace(self, **changes)
         return {
             "range": filters.range if filters.range != DEFAULT_RANGE else None,
-            "from": minute(filters.start),
-            "to": minute(filters.end),
+            "from": format_datetime_local(filters.start),
+            "to": format_datetime_local(filters.end),
             "cluster": list(filters.clusters),
             "state": [str(state) for state in filters.states],
             "before": filters.before,
@@ -77,7 +77,7 @@ def parse_timeline_query(
         _parse_period(query, ranges, default, problems),
         clusters=_parse_cluster_names(query, problems),
         states=_parse_states(query, problems),
-        before=event_number(query.get("before", ""), "before", problems),
+        before=parse_event_id(query.get("before", ""), "before", problems),
     )
     return filters, problems
 
@@ -85,8 +85,8 @@ def parse_timeline_query(
 def _parse_period(
     query: MultiMapping[str], ranges: Collection[str], default: str, problems: dict[str, str]
 ) -> TimelineQuery:
-    start = moment(query.get("from", ""), "from", problems)
-    end = moment(query.get("to", ""), "to", problems)
+    start = parse_time(query.get("from", ""), "from", problems)
+    end = parse_time(query.get("to", ""), "to", problems)
     has_times = start is not None or end is not None
     range_name = query.get("range", "own" if has_times else default)
 
@@ -127,9 +127,9 @@ def get_distinct_values(query: MultiMapping[str], key: str) -> list[str]:
     return list(dict.fromkeys(value for value in query.getall(key, []) if value))
 
 
-def event_number(text: str, key: str, problems: dict[str, str]) -> int | None:
+def parse_event_id(text: str, key: str, problems: dict[str, str]) -> int | None:
     """Parse an event's id."""
-    event_id = number(text)
+    event_id = parse_id(text)
     if text and event_id is None:
         problems[key] = f"{text!r} isn't the number of an event."
     return event_id

@@ -12,7 +12,7 @@ from zkdash.web.core import ZKDASH
 _base_path = ""
 
 
-def mount(base_path: str) -> None:
+def set_base_path(base_path: str) -> None:
     """Set the prefix of all URLs, such as "" or "/zkdash". It's global, because a process serves one site."""
     global _base_path
     _base_path = base_path
@@ -31,7 +31,7 @@ def absolute_url(address: str, request: web.Request) -> str:
     return f"{request.scheme}://{request.host}{address}"
 
 
-def own_path(request: web.Request) -> str:
+def path_without_base(request: web.Request) -> str:
     """Return the request's path without base_path: "/api/v1/clusters"."""
     return request.path.removeprefix(_base_path)
 

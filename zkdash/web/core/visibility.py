@@ -10,11 +10,11 @@ from typing import Any
 from aiohttp import web
 
 from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions
-from zkdash.access.sharing import digest_of
-from zkdash.alerts.causes import IncidentGroup, group_of
+from zkdash.access.sharing import hash_masking_rules
+from zkdash.alerts.causes import IncidentGroup, get_group_key
 from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, Notification
-from zkdash.alerts.incidents import ClusterNames, Incident
+from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.queries import DeliveryProgress, PublicNote, SilencedIncident
 from zkdash.alerts.silences import Matchers, Silence
 from zkdash.common.moments import is_moment, is_moment_without_cluster
@@ -24,9 +24,9 @@ from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
-from zkdash.web.core.permissions import cluster_not_found, current_person, permissions_of, route_of
+from zkdash.web.core.permissions import cluster_not_found, current_person, get_permissions, get_route
 from zkdash.web.core.query import Query
-from zkdash.web.core.reader import UNNAMED, Reader
+from zkdash.web.core.reader import DETAILS_HIDDEN, Reader
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.facts import ClusterFacts
@@ -79,7 +79,7 @@ class VisibleClusters:
             return False
         return self._permissions.sees_every_cluster or self._permissions.sees_cluster(name)
 
-    def together(self, name: str) -> tuple[str, ...]:
+    def clusters_on_same_ensemble(self, name: str) -> tuple[str, ...]:
         """Return the names of the visible clusters that are paths of the same ensemble as this one."""
         return tuple(filter(self.sees, self._all.together(name)))
 
@@ -98,7 +98,7 @@ class VisibleEvents:
         self._reader = Reader(dashboard, permissions)
         self._sees_every_cluster = permissions.sees_every_cluster
 
-    def within(self, requested: Collection[str] | None = None) -> Collection[str] | None:
+    def limit_to_visible(self, requested: Collection[str] | None = None) -> Collection[str] | None:
         """Return the requested clusters that the user can see. None means all clusters."""
         if requested is None:
             return None if self._sees_every_cluster else self._clusters.names()
@@ -109,17 +109,17 @@ class VisibleEvents:
         event = await self._all.get(event_id)
         if event is None or not self._clusters.sees(event.cluster):
             return None
-        return self._reader.word_event(event)
+        return self._reader.redact_event(event)
 
-    async def about(self, event_id: int) -> list[Event]:
+    async def find_notices(self, event_id: int) -> list[Event]:
         """Return the notices that belong to a transition, oldest first."""
         notices = await self._all.about(event_id)
         return [notice for notice in notices if self._clusters.sees(notice.cluster)]
 
     async def find(self, *, clusters: Collection[str] | None = None, **filters: Any) -> list[Event]:
         """Like `EventService.find`."""
-        events = await self._all.find(clusters=self.within(clusters), **filters)
-        return [self._reader.word_event(event) for event in events]
+        events = await self._all.find(clusters=self.limit_to_visible(clusters), **filters)
+        return [self._reader.redact_event(event) for event in events]
 
     async def lanes(self, clusters: Collection[str], since: int, until: int) -> dict[str, tuple[LaneSegment, ...]]:
         """Like `EventService.lanes`, but a hidden cluster has no segments, as if it had never existed."""
@@ -135,8 +135,8 @@ class Visible:
     """
 
     def __init__(self, dashboard: Dashboard, permissions: Permissions, *, unmask: bool = False) -> None:
-        self.whole = dashboard
-        self.level = permissions
+        self.unfiltered = dashboard
+        self.permissions = permissions
         self.reader = Reader(dashboard, permissions)
         self.clusters = VisibleClusters(dashboard, permissions, unmask=unmask)
         self.events = VisibleEvents(dashboard, self.clusters, permissions)
@@ -145,14 +145,14 @@ class Visible:
 
 def visible_to(request: web.Request, *, unmask: bool = False) -> Visible:
     """Return the data that the sender of a request can see."""
-    return Visible(request.app[ZKDASH], level_of(request), unmask=unmask)
+    return Visible(request.app[ZKDASH], get_permissions_key(request), unmask=unmask)
 
 
-def level_of(request: web.Request) -> Permissions:
+def get_permissions_key(request: web.Request) -> Permissions:
     """Return the user's permissions as a cache key. Users who see the same content share a key."""
     config = request.app[ZKDASH].config
-    own_permissions = permissions_of(request)
-    key = own_permissions.level_under(digest_of(config.masking))
+    own_permissions = get_permissions(request)
+    key = own_permissions.level_under(hash_masking_rules(config.masking))
 
     if config.folders and own_permissions.is_admin:
         key = replace(key, grants=key.grants | {ADMIN_MARKER})
@@ -180,10 +180,10 @@ class VisibleAlerts:
         self.names_of_clusters = dashboard.alerts.names
         """Cluster names, and which clusters are paths of the same ensemble."""
 
-    def group_of(self, incident: Incident) -> str:
+    def find_group_key(self, incident: Incident) -> str:
         """Return the key shared by open incidents with the same cause, without names of hidden clusters."""
-        together = filter(self._clusters.sees, self.names_of_clusters.together(incident.cluster))
-        return group_of(incident, ClusterNames(together=lambda _: tuple(together)))
+        together = filter(self._clusters.sees, self.names_of_clusters.clusters_on_same_ensemble(incident.cluster))
+        return get_group_key(incident, ClusterLookup(clusters_on_same_ensemble=lambda _: tuple(together)))
 
     @property
     def within(self) -> Collection[str] | None:
@@ -212,40 +212,40 @@ class VisibleAlerts:
         """Return a route."""
         return next((route for route in self.routes() if route.name == name), None)
 
-    def where(self, route: AlertConfig) -> str:
+    def describe_receiver(self, route: AlertConfig) -> str:
         """Describe a route's receiver without secrets. Empty unless the user can see everything."""
         return route.settings.shown() if route.settings is not None and self._sees_everything else ""
 
-    def failing(self) -> list[str]:
+    def list_failing_routes(self) -> list[str]:
         """Return the routes whose last attempt failed."""
         names = {route.name for route in self.routes()}
-        return [name for name in self._alerts.failing() if name in names]
+        return [name for name in self._alerts.list_failing_routes() if name in names]
 
     # Incidents
 
-    async def page(self, filters: IncidentFilter, limit: int, *, open_first: bool = False) -> list[Incident]:
+    async def find_incidents(self, filters: IncidentFilter, limit: int, *, open_first: bool = False) -> list[Incident]:
         """Like `AlertQueries.incidents`."""
         incidents = await self._alerts.incidents(replace(filters, within=self.within), limit, open_first=open_first)
-        return list(map(self._reader.word_incident, incidents))
+        return list(map(self._reader.redact_incident, incidents))
 
     async def incident(self, incident_id: int) -> Incident | None:
         incident = await self._alerts.incident(incident_id)
-        return None if incident is None else self.as_seen(incident)
+        return None if incident is None else self.to_visible_incident(incident)
 
-    def clusters_of(self, incident: Incident) -> list[str]:
+    def list_affected_clusters(self, incident: Incident) -> list[str]:
         """Return the visible clusters that an incident is about."""
-        return [name for name in self.names_of_clusters.of(incident) if self._clusters.sees(name)]
+        return [name for name in self.names_of_clusters.affected_clusters(incident) if self._clusters.sees(name)]
 
-    def as_seen(self, incident: Incident) -> Incident | None:
+    def to_visible_incident(self, incident: Incident) -> Incident | None:
         """Return the incident under the name of a cluster that the user can see, or None if there is none."""
         cluster = incident.cluster
         if not self._clusters.sees(cluster):
-            cluster = next(iter(self.clusters_of(incident)), "")
+            cluster = next(iter(self.list_affected_clusters(incident)), "")
         if not cluster:
             return None
-        return replace(self._reader.word_incident(incident), cluster=cluster)
+        return replace(self._reader.redact_incident(incident), cluster=cluster)
 
-    def known_at(self, incident: Incident) -> int | None:
+    def find_time_of_last_data(self, incident: Incident) -> int | None:
         """Return the time (UTC ms) of the last data about an open application incident if its cluster isn't connected.
 
         Return None for all other incidents.
@@ -257,15 +257,15 @@ class VisibleAlerts:
             return None
         return self._dashboard.apps.latest(cluster.name).at or cluster.status.since
 
-    async def of_event(self, event_id: int) -> list[Incident]:
+    async def find_incidents_of_event(self, event_id: int) -> list[Incident]:
         """Return the incidents that an event opened or resolved."""
-        return self._keep_visible(await self._alerts.of_event(event_id))
+        return self._keep_visible(await self._alerts.find_incidents_of_event(event_id))
 
     async def muted_by(self, silence_id: int) -> list[Incident]:
         """Return the incidents whose notifications a silence suppressed, newest first."""
-        return self._keep_visible(await self._alerts.muted_by(silence_id))
+        return self._keep_visible(await self._alerts.find_incidents_muted_by(silence_id))
 
-    async def names(self) -> tuple[list[str], list[str]]:
+    async def list_clusters_and_rules(self) -> tuple[list[str], list[str]]:
         """Return the clusters and rules that have had incidents."""
         return await self._alerts.incident_names(self.within)
 
@@ -273,13 +273,13 @@ class VisibleAlerts:
         """Return the notifications of visible incidents, grouped by incident."""
         return await self._alerts.notifications(incident_ids)
 
-    def expected_of(self, group: IncidentGroup) -> tuple[ExpectedNotification, ...]:
+    def list_expected_notifications(self, group: IncidentGroup) -> tuple[ExpectedNotification, ...]:
         """Return the notifications that will be sent if these incidents stay open."""
-        return self._alerts.current(group.first.cluster).expected_of(group)
+        return self._alerts.current(group.first.cluster).get_expected_notifications(group)
 
-    async def arrivals(self, incident_ids: Collection[int]) -> dict[tuple[int, str], DeliveryProgress]:
+    async def read_delivery_progress(self, incident_ids: Collection[int]) -> dict[tuple[int, str], DeliveryProgress]:
         """Return the delivery state of the newest message for each incident and route."""
-        return await self._alerts.progress_of(incident_ids)
+        return await self._alerts.read_delivery_progress(incident_ids)
 
     async def mutes(self, incident_ids: Collection[int], now: int) -> dict[int, list[SilencedIncident]]:
         """Return the silences that suppressed notifications, grouped by incident."""
@@ -317,7 +317,7 @@ class VisibleAlerts:
         if self._sees_everything:
             return delivery
         if not self._may_read_message(delivery):
-            delivery = replace(delivery, payload=UNNAMED)
+            delivery = replace(delivery, payload=DETAILS_HIDDEN)
         if delivery.last_status is None and delivery.last_error:
             delivery = replace(delivery, last_error=NOT_REACHED if delivery.sent_at is None else "")
         return delivery
@@ -330,9 +330,9 @@ class VisibleAlerts:
             return self._reader.sees_clients(delivery.cluster)
         return not self._sees_every_cluster and all(map(self._reader.sees_clients, self._clusters.names()))
 
-    async def incidents_of(self, delivery_id: str) -> list[int]:
+    async def find_incident_ids(self, delivery_id: str) -> list[int]:
         """Return the ids of the incidents in a delivery that the user can see."""
-        return await self._alerts.incidents_of(delivery_id)
+        return await self._alerts.find_incident_ids(delivery_id)
 
     async def attempts(self, delivery_id: str) -> list[Attempt]:
         """Return the attempts to send a delivery, oldest first. Only users who can see everything get requests."""
@@ -345,7 +345,7 @@ class VisibleAlerts:
 
     async def silences(self) -> list[Silence]:
         """Return silences, newest first, including those that have ended."""
-        silences = [self._reader.word_silence(silence) for silence in await self._alerts.silences()]
+        silences = [self._reader.redact_silence(silence) for silence in await self._alerts.silences()]
         if self._sees_every_cluster:
             return silences
 
@@ -358,7 +358,7 @@ class VisibleAlerts:
         return next((silence for silence in await self.silences() if silence.id == silence_id), None)
 
     def _keep_visible(self, incidents: list[Incident]) -> list[Incident]:
-        return [incident for incident in map(self.as_seen, incidents) if incident is not None]
+        return [incident for incident in map(self.to_visible_incident, incidents) if incident is not None]
 
     def _delivery_scope(self) -> VisibleTo | None:
         if self._sees_every_cluster:
@@ -366,7 +366,9 @@ class VisibleAlerts:
 
         names = self._clusters.names()
         routes = [route.name for route in self.routes()]
-        with_whole_ensemble = [name for name in names if set(names).issuperset(self.names_of_clusters.together(name))]
+        with_whole_ensemble = [
+            name for name in names if set(names).issuperset(self.names_of_clusters.clusters_on_same_ensemble(name))
+        ]
         return VisibleTo(tuple(names), tuple(routes), tuple(with_whole_ensemble))
 
 
@@ -388,20 +390,20 @@ def _keep_matching_patterns(patterns: Collection[str], names: Collection[str]) -
     return tuple(pattern for pattern in patterns if any(fnmatchcase(name, pattern) for name in names))
 
 
-def cluster_of(request: web.Request, *, unmask: bool = False) -> ClusterReader:
+def require_cluster(request: web.Request, *, unmask: bool = False) -> ClusterReader:
     """Return the cluster in the URL, limited to what the sender of the request can see. Raises 404."""
     name = request.match_info["name"]
     cluster = visible_to(request, unmask=unmask).clusters.get(name)
     if cluster is None:
         raise cluster_not_found(name)
-    if is_moment(name) and route_of(request) not in MOMENT_ROUTES:
+    if is_moment(name) and get_route(request) not in MOMENT_ROUTES:
         raise web.HTTPNotFound(text="A past moment has only znodes and applications, so it doesn't have this page.")
     return cluster
 
 
-def whole_cluster_of(request: web.Request) -> ClusterReader:
+def require_whole_cluster(request: web.Request) -> ClusterReader:
     """Return the cluster in the URL for a page about all its clients and sessions. Raises 404 and 403."""
-    cluster = cluster_of(request)
+    cluster = require_cluster(request)
     if not cluster.may_see_clients():
         raise web.HTTPForbidden(
             text="You can see clients and sessions only if you have access to the whole cluster and all others on its "
@@ -410,7 +412,7 @@ def whole_cluster_of(request: web.Request) -> ClusterReader:
     return cluster
 
 
-def asked_znode(request: web.Request) -> tuple[ClusterReader, str]:
+def require_znode(request: web.Request) -> tuple[ClusterReader, str]:
     """Return the cluster and the path in the URL. Raises 400, 403, 404 and InvalidPath."""
     query = Query(request, ("path",))
-    return whole_cluster_of(request), paths.from_text(query.text("path", "/"))
+    return require_whole_cluster(request), paths.from_text(query.text("path", "/"))

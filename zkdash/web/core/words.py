@@ -15,25 +15,25 @@ from zkdash.alerts.deliveries import DeliveryState
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.silences import Matchers, Silence
 from zkdash.alerts.wording import COMES_AND_GOES
-from zkdash.common.files import read_table
+from zkdash.common.files import read_toml
 from zkdash.common.words import as_sentence, count, listed
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import drop_timing, is_momentary, statement
+from zkdash.timeline.wording import drop_timing, format_rule_statement, is_momentary
 from zkdash.web.core.urls import at
 from zkdash.zookeeper.states import Cause, EventKind, Severity, State, explain
 
-TEXTS: Mapping[str, Mapping[str, str]] = read_table(__file__, "texts.toml")
+TEXTS: Mapping[str, Mapping[str, str]] = read_toml(__file__, "texts.toml")
 OPERATIONS = TEXTS["operations"]
 """ZooKeeper's names for request types, in words."""
 TERM = Markup('<a class="term" href="{}">{}</a>')
-SOMEBODY = "somebody"
+ANONYMOUS_ACTOR = "somebody"
 """The name that is recorded if a user who isn't signed in doesn't enter one."""
 STATE_WORDS = {State.CONNECTED: "connected", State.SUSPENDED: "suspended", State.LOST: "lost"}
 HEALTH_DISPLAY_STATES = TEXTS["health_display_states"]
-BEHIND = 1000
+MIN_NOTABLE_LAG = 1000
 """Pages mention a server's lag if it is at least this many transactions."""
 KIND_WORDS = TEXTS["kinds"]
 """Why a notification was sent, in words."""
@@ -47,7 +47,7 @@ def explain_incident(incident: Incident) -> str:
     """
     prefix = COMES_AND_GOES if incident.is_open and not incident.firing else ""
     if is_momentary(incident.rule):
-        return f"{prefix}{as_sentence(statement(incident.rule, incident.subject, is_open=True))}."
+        return f"{prefix}{as_sentence(format_rule_statement(incident.rule, incident.subject, is_open=True))}."
     return prefix + explain(incident.cause, drop_timing(incident.reason, incident.reason_phrases))
 
 
@@ -89,7 +89,7 @@ def display_state(state: State, cause: Cause) -> DisplayState:
     return DisplayState(STATE_WORDS[state])
 
 
-def of_event(event: Event) -> str:
+def name_event_state(event: Event) -> str:
     """Describe an event: the new state, or that zkdash started or stopped watching."""
     if event.kind is EventKind.RULE:
         return event.cause.value
@@ -100,7 +100,7 @@ def of_event(event: Event) -> str:
     return display_state(event.to_state, event.cause).value
 
 
-def symbol_of_event(event: Event) -> str:
+def choose_event_symbol(event: Event) -> str:
     """Return the shape and colour of an event in a list: a DisplayState, or "unknown" if it's neither good nor bad."""
     if event.cause in (Cause.NEVER_CONNECTED, Cause.NO_ANSWER, Cause.AUTH_FAILED):
         return DisplayState.LOST
@@ -119,18 +119,18 @@ def count_clusters(words: Iterable[str]) -> dict[str, int]:
     return {word: counts[word] for word in COUNT_SYMBOLS if counts[word]}
 
 
-def summary(words: Iterable[str]) -> str:
+def summarize_counts(words: Iterable[str]) -> str:
     """Summarise the words under which clusters are counted: "1 lost, 3 fine"; "no clusters" if there are none."""
     return ", ".join(f"{number} {word}" for word, number in count_clusters(words).items()) or "no clusters"
 
 
-def worst(states: Iterable[DisplayState]) -> DisplayState | None:
+def find_worst_state(states: Iterable[DisplayState]) -> DisplayState | None:
     """Return the worst state, or None if there are no states."""
     present = set(states)
     return next((state for state in DisplayState if state in present), None)
 
 
-def warnings(ensemble: EnsembleStatus) -> Iterable[str]:
+def list_warnings(ensemble: EnsembleStatus) -> Iterable[str]:
     """Yield a sentence for each anomaly of an ensemble, with the names of the servers."""
     verdict = ensemble.verdict
     if verdict.out_of_quorum:
@@ -145,7 +145,7 @@ def warnings(ensemble: EnsembleStatus) -> Iterable[str]:
         yield f"The setting {setting} differs: {values}."
 
     for server, lag in (verdict.lag or {}).items():
-        if lag >= BEHIND:
+        if lag >= MIN_NOTABLE_LAG:
             yield f"{server} is {count(lag, 'transaction')} behind the leader."
 
     if verdict.diverged:
@@ -153,23 +153,23 @@ def warnings(ensemble: EnsembleStatus) -> Iterable[str]:
         yield f"Servers have different data at the same zxid, according to their digests: {groups}."
 
 
-def notes(ensemble: EnsembleStatus) -> Iterable[str]:
+def list_unreachable_servers(ensemble: EnsembleStatus) -> Iterable[str]:
     """Yield a sentence for each server that zkdash can't reach, with the reason."""
     for server, reason in ensemble.unnamed:
         yield f"{server} can't be reached from zkdash: {reason}."
 
 
-def delivery_word(state: DeliveryState) -> str:
+def name_delivery_state(state: DeliveryState) -> str:
     """Return the name of a delivery state for pages."""
     return "pending" if state is DeliveryState.PENDING else state
 
 
-def rule_words(rule: str) -> str:
+def format_rule_name(rule: str) -> str:
     """Return the name of a rule in words: "server-down" -> "server down"."""
     return re.sub("^app-", "application ", rule).replace("-", " ").replace("_", " ")
 
 
-def matchers_in_words(matchers: Matchers) -> list[tuple[str, tuple[str, ...]]]:
+def describe_matchers(matchers: Matchers) -> list[tuple[str, tuple[str, ...]]]:
     """Describe the filters of a silence: [("clusters", ("prod-*",))]; empty if it matches everything."""
     filters = []
     for field in fields(matchers):
@@ -196,7 +196,7 @@ def silence_state(silence: Silence, now: int) -> str:
 
 
 @lru_cache(64)
-def mark_icons(marks: tuple[str, ...]) -> Markup:
+def render_mark_icons(marks: tuple[str, ...]) -> Markup:
     """Render a znode's marks as icons with text for screen readers."""
     icons = (
         f'<span class="mark mark--{mark.lower()}" title="{mark}"><span class="visually-hidden">{mark}</span></span>'
@@ -205,11 +205,11 @@ def mark_icons(marks: tuple[str, ...]) -> Markup:
     return Markup("".join(icons))  # noqa: S704 - zkdash's own few words
 
 
-def term(text: str, word: str = "") -> Markup:
+def render_glossary_link(text: str, word: str = "") -> Markup:
     """Render a label as a link to the glossary. `word` is the entry, if it differs from the label."""
-    return TERM.format(at(f"/glossary#{anchor(word or text)}"), text)
+    return TERM.format(at(f"/glossary#{to_glossary_anchor(word or text)}"), text)
 
 
-def anchor(word: str) -> str:
+def to_glossary_anchor(word: str) -> str:
     """Return the anchor of a word on /glossary. A test checks that every link has a target."""
     return word.casefold().replace(" ", "-")

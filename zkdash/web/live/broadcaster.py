@@ -11,8 +11,8 @@ from aiohttp import WSCloseCode
 
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import Version
-from zkdash.web.core.assets import shipped
-from zkdash.web.live.pages import OpenPage, age_ms_of
+from zkdash.web.core.assets import get_assets
+from zkdash.web.live.pages import OpenPage, find_oldest_age_ms
 from zkdash.web.live.queue import RenderQueue
 from zkdash.web.live.viewers import VIEWERS_PER_SLICE, Audience, Viewer, frame
 
@@ -46,7 +46,7 @@ class Broadcaster:
         texts = [page.snapshot() for page in pages if page.snapshot()]
         frames = [frame(text, deflated=viewer.inflates) for text in texts]
         first_heartbeat = heartbeat(
-            pages, messages=audience.message_count, whole=True, version=shipped().version, **fields
+            pages, messages=audience.message_count, whole=True, version=get_assets().version, **fields
         )
         viewer.write(b"".join([*frames, frame(first_heartbeat)]))
 
@@ -83,7 +83,7 @@ class Broadcaster:
     async def close(self, page: OpenPage) -> None:
         """Send the last message of a page that is over, and close its websockets so that they don't reconnect."""
         while any(audience.has_unwritten for audience in page.audiences):
-            await self._writes.after(self._writes.number)
+            await self._writes.wait_for_change(self._writes.number)
         viewers = [viewer for audience in page.audiences for viewer in audience.viewers]
         await asyncio.gather(*(viewer.response.close(code=WSCloseCode.POLICY_VIOLATION) for viewer in viewers))
 
@@ -116,4 +116,4 @@ class Broadcaster:
 
 def heartbeat(pages: Collection[OpenPage], **fields: object) -> str:
     """Return the JSON that says what time it is, and how old the pages are."""
-    return orjson.dumps({"now": now_ms(), "age_ms": age_ms_of(pages), **fields}).decode()
+    return orjson.dumps({"now": now_ms(), "age_ms": find_oldest_age_ms(pages), **fields}).decode()

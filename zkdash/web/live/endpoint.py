@@ -10,7 +10,7 @@ from yarl import URL
 from zkdash.access.permissions import Decision, RequiredRole, decide
 from zkdash.web.core import LIVE
 from zkdash.web.core.middleware import refuse_foreign_origin
-from zkdash.web.core.permissions import PERSON, current_person, required_role_of, route_of
+from zkdash.web.core.permissions import PERSON, current_person, get_required_role, get_route
 from zkdash.web.core.urls import at
 from zkdash.web.core.visibility import visible_to
 from zkdash.web.live.service import LIVE_PAGES
@@ -61,15 +61,15 @@ async def _to_live_page_request(request: web.Request, address: str) -> web.Reque
 
     person = current_person(request)
     page[PERSON] = person
-    if page.match_info.http_exception is not None or route_of(page) not in request.app[LIVE]:
+    if page.match_info.http_exception is not None or get_route(page) not in request.app[LIVE]:
         raise not_found
-    if required_role_of(page) is RequiredRole.NOTHING:  # a shared page, which may need a password
+    if get_required_role(page) is RequiredRole.NOTHING:  # a shared page, which may need a password
         raise not_found
 
     cluster = page.match_info.get("name")
     if cluster is not None and visible_to(page).clusters.get(cluster) is None:
         raise not_found
-    if decide(person, required_role_of(page), cluster) is not Decision.YES:
+    if decide(person, get_required_role(page), cluster) is not Decision.YES:
         raise not_found
     return page
 

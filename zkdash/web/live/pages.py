@@ -12,9 +12,9 @@ from aiohttp import web
 
 from zkdash.common.tasks import Version, Wakeup, later
 from zkdash.web.core import Live
-from zkdash.web.core.elements import Collected, changes, partial, stamp
-from zkdash.web.core.permissions import current_person, permissions_of, route_of
-from zkdash.web.core.visibility import level_of
+from zkdash.web.core.elements import LiveElements, build_stamp, diff_elements, to_hx_partial
+from zkdash.web.core.permissions import current_person, get_permissions, get_route
+from zkdash.web.core.visibility import get_permissions_key
 from zkdash.web.live.queue import MAX_TURN_S
 from zkdash.web.live.viewers import Audience
 
@@ -42,8 +42,8 @@ class OpenPage:
         self.is_over = False
         """Whether it's no longer available, so that browsers shouldn't reconnect."""
 
-        self._route = route_of(request)
-        self._elements = Collected()
+        self._route = get_route(request)
+        self._elements = LiveElements()
         self._error = ""
         """Why it can't be updated, as markup."""
         self._snapshot = ""
@@ -89,9 +89,9 @@ class OpenPage:
 
     # Content
 
-    def show(self, elements: Collected, began: float) -> str:
+    def show(self, elements: LiveElements, began: float) -> str:
         """Replace the content with a rendering that `began` at this time. Return the message about what differs."""
-        text = "".join(changes(self._elements, elements))
+        text = "".join(diff_elements(self._elements, elements))
         self._elements = elements
         if not elements.is_outdated:
             self._current_at = began
@@ -105,28 +105,28 @@ class OpenPage:
 
     def _finish_message(self, text: str, error: str) -> str:
         if error != self._error:
-            text += partial("outdated", error, "innerHTML")
+            text += to_hx_partial("outdated", error, "innerHTML")
             self._error = error
         if not text:
             return ""
         self._snapshot = ""
-        return text + stamp(self._route, self._elements)
+        return text + build_stamp(self._route, self._elements)
 
     def snapshot(self) -> str:
         """Return the message with all live elements; empty before the first rendering has ended."""
         if not self._snapshot and (self._elements or self._error):
-            elements = "".join(changes({}, self._elements))
-            error = partial("outdated", self._error, "innerHTML")
-            self._snapshot = elements + error + stamp(self._route, self._elements)
+            elements = "".join(diff_elements({}, self._elements))
+            error = to_hx_partial("outdated", self._error, "innerHTML")
+            self._snapshot = elements + error + build_stamp(self._route, self._elements)
         return self._snapshot
 
 
 def sharing_key(request: web.Request) -> Hashable:
     """Return what all requests have in common that can share a rendering. The role counts, too, for the forms."""
-    return str(request.rel_url), level_of(request), permissions_of(request)
+    return str(request.rel_url), get_permissions_key(request), get_permissions(request)
 
 
-def visitor_of(request: web.Request) -> str:
+def identify_visitor(request: web.Request) -> str:
     """Return who has sent a request: their name, or their address if they haven't signed in."""
     person = current_person(request)
     if person is not None and person.name:
@@ -134,7 +134,7 @@ def visitor_of(request: web.Request) -> str:
     return request.remote or ""
 
 
-def age_ms_of(pages: Collection[OpenPage]) -> int | None:
+def find_oldest_age_ms(pages: Collection[OpenPage]) -> int | None:
     """Return the age of the oldest of these pages; None if one of them has no elements yet."""
     oldest_s = 0.0
     for page in pages:

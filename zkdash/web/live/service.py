@@ -18,15 +18,15 @@ from zkdash.common.clock import now_ms
 from zkdash.common.tasks import Work
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import Dashboard, Live, SitePart
-from zkdash.web.core.assets import shipped
-from zkdash.web.core.elements import Collected, collected, partial
-from zkdash.web.core.failures import RETRY_S, failure_of
-from zkdash.web.core.permissions import current_person, route_of
+from zkdash.web.core.assets import get_assets
+from zkdash.web.core.elements import LiveElements, collect_elements, to_hx_partial
+from zkdash.web.core.failures import LIVE_RETRY_DELAY_S, to_failure
+from zkdash.web.core.permissions import current_person, get_route
 from zkdash.web.core.rendering import fragment
 from zkdash.web.live.broadcaster import Broadcaster, heartbeat
-from zkdash.web.live.pages import OpenPage, sharing_key, visitor_of
+from zkdash.web.live.pages import OpenPage, identify_visitor, sharing_key
 from zkdash.web.live.queue import RenderQueue
-from zkdash.web.live.viewers import Viewer, send_away, websocket
+from zkdash.web.live.viewers import Viewer, close_websockets, websocket
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 MIN_REST_S = 0.05
@@ -87,7 +87,7 @@ class LivePages(SitePart):
         await super().stop()
         for page in self.pages:
             stop_tasks(page)
-        await send_away([viewer.response for viewer in self.broadcaster.viewers])
+        await close_websockets([viewer.response for viewer in self.broadcaster.viewers])
 
     def _on_message(self, message: str, payload: Any = None, *_: object) -> None:
         for page in self.pages:
@@ -116,8 +116,8 @@ class LivePages(SitePart):
                 return response
 
             person = current_person(request)
-            if self._stopping or (person is not None and not self._dashboard.access.holds(person)):
-                await send_away([response])  # while it waited for its pages
+            if self._stopping or (person is not None and not self._dashboard.access.is_still_valid(person)):
+                await close_websockets([response])  # while it waited for its pages
             else:
                 await self._serve(Viewer(request.transport, response), pages, request.path_qs)
         return response
@@ -142,10 +142,10 @@ class LivePages(SitePart):
         async with self._open(requests) as pages:
             for page in pages:
                 if not page.renderings.number:
-                    page.visitors[visitor_of(page.request)] += 1
+                    page.visitors[identify_visitor(page.request)] += 1
                     asyncio.get_running_loop().call_later(LINGER_S, self._leave, page, page.request)
             text = "".join(page.snapshot() for page in pages)
-            headers = {"Zkdash-Now": f"{now_ms()}", "Zkdash-Heartbeat": heartbeat(pages, version=shipped().version)}
+            headers = {"Zkdash-Now": f"{now_ms()}", "Zkdash-Heartbeat": heartbeat(pages, version=get_assets().version)}
         return web.Response(text=text, content_type="text/html", headers=headers)
 
     @asynccontextmanager
@@ -171,11 +171,11 @@ class LivePages(SitePart):
         if key not in self._pages:
             self._pages[key] = self._start_page(request)
         page = self._pages[key]
-        page.visitors[visitor_of(request)] += 1
+        page.visitors[identify_visitor(request)] += 1
         return page
 
     def _leave(self, page: OpenPage, request: web.Request) -> None:
-        visitor = visitor_of(request)
+        visitor = identify_visitor(request)
         page.visitors[visitor] -= 1
         if not page.visitors[visitor]:
             del page.visitors[visitor]
@@ -186,7 +186,7 @@ class LivePages(SitePart):
     # Rendering
 
     def _start_page(self, request: web.Request) -> OpenPage:
-        page = OpenPage(self._routes[route_of(request)], request)
+        page = OpenPage(self._routes[get_route(request)], request)
         if page.live.follow is not None:
             page.tasks.append(asyncio.create_task(follow(page, page.live.follow)))
         if page.live.guard is not None:
@@ -215,17 +215,17 @@ class LivePages(SitePart):
         try:
             elements = await collect(page.request.match_info.handler, page.request)
         except Exception as error:
-            failure = failure_of(error, page.request)
+            failure = to_failure(error, page.request)
             page.invalid = failure.detail if failure.status == 400 else ""
             self.broadcaster.send(page, page.fail(fragment("errors/_outdated.html", failure=failure)))
-            return RETRY_S
+            return LIVE_RETRY_DELAY_S
         finally:
             page.cost_s = time.monotonic() - began
 
         page.invalid = ""
         if not page.is_over:  # its guard may have ended it meanwhile
             self.broadcaster.send(page, page.show(elements, began))
-        return elements.again_s or self._check_interval_s(page)
+        return elements.render_again_after_s or self._check_interval_s(page)
 
     def _check_interval_s(self, page: OpenPage) -> float:
         """Return when to render a page without a change, for what no message announces, such as growing durations."""
@@ -249,7 +249,7 @@ async def catch_up(pages: Iterable[OpenPage]) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(MAX_CATCH_UP_S):
             for page, number in renderings.items():
-                await page.renderings.after(number)
+                await page.renderings.wait_for_change(number)
 
 
 async def follow(page: OpenPage, source: Callable[[web.Request], AsyncGenerator[None, None]]) -> None:
@@ -261,13 +261,13 @@ async def follow(page: OpenPage, source: Callable[[web.Request], AsyncGenerator[
                     page.invalidate()
             return
         except Exception as error:
-            failure_of(error, page.request)  # logs it, unless it's one that the page shows by itself
-            await asyncio.sleep(RETRY_S)
+            to_failure(error, page.request)  # logs it, unless it's one that the page shows by itself
+            await asyncio.sleep(LIVE_RETRY_DELAY_S)
 
 
-async def collect(handler: Callable[[web.Request], Awaitable[object]], request: web.Request) -> Collected:
+async def collect(handler: Callable[[web.Request], Awaitable[object]], request: web.Request) -> LiveElements:
     """Return the live elements that a handler renders. Raises what the handler raises."""
-    with collected() as elements:
+    with collect_elements() as elements:
         await handler(request)
     return elements
 
@@ -284,4 +284,4 @@ def _render_reload_for_old_pages(url: str) -> str:
     Only those pages have the element `poll`. It polls `url`, and `serve_pages` answers with a reload.
     """
     poller = Markup('<div hidden hx-get="{}" hx-trigger="load" hx-swap="none"></div>').format(url)
-    return partial("poll", poller, "afterend")
+    return to_hx_partial("poll", poller, "afterend")

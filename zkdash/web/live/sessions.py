@@ -17,7 +17,7 @@ from zkdash.common.tasks import Wakeup, Work, later
 from zkdash.config.masking import MaskingConfig
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.permissions import current_person
-from zkdash.web.live.viewers import send_away
+from zkdash.web.live.viewers import close_websockets
 
 CHECK_INTERVAL_S = 1.5
 PROXY_WEBSOCKET_TTL_S = 300.0
@@ -51,7 +51,7 @@ class WebsocketSessions(SitePart):
     def background(self) -> Iterable[Work]:
         return (self._check_regularly,)
 
-    def opened(self, response: web.WebSocketResponse, person: Person) -> None:
+    def register(self, response: web.WebSocketResponse, person: Person) -> None:
         """Register a websocket that has just opened."""
         expires_at = time.monotonic() + PROXY_WEBSOCKET_TTL_S if person.via == "proxy" else math.inf
         self._open[response] = _Admission(person, self._dashboard.config.masking, expires_at)
@@ -62,22 +62,22 @@ class WebsocketSessions(SitePart):
     async def _check_regularly(self) -> None:
         while True:
             await self._wake.sleep(CHECK_INTERVAL_S)
-            await self.look()
+            await self.close_outdated()
 
-    async def look(self) -> None:
+    async def close_outdated(self) -> None:
         """Close (1001, "come back") the websockets of users whose sessions or permissions have changed."""
         outdated = [
             socket for socket, admission in self._open.items() if socket.closed or not self._is_valid(admission)
         ]
         for socket in outdated:
             self._open.pop(socket, None)
-        await send_away(outdated)
+        await close_websockets(outdated)
 
     def _is_valid(self, admission: _Admission) -> bool:
         return (
             time.monotonic() < admission.expires_at
             and admission.masking == self._dashboard.config.masking
-            and self._dashboard.access.holds(admission.person)
+            and self._dashboard.access.is_still_valid(admission.person)
         )
 
 
@@ -85,4 +85,4 @@ async def remember_websockets(request: web.Request, response: web.StreamResponse
     """Register every websocket when it opens, whichever handler serves it."""
     person = current_person(request)
     if isinstance(response, web.WebSocketResponse) and person is not None:
-        request.app[SESSIONS].opened(response, person)
+        request.app[SESSIONS].register(response, person)

@@ -28,7 +28,7 @@ def websocket() -> web.WebSocketResponse:
     return web.WebSocketResponse(heartbeat=PING_INTERVAL_S, max_msg_size=MAX_INCOMING_BYTES, timeout=CLOSE_TIMEOUT_S)
 
 
-async def send_away(responses: Iterable[web.WebSocketResponse]) -> None:
+async def close_websockets(responses: Iterable[web.WebSocketResponse]) -> None:
     """Close websockets (1001, "come back") within `CLOSE_TIMEOUT_S`."""
     response_by_task = {}
     for response in responses:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import struct
 
-from zkdash.common.words import size_in_words
+from zkdash.common.words import format_size
 from zkdash.znodes.formats import Body, Confidence, Content, Fact, Facts, Format, Guess
 
 DECIMAL = re.compile(r"\s*([+-]?\d{1,40})(\.\d{1,40})?\s*", re.ASCII)
@@ -55,7 +55,7 @@ def _describe_decimal(match: re.Match[str]) -> tuple[Fact, ...]:
         return tuple(rows)
     rows.append(Fact("Hexadecimal", f"{integer:#x}"))
     if 1024 <= integer < 1 << 70:
-        rows.append(Fact("If it is bytes", size_in_words(integer)))
+        rows.append(Fact("If it is bytes", format_size(integer)))
     return tuple(rows)
 
 

@@ -8,7 +8,7 @@ import re
 
 from charset_normalizer import CharsetMatch, from_bytes
 
-from zkdash.common.files import read_table
+from zkdash.common.files import read_toml
 from zkdash.znodes.formats import LIMITS, Body, Confidence, Content, Format, Guess, Lines
 
 CONTROLS_ALLOWED = 0.1
@@ -32,7 +32,7 @@ CHAOS_LIKELY = 0.05
 logging.getLogger("charset_normalizer").setLevel(logging.WARNING)
 
 
-CHARSETS: dict[str, tuple[str, str]] = read_table(__file__, "charsets.toml")
+CHARSETS: dict[str, tuple[str, str]] = read_toml(__file__, "charsets.toml")
 """The charsets that users can choose: Python's codec and a description."""
 
 

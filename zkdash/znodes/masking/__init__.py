@@ -79,7 +79,7 @@ def mask_within(work: Work, value: bytes, path: str, rules: MaskingRules) -> byt
     if not value or not rules.config.enabled or isinstance(value, MaskedValue):
         return value
     if rules.may_depend_on_path(path):
-        if rule := rules.of_path(path):
+        if rule := rules.find_rule_of_path(path):
             return MaskedValue(HIDDEN, [rule])
         if masked := _mask_by_znode_names(value, path, rules, work):
             return masked

@@ -10,7 +10,7 @@ from typing import Any
 
 import re2
 
-from zkdash.common.globs import glob_body
+from zkdash.common.globs import glob_to_regex
 from zkdash.config.lists import add_unlikely
 from zkdash.config.masking import MaskingConfig
 from zkdash.znodes.formats.binary_json import BINARY_JSON
@@ -141,7 +141,7 @@ class MaskingRules:
         """Return whether the name of a znode or one of its ancestors may make its data secret."""
         return self._any_path.search(path) is not None
 
-    def of_path(self, path: str) -> str:
+    def find_rule_of_path(self, path: str) -> str:
         """Return the path rule that hides all data of a znode; "" if there is none."""
         if not self._own_path.search(path):
             return ""
@@ -240,7 +240,7 @@ def _path_expression(pattern: str) -> str:
     """
     whole = "/" in pattern
     wild = {"*": ".*", "?": "."} if whole else {"*": "[^/\n]*", "?": "[^/\n]", "_": "[-._ ]?"}
-    body = glob_body(pattern, wild)
+    body = glob_to_regex(pattern, wild)
     return f"^{body}$" if whole else f"(?:^|/){body}(?:/|$)"
 
 

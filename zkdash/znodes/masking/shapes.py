@@ -12,10 +12,10 @@ from typing import Any
 
 import re2
 
-from zkdash.common.files import read_table
+from zkdash.common.files import read_toml
 from zkdash.znodes.patterns import compile_re2
 
-SECRETS: dict[str, Any] = read_table(__file__, "secrets.toml")
+SECRETS: dict[str, Any] = read_toml(__file__, "secrets.toml")
 """The tables of what is recognised as a secret."""
 PRIVATE_JWK = frozenset({"d", "p", "q", "dp", "dq", "qi", "oth", "k"})
 """The members of a JSON web key that are private (RFC 7518, 6.2.2, 6.3.2 and 6.4.1)."""

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from zkdash.common import local_shortage
+from zkdash.common import describe_local_shortage
 from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
 
 ADMIN_SERVER = "admin.enableServer=true"
@@ -54,7 +54,7 @@ class Command(enum.Enum):
         return self.word or self.admin_name
 
 
-EXPENSIVE = {Command.CONS, Command.DUMP, Command.WCHP}
+EXPENSIVE_COMMANDS = {Command.CONS, Command.DUMP, Command.WCHP}
 """These make the server walk through its data, so probes may not send them."""
 
 
@@ -131,7 +131,7 @@ class PathLoad(NamedTuple):
     written_bytes: float = 0.0
 
 
-def refusal_of(target: CommandTarget, command: Command, failures: Sequence[CommandError]) -> CommandFailure:
+def to_command_failure(target: CommandTarget, command: Command, failures: Sequence[CommandError]) -> CommandFailure:
     """Combine the errors of all transports into one failure, which has the type of the last error or a timeout."""
     kinds = {failure.trouble for failure in failures}
     kind = failures[-1].trouble if failures else FailureReason.NO_ADMIN_SERVER
@@ -155,7 +155,7 @@ def refusal_of(target: CommandTarget, command: Command, failures: Sequence[Comma
     return CommandFailure(target.name, command, kind, reason, tuple(helpful_settings), is_port_closed, refuses_word)
 
 
-def merged(settings: Iterable[str]) -> tuple[str, ...]:
+def merge_settings(settings: Iterable[str]) -> tuple[str, ...]:
     """Return distinct settings, with one advice on the whitelist, which comes first."""
     distinct = set(settings)
     if advise_on_whitelist([Command.WCHP.word]) in distinct:
@@ -221,23 +221,23 @@ class ConnectionRefused(CommandError):
     """The server's machine answers, but nothing listens on the port."""
 
 
-def too_large(limit_bytes: int) -> CommandError:
+def make_too_large_error(limit_bytes: int) -> CommandError:
     return CommandError(FailureReason.TOO_LARGE, f"its answer has more than {limit_bytes // (1024 * 1024)} MiB")
 
 
-def hung_up() -> CommandError:
+def make_hung_up_error() -> CommandError:
     return CommandError(FailureReason.HUNG_UP, "it closes connections without an answer")
 
 
-def unreachable(error: OSError) -> CommandError:
+def to_command_error(error: OSError) -> CommandError:
     """Convert a network error to a CommandError."""
-    if shortage := local_shortage(error):
+    if shortage := describe_local_shortage(error):
         return CommandError(FailureReason.NOT_ASKED, shortage)
     match error:
         case ConnectionRefusedError():
             return ConnectionRefused(FailureReason.UNREACHABLE, "connection refused")
         case ConnectionResetError() | BrokenPipeError():
-            return hung_up()
+            return make_hung_up_error()
         case _:
             reason = error.strerror or str(error) or type(error).__name__
             return CommandError(FailureReason.UNREACHABLE, reason.lower())

@@ -54,24 +54,24 @@ class ClientConnection:
         return (self.session_timeout_ms or 0) % 100 == OWN_MS
 
 
-def connections(answer: CommandAnswer, session: int | None = None) -> tuple[ClientConnection, ...]:
+def parse_connections(answer: CommandAnswer, session: int | None = None) -> tuple[ClientConnection, ...]:
     """Parse an answer to `cons`. Return all connections that have a session, or only those of `session`.
 
     Session ids are unsigned.
     """
     if answer.way is Transport.ADMIN:
-        listed = _parse_json_connections(json_of(answer))
+        listed = _parse_json_connections(parse_json_object(answer))
     else:
         listed = _parse_text_connections(answer.body, b"sid=0x" if session is None else f"sid=0x{session:x}".encode())
     return tuple(connection for connection in listed if session is None or connection.session == session)
 
 
-def ephemerals(answer: CommandAnswer, session: int) -> tuple[str, ...]:
+def parse_session_ephemerals(answer: CommandAnswer, session: int) -> tuple[str, ...]:
     """Parse an answer to `dump`. Return the server-side paths of a session's ephemeral znodes."""
-    return tuple(path for owner, path in all_ephemerals(answer) if owner == session)
+    return tuple(path for owner, path in parse_all_ephemerals(answer) if owner == session)
 
 
-def all_ephemerals(answer: CommandAnswer) -> Iterator[tuple[int, str]]:
+def parse_all_ephemerals(answer: CommandAnswer) -> Iterator[tuple[int, str]]:
     """Parse an answer to `dump`. Yield the unsigned session id and the path of each ephemeral znode."""
     if answer.way is Transport.WORD:
         session = None
@@ -81,18 +81,18 @@ def all_ephemerals(answer: CommandAnswer) -> Iterator[tuple[int, str]]:
             elif session is not None and line.endswith(b"\n"):  # otherwise it may be half a path
                 yield session, line[1:-1].decode(errors="replace")
         return
-    for key, paths in mapping(json_of(answer).get("session_id_to_ephemeral_paths")).items():
+    for key, paths in to_dict(parse_json_object(answer).get("session_id_to_ephemeral_paths")).items():
         session = parse_integer(key)
         if session is not None:
-            yield from ((session & UNSIGNED_64, path) for path in sequence(paths) if isinstance(path, str))
+            yield from ((session & UNSIGNED_64, path) for path in to_list(paths) if isinstance(path, str))
 
 
-def watchers(answer: CommandAnswer, path: str) -> tuple[int, ...]:
+def parse_watchers(answer: CommandAnswer, path: str) -> tuple[int, ...]:
     """Parse an answer to `wchp`. Return the unsigned ids of the sessions that watch `path` (on the server)."""
     return tuple(session for watched, session in _parse_watches(answer) if watched == path)
 
 
-def watch_counts(answer: CommandAnswer) -> Counter[int]:
+def count_watches(answer: CommandAnswer) -> Counter[int]:
     """Parse an answer to `wchp`. Return the number of watched paths, keyed by unsigned session id."""
     return Counter(session for _, session in _parse_watches(answer))
 
@@ -104,8 +104,8 @@ def _parse_watches(answer: CommandAnswer) -> Iterator[tuple[str, int]]:
             path = head.decode(errors="replace")
             yield from ((path, session) for line in lines if (session := parse_hex(line.strip())) is not None)
         return
-    for path, sessions in mapping(json_of(answer).get("path_to_session_ids")).items():
-        yield from ((path, session & UNSIGNED_64) for session in sequence(sessions) if is_whole(session))
+    for path, sessions in to_dict(parse_json_object(answer).get("path_to_session_ids")).items():
+        yield from ((path, session & UNSIGNED_64) for session in to_list(sessions) if is_integer(session))
 
 
 def _split_into_paragraphs(body: bytes) -> Iterator[tuple[bytes, list[bytes]]]:
@@ -138,7 +138,7 @@ def _parse_text_connections(body: bytes, mark: bytes) -> Iterator[ClientConnecti
         if session:
             yield ClientConnection(
                 session=session,
-                client=client_of(remove_interest_flags(client)),
+                client=remove_host_name(remove_interest_flags(client)),
                 since=_parse_timestamp(fields.get("est")),
                 session_timeout_ms=_parse_number(fields.get("to")),
                 last_operation=_parse_operation(fields.get("lop")),
@@ -152,12 +152,12 @@ def _parse_text_connections(body: bytes, mark: bytes) -> Iterator[ClientConnecti
 
 def _parse_json_connections(value: dict[str, Any]) -> Iterator[ClientConnection]:
     for key in ("connections", "secure_connections"):
-        for connection in map(mapping, sequence(value.get(key))):
+        for connection in map(to_dict, to_list(value.get(key))):
             session = connection.get("session_id")
-            if is_whole(session) and session:
+            if is_integer(session) and session:
                 yield ClientConnection(
                     session=session & UNSIGNED_64,
-                    client=client_of(str(connection.get("remote_socket_address", ""))),
+                    client=remove_host_name(str(connection.get("remote_socket_address", ""))),
                     since=_parse_timestamp(connection.get("established")),
                     session_timeout_ms=_parse_number(connection.get("session_timeout")),
                     last_operation=_parse_operation(connection.get("last_operation")),
@@ -170,25 +170,25 @@ def _parse_json_connections(value: dict[str, Any]) -> Iterator[ClientConnection]
                 )
 
 
-def json_of(answer: CommandAnswer) -> dict[str, Any]:
+def parse_json_object(answer: CommandAnswer) -> dict[str, Any]:
     """Return the JSON object from AdminServer; empty for anything else."""
     try:
-        return mapping(orjson.loads(answer.body))
+        return to_dict(orjson.loads(answer.body))
     except orjson.JSONDecodeError:
         return {}
 
 
-def mapping(value: object) -> dict[str, Any]:
+def to_dict(value: object) -> dict[str, Any]:
     """Return the value if it's a JSON object, else an empty dict."""
     return value if isinstance(value, dict) else {}
 
 
-def sequence(value: object) -> list[Any]:
+def to_list(value: object) -> list[Any]:
     """Return the value if it's a JSON array, else an empty list."""
     return value if isinstance(value, list) else []
 
 
-def client_of(text: str) -> str:
+def remove_host_name(text: str) -> str:
     """Remove the host name from an address in Java's format: "host/10.0.0.1:4711" becomes "10.0.0.1:4711"."""
     return text.rpartition("/")[2][:MAX_ADDRESS_CHARS]
 
@@ -206,7 +206,7 @@ def _parse_number(value: object) -> int | None:
     """Parse a count or time; None if it's invalid or out of range."""
     if isinstance(value, str) and value.isascii() and value.isdigit() and len(value) < _MAX_NUMBER_DIGITS:
         value = int(value)
-    return value if is_whole(value) and 0 <= value < 1 << 63 else None
+    return value if is_integer(value) and 0 <= value < 1 << 63 else None
 
 
 def _parse_timestamp(value: object) -> int | None:
@@ -215,7 +215,7 @@ def _parse_timestamp(value: object) -> int | None:
     return number if number is not None and 0 < number < MAX_MOMENT_MS else None
 
 
-def is_whole(value: object) -> TypeGuard[int]:
+def is_integer(value: object) -> TypeGuard[int]:
     """Return whether a JSON value is an integer."""
     return isinstance(value, int) and not isinstance(value, bool)
 
@@ -236,10 +236,10 @@ def parse_hex(text: bytes) -> int | None:
     return int(digits, 16)
 
 
-def max_client_connections(answer: CommandAnswer) -> int | None:
+def parse_connection_limit(answer: CommandAnswer) -> int | None:
     """Return a server's limit of connections per client address: 0 means no limit, None means unknown."""
     if answer.way is Transport.ADMIN:
-        return _parse_number(json_of(answer).get("max_client_cnxns"))
+        return _parse_number(parse_json_object(answer).get("max_client_cnxns"))
 
     for line in io.BytesIO(answer.body):
         name, _, value = line.partition(b"=")

@@ -16,13 +16,13 @@ import aiohttp
 import orjson
 from yarl import URL
 
-from zkdash.common import local_shortage
+from zkdash.common import describe_local_shortage
 from zkdash.common.bodies import BodyTooLarge, read_body
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import TimedCache
 from zkdash.zookeeper.addresses import resolve
 from zkdash.zookeeper.admin import (
-    EXPENSIVE,
+    EXPENSIVE_COMMANDS,
     Command,
     CommandAnswer,
     CommandError,
@@ -32,13 +32,13 @@ from zkdash.zookeeper.admin import (
     FailureReason,
     Transport,
     four_letter,
-    refusal_of,
-    too_large,
-    unreachable,
+    make_too_large_error,
+    to_command_error,
+    to_command_failure,
 )
 from zkdash.zookeeper.admin.four_letter import ask_quickly
 
-ASK_S = 2.0
+COMMAND_TIMEOUT_S = 2.0
 """The timeout of a command, including both transports."""
 ADMIN_SHARE_S = 1.2
 """AdminServer's share of that timeout if the command can also be sent as a four-letter word."""
@@ -51,12 +51,12 @@ the command is sent as a four-letter word instead, if it has one.
 KEEPALIVE_TIMEOUT_S = 25.0
 """How long an idle connection is kept. Jetty closes it after 30 s."""
 CONNECT_S = 0.6
-LOOP_BYTES = 64 * 1024
+MAX_PARSED_ON_LOOP_BYTES = 64 * 1024
 """Answers up to this size are parsed on the event loop."""
 
 
 async def ask(target: CommandTarget, command: Command) -> CommandAnswer | CommandFailure:
-    """Send a command to a server. Return the answer or the failure within ASK_S. Raises nothing."""
+    """Send a command to a server. Return the answer or the failure within COMMAND_TIMEOUT_S. Raises nothing."""
     failures: list[CommandError] = []
     senders = []
     if target.admin:
@@ -65,7 +65,7 @@ async def ask(target: CommandTarget, command: Command) -> CommandAnswer | Comman
         senders.append((Transport.WORD, _ask_client_port))
 
     try:
-        async with asyncio.timeout(ASK_S):
+        async with asyncio.timeout(COMMAND_TIMEOUT_S):
             for transport, send in senders:
                 try:
                     body = await send(target, command)
@@ -74,18 +74,18 @@ async def ask(target: CommandTarget, command: Command) -> CommandAnswer | Comman
                 else:
                     return CommandAnswer(target.name, command, transport, body, now_ms())
     except TimeoutError:
-        failures.append(CommandError(FailureReason.SILENT, f"no complete answer within {ASK_S:.0f} s"))
-    return refusal_of(target, command, failures)
+        failures.append(CommandError(FailureReason.SILENT, f"no complete answer within {COMMAND_TIMEOUT_S:.0f} s"))
+    return to_command_failure(target, command, failures)
 
 
 async def _ask_admin_server(target: CommandTarget, command: Command) -> bytes:
     client = ProbeClient()
     try:
-        async with asyncio.timeout(ADMIN_SHARE_S if command.word else ASK_S):
+        async with asyncio.timeout(ADMIN_SHARE_S if command.word else COMMAND_TIMEOUT_S):
             if target.guessed and target.tls is None:  # AdminServer doesn't report the TLS port
                 port = await client.admin_port(target)
                 if port != target.port:
-                    raise foreign_admin_server(target, port)
+                    raise make_foreign_admin_error(target, port)
             body, _ = await client.ask_admin(target, command, MAX_BYTES)
             return body
     except TimeoutError:
@@ -96,7 +96,7 @@ async def _ask_admin_server(target: CommandTarget, command: Command) -> bytes:
         await client.close()
 
 
-def foreign_admin_server(target: CommandTarget, port: int | None) -> CommandError:
+def make_foreign_admin_error(target: CommandTarget, port: int | None) -> CommandError:
     """Return the error for an AdminServer that belongs to another server, whose client port is `port`."""
     return CommandError(
         FailureReason.FOREIGN_ADMIN_SERVER,
@@ -199,7 +199,7 @@ class ProbeClient:
 
 
 def _refuse_expensive_command(command: Command) -> None:
-    if command in EXPENSIVE:
+    if command in EXPENSIVE_COMMANDS:
         raise ValueError(f"{command.title} is not for timers")
 
 
@@ -212,13 +212,13 @@ def _convert_network_errors(admin_url: str) -> Iterator[None]:
         raise CommandError(FailureReason.NO_ADMIN_SERVER, f"TLS with its AdminServer failed ({error})") from None
     except (aiohttp.ClientConnectionError, OSError) as error:
         cause = error.__cause__ if isinstance(error.__cause__, OSError) else None
-        if isinstance(error, OSError) and (shortage := local_shortage(cause or error)):
+        if isinstance(error, OSError) and (shortage := describe_local_shortage(cause or error)):
             raise CommandError(FailureReason.NOT_ASKED, shortage) from None
 
         network_error = cause or error
         reason = ""
         if isinstance(network_error, OSError) and not isinstance(error, TimeoutError):
-            reason = unreachable(network_error).reason
+            reason = to_command_error(network_error).reason
         message = f"no AdminServer at {admin_url} ({reason or 'no connection'})"
         raise CommandError(FailureReason.NO_ADMIN_SERVER, message) from None
     except (aiohttp.ClientError, ValueError):
@@ -238,9 +238,9 @@ async def _fetch_admin_answer(
         try:
             body = await read_body(reply, limit)
         except BodyTooLarge:
-            raise too_large(limit) from None
+            raise make_too_large_error(limit) from None
 
-    if len(body) > LOOP_BYTES:
+    if len(body) > MAX_PARSED_ON_LOOP_BYTES:
         return await asyncio.to_thread(_parse_admin_answer, url, reply.status, body)
     return _parse_admin_answer(url, reply.status, body)
 

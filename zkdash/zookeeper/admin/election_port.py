@@ -16,8 +16,8 @@ import re2
 
 from zkdash.zookeeper.handshake import build_client_hello, send_and_receive
 
-ANSWER_S = 2.0
-ALERT_S = 0.3
+ANSWER_TIMEOUT_S = 2.0
+ALERT_TIMEOUT_S = 0.3
 """How long to wait for an alert before ending zkdash's side of the connection, after which some relays drop it."""
 _IMPOSSIBLE_RECORD_HEADER = b"\x16\x03\x01\xff\xff"
 _HANDSHAKE, _ALERT, _CERTIFICATE = 22, 21, 11
@@ -30,13 +30,13 @@ class NoAnswer(Exception):
     """The port couldn't be reached, or didn't answer in time. It may work the next time."""
 
 
-async def certificate_expiry(ip: str, port: int) -> int | None:
+async def fetch_certificate_expiry(ip: str, port: int) -> int | None:
     """Return when the certificate expires (UTC ms), None without TLS. Raises NoAnswer. The server logs each attempt."""
     try:
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(ANSWER_TIMEOUT_S):
             if not await _uses_tls(ip, port):
                 return None
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(ANSWER_TIMEOUT_S):
             # In TLS 1.2, a server shows its certificate before it asks for one.
             certificate = await send_and_receive(
                 build_client_hello(ssl.TLSVersion.TLSv1_2), ip, port, _find_certificate
@@ -56,7 +56,7 @@ async def _uses_tls(ip: str, port: int) -> bool:
     try:
         writer.write(_IMPOSSIBLE_RECORD_HEADER)
         try:
-            first_byte = await asyncio.wait_for(reader.read(1), ALERT_S)
+            first_byte = await asyncio.wait_for(reader.read(1), ALERT_TIMEOUT_S)
         except TimeoutError:
             writer.write_eof()
             first_byte = await reader.read(1)

@@ -13,7 +13,13 @@ import ssl
 import time
 from collections.abc import Callable
 
-from zkdash.zookeeper.admin import CommandError, FailureReason, hung_up, too_large, unreachable
+from zkdash.zookeeper.admin import (
+    CommandError,
+    FailureReason,
+    make_hung_up_error,
+    make_too_large_error,
+    to_command_error,
+)
 from zkdash.zookeeper.handshake import describe_tls_error
 
 MAX_BYTES = 32 * 1024 * 1024
@@ -49,8 +55,8 @@ async def ask(
     except ssl.SSLError as error:
         raise CommandError(FailureReason.UNREACHABLE, f"TLS failed: {describe_tls_error(error)}") from None
     except OSError as error:
-        raise unreachable(error) from None
-    return checked(word, body)
+        raise to_command_error(error) from None
+    return validate_answer(word, body)
 
 
 async def _read_to_end(reader: asyncio.StreamReader, limit: int) -> bytes:
@@ -59,7 +65,7 @@ async def _read_to_end(reader: asyncio.StreamReader, limit: int) -> bytes:
         while chunk := await reader.read(CHUNK_BYTES):
             body += chunk
             if len(body) > limit:
-                raise too_large(limit)
+                raise make_too_large_error(limit)
     except ConnectionResetError:
         if not body:
             raise
@@ -67,7 +73,7 @@ async def _read_to_end(reader: asyncio.StreamReader, limit: int) -> bytes:
     return bytes(body)
 
 
-def checked(word: str, body: bytes) -> bytes:
+def validate_answer(word: str, body: bytes) -> bytes:
     """Return the answer if it's valid. Raises CommandError."""
     head = body[:200]
     if NOT_ALLOWED in head:
@@ -75,7 +81,7 @@ def checked(word: str, body: bytes) -> bytes:
     if NOT_SERVING in head:
         raise CommandError(FailureReason.NOT_SERVING, "it is not serving now")
     if not body:
-        raise hung_up()
+        raise make_hung_up_error()
     if not _looks_like_answer_to(word, body):
         raise CommandError(FailureReason.NONSENSE, f"it answered {word} with something else")
     return body
@@ -117,7 +123,7 @@ class _Exchange:
         try:
             self._socket = socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET, socket.SOCK_STREAM)
         except OSError as error:
-            self.future.set_exception(unreachable(error))
+            self.future.set_exception(to_command_error(error))
             return
         self._fd = self._socket.fileno()
         self.future.add_done_callback(self._close)
@@ -125,20 +131,20 @@ class _Exchange:
             self._socket.setblocking(False)
             code = self._socket.connect_ex((ip, port))
         except (OSError, ValueError, OverflowError) as error:
-            self._fail(unreachable(error if isinstance(error, OSError) else OSError(str(error))))
+            self._fail(to_command_error(error if isinstance(error, OSError) else OSError(str(error))))
             return
         if code == 0:
             self._send()
         elif code == errno.EINPROGRESS:
             loop.add_writer(self._fd, self._connected)
         else:
-            self._fail(unreachable(OSError(code, os.strerror(code))))
+            self._fail(to_command_error(OSError(code, os.strerror(code))))
 
     def _connected(self) -> None:
         self._loop.remove_writer(self._fd)
         code = self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if code:
-            self._fail(unreachable(OSError(code, os.strerror(code))))
+            self._fail(to_command_error(OSError(code, os.strerror(code))))
         else:
             self._send()
 
@@ -147,7 +153,7 @@ class _Exchange:
         try:
             self._socket.send(self._word)  # four bytes always fit
         except OSError as error:
-            self._fail(unreachable(error))
+            self._fail(to_command_error(error))
             return
         self._loop.add_reader(self._fd, self._read)
 
@@ -158,7 +164,7 @@ class _Exchange:
                 self._size += len(chunk)
                 limit = MAX_MNTR_BYTES if self._word == b"mntr" else MAX_QUICK_BYTES
                 if self._size > limit:
-                    self._fail(too_large(limit))
+                    self._fail(make_too_large_error(limit))
                     return
                 if len(chunk) == _CHUNK_BYTES:
                     return  # let other work run before reading more of a long answer
@@ -166,7 +172,7 @@ class _Exchange:
             return
         except OSError as error:
             if not self._chunks:  # some relays reset the connection after the answer
-                self._fail(unreachable(error))
+                self._fail(to_command_error(error))
                 return
         if not self.future.done():
             self.future.answered_at = time.monotonic()

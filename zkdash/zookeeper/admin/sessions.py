@@ -19,14 +19,14 @@ from zkdash.zookeeper.admin.answers import (
     MAX_LINE_BYTES,
     MAX_MOMENT_MS,
     ClientConnection,
-    client_of,
-    connections,
-    is_whole,
-    json_of,
-    mapping,
+    is_integer,
+    parse_connections,
     parse_integer,
+    parse_json_object,
+    remove_host_name,
     remove_interest_flags,
-    sequence,
+    to_dict,
+    to_list,
 )
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
@@ -55,12 +55,12 @@ class ConnectedSession:
 
 
 def parse_connected_sessions(answer: CommandAnswer) -> Iterator[ConnectedSession]:
-    """Parse an answer to `cons`, several times as fast as `connections`. Invalid entries are skipped."""
+    """Parse an answer to `cons`, several times as fast as `parse_connections`. Invalid entries are skipped."""
     if answer.way is Transport.WORD:
         yield from filter(None, map(_parse_connection_line, io.BytesIO(answer.body)))
         return
 
-    for connection in connections(answer):
+    for connection in parse_connections(answer):
         yield ConnectedSession(
             id=connection.session,
             address=connection.client.rpartition(":")[0].strip("[]"),
@@ -90,9 +90,9 @@ def _parse_connection_line(line: bytes) -> ConnectedSession | None:
 
 
 def parse_listed_connections(answer: CommandAnswer) -> list[ClientConnection]:
-    """Parse an answer to `cons` for a list of clients: like `connections`, but in any order and without `last_zxid`."""
+    """Parse `cons` for a list of clients: like `parse_connections`, but unordered and without `last_zxid`."""
     if answer.way is Transport.ADMIN:
-        return list(connections(answer))
+        return list(parse_connections(answer))
 
     listed = []
     other_lines = []
@@ -101,7 +101,7 @@ def parse_listed_connections(answer: CommandAnswer) -> list[ClientConnection]:
             listed.append(_parse_usual_line(line))
         except ValueError:
             other_lines.append(line)
-    listed += connections(replace(answer, body=b"".join(other_lines)))
+    listed += parse_connections(replace(answer, body=b"".join(other_lines)))
     return listed
 
 
@@ -115,7 +115,7 @@ def _parse_usual_line(line: bytes) -> ClientConnection:
     queued, received, sent, session, operation, since, timeout, _, _, _, latency = parts[1::2]
     connection = ClientConnection(
         session=int(session, 16),
-        client=client_of(remove_interest_flags(client.strip())),
+        client=remove_host_name(remove_interest_flags(client.strip())),
         since=int(since),
         session_timeout_ms=int(timeout),
         last_operation="" if operation == "NA" else operation,
@@ -134,20 +134,20 @@ def _parse_usual_line(line: bytes) -> ClientConnection:
 
 
 def parse_received_counts(answer: CommandAnswer) -> Iterator[tuple[str, int]]:
-    """Parse an answer to `cons`. Yield each connection's `client`, as in `connections`, and its number of packets."""
+    """Parse an answer to `cons`. Yield each connection's `client` and its number of packets."""
     if answer.way is Transport.ADMIN:
-        value = json_of(answer)
-        for connection in (*sequence(value.get("connections")), *sequence(value.get("secure_connections"))):
-            received = mapping(connection).get("packets_received")
-            if is_whole(received):
-                yield client_of(str(connection.get("remote_socket_address", ""))), received
+        value = parse_json_object(answer)
+        for connection in (*to_list(value.get("connections")), *to_list(value.get("secure_connections"))):
+            received = to_dict(connection).get("packets_received")
+            if is_integer(received):
+                yield remove_host_name(str(connection.get("remote_socket_address", ""))), received
         return
 
     for line in answer.body.decode(errors="replace").split("\n"):
         client, _, counters = line.partition("(")
         received = counters.partition("recved=")[2].partition(",")[0]
         if received.isdecimal() and len(received) < _MAX_DIGITS:
-            yield client_of(remove_interest_flags(client.strip())), int(received)
+            yield remove_host_name(remove_interest_flags(client.strip())), int(received)
 
 
 def is_complete_list(answer: CommandAnswer) -> bool:
@@ -171,9 +171,9 @@ def parse_expiry_times(answer: CommandAnswer) -> dict[int, int]:
 
 def _parse_expiry_json(answer: CommandAnswer) -> dict[int, int]:
     expiry_times: dict[int, int] = {}
-    for key, session_ids in mapping(json_of(answer).get("expiry_time_to_session_ids")).items():
+    for key, session_ids in to_dict(parse_json_object(answer).get("expiry_time_to_session_ids")).items():
         expires_at = parse_integer(key)
-        if expires_at is None or not isinstance(session_ids, list) or not all(map(is_whole, session_ids)):
+        if expires_at is None or not isinstance(session_ids, list) or not all(map(is_integer, session_ids)):
             raise ValueError("not a time with its sessions")
         if len(expiry_times) + len(session_ids) > MAX_SESSIONS:
             raise ValueError("too many sessions")

@@ -17,7 +17,7 @@ from typing import Any
 import re2
 
 from zkdash.zookeeper.admin import PathLoad
-from zkdash.zookeeper.admin.answers import MAX_LINE_BYTES, is_whole, parse_hex, parse_integer
+from zkdash.zookeeper.admin.answers import MAX_LINE_BYTES, is_integer, parse_hex, parse_integer
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
 MAX_METRICS = 2000
@@ -66,7 +66,7 @@ class ServerStats:
 STATES = frozenset({"leader", "follower", "observer", "standalone", "read-only"})
 
 
-def of_srvr(answer: bytes) -> ServerStats | None:
+def parse_srvr(answer: bytes) -> ServerStats | None:
     """Parse an answer to `srvr`; None if it's invalid."""
     title, _, version = answer[:_MAX_LINE_CHARS].partition(b"\n")[0].decode("utf-8", "replace").partition(": ")
     if title not in ("Zookeeper version", "ClickHouse Keeper version"):
@@ -89,7 +89,7 @@ def of_srvr(answer: bytes) -> ServerStats | None:
             if (number := _parse_decimal(text)) is not None:
                 metrics[name] = number
 
-    return ServerStats(state, version_of(version), zxid=_parse_zxid(lines.get("Zxid", "")), metrics=metrics)
+    return ServerStats(state, parse_version(version), zxid=_parse_zxid(lines.get("Zxid", "")), metrics=metrics)
 
 
 _METRIC_BY_SRVR_LABEL = (
@@ -101,7 +101,7 @@ _METRIC_BY_SRVR_LABEL = (
 )
 
 
-def of_mntr(answer: bytes) -> ServerStats | None:
+def parse_mntr(answer: bytes) -> ServerStats | None:
     """Parse an answer to `mntr`, lines "zk_NAME<tab>VALUE"; None if it's invalid."""
     texts: dict[str, str] = {}
     metrics: dict[str, float] = {}
@@ -137,7 +137,7 @@ def _parse_mntr_line(line: str) -> tuple[str, float | str] | None:
     return (metric_name, number) if metric_name and number is not None else None
 
 
-def of_monitor(answer: Mapping[str, Any]) -> ServerStats | None:
+def parse_monitor(answer: Mapping[str, Any]) -> ServerStats | None:
     """Parse AdminServer's answer to `monitor`; None if it's invalid."""
     return _build_stats(
         answer,
@@ -146,7 +146,7 @@ def of_monitor(answer: Mapping[str, Any]) -> ServerStats | None:
     )
 
 
-def of_server_stats(answer: Mapping[str, Any]) -> ServerStats | None:
+def parse_server_stats(answer: Mapping[str, Any]) -> ServerStats | None:
     """Parse AdminServer's answer to `server_stats`; None if it's invalid."""
     stats = answer.get("server_stats")
     if not isinstance(stats, dict):
@@ -161,8 +161,8 @@ def of_server_stats(answer: Mapping[str, Any]) -> ServerStats | None:
     zxid = stats.get("last_processed_zxid")
     return ServerStats(
         state,
-        version_of(answer.get("version")),
-        zxid & UNSIGNED_64 if is_whole(zxid) else None,
+        parse_version(answer.get("version")),
+        zxid & UNSIGNED_64 if is_integer(zxid) else None,
         _get_uptime_ms(metrics),
         metrics,
     )
@@ -175,13 +175,13 @@ _USED_SERVER_STATS = (
 _RENAMED_SERVER_STATS = {"num_alive_client_connections": "num_alive_connections"}
 
 
-def version_of(text: object) -> str:
+def parse_version(text: object) -> str:
     """Return "3.8.4" for "3.8.4-9316c2a7…, built on 2024-02-12 22:16 UTC"; "" if there is no version."""
     match = _VERSION.match(text[:_MAX_LINE_CHARS]) if isinstance(text, str) else None
     return match[1] if match else ""
 
 
-def version_in(answer: str) -> tuple[int, int, int] | None:
+def find_zookeeper_version(answer: str) -> tuple[int, int, int] | None:
     """Return the version from an answer to srvr or mntr. None if there is none: the server isn't serving, doesn't allow
     the command, or isn't Apache ZooKeeper.
     """
@@ -195,7 +195,7 @@ def _build_stats(
     state = texts.get("server_state")
     if not isinstance(state, str) or state.strip() not in STATES:
         return None
-    version = version_of(texts.get("version"))
+    version = parse_version(texts.get("version"))
     return ServerStats(
         state.strip(),
         version,

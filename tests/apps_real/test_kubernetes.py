@@ -60,8 +60,7 @@ class ApiServer:
              f"--service-account-key-file={self.ca}", f"--service-account-signing-key-file={key}"],
         )  # fmt: skip
         programs.wait(
-            lambda: self.refresh("readyz?verbose") and self.refresh("api/v1/namespaces/default"),
-            "Kubernetes to be ready",
+            lambda: self.ask("readyz?verbose") and self.ask("api/v1/namespaces/default"), "Kubernetes to be ready"
         )
 
     def ask(self, path: str, body: object = None) -> Any:
@@ -80,7 +79,7 @@ class ApiServer:
     def add_service(self, name: str, labels: dict[str, str], **spec: object) -> None:
         ports = [{"name": "tcp-client", "port": 2181}]
         body = {"metadata": {"name": name, "labels": labels}, "spec": {"ports": ports, **spec}}
-        self.refresh("api/v1/namespaces/default/services", body)
+        self.ask("api/v1/namespaces/default/services", body)
 
 
 def test_the_chart_allows_zkdash_to_find_clusters(programs: Programs, tmp_path: Path) -> None:
@@ -88,10 +87,10 @@ def test_the_chart_allows_zkdash_to_find_clusters(programs: Programs, tmp_path: 
     labels = "app.kubernetes.io/name=zookeeper"
     account = objects(discovery={"labels": [labels]})["ServiceAccount"]
     accounts = "api/v1/namespaces/prod/serviceaccounts"
-    api.refresh("api/v1/namespaces", {"metadata": {"name": "prod"}})
-    api.refresh(accounts, account)
+    api.ask("api/v1/namespaces", {"metadata": {"name": "prod"}})
+    api.ask(accounts, account)
     token = tmp_path / "token"
-    token.write_text(api.refresh(f"{accounts}/{account['metadata']['name']}/token", {"spec": {}})["status"]["token"])
+    token.write_text(api.ask(f"{accounts}/{account['metadata']['name']}/token", {"spec": {}})["status"]["token"])
     api.add_service("zookeeper", LABELS, selector={"app": "zk"})
     api.add_service("zookeeper-headless", LABELS, selector={"app": "zk"}, clusterIP="None")
     api.add_service("main-headless", {}, selector={"app": "main"}, clusterIP="None")
@@ -110,13 +109,11 @@ def test_the_chart_allows_zkdash_to_find_clusters(programs: Programs, tmp_path: 
         for kind, permission in objects(discovery={"labels": [labels], "namespaces": namespaces}).items():
             if "Role" in kind:
                 place = "namespaces/default/" if namespaces else ""
-                api.refresh(f"apis/{RIGHTS}/{place}{kind.lower()}s", permission)
+                api.ask(f"apis/{RIGHTS}/{place}{kind.lower()}s", permission)
         programs.wait(lambda: found() == services, "the cluster of the Services")
 
-    api.refresh("apis/apiextensions.k8s.io/v1/customresourcedefinitions", DEFINITION)
+    api.ask("apis/apiextensions.k8s.io/v1/customresourcedefinitions", DEFINITION)
     cluster = {"apiVersion": PRAVEGA, "kind": "ZookeeperCluster", "metadata": {"name": "main", "labels": LABELS}}
-    programs.wait(
-        lambda: api.refresh(f"apis/{PRAVEGA}/namespaces/default/zookeeperclusters", cluster), "the definition"
-    )
+    programs.wait(lambda: api.ask(f"apis/{PRAVEGA}/namespaces/default/zookeeperclusters", cluster), "the definition")
     both = {"default.main": "main-headless.default.svc:2181", **services}
     programs.wait(lambda: found() == both, "the cluster of the resource")

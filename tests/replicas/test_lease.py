@@ -215,7 +215,7 @@ async def test_replica_that_is_paused_while_it_takes_the_lease_begins_a_new_run(
     await first.start()
     await second.start()
     await until(lambda: len(first.replicas.present) == 2)
-    take = service.rows.take
+    take = service.rows.take_lease
 
     async def take_with_pause(*arguments: Any) -> Lease | None:
         second.replicas._awake_since = 0  # as when it notices a pause
@@ -243,7 +243,7 @@ async def test_replica_keeps_a_lease_that_it_has_taken_without_an_answer(
     await first.start()
     await second.start()
     await until(lambda: len(first.replicas.present) == 2)  # it hands over only to one that it knows
-    take, lost = service.rows.take, list[Lease | None]()
+    take, lost = service.rows.take_lease, list[Lease | None]()
 
     async def lose_answer(*arguments: Any) -> Lease | None:
         lease = await take(*arguments)

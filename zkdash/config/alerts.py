@@ -65,7 +65,7 @@ class NotifierType:
 @cache
 def notifier_types() -> Mapping[str, NotifierType]:
     """Return all notifier types, keyed by name. The default type comes first."""
-    types: Mapping[str, NotifierType] = importlib.import_module(NOTIFIERS_PACKAGE).kinds()
+    types: Mapping[str, NotifierType] = importlib.import_module(NOTIFIERS_PACKAGE).load_notifier_types()
     names = sorted(types, key=lambda name: (name != DEFAULT_TYPE, name))
     return {name: types[name] for name in names}
 

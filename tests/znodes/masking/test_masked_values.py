@@ -17,7 +17,7 @@ from tests.support.until import until
 from zkdash.common.worker import PROCESSES, SLOW_PROCESSES, run_limited_async
 from zkdash.config.masking import MaskingConfig
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.features.recorder.subtree import masked_rows
+from zkdash.features.recorder.subtree import to_masked_rows
 from zkdash.znodes.data_view import NOT_DECODED_NOW, TextPosition, show_async
 from zkdash.znodes.masking import HIDDEN, NOT_CHECKED, mask, masked_by
 from zkdash.znodes.masking.cache import KEPT_FROM_BYTES, THREADS, MaskedValues, on_masking_thread
@@ -140,6 +140,6 @@ async def test_passing_failure_is_neither_recorded_nor_shown_as_a_fact(monkeypat
     monkeypatch.setattr("zkdash.znodes.data_view._decoded", get_killed)
     write = ZnodeWrite(WriteKind.CREATE, "/a", value=value("recorded"))
 
-    (row,) = await masked_rows([(Change("prod", "/a", Operation.CREATE, 1), write)], RULES)
+    (row,) = await to_masked_rows([(Change("prod", "/a", Operation.CREATE, 1), write)], RULES)
     assert (row["value"], row["size"]) == (None, None)
     assert (await show_async(b"\xff", None, TextPosition())).note == NOT_DECODED_NOW

@@ -1,7 +1,7 @@
 """Notifiers, one module for each type of receiver. To add a type, add a module.
 
 The module's KIND declares the `type` that selects it, its options, and how to read them into settings, which send the
-messages. The configuration and its reference find it through `kinds()`.
+messages. The configuration and its reference find it through `load_notifier_types()`.
 
 This package also removes secrets from the excerpts of requests and responses.
 """

@@ -10,12 +10,20 @@ class EveryZnode:
     def sees(self, path: str) -> bool:
         return True
 
-    passes = whole = sees
+    def sees_name(self, path: str) -> bool:
+        return True
+
+    def sees_whole(self, path: str) -> bool:
+        return True
 
     def hides_a_child(self, path: str) -> bool:
         return False
 
-    unmasks = could_unmask = hides_a_child
+    def unmasks(self, path: str) -> bool:
+        return False
+
+    def could_unmask(self, path: str) -> bool:
+        return False
 
 
 EVERYTHING = EveryZnode()

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.session_answers import ID, T0, cons, dump, end_unclearly, mntr
 from zkdash.features.sessions.known import ANY_LEADER, SESSION_RETENTION_MS, SessionTracker
-from zkdash.features.sessions.service import EXPLAIN_AFTER_MS, MAX_ANNOUNCEMENT_DELAY_MS
+from zkdash.features.sessions.service import EXPLANATION_DELAYS_MS, MAX_ANNOUNCEMENT_DELAY_MS
 from zkdash.zookeeper.admin import CommandAnswer, Transport
 from zkdash.zookeeper.observer import Transaction, WriteKind, ZnodeWrite
 
@@ -20,10 +20,10 @@ def test_connections_name_a_session_and_show_when_its_client_was_heard(client: s
         known.add_answers([cons(received, client=client)], T0 + 1000 * seconds)
     session = known.by_id[ID]
     assert (session.address, session.server, session.timeout_ms) == ("10.0.3.14", "zk2:2181", 6000)
-    assert (session.first_listed_at, session.heard_after, session.last_listed_at) == (T0, T0, T0 + 2000)
+    assert (session.first_listed_at, session.client_alive_after, session.last_listed_at) == (T0, T0, T0 + 2000)
     assert known.guess_first_server(ID + 1) == "zk2:2181"
     known.add_answers([cons(1, "zk3:2181")], T0 + 3000)  # its count starts again
-    assert (session.earlier_servers, session.server, session.heard_after) == (
+    assert (session.earlier_servers, session.server, session.client_alive_after) == (
         (("zk2:2181", T0 + 3000),),
         "zk3:2181",
         T0,
@@ -37,7 +37,7 @@ def test_first_transaction_that_closes_a_session_counts() -> None:
     known.add_transactions([Transaction(1, ID, T0, (), 0, timeout=6000)], T0 + 500)
     known.add_transactions([expired, Transaction(3, ID, T0 + 20_001, (), 0, closed_by=7)], T0 + 20_600)
     session = known.by_id[ID]
-    assert (session.opened_at, session.timeout_ms, session.expired) == (T0 + 500, 6000, True)  # by zkdash's clock
+    assert (session.opened_at, session.timeout_ms, session.has_expired) == (T0 + 500, 6000, True)  # by zkdash's clock
     assert (session.ended_at, session.paths) == (T0 + 20_500, ("/brokers/ids/4",))
     assert list(known.answers[ANY_LEADER]) == [T0 + 500, T0 + 20_500, T0 + 20_501]
 
@@ -63,9 +63,9 @@ def test_leader_shows_silent_expired_and_closed_sessions(way: Transport) -> None
     for known in (frozen, closed):
         known.add_answers([dump(6, None, way)], T0)
         assert known.silent_ms_by_id == {}
-    assert (frozen.by_id[ID].expired, frozen.by_id[ID].ended_at) == (True, T0 + 6000)
+    assert (frozen.by_id[ID].has_expired, frozen.by_id[ID].ended_at) == (True, T0 + 6000)
     assert frozen.by_id[ID].paths == ("/brokers/ids/4",)
-    assert closed.by_id[ID].expired is False
+    assert closed.by_id[ID].has_expired is False
 
 
 def test_time_that_only_seems_to_move_is_no_sign_of_life() -> None:
@@ -84,7 +84,7 @@ def test_session_expires_though_the_leader_shows_the_time_of_another_clock_meanw
     for second in range(6):
         known.add_answers([dump(second, 8, Transport.WORD if second == 4 else Transport.ADMIN)], T0)
     known.add_answers([dump(6, None, Transport.ADMIN)], T0)
-    assert known.by_id[ID].expired is True
+    assert known.by_id[ID].has_expired is True
 
 
 @pytest.mark.parametrize(("reached", "expired"), [(True, True), (False, None), (None, None)])
@@ -93,34 +93,34 @@ def test_long_gap_only_proves_a_loss_if_there_was_no_leader(reached: bool | None
     known.add_answers([cons(4)], T0)
     known.add_answers([dump(0, 6)], T0)
     if reached is not None:
-        known.note_no_leader(reached=True)
-        known.note_no_leader(reached=reached)
+        known.note_no_leader(are_others_serving=True)
+        known.note_no_leader(are_others_serving=reached)
     for second in (9, 10):
         known.add_answers([dump(second, None)], T0)
-    assert known.by_id[ID].expired is expired
+    assert known.by_id[ID].has_expired is expired
 
 
 def test_leader_that_was_frozen_proves_no_loss_until_it_knows_whether_it_still_leads() -> None:
     """Meanwhile, another one may have been elected. The old one notices within a tick, and ends sessions until then."""
     known = SessionTracker(500)
     known.add_answers([cons(4), dump(0, 6)], T0)
-    known.note_no_leader(reached=True)
+    known.note_no_leader(are_others_serving=True)
     known.add_answers([dump(12, None)], T0)
     known.add_answers([dump(12.4, None)], T0)
     assert known.by_id[ID].ended_at is None
     known.add_answers([replace(dump(13, 19), server="zk3:2181")], T0)
     assert known.by_id[ID].ended_at is None
-    assert known.lost_at == 0
+    assert known.last_loss_noticed_at == 0
 
 
 def test_session_that_its_client_closes_just_after_the_leader_was_frozen_was_not_lost() -> None:
     known = SessionTracker(500)
     known.add_answers([cons(4), dump(0, 6)], T0)
-    known.note_no_leader(reached=True)
+    known.note_no_leader(are_others_serving=True)
     for second, due in ((9, 15), (9.5, 15), (10.1, None)):
         known.add_answers([dump(second, due)], T0)
     assert known.by_id[ID].ended_at is not None
-    assert known.by_id[ID].expired is None
+    assert known.by_id[ID].has_expired is None
 
 
 @pytest.mark.parametrize(("total", "expired"), [(8, True), (7, None)])
@@ -131,13 +131,13 @@ def test_leader_counts_the_sessions_that_expired_while_zkdash_reached_no_server(
     known = SessionTracker(500)
     known.add_answers([cons(4), dump(0, 6)], T0)
     known.count_expired("zk1:2181", 7, T0)
-    known.note_no_leader(reached=False)
+    known.note_no_leader(are_others_serving=False)
     for second in (12, 14):
         known.add_answers([dump(second, None)], T0 + 1000 * second)
         known.count_expired("zk1:2181", 7, T0 + 11_000)  # an old sample
-        assert known.by_id[ID].expired is None
+        assert known.by_id[ID].has_expired is None
     known.count_expired("zk1:2181", total, T0 + 15_000)
-    assert known.by_id[ID].expired is expired
+    assert known.by_id[ID].has_expired is expired
     assert known.by_id[ID].paths == ("/brokers/ids/4",)
 
 
@@ -150,7 +150,7 @@ def test_leader_counts_a_session_that_expired_before_it_seemed_silent(total: int
     for second, due in ((0, 1), (0.7, 2), (1.4, 2), (2.1, 2), (2.8, None)):
         known.add_answers([dump(second, due)], T0)
     known.count_expired("zk1:2181", total, T0 + 15_000)
-    assert known.by_id[ID].expired is expired
+    assert known.by_id[ID].has_expired is expired
 
 
 @pytest.mark.parametrize("way", [Transport.WORD, Transport.ADMIN])
@@ -162,11 +162,11 @@ def test_loss_just_before_the_leader_counted_is_not_counted_again(
     known.count_expired("zk1:2181", 7, T0)
     end_unclearly(known, ID, 0)
     known.add_answers([mntr(2.81, 8, way)], T0)
-    assert known.by_id[ID].expired
+    assert known.by_id[ID].has_expired
     known.count_expired("zk1:2181", 7, T0)  # the last full probe is still the older one
     end_unclearly(known, ID + 1, 3)
     known.add_answers([mntr(5.81, total, way)], T0)
-    assert known.by_id[ID + 1].expired is expired
+    assert known.by_id[ID + 1].has_expired is expired
     assert not known.needs_counter_after
 
 
@@ -175,7 +175,7 @@ def test_probe_without_the_counter_proves_no_loss() -> None:
     known.count_expired("zk1:2181", float("nan"), T0)
     end_unclearly(known, ID, 0)
     known.add_answers([mntr(2.81, 500)], T0)
-    assert known.by_id[ID].expired is None
+    assert known.by_id[ID].has_expired is None
 
 
 def elected(answer: CommandAnswer) -> CommandAnswer:
@@ -187,12 +187,12 @@ def test_session_that_ends_during_an_election_may_have_been_closed() -> None:
     """Its client may have closed it just before the election, or just after it."""
     known = SessionTracker(500)
     known.add_answers([cons(4), dump(0, 6)], T0)
-    known.note_no_leader(reached=True)
+    known.note_no_leader(are_others_serving=True)
     known.add_answers([elected(dump(4, None))], T0)
     assert known.needs_counter_after == T0 + 4000
     known.add_answers([elected(mntr(4.01, 12))], T0)  # it may have ended these when it led before
-    assert known.by_id[ID].expired is None
-    assert known.lost_at == 0
+    assert known.by_id[ID].has_expired is None
+    assert known.last_loss_noticed_at == 0
 
 
 @pytest.mark.parametrize(("total", "expired"), [(13, True), (12, None), (None, True)])
@@ -200,33 +200,33 @@ def test_new_leader_counts_the_sessions_whose_clients_did_not_return(total: int 
     """A client may return just to close its session. Before ZooKeeper 3.6, there is no counter that would show it."""
     known = SessionTracker(500)
     known.add_answers([cons(4), dump(0, 6)], T0)
-    known.note_no_leader(reached=True)
+    known.note_no_leader(are_others_serving=True)
     known.add_answers([elected(dump(4, 10)), elected(mntr(4.01, 12))], T0)
     for second in range(5, 11):
         known.add_answers([elected(dump(second, 10 if second < 10 else None))], T0)
     known.count_expired("zk3:2181", float("nan") if total is None else total, T0 + 10_010)
-    assert known.by_id[ID].expired is expired
+    assert known.by_id[ID].has_expired is expired
 
 
 def test_total_from_before_a_restart_refutes_no_loss() -> None:
     known = SessionTracker(500)
     known.add_answers([cons(4), dump(0, 6), mntr(0.01, 12)], T0)
-    known.note_no_leader(reached=False)
+    known.note_no_leader(are_others_serving=False)
     for second in range(4, 12):
         known.add_answers([dump(second, 11 if second < 11 else None)], T0)
     known.add_answers([mntr(11.01, 1)], T0)
-    assert known.by_id[ID].expired is True
+    assert known.by_id[ID].has_expired is True
 
 
 def test_total_is_ignored_until_the_sessions_that_a_frozen_leader_has_ended_are_known() -> None:
     known = SessionTracker(500)
     known.add_answers([cons(4), dump(0, 6)], T0)
     known.count_expired("zk1:2181", 7, T0)
-    known.note_no_leader(reached=False)
+    known.note_no_leader(are_others_serving=False)
     known.add_answers([dump(12, None)], T0)
     known.count_expired("zk1:2181", 8, T0 + 12_500)
     known.add_answers([dump(14, None), mntr(14.01, 8)], T0)
-    assert known.by_id[ID].expired is True
+    assert known.by_id[ID].has_expired is True
 
 
 def test_session_that_is_open_after_all_was_not_lost() -> None:
@@ -235,14 +235,14 @@ def test_session_that_is_open_after_all_was_not_lost() -> None:
     for second in range(6):
         known.add_answers([dump(second, 8)], T0)
     known.add_answers([dump(6, None)], T0)
-    assert known.by_id[ID].expired
+    assert known.by_id[ID].has_expired
     known.add_answers([replace(dump(8, 14), server="zk3:2181")], T0)
     session = known.by_id[ID]
-    assert (session.expired, session.ended_at, session.paths) == (None, None, None)
-    assert known.lost_at == T0 + 8000  # so losses are explained again
+    assert (session.has_expired, session.ended_at, session.paths) == (None, None, None)
+    assert known.last_loss_noticed_at == T0 + 8000  # so losses are explained again
     known.add_transactions([Transaction(1, ID, T0 + 9000, (), 0, closed_by=0)], T0 + 9000)
     known.add_answers([dump(10, 14)], T0)
-    assert known.by_id[ID].expired  # a transaction proves it
+    assert known.by_id[ID].has_expired  # a transaction proves it
 
 
 @pytest.mark.parametrize(("listed_until", "expired"), [(1, True), (6, None)])
@@ -252,7 +252,7 @@ def test_long_gap_hides_no_loss_of_a_client_without_a_connection(listed_until: i
         known.add_answers([cons(4) if second <= listed_until else replace(cons(4), body=b"\n\n")], T0 + 1000 * second)
         known.add_answers([dump(second, 8 + second)], T0 + 1000 * second)
     known.add_answers([dump(9.1, None)], T0 + 9100)
-    assert known.by_id[ID].expired is expired
+    assert known.by_id[ID].has_expired is expired
 
 
 @pytest.mark.parametrize(("reconnected", "expired"), [(False, True), (True, False)])
@@ -264,7 +264,7 @@ def test_new_leader_starts_the_time_again_though_the_client_is_gone(reconnected:
         known.add_answers([*listed, replace(dump(second, 10), server="zk3:2181")], T0 + 1000 * second)
     known.add_answers([replace(dump(9, None), server="zk3:2181")] if not reconnected else [], T0 + 9000)
     known.add_answers([replace(dump(5, None), server="zk3:2181")] if reconnected else [], T0 + 5000)
-    assert known.by_id[ID].expired is expired
+    assert known.by_id[ID].has_expired is expired
 
 
 def test_connection_from_before_an_election_does_not_show_that_a_client_is_back() -> None:
@@ -272,10 +272,10 @@ def test_connection_from_before_an_election_does_not_show_that_a_client_is_back(
     known = SessionTracker()
     known.add_answers([cons(4), dump(0, 6)], T0)
     known.add_answers([cons(4)], T0 + 5000)
-    known.note_no_leader(reached=True, at=T0 + 8000)
+    known.note_no_leader(are_others_serving=True, at=T0 + 8000)
     for second, due in ((9, 15), (12.4, 15), (15, None)):
         known.add_answers([replace(dump(second, due), server="zk3:2181")], T0 + round(1000 * second))
-    assert known.by_id[ID].expired
+    assert known.by_id[ID].has_expired
 
 
 def test_transaction_corrects_what_the_leader_seemed_to_show() -> None:
@@ -285,7 +285,7 @@ def test_transaction_corrects_what_the_leader_seemed_to_show() -> None:
         known.add_answers([dump(second, 8)], T0)
     known.add_answers([dump(6, None)], T0)
     known.add_transactions([Transaction(1, ID, T0 + 5900, None, 0, closed_by=9)], T0 + 6100)
-    assert known.by_id[ID].expired is False
+    assert known.by_id[ID].has_expired is False
 
 
 def test_connections_that_have_not_changed_count_as_listed() -> None:
@@ -296,7 +296,7 @@ def test_connections_that_have_not_changed_count_as_listed() -> None:
     known.note_unchanged_connections({"zk3:2181": T0 + 4000})  # an old sample
     assert known.by_id[ID].last_listed_at == T0 + 5000
     known.add_answers([cons(9, "zk3:2181")], T0 + 9000)
-    assert known.by_id[ID].heard_after is None  # nobody knows when it received these
+    assert known.by_id[ID].client_alive_after is None  # nobody knows when it received these
 
 
 def test_leader_knows_when_the_client_of_an_ended_session_was_alive() -> None:
@@ -307,7 +307,7 @@ def test_leader_knows_when_the_client_of_an_ended_session_was_alive() -> None:
     known.add_transactions(
         [Transaction(1, ID, T0 + 3500, None, 0, closed_by=0)], T0 + 3600
     )  # an administrator ended it
-    assert known.by_id[ID].heard_after == T0 + 2000
+    assert known.by_id[ID].client_alive_after == T0 + 2000
 
 
 def test_sessions_of_any_zkdash_are_not_those_of_clients() -> None:
@@ -331,7 +331,7 @@ def test_zkdash_that_is_killed_is_no_client_that_has_lost_its_session(is_observe
     if is_observer:
         known.add_transactions([Transaction(1, ID, T0 + 10_000, (), 0, closed_by=0)], T0 + 10_000)
     known.add_answers([dump(11, None)], T0 + 11_000)
-    assert (known.by_id, known.lost_at) == ({}, 0)
+    assert (known.by_id, known.last_loss_noticed_at) == ({}, 0)
 
 
 def test_ended_sessions_are_forgotten() -> None:
@@ -350,9 +350,9 @@ def test_closed_session_still_proves_that_its_client_was_back_when_a_loss_is_exp
     known.add_transactions(
         [Transaction(1, ID, T0, (), 0, timeout=6000), Transaction(2, ID, T0 + 9000, (), 0, closed_by=3)], T0 + 9000
     )
-    known.add_answers([], T0 + EXPLAIN_AFTER_MS[-1] + MAX_ANNOUNCEMENT_DELAY_MS)
+    known.add_answers([], T0 + EXPLANATION_DELAYS_MS[-1] + MAX_ANNOUNCEMENT_DELAY_MS)
     assert ID in known.by_id
-    known.add_answers([], T0 + 2 * (EXPLAIN_AFTER_MS[-1] + MAX_ANNOUNCEMENT_DELAY_MS))
+    known.add_answers([], T0 + 2 * (EXPLANATION_DELAYS_MS[-1] + MAX_ANNOUNCEMENT_DELAY_MS))
     assert known.by_id == {}
 
 
@@ -363,7 +363,7 @@ def test_lost_session_is_noticed_though_no_server_had_listed_it() -> None:
     for second in range(6):
         known.add_answers([dump(second, 8)], T0)
     known.add_answers([dump(6, None)], T0)
-    assert (known.by_id[ID].expired, known.by_id[ID].address) == (True, "")
+    assert (known.by_id[ID].has_expired, known.by_id[ID].address) == (True, "")
 
 
 def test_connection_that_a_server_no_longer_lists_was_closed() -> None:
@@ -390,11 +390,11 @@ def test_known_losses_do_not_show_how_other_sessions_have_ended(total: int, expi
     known.add_answers([cons(4), dump(0, 6)], T0)
     known.count_expired("zk1:2181", 7, T0)
     known.add_transactions([Transaction(1, 7, T0 + 9000, (), 0, closed_by=0)], T0 + 9000)
-    known.note_no_leader(reached=False)
+    known.note_no_leader(are_others_serving=False)
     for second in (12, 14):
         known.add_answers([dump(second, None)], T0 + 1000 * second)
     known.count_expired("zk1:2181", total, T0 + 15_000)
-    assert known.by_id[ID].expired is expired
+    assert known.by_id[ID].has_expired is expired
 
 
 @pytest.mark.parametrize(("due_in", "expired"), [(-1, True), (9, False)])
@@ -410,7 +410,7 @@ def test_session_that_no_server_lists_was_closed_if_it_was_not_due(due_in: int, 
             for due, id in times.items()
         )
         known.add_answers([replace(dump(second, None), body="".join(lines).encode())], T0 + 1000 * second)
-    assert bool(known.by_id[7].expired) is expired
+    assert bool(known.by_id[7].has_expired) is expired
 
 
 def test_only_the_leaders_lists_show_that_a_session_is_new() -> None:

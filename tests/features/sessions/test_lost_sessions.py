@@ -21,15 +21,15 @@ from zkdash.access.permissions import Role
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.ensemble.clients import ConnectedClients
 from zkdash.features.sessions import queries
-from zkdash.features.sessions.coverage import ADDRESSES, LOSSES, SessionVisibility
+from zkdash.features.sessions.coverage import ADDRESSES_CHECK, LOSSES_CHECK, SessionVisibility
 from zkdash.features.sessions.losses import LostSession
-from zkdash.features.sessions.verdict import PAUSED
+from zkdash.features.sessions.verdict import PAUSED_LEADER_EVIDENCE
 from zkdash.timeline.events import LaneSegment
 from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 NOW = now_ms() - 60_000
 CLIENT = "10.0.3.14"
-CHECKED = SessionVisibility(losses=LOSSES, addresses=ADDRESSES, checked_since=NOW - 3_600_000)
+CHECKED = SessionVisibility(losses_check=LOSSES_CHECK, addresses_check=ADDRESSES_CHECK, checked_since=NOW - 3_600_000)
 SENTENCE = "10.0.3.14 lost its session: it froze or was cut off"
 
 
@@ -44,7 +44,7 @@ async def lose(site: Site, client: str = CLIENT, kind: str = "client", at: int =
 
 
 def let_see(monkeypatch: pytest.MonkeyPatch, sight: SessionVisibility | None) -> None:
-    monkeypatch.setattr("zkdash.features.sessions.service.SessionService.get_sight", lambda *_: sight)
+    monkeypatch.setattr("zkdash.features.sessions.service.SessionService.get_visibility", lambda *_: sight)
 
 
 @pytest.fixture
@@ -83,7 +83,7 @@ async def test_loss_is_explained_with_its_evidence(site: Site, page: str) -> Non
             f"Whether this client knows only {CLIENT}. If so",
         ),
         (
-            {"kind": "server", "sentence": "zk2 hung", "evidence": json.dumps([PAUSED])},
+            {"kind": "server", "sentence": "zk2 hung", "evidence": json.dumps([PAUSED_LEADER_EVIDENCE])},
             "Garbage collections, swapping",
         ),
         ({"sentence": "Reworded", "finding": "ended client"}, "A crash, a killed process"),
@@ -146,7 +146,7 @@ async def test_pages_say_how_losses_are_noticed(site: Site, monkeypatch: pytest.
     assert 'set <span class="mono">observer = yes</span>' in await site.text("/clusters/prod/losses")
     site.add(config_of("heard", observer=()), config_of("quiet", probe=False))
     assert "listens to the ensemble as an observer" not in await site.text("/clusters/heard/losses")
-    let_see(monkeypatch, replace(CHECKED, is_listening=True))
+    let_see(monkeypatch, replace(CHECKED, receives_transactions=True))
     assert "listens to the ensemble as an observer" in await site.text("/clusters/heard/losses")
     assert "Set probe = yes" in await site.text("/clusters/quiet/losses")
     assert "another port than zkdash" not in await site.text("/clusters/prod/losses")
@@ -273,7 +273,9 @@ async def test_page_of_an_outage_names_no_clients_to_people_who_may_not_see_them
         assert CLIENT not in await site.text(path)
 
 
-REFUSED = SessionVisibility(losses=LOSSES.needs_word("dump", ["zk2:2181"]), addresses=ADDRESSES, is_ruled_out=True)
+REFUSED = SessionVisibility(
+    losses_check=LOSSES_CHECK.needs_word("dump", ["zk2:2181"]), addresses_check=ADDRESSES_CHECK, is_ruled_out=True
+)
 
 
 @pytest.mark.parametrize("page", ["losses", f"clients/{CLIENT}"])
@@ -281,8 +283,8 @@ REFUSED = SessionVisibility(losses=LOSSES.needs_word("dump", ["zk2:2181"]), addr
     ("sight", "expected"),
     [
         (REFUSED, "to the words in 4lw.commands.whitelist"),
-        (replace(REFUSED, is_counting=True), "zkdash only knows how many sessions expire"),
-        (SessionVisibility.nothing("no server answers"), "because no server answers"),
+        (replace(REFUSED, has_only_counts=True), "zkdash only knows how many sessions expire"),
+        (SessionVisibility.not_checked("no server answers"), "because no server answers"),
         (None, "only the active replica"),
     ],
 )
@@ -299,7 +301,7 @@ async def test_pages_give_no_all_clear_for_what_is_not_checked(
 
 
 async def test_client_gets_no_all_clear_without_the_addresses(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    let_see(monkeypatch, replace(CHECKED, addresses=ADDRESSES.needs_word("cons", ["zk2:2181"])))
+    let_see(monkeypatch, replace(CHECKED, addresses_check=ADDRESSES_CHECK.needs_word("cons", ["zk2:2181"])))
     assert "No lost sessions since" in await site.text("/clusters/prod/losses")
     assert "No lost sessions" not in await site.text(f"/clusters/prod/clients/{CLIENT}")
 

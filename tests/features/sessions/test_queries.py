@@ -17,7 +17,7 @@ LOSS_BYTES = 10_000
 
 async def add_losses(store: Store, cluster: str, number: int) -> list[int]:
     texts = dict.fromkeys(("kind", "subject", "sentence", "evidence", "announced"), "")
-    sessions = "ä" * (LOSS_BYTES // 2 - queries.ROW_BYTES)
+    sessions = "ä" * (LOSS_BYTES // 2 - queries.ROW_OVERHEAD_BYTES)
     row = {"cluster": cluster, "first": NOW, "last": NOW, "number": 1, "sessions": sessions, **texts}
     async with store.begin() as connection:
         return [await queries.put(connection, 0, row) for _ in range(number)]
@@ -34,11 +34,11 @@ async def test_clusters_with_the_most_losses_lose_their_oldest(store: Store, mon
     service: Any = SimpleNamespace(_store=store, _followed={})
     monkeypatch.setattr("zkdash.store.BATCH", 3)
 
-    monkeypatch.setattr(queries, "MAX_BYTES", 20 * LOSS_BYTES)
+    monkeypatch.setattr(queries, "MAX_TOTAL_BYTES", 20 * LOSS_BYTES)
     await SessionService._on_housekeeping(service, "Application.housekeeping!")
     assert await find_ids(store, "noisy") == noisy
 
-    monkeypatch.setattr(queries, "MAX_BYTES", 10 * LOSS_BYTES)
+    monkeypatch.setattr(queries, "MAX_TOTAL_BYTES", 10 * LOSS_BYTES)
     await SessionService._on_housekeeping(service, "Application.housekeeping!")
     assert await find_ids(store, "quiet") == quiet
     assert await find_ids(store, "noisy") == noisy[-4:]

@@ -73,7 +73,7 @@ async def test_loss_while_zkdash_was_down_for_long_is_listed_once(store: Store) 
             await ensemble.tick()
             (loss,) = await ensemble.losses()
             assert (loss["number"], loss["last"], loss["announced"]) == (1, T0, "not known")
-            assert followed.noticed_at_by_session == {}  # it doesn't count as a loss of the last minutes
+            assert followed.loss_noticed_at_by_session == {}  # it doesn't count as a loss of the last minutes
             clock.advance(3600)
 
 
@@ -135,7 +135,7 @@ async def test_reason_is_final_after_two_minutes(store: Store, monkeypatch: pyte
         del row["id"], row["announced"], row["number"]
         monkeypatch.setattr("zkdash.features.sessions.service.explain_as_rows", lambda *_: [(row, {7, 8})])
         ensemble.clock.advance(200)
-        ensemble.service._followed["prod"].tracker.lost_at = ensemble.clock.now()
+        ensemble.service._followed["prod"].tracker.last_loss_noticed_at = ensemble.clock.now()
         await ensemble.tick()
         assert [loss["sentence"] for loss in await ensemble.losses()] == [loss["sentence"] for loss in before]
 
@@ -202,7 +202,7 @@ async def test_reason_is_final_after_the_first_minute(store: Store, monkeypatch:
         row = {name: before[name] for name in before.keys() - {"id", "announced", "number"}}
         rows = [({**row, "evidence": '["1 other session was affected."]'}, {7})]
         monkeypatch.setattr("zkdash.features.sessions.service.explain_as_rows", lambda *_: rows)
-        ensemble.service._followed["prod"].tracker.lost_at = ensemble.clock.now()
+        ensemble.service._followed["prod"].tracker.last_loss_noticed_at = ensemble.clock.now()
         await ensemble.tick(3)
         assert [loss["evidence"] for loss in await ensemble.losses()] == [before["evidence"]]
 
@@ -221,11 +221,11 @@ async def test_loss_that_turns_out_wrong_is_withdrawn(store: Store, is_announced
         followed.final_loss_ids.clear()
         for still_open, numbers in (((7,), [2]), ((7, 8, 9), [])):
             for session in still_open:
-                followed.tracker.by_id[session].ended_at = followed.tracker.by_id[session].expired = None
-            followed.tracker.lost_at = ensemble.clock.now()
+                followed.tracker.by_id[session].ended_at = followed.tracker.by_id[session].has_expired = None
+            followed.tracker.last_loss_noticed_at = ensemble.clock.now()
             await ensemble.tick(3)
             assert [loss["number"] for loss in await ensemble.losses()] == numbers
-            assert len(followed.noticed_at_by_session) == sum(numbers)
+            assert len(followed.loss_noticed_at_by_session) == sum(numbers)
         told = [one.reason.partition(".")[0] for one in ensemble.recorded]
         expected = ["3 clients lost their sessions", "2 clients lost their sessions"]
         assert told == ([*expected, "2 sessions that seemed lost didn't expire"] if is_announced else [])
@@ -254,7 +254,7 @@ async def test_leader_is_asked_at_once_whether_a_session_has_expired(
         end_unclearly(followed.tracker, ID, 0)
         for _ in range(2):
             await ensemble.service._poll(followed, ())
-        assert followed.tracker.by_id[ID].expired is expired
+        assert followed.tracker.by_id[ID].has_expired is expired
         assert asked.count(Command.MNTR) == len(metrics)
 
 
@@ -268,7 +268,7 @@ async def test_session_that_ends_while_no_server_is_serving_may_have_been_closed
         await ensemble.service._poll(followed, ())
         followed.tracker.add_answers([dump(9, None), dump(10, None)], T0)
         assert followed.tracker.by_id[ID].ended_at is not None
-        assert followed.tracker.by_id[ID].expired is None
+        assert followed.tracker.by_id[ID].has_expired is None
 
 
 async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -317,7 +317,7 @@ async def test_leader_behind_a_load_balancer_is_found(store: Store, monkeypatch:
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples={"lb": sample}, full={}, facts={})
         for _ in range(6):
             await ensemble.service._poll(followed, ())
-        assert followed.tracker.by_id[ID].expired
+        assert followed.tracker.by_id[ID].has_expired
 
 
 async def test_restart_neither_repeats_nor_forgets_a_loss(store: Store) -> None:
@@ -450,7 +450,7 @@ async def test_servers_list_their_connections_only_if_these_may_have_changed(
             asked.clear()
             await service._poll(followed, ())
             assert (Command.CONS in asked) is expected
-        followed.tracker.note_no_leader(reached=True)
+        followed.tracker.note_no_leader(are_others_serving=True)
         asked.clear()
         await service._poll(followed, ())
         assert asked == [Command.CONS, Command.DUMP]
@@ -475,7 +475,7 @@ async def test_clients_can_close_sessions_while_the_leader_is_only_slow_to_list_
         for _ in range(4):
             await service._poll(followed, ())
         assert followed.tracker.by_id[ID].ended_at is not None
-        assert followed.tracker.by_id[ID].expired is expired
+        assert followed.tracker.by_id[ID].has_expired is expired
 
 
 TARGET = CommandTarget("zk1:2181", "127.0.0.1", 2181, "127.0.0.1")
@@ -547,9 +547,9 @@ async def test_one_failed_answer_delays_nothing(store: Store, monkeypatch: pytes
         leader = Leader(ensemble, monkeypatch)
         for leader.reply in (list_one_client, failure, list_one_client):
             await leader.run()
-            assert leader.followed.coverage.sight.checked_since == T0 + 5000
+            assert leader.followed.coverage.visibility.checked_since == T0 + 5000
         assert leader.asked.count(Command.DUMP) == 3
-        assert leader.followed.tracker._resumed_at == 0, "the leader wasn't taken for frozen"
+        assert leader.followed.tracker._leader_resumed_at == 0, "the leader wasn't taken for frozen"
 
 
 async def test_counter_shows_losses_where_sessions_are_not_listed(
@@ -566,9 +566,9 @@ async def test_counter_shows_losses_where_sessions_are_not_listed(
             ("sessions-lost", "12 sessions expired in 5 minutes, which zkdash could only count"),
             ("", sentence),
         }
-        sight = leader.followed.coverage.sight
-        assert (sight.is_counting, sight.checked_since) == (True, None)
-        assert (sight.losses.missing_words, sight.addresses.missing_words) == (("dump",), ("cons",))
+        sight = leader.followed.coverage.visibility
+        assert (sight.has_only_counts, sight.checked_since) == (True, None)
+        assert (sight.losses_check.missing_words, sight.addresses_check.missing_words) == (("dump",), ("cons",))
         assert describe_losses_check(sight).reason.endswith(", so zkdash only counts the sessions that expire")
 
 
@@ -622,9 +622,9 @@ async def test_keeper_is_never_asked_for_sessions(store: Store, monkeypatch: pyt
     async with following(store, is_listed=False) as ensemble:
         leader = Leader(ensemble, monkeypatch, version="24.8.4.13")
         await leader.run()
-        sight = leader.followed.coverage.sight
-        assert (leader.asked, sight.checked_since, sight.losses.missing_words) == ([], None, ())
-        assert sight.losses.reason.startswith("ClickHouse Keeper")
+        sight = leader.followed.coverage.visibility
+        assert (leader.asked, sight.checked_since, sight.losses_check.missing_words) == ([], None, ())
+        assert sight.losses_check.reason.startswith("ClickHouse Keeper")
 
 
 async def test_nothing_is_checked_or_resolved_while_no_server_answers(
@@ -635,13 +635,13 @@ async def test_nothing_is_checked_or_resolved_while_no_server_answers(
         leader = Leader(ensemble, monkeypatch)
         for _ in range(10):
             await leader.run(100, ok=False)
-        sight = leader.followed.coverage.sight
-        assert (sight.losses.reason, sight.losses.since) == ("no server answers", T0 + 100_000)
+        sight = leader.followed.coverage.visibility
+        assert (sight.losses_check.reason, sight.losses_check.since) == ("no server answers", T0 + 100_000)
         assert ensemble.recorded == []
 
         leader.reply = list_one_client
         await leader.run()
-        assert leader.followed.coverage.sight.checked_since == ensemble.clock.now()
+        assert leader.followed.coverage.visibility.checked_since == ensemble.clock.now()
 
 
 async def test_observer_needs_no_list_of_sessions(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -650,11 +650,11 @@ async def test_observer_needs_no_list_of_sessions(store: Store, monkeypatch: pyt
         for expired in (0, 12):
             ensemble.bus.PubSub.publish("Sessions.heard!", "prod", ())
             await leader.run(expired=expired)
-        assert leader.followed.coverage.sight.checked_since == T0 + 5000
+        assert leader.followed.coverage.visibility.checked_since == T0 + 5000
         assert await ensemble.losses() == []
 
         await leader.run(15, expired=12)
-        assert leader.followed.coverage.sight.checked_since is None, "it doesn't listen any more"
+        assert leader.followed.coverage.visibility.checked_since is None, "it doesn't listen any more"
 
 
 async def test_harmless_sessions_are_one_row_without_an_event(store: Store) -> None:
@@ -671,7 +671,7 @@ async def test_harmless_sessions_are_one_row_without_an_event(store: Store) -> N
             await ensemble.tick()
         await ensemble.tick(70)
         assert [(loss["kind"], loss["number"]) for loss in await ensemble.losses()] == [("not closed", 30)]
-        assert (ensemble.recorded, ensemble.service._followed["prod"].noticed_at_by_session) == ([], {})
+        assert (ensemble.recorded, ensemble.service._followed["prod"].loss_noticed_at_by_session) == ([], {})
 
 
 async def test_open_incident_follows_the_number_of_lost_sessions(store: Store) -> None:
@@ -700,5 +700,5 @@ async def test_longest_timeout_and_the_start_of_each_server_are_among_the_facts(
             ensemble.bus.ensemble.latest = lambda _, full=full: EnsembleStatus("prod", full=full)
             await ensemble.tick()
         facts = await ensemble.service._gather_facts(followed, T0)
-        assert facts.starts == {"zk1": [T0 - 9000]}
-        assert (facts.tick_ms, facts.max_timeouts) == (500, {"zk1": 10_000})
+        assert facts.start_times == {"zk1": [T0 - 9000]}
+        assert (facts.tick_ms, facts.max_timeout_ms_by_server) == (500, {"zk1": 10_000})

@@ -12,7 +12,7 @@ from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_s
 from zkdash.features.sessions.facts import LossEvidence
 from zkdash.features.sessions.known import ANY_LEADER
 from zkdash.features.sessions.session import Session
-from zkdash.features.sessions.verdict import AT_MAXIMUM, Finding, LossKind, LossVerdict, explain
+from zkdash.features.sessions.verdict import MAX_TIMEOUT_EVIDENCE, Finding, LossKind, LossVerdict, explain_losses
 
 T0 = 1_700_000_000_000
 LEADER, FOLLOWER = ServerState.LEADER, ServerState.FOLLOWER
@@ -46,13 +46,13 @@ def session(
         opened_at=at(opened),
         timeout_ms=round(timeout * 1000),
         ended_at=None if ended is None else at(ended),
-        expired=None if ended is None else True,
+        has_expired=None if ended is None else True,
         address=address,
         server=server,
         earlier_servers=() if left is None else ((left[0], at(left[1])),),
         first_listed_at=at(opened + 1),
         last_listed_at=None if listed is None else at(listed),
-        heard_after=None if heard is None else at(heard),
+        client_alive_after=None if heard is None else at(heard),
         disconnected_at=None if closed is None else at(closed),
     )
 
@@ -83,7 +83,7 @@ def facts(
 
 
 def only(given: LossEvidence) -> LossVerdict:
-    (verdict,) = explain(given)
+    (verdict,) = explain_losses(given)
     return verdict
 
 
@@ -120,7 +120,7 @@ def test_evidence_is_about_the_time_of_the_loss() -> None:
     later = [session(number, 90, 89, address=f"10.0.4.{number}") for number in range(2, 9)]
     first = next(
         each
-        for each in explain(facts([session(1, 50, 49), *later], now=95))
+        for each in explain_losses(facts([session(1, 50, 49), *later], now=95))
         if [lost.id for lost in each.sessions] == [1]
     )
     assert "7 other sessions on zk2 weren't affected." in first.evidence
@@ -182,7 +182,7 @@ def test_paused_leader_is_one_reason_for_sessions_with_different_timeouts() -> N
     lost = [session(one, 91, 89, server="zk2", timeout=timeout) for one, timeout in enumerate((6, 18, 30, 50))]
     later = session(9, 190, 171, server="zk1")
     pauses = ("zk1", 32, SILENT), ("zk1", 90, LEADER), ("zk1", 172, SILENT), ("zk1", 195, LEADER)
-    verdicts = explain(facts([*lost, later], *pauses, now=200))
+    verdicts = explain_losses(facts([*lost, later], *pauses, now=200))
     assert [(one.kind, one.subject, len(one.sessions)) for one in verdicts] == [
         (LossKind.SERVER, "zk1", 4),
         (LossKind.SERVER, "zk1", 1),
@@ -250,9 +250,9 @@ def test_network_is_named_if_all_of_its_clients_fell_silent_together() -> None:
     assert (verdict.kind, verdict.subject) == (LossKind.NETWORK, "10.0.2.0/24")
     assert verdict.sentence.startswith("The clients in 10.0.2.0/24 were cut off or froze together: 4 clients lost")
     spared, closed = session(9, None, 80, address="10.0.2.9"), session(10, 70, 69, address="10.0.2.9")
-    closed.expired = False
+    closed.has_expired = False
     for other in (spared, closed):
-        assert {one.kind for one in explain(facts([*cut, other]))} == {LossKind.CLIENT}
+        assert {one.kind for one in explain_losses(facts([*cut, other]))} == {LossKind.CLIENT}
 
 
 def test_address_without_a_connection_left() -> None:
@@ -268,7 +268,7 @@ def test_client_that_crashes_after_each_start_is_reported_once() -> None:
     assert (verdict.kind, len(verdict.sessions)) == (LossKind.CLIENT, 30)
     assert verdict.sentence == "A client on 10.0.3.14 opens a new session every 0.3 s and doesn't close it"
     earlier = [session(100 + one, one / 3 - 481.5, one / 3 - 500, opened=one / 3 - 500) for one in range(30)]
-    twice = [(each.sentence, len(each.sessions)) for each in explain(facts([*earlier, *loop]))]
+    twice = [(each.sentence, len(each.sessions)) for each in explain_losses(facts([*earlier, *loop]))]
     assert twice == 2 * [(verdict.sentence, 30)], "it wasn't running in between"
     for lost in loop:
         lost.opened_at = None  # without the observer, zkdash doesn't see all of them
@@ -276,7 +276,7 @@ def test_client_that_crashes_after_each_start_is_reported_once() -> None:
 
 
 def test_losses_of_unknown_clients_that_follow_each_other_are_one_entry() -> None:
-    unlisted = [Session(one, ended_at=at(50 + 3 * one), expired=True, paths=("/lock",)) for one in range(9)]
+    unlisted = [Session(one, ended_at=at(50 + 3 * one), has_expired=True, paths=("/lock",)) for one in range(9)]
     assert only(facts(unlisted, tick=0.5)).sentence == "9 clients lost their sessions. It's not known why"
 
 
@@ -296,13 +296,13 @@ def test_timeout_is_too_short_if_the_client_is_back_each_time() -> None:
 
 def test_client_that_is_started_again_before_its_session_expires_has_not_paused() -> None:
     restarts = [session(one, 20 * one + 18, 20 * one, opened=20 * one - 10) for one in (0, 0.6)]
-    assert {one.kind for one in explain(facts(restarts))} == {LossKind.CLIENT}
+    assert {one.kind for one in explain_losses(facts(restarts))} == {LossKind.CLIENT}
 
 
 def test_job_that_is_killed_and_started_again_has_not_paused() -> None:
     """Its supervisor waits until the session has expired, so it's back about as late as after a pause."""
     killed = [session(one, 30 * one + 10, 30 * one - 8, opened=30 * one - 17) for one in range(3)]
-    verdicts = explain(facts([*killed, *others(3)], now=200))
+    verdicts = explain_losses(facts([*killed, *others(3)], now=200))
     assert {(one.kind, "ended without closing it" in one.sentence) for one in verdicts} == {(LossKind.CLIENT, True)}
 
 
@@ -316,20 +316,20 @@ def test_session_that_did_not_expire_is_not_reported() -> None:
     ended_by_command = session(2, 50, 49, heard=47)  # JMX: its client had pinged
     local = session(3)  # no transaction says that it was opened or closed
     closed = session(4, 50, 49)
-    closed.expired = False
-    assert explain(facts([at_once, ended_by_command, local, closed])) == []
+    closed.has_expired = False
+    assert explain_losses(facts([at_once, ended_by_command, local, closed])) == []
 
 
 def test_session_without_any_traces_may_have_been_an_earlier_zkdash() -> None:
-    unseen = Session(1, ended_at=at(50), expired=True, paths=())
-    assert explain(facts([unseen])) == []
+    unseen = Session(1, ended_at=at(50), has_expired=True, paths=())
+    assert explain_losses(facts([unseen])) == []
     unseen.paths = ("/brokers/ids/4",)
     assert only(facts([unseen])).kind is LossKind.UNKNOWN
 
 
 def test_nothing_is_blamed_without_facts() -> None:
     """Each of these facts is needed: without it, the same loss would look like the client's fault."""
-    unlisted = Session(1, at(-600), 18_000, at(50), expired=True)
+    unlisted = Session(1, at(-600), 18_000, at(50), has_expired=True)
     assert only(facts([unlisted, *others(5)])).kind is LossKind.UNKNOWN
     assert "addresses aren't known" in only(facts([unlisted])).evidence[0]
     assert only(facts([session(1, 50, 49)], before=())).kind is LossKind.UNKNOWN  # zkdash doesn't probe the servers
@@ -415,9 +415,9 @@ STANDALONE = ServerState.STANDALONE
 
 def with_restart(given: LossEvidence, server: str) -> LossEvidence:
     """Return the facts if the last change of a server's state has shown that it was restarted."""
-    last = [change for change in given.changes if change.server == server][-1]
-    changes = [replace(change, restarted=True) if change is last else change for change in given.changes]
-    return replace(given, changes=changes)
+    last = [change for change in given.state_changes if change.server == server][-1]
+    changes = [replace(change, restarted=True) if change is last else change for change in given.state_changes]
+    return replace(given, state_changes=changes)
 
 
 def standalone_restart(*sessions: Session, state: ServerState = DOWN) -> LossEvidence:
@@ -441,7 +441,7 @@ def test_restart_is_named_if_the_client_does_not_come_back() -> None:
 
 def test_client_is_not_blamed_for_a_session_that_has_vanished_in_a_restart() -> None:
     given = facts([session(1, 34, 30, closed=34)], ("zk2", 46, STANDALONE), before=(("zk2", -900, STANDALONE),))
-    verdict = only(replace(with_restart(given, "zk2"), starts={"zk2": [at(32)]}))
+    verdict = only(replace(with_restart(given, "zk2"), start_times={"zk2": [at(32)]}))
     assert verdict.sentence == "zk2 restarted: 1 client lost its session"
 
 
@@ -453,9 +453,9 @@ def test_restart_is_not_blamed_for_a_client_that_left_before_or_froze_after_it()
 def test_restart_that_was_too_short_for_the_probes_is_named() -> None:
     sessions = [session(1, 50, 30, closed=34), session(2, None, 95, opened=33, server="zk3")]
     noticed_late = with_restart(facts(sessions, ("zk2", 46, FOLLOWER)), "zk2")
-    verdict = only(replace(noticed_late, starts={"zk2": [at(-900), at(32)]}))
+    verdict = only(replace(noticed_late, start_times={"zk2": [at(-900), at(32)]}))
     assert verdict.sentence == "zk2 restarted: 1 client lost its session"
-    assert only(replace(noticed_late, starts={"zk2": [at(-900), at(44)]})).kind is LossKind.CLIENT
+    assert only(replace(noticed_late, start_times={"zk2": [at(-900), at(44)]})).kind is LossKind.CLIENT
 
 
 @pytest.mark.parametrize(("state", "until"), [(DOWN, 36), (DOWN, 70), (SILENT, 40), (SILENT, 42), (SILENT, 70)])
@@ -483,9 +483,14 @@ def health_check(id: int, *, is_listed: bool) -> Session:
     """Return a session with a timeout of 30 s that was used for a second, as the leader's lists show it."""
     opened = 10 * id
     seen = Session(
-        id, ended_at=at(opened + 32), expired=True, paths=(), absent_at=at(opened - 3), renewed_at=at(opened + 2)
+        id,
+        ended_at=at(opened + 32),
+        has_expired=True,
+        paths=(),
+        last_absent_at=at(opened - 3),
+        renewed_at=at(opened + 2),
     )
-    seen.heard_after = seen.absent_at
+    seen.client_alive_after = seen.last_absent_at
     if not is_listed:
         return seen
     return replace(
@@ -506,7 +511,13 @@ def test_short_sessions_that_owned_nothing_are_one_harmless_entry() -> None:
 
 @pytest.mark.parametrize(
     "difference",
-    [{"paths": ("/lock",)}, {"paths": None}, {"absent_at": at(-60)}, {"absent_at": None}, {"last_listed_at": at(41)}],
+    [
+        {"paths": ("/lock",)},
+        {"paths": None},
+        {"last_absent_at": at(-60)},
+        {"last_absent_at": None},
+        {"last_listed_at": at(41)},
+    ],
 )
 def test_session_is_only_harmless_if_it_was_short_owned_nothing_and_had_no_connection(
     difference: dict[str, Any],
@@ -516,38 +527,38 @@ def test_session_is_only_harmless_if_it_was_short_owned_nothing_and_had_no_conne
 
 def test_health_check_is_not_the_return_of_a_client() -> None:
     lost = session(9, 15, -16, address="127.0.0.1", timeout=30)
-    assert facts([lost, health_check(1, is_listed=True)]).returned_at(lost) is None
+    assert facts([lost, health_check(1, is_listed=True)]).find_return_time(lost) is None
 
 
 @pytest.mark.parametrize(("longest", "is_named"), [(2000, True), (40_000, False)])
 def test_timeout_that_the_server_has_cut_is_named(longest: int, is_named: bool) -> None:
     pauses = [session(one, 10 * one, 10 * one - 1, opened=10 * one - 8.5, timeout=2) for one in range(1, 4)]
     for lost, finding in ((pauses, Finding.LONGEST_TIMEOUT), (pauses[:1], Finding.FROZEN_CLIENT)):
-        verdict = only(replace(facts(lost, tick=0.5), max_timeouts={"zk2": longest}))
-        assert (AT_MAXIMUM in verdict.evidence) is is_named
+        verdict = only(replace(facts(lost, tick=0.5), max_timeout_ms_by_server={"zk2": longest}))
+        assert (MAX_TIMEOUT_EVIDENCE in verdict.evidence) is is_named
         assert verdict.finding is finding or not is_named
 
 
 @pytest.mark.parametrize(("absent", "back"), [(None, None), (at(-300), None), (at(52), at(56))])
 def test_session_that_zkdash_sees_for_the_first_time_may_be_old(absent: int | None, back: int | None) -> None:
     lost = session(1, 50, 49)
-    seen = replace(session(2, None, 95, opened=55), opened_at=None, absent_at=absent)
-    assert facts([lost, seen]).returned_at(lost) == back
+    seen = replace(session(2, None, 95, opened=55), opened_at=None, last_absent_at=absent)
+    assert facts([lost, seen]).find_return_time(lost) == back
 
 
 def test_new_session_behind_a_shared_address_is_only_a_return_if_it_has_the_same_znode() -> None:
     lost = replace(session(1, 50, 49), paths=("/brokers/ids/4",))
     neighbour = session(2, None, 95)
     new = session(3, None, 95, opened=55)
-    assert facts([lost, new]).returned_at(lost) == at(55)
-    assert facts([lost, neighbour, new]).returned_at(lost) is None
-    assert facts([lost, neighbour, replace(new, paths=lost.paths)]).returned_at(lost) == at(55)
+    assert facts([lost, new]).find_return_time(lost) == at(55)
+    assert facts([lost, neighbour, new]).find_return_time(lost) is None
+    assert facts([lost, neighbour, replace(new, paths=lost.paths)]).find_return_time(lost) == at(55)
 
 
 def test_new_session_is_the_return_of_only_one_client_with_the_same_timeout() -> None:
     lost = [session(one, 50, 49) for one in range(3)]
     given = facts([*lost, session(8, None, 95, opened=53, timeout=30), session(9, None, 95, opened=55)])
-    assert [given.returned_at(one) for one in lost] == [at(55), None, None]
+    assert [given.find_return_time(one) for one in lost] == [at(55), None, None]
 
 
 def test_clients_behind_a_shared_address_are_not_blamed_for_an_election() -> None:

@@ -6,7 +6,7 @@ from aiohttp import web
 
 from zkdash.ensemble.clients import to_zookeeper_notation
 from zkdash.features.sessions.losses import Loss, LostSession
-from zkdash.features.sessions.views import get_visibility, read_harmless, read_losses
+from zkdash.features.sessions.views import get_visibility, read_harmless_sessions, read_losses
 from zkdash.web.api import Fields, Id, Limit, Time, get, read_limit
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import require_whole_cluster
@@ -99,12 +99,12 @@ async def list_losses(request: web.Request) -> Losses:
     page = await read_losses(request, cluster, limit + 1, client=client, since=since, until=until, before=before)
     next_before = page[limit - 1].id if len(page) > limit else None
 
-    sight = get_visibility(request, cluster)
-    harmless = await read_harmless(request, cluster, client)
+    visibility = get_visibility(request, cluster)
+    harmless = await read_harmless_sessions(request, cluster, client)
     return Losses.of(
-        sight,
+        visibility,
         losses=[LossJson.of(loss) for loss in page[:limit]],
         next=next_before,
-        not_checked=sight.losses.reason if sight.checked_since is None else None,
+        not_checked=visibility.losses_check.reason if visibility.checked_since is None else None,
         not_closed=0 if harmless is None else harmless.number,
     )

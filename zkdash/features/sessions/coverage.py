@@ -9,14 +9,14 @@ from zkdash.common.checks import CheckResult, Outcome
 from zkdash.common.words import count, listed
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, FailureReason
 
-LOSSES = CheckResult(check="lost-sessions", title="Lost sessions", outcome=Outcome.FINE)
-ADDRESSES = CheckResult(check="client-addresses", title="Addresses of lost clients", outcome=Outcome.FINE)
+LOSSES_CHECK = CheckResult(check="lost-sessions", title="Lost sessions", outcome=Outcome.FINE)
+ADDRESSES_CHECK = CheckResult(check="client-addresses", title="Addresses of lost clients", outcome=Outcome.FINE)
 NOT_ASKED_YET = "the servers haven't been asked yet"
 TOLERATED_FAILURE_MS = 10_000
 """A command may fail for so long without a loss being missed, because the next answer shows it."""
 LASTING_FAILURE_MS = 60_000
 """After the leader has served for so long without listing its sessions, zkdash relies on its counter."""
-MAX_PAUSE_MS = 60_000
+MAX_RETRY_PAUSE_MS = 60_000
 """How long a server isn't sent a command that it keeps refusing. Each request is a line in its log."""
 
 
@@ -24,83 +24,90 @@ MAX_PAUSE_MS = 60_000
 class SessionVisibility:
     """What zkdash can see of an ensemble's sessions. Times are UTC ms."""
 
-    losses: CheckResult
-    addresses: CheckResult
+    losses_check: CheckResult
+    addresses_check: CheckResult
     checked_since: int | None = None
     """Since when it has looked for losses without a gap; None if it doesn't now."""
-    is_listening: bool = False
+    receives_transactions: bool = False
     """Whether it receives the transactions as an observer."""
-    is_counting: bool = False
+    has_only_counts: bool = False
     """Whether it only knows how many sessions expire."""
     is_ruled_out: bool = False
     """Whether the servers' settings or their software keep it from seeing losses, so that waiting won't help."""
 
     @classmethod
-    def nothing(cls, reason: str, remedy: str = "") -> SessionVisibility:
-        return cls(losses=LOSSES.not_checked(reason, remedy=remedy), addresses=ADDRESSES.not_checked(reason))
+    def not_checked(cls, reason: str, remedy: str = "") -> SessionVisibility:
+        return cls(
+            losses_check=LOSSES_CHECK.not_checked(reason, remedy=remedy),
+            addresses_check=ADDRESSES_CHECK.not_checked(reason),
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class _FailureStreak:
-    """A command that has failed each time from `first` to `last` (UTC ms)."""
+    """A command that has failed each time from `first_at` to `last_at` (UTC ms)."""
 
     failure: CommandFailure
-    first: int
-    last: int
+    first_at: int
+    last_at: int
 
 
 class Coverage:
-    """Follows which commands work. `sight` is the result as of the last `update`."""
+    """Follows which commands work. `visibility` is the result as of the last `update_visibility`."""
 
     def __init__(self) -> None:
-        self.sight = SessionVisibility.nothing(NOT_ASKED_YET)
-        self._failing: dict[tuple[str, Command], _FailureStreak] = {}
-        self._answered: set[Command] = set()
-        self._why_not_asked = ""
+        self.visibility = SessionVisibility.not_checked(NOT_ASKED_YET)
+        self._failure_streaks: dict[tuple[str, Command], _FailureStreak] = {}
+        self._answered_commands: set[Command] = set()
+        self._reason_not_to_ask = ""
         """Why no server is asked at all."""
-        self._is_keeper = False
+        self._is_clickhouse_keeper = False
         self._leader = ""
         self._leaderless_since: int | None = None
-        self._heard_at: int | None = None
+        self._transactions_received_at: int | None = None
 
     # What happened
 
-    def note_servers(self, answering: Collection[str], leader: str, now: int) -> None:
+    def note_servers(self, answering_servers: Collection[str], leader: str, now: int) -> None:
         """Note which servers answer probes, and which of them decides when sessions expire; "" for none."""
-        self._is_keeper = False
-        self._why_not_asked = "" if answering else "no server answers"
+        self._is_clickhouse_keeper = False
+        self._reason_not_to_ask = "" if answering_servers else "no server answers"
         if leader:
             if leader != self._leader:
-                self._failing.pop((self._leader, Command.DUMP), None)
+                self._failure_streaks.pop((self._leader, Command.DUMP), None)
             self._leader = leader
             self._leaderless_since = None
         elif self._leaderless_since is None:
             self._leaderless_since = now
 
         # A server may come back with other settings.
-        self._failing = {key: failing for key, failing in self._failing.items() if key[0] in answering}
+        self._failure_streaks = {
+            (server, command): streak
+            for (server, command), streak in self._failure_streaks.items()
+            if server in answering_servers
+        }
 
-    def note_keeper(self) -> None:
-        self._is_keeper = True
-        self._why_not_asked = "ClickHouse Keeper reports neither when sessions expire nor how many did"
+    def note_clickhouse_keeper(self) -> None:
+        self._is_clickhouse_keeper = True
+        self._reason_not_to_ask = "ClickHouse Keeper reports neither when sessions expire nor how many did"
 
     def note_reply(self, reply: CommandAnswer | CommandFailure, now: int) -> None:
         key = reply.server, reply.command
         if isinstance(reply, CommandAnswer):
-            self._answered.add(reply.command)
-            self._failing.pop(key, None)
+            self._answered_commands.add(reply.command)
+            self._failure_streaks.pop(key, None)
         else:
-            first = self._failing[key].first if key in self._failing else now
-            self._failing[key] = _FailureStreak(reply, first, now)
+            first_at = self._failure_streaks[key].first_at if key in self._failure_streaks else now
+            self._failure_streaks[key] = _FailureStreak(reply, first_at, last_at=now)
 
-    def note_listening(self, now: int) -> None:
+    def note_transactions(self, now: int) -> None:
         """Note that zkdash receives the ensemble's transactions."""
-        self._heard_at = now
+        self._transactions_received_at = now
 
-    def forget_the_past(self, now: int) -> None:
+    def reset_checked_since(self, now: int) -> None:
         """Note that earlier losses may have been deleted."""
-        if self.sight.checked_since is not None:
-            self.sight = replace(self.sight, checked_since=now)
+        if self.visibility.checked_since is not None:
+            self.visibility = replace(self.visibility, checked_since=now)
 
     # What follows from it
 
@@ -110,81 +117,86 @@ class Coverage:
         The pause grows with the time for which it has been refused. So a failure that only looked like a setting, such
         as that of an AdminServer which is starting, delays nothing.
         """
-        failing = self._failing.get((server, command))
-        if failing is None or not failing.failure.settings:
-            return True
-        pause_ms = min((failing.last - failing.first) // 2, MAX_PAUSE_MS)
-        return not failing.last <= now < failing.last + pause_ms
+        streak = self._failure_streaks.get((server, command))
+        if streak is None or not streak.failure.settings:
+            return True  # no setting of the server forbids it
 
-    def is_listening(self, now: int) -> bool:
-        return self._heard_at is not None and now - self._heard_at < TOLERATED_FAILURE_MS
+        pause_ms = min((streak.last_at - streak.first_at) // 2, MAX_RETRY_PAUSE_MS)
+        return not streak.last_at <= now < streak.last_at + pause_ms
 
-    def lists_sessions(self) -> bool:
+    def receives_transactions(self, now: int) -> bool:
+        received_at = self._transactions_received_at
+        return received_at is not None and now - received_at < TOLERATED_FAILURE_MS
+
+    def does_leader_list_sessions(self) -> bool:
         """Return whether the leader answered when it was last asked for its sessions."""
-        is_failing = self._leaderless_since is not None or (self._leader, Command.DUMP) in self._failing
-        return Command.DUMP in self._answered and not is_failing
+        is_failing = self._leaderless_since is not None or (self._leader, Command.DUMP) in self._failure_streaks
+        return Command.DUMP in self._answered_commands and not is_failing
 
-    def needs_counter(self, now: int) -> bool:
+    def needs_expiry_counter(self, now: int) -> bool:
         """Return whether only the servers' counters show that sessions expire."""
-        failing = self._failing.get((self._leader, Command.DUMP))
-        if failing is None or self.is_listening(now):
+        streak = self._failure_streaks.get((self._leader, Command.DUMP))
+        if streak is None or self.receives_transactions(now):
             return False
-        return Command.DUMP not in self._answered or failing.last - failing.first >= LASTING_FAILURE_MS
+        return Command.DUMP not in self._answered_commands or streak.last_at - streak.first_at >= LASTING_FAILURE_MS
 
-    def update(self, now: int, *, lost: int, has_counter: bool) -> None:
-        """Update `sight`. `lost` is how many sessions were lost lately."""
-        losses = self._check_losses(now)
+    def update_visibility(self, now: int, *, recent_losses: int, has_expiry_counter: bool) -> None:
+        """Update `visibility`. `recent_losses` is how many sessions were lost lately."""
+        losses_check = self._check_losses(now)
         checked_since = None
-        if losses.outcome is Outcome.FINE:
-            checked_since = self.sight.checked_since or now
-            if lost:
-                losses = replace(losses, outcome=Outcome.FINDING, reason=f"{count(lost, 'session')} expired lately")
+        if losses_check.outcome is Outcome.FINE:
+            checked_since = self.visibility.checked_since or now
+            if recent_losses:
+                losses_check = replace(
+                    losses_check, outcome=Outcome.FINDING, reason=f"{count(recent_losses, 'session')} expired lately"
+                )
 
-        self.sight = SessionVisibility(
-            losses=_with_since(losses, self.sight.losses, now),
-            addresses=_with_since(self._check_addresses(), self.sight.addresses, now),
+        self.visibility = SessionVisibility(
+            losses_check=_carry_over_since(losses_check, self.visibility.losses_check, now),
+            addresses_check=_carry_over_since(self._check_addresses(), self.visibility.addresses_check, now),
             checked_since=checked_since,
-            is_listening=self.is_listening(now),
-            is_counting=has_counter and self.needs_counter(now),
-            is_ruled_out=self._is_keeper or bool(losses.missing_words),
+            receives_transactions=self.receives_transactions(now),
+            has_only_counts=has_expiry_counter and self.needs_expiry_counter(now),
+            is_ruled_out=self._is_clickhouse_keeper or bool(losses_check.missing_words),
         )
 
     def _check_losses(self, now: int) -> CheckResult:
-        if self.is_listening(now):
-            return LOSSES
-        if self._why_not_asked:
-            return LOSSES.not_checked(self._why_not_asked)
-        if self._leaderless_since is not None and self._has_lasted(Command.DUMP, self._leaderless_since, now):
-            return LOSSES.not_checked("zkdash reaches no leader, which alone knows when sessions expire")
-        return self._check_command(LOSSES, Command.DUMP, [self._leader])
+        if self.receives_transactions(now):
+            return LOSSES_CHECK
+        if self._reason_not_to_ask:
+            return LOSSES_CHECK.not_checked(self._reason_not_to_ask)
+        if self._leaderless_since is not None and self._is_failure_lasting(Command.DUMP, self._leaderless_since, now):
+            return LOSSES_CHECK.not_checked("zkdash reaches no leader, which alone knows when sessions expire")
+        return self._check_command(LOSSES_CHECK, Command.DUMP, [self._leader])
 
     def _check_addresses(self) -> CheckResult:
-        if self._why_not_asked:
-            return ADDRESSES.not_checked(self._why_not_asked)
-        servers = sorted(server for server, command in self._failing if command is Command.CONS)
-        return self._check_command(ADDRESSES, Command.CONS, servers)
+        if self._reason_not_to_ask:
+            return ADDRESSES_CHECK.not_checked(self._reason_not_to_ask)
+        servers = sorted(server for server, command in self._failure_streaks if command is Command.CONS)
+        return self._check_command(ADDRESSES_CHECK, Command.CONS, servers)
 
-    def _check_command(self, fine: CheckResult, command: Command, servers: Collection[str]) -> CheckResult:
+    def _check_command(self, check: CheckResult, command: Command, servers: Collection[str]) -> CheckResult:
         failures = []
         for server in servers:
-            failing = self._failing.get((server, command))
-            if failing is not None and self._has_lasted(command, failing.first, failing.last):
-                failures.append(failing.failure)
+            streak = self._failure_streaks.get((server, command))
+            if streak is not None and self._is_failure_lasting(command, streak.first_at, streak.last_at):
+                failures.append(streak.failure)
 
-        if refusing := [failure.server for failure in failures if _is_setting(failure)]:
-            return fine.needs_word(command.word, refusing)
+        if refusing := [failure.server for failure in failures if _is_refused_by_whitelist(failure)]:
+            return check.needs_word(command.word, refusing)
         if failures:
-            silent = listed([failure.server for failure in failures])
-            return fine.not_checked(f"zkdash gets no usable answer to {command.word} from {silent}")
-        return fine if command in self._answered else fine.not_checked(NOT_ASKED_YET)
+            failing_servers = listed([failure.server for failure in failures])
+            return check.not_checked(f"zkdash gets no usable answer to {command.word} from {failing_servers}")
+        return check if command in self._answered_commands else check.not_checked(NOT_ASKED_YET)
 
-    def _has_lasted(self, command: Command, since: int, until: int) -> bool:
-        return command not in self._answered or until - since >= TOLERATED_FAILURE_MS
+    def _is_failure_lasting(self, command: Command, since: int, until: int) -> bool:
+        has_never_worked = command not in self._answered_commands
+        return has_never_worked or until - since >= TOLERATED_FAILURE_MS
 
 
-def _is_setting(failure: CommandFailure) -> bool:
+def _is_refused_by_whitelist(failure: CommandFailure) -> bool:
     return failure.trouble is FailureReason.NOT_ALLOWED and bool(failure.settings)
 
 
-def _with_since(result: CheckResult, previous: CheckResult, now: int) -> CheckResult:
+def _carry_over_since(result: CheckResult, previous: CheckResult, now: int) -> CheckResult:
     return result.with_since_from(None if previous.since is None else previous, now)

@@ -24,31 +24,31 @@ async def find_clients(
     address = to_zookeeper_notation(part_of_address.lower())
     connected = await asyncio.to_thread(_find_connected, sessions, clusters, address)
 
-    with_connection = {client.cluster for client in connected.clients if client.address == address}
-    unconnected = [cluster for cluster in clusters if cluster not in with_connection]
-    with_losses = await _find_clusters_with_losses(dashboard, unconnected, address)
-    gone = [FoundClient(cluster, address, is_connected=False) for cluster in with_losses]
+    clusters_with_connection = {client.cluster for client in connected.clients if client.address == address}
+    other_clusters = [cluster for cluster in clusters if cluster not in clusters_with_connection]
+    clusters_with_losses = await _find_clusters_with_losses(dashboard, other_clusters, address)
+    former_clients = [FoundClient(cluster, address, is_connected=False) for cluster in clusters_with_losses]
 
-    return FoundClients(clients=[*connected.clients, *gone], unlisted=connected.unlisted)
+    return FoundClients(clients=[*connected.clients, *former_clients], unlisted=connected.unlisted)
 
 
 def _find_connected(sessions: SessionService, clusters: Sequence[str], part_of_address: str) -> FoundClients:
     clients: list[FoundClient] = []
-    unlisted: list[str] = []
+    clusters_without_list: list[str] = []
     for cluster in clusters:
         addresses = sessions.client_addresses(cluster)
         if addresses is None:
-            unlisted.append(cluster)
+            clusters_without_list.append(cluster)
             continue
         matching = sorted(address for address in addresses if part_of_address in address)
         clients += [FoundClient(cluster, address, is_connected=True) for address in matching[:MAX_ADDRESSES_OF_CLUSTER]]
-    return FoundClients(clients, unlisted)
+    return FoundClients(clients, clusters_without_list)
 
 
 async def _find_clusters_with_losses(dashboard: Dashboard, clusters: Sequence[str], address: str) -> list[str]:
     """Return the clusters in which this address has lost a session; none if the database doesn't answer at once."""
     try:
-        ipaddress.ip_address(address)
+        ipaddress.ip_address(address)  # raises ValueError for a mere part of an address
         async with asyncio.timeout(STORE_TIMEOUT_S):
             with_losses = await dashboard.store.read(queries.find_clusters_of_client, address)
     except (ValueError, StoreUnavailable, TimeoutError):

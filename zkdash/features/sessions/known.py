@@ -13,10 +13,11 @@ from __future__ import annotations
 import sys
 from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from zkdash.common.spans import DAY_MS
-from zkdash.features.sessions.session import Session, is_brief
+from zkdash.features.sessions.session import Session, is_brief_use
 from zkdash.zookeeper.admin import Command, CommandAnswer
 from zkdash.zookeeper.admin.answers import parse_all_ephemerals
 from zkdash.zookeeper.admin.sessions import EXPIRED as EXPIRED
@@ -35,7 +36,7 @@ PING_TOLERANCE_MS = 500
 MAX_TRANSACTION_DELAY_MS = 10_000
 """After an election, transactions may arrive this late. If they seem to be later, the new leader has another time."""
 CLOSED_SESSION_RETENTION_MS = 150_000
-"""The same if their clients closed them: as long as the reason for a loss may still change."""
+"""How long sessions that their clients closed are remembered: as long as the reason for a loss may still change."""
 CLEANUP_INTERVAL_MS = 30_000
 CLOCK_PRECISION_MS = 1000
 """How exact the times are that a four-letter word shows."""
@@ -45,6 +46,9 @@ MIN_COUNTED_SHARE = 0.9
 """Sessions that seem to have expired after an election are only reported if the leader has counted this share."""
 MAX_EARLIER_SERVERS = 4
 """How many earlier servers of a session are remembered, besides the last one."""
+NO_PACKET_BASELINE = sys.maxsize
+"""As `packets_received`: no count is higher, so the next one doesn't show that the client has sent anything."""
+UNKNOWN_CLOCK_OFFSET_MS = sys.maxsize
 
 
 class Expiry(NamedTuple):
@@ -62,57 +66,79 @@ class _CounterReading(NamedTuple):
     """How many sessions a leader had ended at a time, and which known ones are among them."""
 
     leader: str
-    total: float
+    expired_total: float
     at: int
     session_ids: set[int]
+
+
+@dataclass(slots=True)
+class _LeaderOutage:
+    """A time since the last `dump` in which no leader answered."""
+
+    were_others_serving: bool
+    """Whether other servers answered zkdash all the time."""
+    leader_woke_at: int | None = None
+    """When the same leader answered again."""
+    surviving_session_ids: Collection[int] = ()
+    """The sessions that were still open a moment after that, so the leader's silence didn't cost them."""
+
+
+def _extract_server_id(session_id: int) -> int:
+    """Return the id of the server that opened a session, which is its highest byte."""
+    return session_id >> 56
+
+
+def _is_earlier_time_of_day(at: int, *, than: int) -> bool:
+    """Compare two times (ms) without their dates, which a four-letter word doesn't show: earlier by up to 12 hours."""
+    return (at - than) % DAY_MS > DAY_MS // 2
+
+
+def _is_own_timeout(timeout_ms: int | None) -> bool:
+    """Return whether a session is zkdash's own: it marks them by the last two digits of their timeout."""
+    return (timeout_ms or 0) % 100 == OWN_MS
 
 
 class SessionTracker:
     """The sessions of an ensemble, by id (unsigned). Its methods may be called from several threads."""
 
     def __init__(self, tick_ms: int = 2000) -> None:
-        self.by_id: dict[int, Session] = {}
         self.tick_ms = tick_ms
-        self.silent_ms_by_id: dict[int, int] = {}
-        """How long (ms) clients have been silent that may soon lose their sessions, by session."""
+
+        # The clients' sessions
+        self.by_id: dict[int, Session] = {}
+        self.silent_ms_by_id: dict[int, int] = {}  # only those that may soon expire
+        self.last_loss_noticed_at = 0
         self._cleaned_at = 0
+
+        # zkdash's own sessions, also of other replicas, which are left out
+        self._own_sessions_seen_at: dict[int, int] = {}
         self._own_timeout_ms = 10_000
-        self._own_sessions: dict[int, int] = {}
-        """When each session of zkdash, this one or another, was last listed."""
-        self.lost_at = 0
-        """When zkdash last noticed that a session had expired."""
+
+        # The servers. The answers of ANY_LEADER include its transactions.
         self.answers: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=600))
-        """When each server answered, to a probe or with its connections, and when ANY_LEADER was at work."""
-        self.starts: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=50))
-        """When each server began to serve, by its uptime."""
-        self._listed_at: dict[str, int] = {}
-        """When each server listed its connections last, or still had the same."""
-        self._first_servers: dict[int, Counter[str]] = {}
-        """Where sessions were listed first, by the number of the server that opened them."""
-        self._clock_offset_ms = sys.maxsize
-        """How far the leader's clock is behind zkdash's (ms), including the shortest delay of a transaction."""
+        self.start_times: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=50))
+        self._listed_at_by_server: dict[str, int] = {}
+        self._first_listings_by_server_id: dict[int, Counter[str]] = {}
+
+        # Transactions: how far their leader's clock is behind zkdash's, including their shortest delay
+        self._clock_offset_ms = UNKNOWN_CLOCK_OFFSET_MS
         self._epoch = 0
-        self._expiries: dict[int, Expiry] = {}
-        """When each session would expire by the leader's last answer."""
-        self.is_stable = False
-        """Whether the leader's last two answers had the same sessions, and none of them is silent."""
-        self.dumped_at = 0
-        """The time of the last answer to `dump` that had the times when sessions expire."""
+
+        # The leader's answers to `dump`
         self._last_dump: CommandAnswer | None = None
-        self._others_were_serving: bool | None = None
-        """Whether others were serving since then, while no leader answered; None if one always did."""
+        self.last_dump_at = 0
+        self._expiries: dict[int, Expiry] = {}
+        self.is_stable = False  # the last two had the same sessions, and none is silent
+
+        # Times without a leader
+        self._leader_outage: _LeaderOutage | None = None
         self._leaderless_at = 0
-        self._woke_at: int | None = None
-        """When the leader answered again after it hadn't."""
-        self._survivors: Collection[int] = ()
-        """The sessions that were still open a moment later, so the leader's silence didn't cost them."""
-        self._resumed_at = 0
-        """When a leader first answered after an election, or after none had."""
+        self._leader_resumed_at = 0
+
+        # Sessions that may have expired or been closed. The leader's counter of expired sessions decides.
         self._unclear_ids: set[int] = set()
-        """Sessions that may have expired or been closed. The leader's counter decides."""
-        self.needs_counter_after = 0
-        """The time after which that counter is needed; 0 if it isn't."""
-        self._last_reading = _CounterReading(leader="", total=0.0, at=0, session_ids=set())
+        self.needs_counter_after = 0  # a time; 0 if it isn't needed
+        self._last_counter_reading = _CounterReading(leader="", expired_total=0.0, at=0, session_ids=set())
 
     def add_transactions(self, transactions: Sequence[Transaction], now: int) -> None:
         """Add opened and closed sessions from transactions, at least one, that arrived at `now`."""
@@ -121,12 +147,12 @@ class SessionTracker:
         for transaction in transactions:
             at = transaction.at + self._clock_offset_ms
             self.note_answers({ANY_LEADER: at})
-            if (transaction.timeout or 0) % 100 == OWN_MS:
-                self._own_sessions[transaction.session] = now
-            if transaction.session in self._own_sessions:
+            if _is_own_timeout(transaction.timeout):
+                self._own_sessions_seen_at[transaction.session] = now
+            if transaction.session in self._own_sessions_seen_at:
                 continue
 
-            session = self._get_or_add(transaction.session)
+            session = self._get_or_add_session(transaction.session)
             if transaction.timeout is not None:
                 session.opened_at = at
                 session.timeout_ms = transaction.timeout
@@ -134,31 +160,34 @@ class SessionTracker:
                 self._confirm_end(session, transaction, ended_at=at, now=now)
 
     def _update_clock_offset(self, transactions: Sequence[Transaction], now: int) -> None:
+        # The smallest offset is the most exact one, because it contains the least delay.
         offset_ms = min(now - transaction.at for transaction in transactions)
         epoch = transactions[-1].zxid >> 32
 
-        is_other_clock = epoch != self._epoch and offset_ms > self._clock_offset_ms + MAX_TRANSACTION_DELAY_MS
-        if is_other_clock or offset_ms < self._clock_offset_ms:
+        has_new_leader_other_clock = (
+            epoch != self._epoch and offset_ms > self._clock_offset_ms + MAX_TRANSACTION_DELAY_MS
+        )
+        if has_new_leader_other_clock or offset_ms < self._clock_offset_ms:
             self._clock_offset_ms = offset_ms
         self._epoch = epoch
 
     def _confirm_end(self, session: Session, transaction: Transaction, *, ended_at: int, now: int) -> None:
         session.ended_at = ended_at
-        session.expired = transaction.closed_by == 0
+        session.has_expired = transaction.closed_by == 0  # the servers' own requests have the number 0
         session.is_confirmed = True
         self._note_last_ping(session)
         if transaction.writes is not None:
             session.paths = tuple(write.path for write in transaction.writes)
 
-        if session.expired:
-            self.lost_at = now
+        if session.has_expired:
+            self.last_loss_noticed_at = now
             if ended_at < now - CLEANUP_INTERVAL_MS:  # zkdash was away: a loss isn't forgotten before it's explained
                 self._cleaned_at = now
 
     def guess_first_server(self, session_id: int) -> str:
         """Return the server that probably opened a session; "" if it isn't known."""
-        servers = self._first_servers.get(session_id >> 56)
-        return servers.most_common(1)[0][0] if servers else ""
+        listings_by_server = self._first_listings_by_server_id.get(_extract_server_id(session_id))
+        return listings_by_server.most_common(1)[0][0] if listings_by_server else ""
 
     def list_timeouts(self) -> list[int]:
         """Return the timeouts (ms) of clients' sessions, the shortest first.
@@ -170,30 +199,36 @@ class SessionTracker:
         )
         return timeouts or [self._own_timeout_ms]
 
-    def note_answers(self, servers: Mapping[str, int]) -> None:
+    def note_answers(self, answered_at_by_server: Mapping[str, int]) -> None:
         """Note when servers answered their last probe."""
-        for server, at in servers.items():
+        for server, at in answered_at_by_server.items():
             times = self.answers[server]
             if not times or at > times[-1]:
                 times.append(at)
 
     def note_start(self, server: str, at: int) -> None:
         """Note a server's start. Its uptime shows a slightly different one each time."""
-        times = self.starts[server]
-        if not times or at > times[-1] + 2 * CLOCK_PRECISION_MS:
+        times = self.start_times[server]
+        is_new_start = not times or at > times[-1] + 2 * CLOCK_PRECISION_MS  # uptimes aren't exact
+        if is_new_start:
             times.append(at)
 
-    def note_unchanged_connections(self, probed_at: Mapping[str, int]) -> None:
+    def note_unchanged_connections(self, probed_at_by_server: Mapping[str, int]) -> None:
         """Note that servers still had the connections that they listed last, at these times."""
-        newer = {server: at for server, at in probed_at.items() if at > self._listed_at[server]}
-        if not newer:
+        newer_probe_times = {
+            server: at for server, at in probed_at_by_server.items() if at > self._listed_at_by_server[server]
+        }
+        if not newer_probe_times:
             return
 
         for session in list(self.by_id.values()):
-            if session.server in newer and session.last_listed_at == self._listed_at[session.server]:
-                session.last_listed_at = newer[session.server]
-                session.packets_received = sys.maxsize  # they weren't counted then
-        self._listed_at |= newer
+            if session.server not in newer_probe_times:
+                continue
+            was_in_last_listing = session.last_listed_at == self._listed_at_by_server[session.server]
+            if was_in_last_listing:
+                session.last_listed_at = newer_probe_times[session.server]
+                session.packets_received = NO_PACKET_BASELINE  # a probe doesn't count the packets of each session
+        self._listed_at_by_server |= newer_probe_times
 
     def add_answers(self, answers: Iterable[CommandAnswer], asked_at: int) -> None:
         """Add servers' answers to `cons`, and the leader's to `dump` and `mntr`. They were asked at `asked_at`."""
@@ -208,20 +243,20 @@ class SessionTracker:
 
     def _add_connections(self, answer: CommandAnswer, asked_at: int) -> None:
         self.note_answers({answer.server: answer.at})
-        self._listed_at[answer.server] = asked_at
+        self._listed_at_by_server[answer.server] = asked_at
 
         for connection in parse_connected_sessions(answer):
-            if connection.timeout_ms % 100 == OWN_MS:
+            if _is_own_timeout(connection.timeout_ms):
                 self._own_timeout_ms = connection.timeout_ms
-                self._own_sessions[connection.id] = asked_at
+                self._own_sessions_seen_at[connection.id] = asked_at
                 continue
 
-            session = self._get_or_add(connection.id)
+            session = self._get_or_add_session(connection.id)
             if session.server != answer.server:
                 self._move_session(session, answer.server, asked_at)
                 session.address = sys.intern(connection.address)
             elif session.last_listed_at is not None and connection.received > session.packets_received:
-                session.heard_after = session.last_listed_at
+                session.client_alive_after = session.last_listed_at
 
             session.timeout_ms = session.timeout_ms or connection.timeout_ms
             session.first_listed_at = session.first_listed_at or asked_at
@@ -236,7 +271,8 @@ class SessionTracker:
         if session.server:
             session.earlier_servers = (*session.earlier_servers[-MAX_EARLIER_SERVERS:], (session.server, at))
         else:
-            self._first_servers.setdefault(session.id >> 56, Counter())[server] += 1
+            first_listings = self._first_listings_by_server_id.setdefault(_extract_server_id(session.id), Counter())
+            first_listings[server] += 1
         session.server = server
 
     def _note_disconnects(self, server: str, listed_at: int) -> None:
@@ -244,88 +280,95 @@ class SessionTracker:
             if session.server == server and session.disconnected_at is None and session.last_listed_at != listed_at:
                 session.disconnected_at = listed_at
 
-    def note_no_leader(self, *, reached: bool, at: int = 0) -> None:
-        """Note that no leader has answered at a time, and whether zkdash has `reached` others that were serving."""
+    def note_no_leader(self, *, are_others_serving: bool, at: int = 0) -> None:
+        """Note that no leader has answered at a time, and whether zkdash has reached other servers that serve."""
+        outage = self._leader_outage or _LeaderOutage(were_others_serving=True)
+        outage.were_others_serving = outage.were_others_serving and are_others_serving
+        outage.leader_woke_at = None
+
+        self._leader_outage = outage
         self._leaderless_at = at
-        self._others_were_serving = reached and self._others_were_serving is not False
-        self._woke_at = None
         self.is_stable = False
 
-    def count_expired(self, leader: str, total: float, at: int) -> None:
+    def count_expired(self, leader: str, expired_total: float, at: int) -> None:
         """Take how many sessions had expired at a time since the leader started, which shows how others have ended."""
-        previous = self._last_reading
-        if at <= max(self.needs_counter_after, previous.at, self.lost_at) or self._others_were_serving is not None:
+        previous = self._last_counter_reading
+        is_outdated = at <= max(self.needs_counter_after, previous.at, self.last_loss_noticed_at)
+        if is_outdated or self._leader_outage is not None:
             return  # it's not known which losses are part of this total
 
-        lost_ids = {id for id, session in list(self.by_id.items()) if session.expired}
+        lost_ids = {id for id, session in list(self.by_id.items()) if session.has_expired}
         if previous.leader == leader:
-            surely_lost = len(lost_ids - previous.session_ids - self._unclear_ids)
-            unexplained = total - previous.total - surely_lost
+            new_certain_losses = len(lost_ids - previous.session_ids - self._unclear_ids)
+            unexplained_expiries = expired_total - previous.expired_total - new_certain_losses
             # The leader may have been restarted before it resumed, and then counts from 0 again.
-            is_comparable = previous.at > self._resumed_at
-            if is_comparable and unexplained < MIN_COUNTED_SHARE * len(lost_ids & self._unclear_ids):
-                self._settle_unclear_sessions(expired=None, at=at)
-            elif unexplained >= len(self._unclear_ids):
-                self._settle_unclear_sessions(expired=True, at=at)
+            is_comparable = previous.at > self._leader_resumed_at
+            if is_comparable and unexplained_expiries < MIN_COUNTED_SHARE * len(lost_ids & self._unclear_ids):
+                self._settle_unclear_sessions(have_expired=None, at=at)  # fewer have expired than it seemed
+            elif unexplained_expiries >= len(self._unclear_ids):
+                self._settle_unclear_sessions(have_expired=True, at=at)  # the counter has room for all of them
 
-        self._last_reading = _CounterReading(leader, total, at, session_ids=lost_ids | self._unclear_ids)
+        self._last_counter_reading = _CounterReading(
+            leader, expired_total, at, session_ids=lost_ids | self._unclear_ids
+        )
         self._unclear_ids = set()
         self.needs_counter_after = 0
 
-    def _settle_unclear_sessions(self, *, expired: bool | None, at: int) -> None:
-        for id in self._unclear_ids - self._own_sessions.keys():
+    def _settle_unclear_sessions(self, *, have_expired: bool | None, at: int) -> None:
+        for id in self._unclear_ids - self._own_sessions_seen_at.keys():
             session = self.by_id.get(id)
             if session is not None and not session.is_confirmed:
-                session.expired = expired
-                self.lost_at = at
+                session.has_expired = have_expired
+                self.last_loss_noticed_at = at
 
-    def _may_be_deposed(self, answer: CommandAnswer) -> bool:
-        """Return whether the leader was frozen until just now, so that another one may have been elected.
+    def _hold_back_if_leader_may_be_deposed(self, dump: CommandAnswer, session_ids: Collection[int]) -> bool:
+        """Return whether to ignore a dump, because the leader was frozen until just now and may have been replaced.
 
         It only notices on its next tick. Until then it ends sessions whose clients are connected to other servers.
         """
-        if self._last_dump is None or answer.server != self._last_dump.server:
+        outage = self._leader_outage
+        if outage is None or self._last_dump is None or dump.server != self._last_dump.server:
             return False
-        if self._others_were_serving is not None:
-            self._woke_at = self._woke_at or answer.at
-        return self._woke_at is not None and answer.at < self._woke_at + 2 * self.tick_ms
 
-    def _reopen(self, sessions: Container[int], at: int) -> None:
+        outage.leader_woke_at = outage.leader_woke_at or dump.at
+        if dump.at >= outage.leader_woke_at + 2 * self.tick_ms:
+            return False  # by now, it would have noticed another leader
+        outage.surviving_session_ids = session_ids if dump.at > outage.leader_woke_at else ()
+        return True
+
+    def _reopen_sessions(self, open_ids: Container[int], at: int) -> None:
         """Correct what an earlier answer seemed to show: these sessions are still open."""
         for session in list(self.by_id.values()):
-            if session.ended_at is not None and not session.is_confirmed and session.id in sessions:
-                if session.expired:
-                    self.lost_at = at  # so that losses are explained again
-                session.ended_at = session.expired = session.paths = None
+            if session.ended_at is not None and not session.is_confirmed and session.id in open_ids:
+                if session.has_expired:
+                    self.last_loss_noticed_at = at  # so that losses are explained again
+                session.ended_at = session.has_expired = session.paths = None
 
-    def _add_dump(self, answer: CommandAnswer) -> None:
+    def _add_dump(self, dump: CommandAnswer) -> None:
         """Compare the times when each session would expire with those of the answer before.
 
         A client that's alive moves this time on with every ping. So a session that has gone although its time had moved
         lately was closed, and the others have expired.
         """
-        due = parse_expiry_times(answer)
-        if not due:
+        due_at_by_id = parse_expiry_times(dump)
+        if not due_at_by_id:
             return  # it's no leader, or a new one that isn't ready
-        self.dumped_at = answer.at
-        if self._may_be_deposed(answer):
-            self._survivors = due.keys() if answer.at > (self._woke_at or 0) else ()
+        self.last_dump_at = dump.at
+        if self._hold_back_if_leader_may_be_deposed(dump, due_at_by_id.keys()):
             return
 
-        self.note_answers({ANY_LEADER: answer.at})
-        self._reopen(due, answer.at)
+        self.note_answers({ANY_LEADER: dump.at})
+        self._reopen_sessions(due_at_by_id, dump.at)
         if self._last_dump is not None:
-            self._notice_changes(self._last_dump, answer, due)
+            self._note_opened_and_ended(self._last_dump, dump, due_at_by_id)
 
-        had_same_sessions = due.keys() == self._expiries.keys()
-        self._update_expiry_times(answer, due)
-        self.silent_ms_by_id = self._find_silent(answer)
+        had_same_sessions = due_at_by_id.keys() == self._expiries.keys()
+        self._update_expiry_times(dump, due_at_by_id)
+        self.silent_ms_by_id = self._measure_silences_ms(dump)
         self.is_stable = had_same_sessions and not self.silent_ms_by_id
 
-        self._last_dump = answer
-        self._others_were_serving = None
-        self._woke_at = None
-        self._survivors = ()
+        self._last_dump = dump
+        self._leader_outage = None
 
     def forget_expiry_times(self) -> None:
         """Begin anew with the leader's next answer, because the losses until then are counted in another way."""
@@ -334,170 +377,205 @@ class SessionTracker:
         self.silent_ms_by_id = {}
         self.is_stable = False
 
-    def _notice_changes(self, before: CommandAnswer, answer: CommandAnswer, due: Mapping[int, int]) -> None:
+    def _note_opened_and_ended(
+        self, previous_dump: CommandAnswer, dump: CommandAnswer, due_at_by_id: Mapping[int, int]
+    ) -> None:
         """Note which sessions were opened between two answers, and which have ended."""
-        for id in due.keys() - self._expiries.keys() - self._own_sessions.keys():
-            session = self._get_or_add(id)
-            if (
-                session.first_listed_at or before.at
-            ) >= before.at - CLOCK_PRECISION_MS:  # otherwise it's a local one that became global
-                session.absent_at = before.at
+        for id in due_at_by_id.keys() - self._expiries.keys() - self._own_sessions_seen_at.keys():
+            session = self._get_or_add_session(id)
+            first_seen_at = session.first_listed_at or previous_dump.at
+            if first_seen_at >= previous_dump.at - CLOCK_PRECISION_MS:  # otherwise it's a local one that became global
+                session.last_absent_at = previous_dump.at
 
-        ended_ids = self._expiries.keys() - due.keys()
-        gone = [self._get_or_add(id) for id in ended_ids - self._own_sessions.keys()]
-        if gone:
-            self._end_sessions(gone, before, answer, due)
-            self._add_ephemerals(gone, before)
+        ended_ids = self._expiries.keys() - due_at_by_id.keys()
+        ended_sessions = [self._get_or_add_session(id) for id in ended_ids - self._own_sessions_seen_at.keys()]
+        if ended_sessions:
+            self._end_sessions(ended_sessions, previous_dump, dump, due_at_by_id)
+            self._add_ephemerals(ended_sessions, previous_dump)
 
-        if answer.at - before.at > self._own_timeout_ms // 2:
-            self._unclear_ids |= {
-                id for id in ended_ids if id in self._own_sessions or self._get_or_add(id).expired is None
-            }
+        # In a long gap, zkdash's own sessions may have expired too, and the leader has counted them.
+        if dump.at - previous_dump.at > self._own_timeout_ms // 2:
+            for id in ended_ids:
+                if id in self._own_sessions_seen_at or self._get_or_add_session(id).has_expired is None:
+                    self._unclear_ids.add(id)
         if self._unclear_ids:
-            self.needs_counter_after = answer.at
+            self.needs_counter_after = dump.at
 
     def _end_sessions(
-        self, gone: Iterable[Session], before: CommandAnswer, answer: CommandAnswer, due: Mapping[int, int]
+        self,
+        ended_sessions: Iterable[Session],
+        previous_dump: CommandAnswer,
+        dump: CommandAnswer,
+        due_at_by_id: Mapping[int, int],
     ) -> None:
         """Decide for each session that has gone whether it has expired or was closed."""
         timeouts = self.list_timeouts()
-        assumed_timeout_ms = timeouts[len(timeouts) // 20]  # for sessions that no server has listed
-        earliest_due_at = min(due.values())
+        assumed_timeout_ms = timeouts[len(timeouts) // 20]  # the 5th percentile, for sessions that no server listed
+        earliest_due_at = min(due_at_by_id.values())
 
-        for session in gone:
+        for session in ended_sessions:
             self._note_last_ping(session)
             if session.ended_at is not None:
                 continue
 
             expiry = self._expiries[session.id]
-            session.ended_at = min(answer.at, max(expiry.unchanged_since + session.timeout_ms, before.at))
+            session.ended_at = min(dump.at, max(expiry.unchanged_since + session.timeout_ms, previous_dump.at))
             session.renewed_at = expiry.unchanged_since
 
-            # If sessions that expire earlier are still open, it wasn't due. A word shows only the time of day.
-            due_at = expiry.due_at if answer.way is before.way else 0
-            was_due = (due_at - earliest_due_at - CLOCK_PRECISION_MS) % DAY_MS > DAY_MS // 2
-            tolerated_ms = self._tolerated_silence_ms(session.timeout_ms or assumed_timeout_ms)
-            was_silent = before.at - expiry.unchanged_since > tolerated_ms
-            had_time_to_expire = answer.at - expiry.changed_after >= session.timeout_ms
+            # If sessions that expire earlier are still open, it wasn't due.
+            due_at = expiry.due_at if dump.way is previous_dump.way else 0
+            was_due = _is_earlier_time_of_day(due_at, than=earliest_due_at + CLOCK_PRECISION_MS)
+            tolerated_ms = self._compute_tolerated_silence_ms(session.timeout_ms or assumed_timeout_ms)
+            was_silent = previous_dump.at - expiry.unchanged_since > tolerated_ms
+            had_time_to_expire = dump.at - expiry.changed_after >= session.timeout_ms
 
             if was_silent and was_due and had_time_to_expire:
-                session.expired = True
+                session.has_expired = True
             else:
-                session.expired = self._has_expired_unseen(session, before, answer, was_due=was_due)
+                session.has_expired = self._has_expired_unseen(session, previous_dump, dump, was_due=was_due)
 
-            if session.expired:
-                self.lost_at = answer.at
+            if session.has_expired:
+                self.last_loss_noticed_at = dump.at
             # After an election, a client that seems silent may have come back just to close its session.
-            is_doubtful = session.expired and expiry.unchanged_since < self._resumed_at
-            if is_doubtful or (session.expired is None and was_due):
+            is_doubtful = session.has_expired and expiry.unchanged_since < self._leader_resumed_at
+            if is_doubtful or (session.has_expired is None and was_due):
                 self._unclear_ids.add(session.id)
 
     def _has_expired_unseen(
-        self, session: Session, before: CommandAnswer, answer: CommandAnswer, *, was_due: bool
+        self, session: Session, previous_dump: CommandAnswer, dump: CommandAnswer, *, was_due: bool
     ) -> bool | None:
         """Return whether a session expired without having seemed silent; None if the answers can't tell."""
-        gap_ms = answer.at - before.at
+        gap_ms = dump.at - previous_dump.at
         if gap_ms > session.timeout_ms // 2:
-            return True if self._could_not_be_closed(session, before, answer) else None
+            # In such a long gap, it may have expired or been closed.
+            return True if self._was_closing_impossible(session, previous_dump, dump) else None
 
-        has_short_timeout = 0 < session.timeout_ms < 2 * gap_ms + self._tolerated_silence_ms(session.timeout_ms)
+        has_short_timeout = 0 < session.timeout_ms < 2 * gap_ms + self._compute_tolerated_silence_ms(session.timeout_ms)
         if was_due and has_short_timeout:
-            return None
-        return False
+            return None  # it can expire before the dumps show its silence
+        return False  # its client has closed it
 
-    def _could_not_be_closed(self, session: Session, before: CommandAnswer, answer: CommandAnswer) -> bool:
-        """Return whether the leader was frozen between two answers, or the client had no connection."""
-        if before.server == answer.server and self._others_were_serving and session.id not in self._survivors:
-            return True
-        return session.disconnected_at is not None and before.at - session.disconnected_at >= answer.at - before.at
+    def _was_closing_impossible(self, session: Session, previous_dump: CommandAnswer, dump: CommandAnswer) -> bool:
+        """Return whether the leader was frozen between two dumps, or the client had no connection."""
+        outage = self._leader_outage
+        if outage is not None and outage.were_others_serving and previous_dump.server == dump.server:
+            has_ended_with_frozen_leader = session.id not in outage.surviving_session_ids
+            if has_ended_with_frozen_leader:
+                return True
 
-    def _add_ephemerals(self, gone: Iterable[Session], before: CommandAnswer) -> None:
+        if session.disconnected_at is None:
+            return False
+        disconnected_for_ms = previous_dump.at - session.disconnected_at
+        return disconnected_for_ms >= dump.at - previous_dump.at
+
+    def _add_ephemerals(self, ended_sessions: Iterable[Session], previous_dump: CommandAnswer) -> None:
         """Note which ephemeral znodes sessions had in the last answer before they were lost."""
-        paths = {session.id: list[str]() for session in gone if session.expired is not False and session.paths is None}
-        if not paths:
+        paths_by_id = {
+            session.id: list[str]()
+            for session in ended_sessions
+            if session.has_expired is not False and session.paths is None
+        }
+        if not paths_by_id:
             return
 
-        for id, path in parse_all_ephemerals(before):
-            if id in paths:
-                paths[id].append(path)
-        for id, ephemerals in paths.items():
+        for id, path in parse_all_ephemerals(previous_dump):
+            if id in paths_by_id:
+                paths_by_id[id].append(path)
+        for id, ephemerals in paths_by_id.items():
             self.by_id[id].paths = tuple(ephemerals)
 
-    def _update_expiry_times(self, answer: CommandAnswer, due: Mapping[int, int]) -> None:
-        """Take the times of an answer, and note since when each has been the same."""
-        before = self._last_dump
-        previous = self._expiries
-        if before is not None and answer.way is not before.way:  # AdminServer and four-letter words show other clocks
-            previous = {id: expiry._replace(due_at=due.get(id, 0)) for id, expiry in previous.items()}
-        if before is not None and (before.server != answer.server or self._others_were_serving is not None):
-            self._resumed_at = self.needs_counter_after = answer.at
-            # A new leader starts the time of every session again, so only a connection shows that its client is alive.
-            closed_at = max(before.at, self._leaderless_at)  # an election closes all connections
-            reconnected_ids = {
-                id for id, session in list(self.by_id.items()) if (session.last_listed_at or 0) > closed_at
-            }
-            previous = {id: expiry._replace(due_at=due.get(id, 0)) for id, expiry in previous.items()}
-            for id in reconnected_ids & previous.keys():
-                previous[id] = previous[id]._replace(due_at=0)  # so its time counts as moved
+    def _update_expiry_times(self, dump: CommandAnswer, due_at_by_id: Mapping[int, int]) -> None:
+        """Take the times of a dump, and note since when each has been the same."""
+        previous_dump = self._last_dump
+        previous_expiries = self._expiries
+        if previous_dump is not None:
+            if previous_dump.server != dump.server or self._leader_outage is not None:
+                self._leader_resumed_at = self.needs_counter_after = dump.at
+                previous_expiries = self._rebase_after_election(previous_dump, due_at_by_id)
+            elif dump.way is not previous_dump.way:  # AdminServer and four-letter words show other clocks
+                previous_expiries = self._rebase_expiries(due_at_by_id)
 
-        earlier_at = 0 if before is None else before.at
+        previous_at = 0 if previous_dump is None else previous_dump.at
         expiries = {}
-        for id, due_at in due.items():
-            expiry = previous.get(id)
+        for id, due_at in due_at_by_id.items():
+            expiry = previous_expiries.get(id)
             # Sessions expire on ticks. The time that a four-letter word shows may differ by a second without a reason.
             if expiry is None or abs(expiry.due_at - due_at) >= self.tick_ms:
-                expiry = Expiry(due_at, answer.at, earlier_at)
+                expiry = Expiry(due_at, unchanged_since=dump.at, changed_after=previous_at)
             expiries[id] = expiry
         self._expiries = expiries
 
-    def _find_silent(self, answer: CommandAnswer) -> dict[int, int]:
+    def _rebase_expiries(self, due_at_by_id: Mapping[int, int]) -> dict[int, Expiry]:
+        """Return the last expiries with the times of another clock, so that none of them counts as moved."""
+        return {id: expiry._replace(due_at=due_at_by_id.get(id, 0)) for id, expiry in self._expiries.items()}
+
+    def _rebase_after_election(
+        self, previous_dump: CommandAnswer, due_at_by_id: Mapping[int, int]
+    ) -> dict[int, Expiry]:
+        # A new leader starts the time of every session again, so only a connection shows that its client is alive.
+        expiries = self._rebase_expiries(due_at_by_id)
+        connections_closed_at = max(previous_dump.at, self._leaderless_at)
+
+        for id, session in list(self.by_id.items()):
+            has_reconnected = (session.last_listed_at or 0) > connections_closed_at
+            if has_reconnected and id in expiries:
+                expiries[id] = expiries[id]._replace(due_at=0)  # so its time counts as moved
+        return expiries
+
+    def _measure_silences_ms(self, dump: CommandAnswer) -> dict[int, int]:
         """Return how long (ms) clients have been silent that may soon lose a session which they need."""
-        silent = {}
-        abandoned = set()
+        silent_ms_by_id = {}
+        abandoned_ids = set()
         for id, expiry in self._expiries.items():
-            silent_ms = answer.at - expiry.unchanged_since
+            silent_ms = dump.at - expiry.unchanged_since
             session = self.by_id.get(id) if silent_ms > 0 else None
             if session is None or not session.timeout_ms:
                 continue
-            if silent_ms > max(self._tolerated_silence_ms(session.timeout_ms), session.timeout_ms // 2):
-                silent[id] = silent_ms
-                if self._was_left_at_once(session, expiry):
-                    abandoned.add(id)
+            if silent_ms > max(self._compute_tolerated_silence_ms(session.timeout_ms), session.timeout_ms // 2):
+                silent_ms_by_id[id] = silent_ms
+                if self._was_abandoned_soon(session, expiry):
+                    abandoned_ids.add(id)
 
-        if abandoned:
-            abandoned.difference_update(id for id, _ in parse_all_ephemerals(answer))
-        return {id: silent_ms for id, silent_ms in silent.items() if id not in abandoned}
+        if abandoned_ids:  # a session with ephemeral znodes matters, however briefly it was used
+            abandoned_ids.difference_update(id for id, _ in parse_all_ephemerals(dump))
+        return {id: silent_ms for id, silent_ms in silent_ms_by_id.items() if id not in abandoned_ids}
 
-    def _was_left_at_once(self, session: Session, expiry: Expiry) -> bool:
+    def _was_abandoned_soon(self, session: Session, expiry: Expiry) -> bool:
         """Return whether a client only used its session for a moment, and has no connection any more."""
-        if session.opened_after is None or (session.last_listed_at is not None and session.disconnected_at is None):
+        is_connected = session.last_listed_at is not None and session.disconnected_at is None
+        if is_connected or session.opened_after is None:
             return False
-        return is_brief(expiry.unchanged_since - session.opened_after, session.timeout_ms, self.tick_ms)
+        used_ms = expiry.unchanged_since - session.opened_after
+        return is_brief_use(used_ms, session.timeout_ms, self.tick_ms)
 
     def _note_last_ping(self, session: Session) -> None:
         """Note when the leader last learnt that the client of an ended session was alive."""
         if (expiry := self._expiries.get(session.id)) is not None:
-            session.heard_after = max(session.heard_after or 0, expiry.changed_after) or None
+            # Its time of expiry last moved after this time, which only a ping or a request does.
+            session.client_alive_after = max(session.client_alive_after or 0, expiry.changed_after) or None
 
-    def _tolerated_silence_ms(self, timeout_ms: int) -> int:
+    def _compute_tolerated_silence_ms(self, timeout_ms: int) -> int:
         """Return how long (ms) a client may seem silent. It pings every third of its timeout, and ticks hide some."""
-        return max(timeout_ms // 3 + self.tick_ms // 2, self.tick_ms) + PING_TOLERANCE_MS
+        ping_interval_ms = timeout_ms // 3
+        relay_delay_ms = self.tick_ms // 2  # followers report pings twice per tick
+        return max(ping_interval_ms + relay_delay_ms, self.tick_ms) + PING_TOLERANCE_MS
 
     def _forget_old_sessions(self, now: int) -> None:
         """Forget sessions that ended long ago, or that no server mentions any more. There may be many closed ones."""
         if now < self._cleaned_at + CLEANUP_INTERVAL_MS:
             return
         self._cleaned_at = now
-        self._own_sessions = {
+
+        self._own_sessions_seen_at = {
             id: at
-            for id, at in list(self._own_sessions.items())
+            for id, at in list(self._own_sessions_seen_at.items())
             if id in self._expiries or at > now - SESSION_RETENTION_MS
         }
         for id, session in list(self.by_id.items()):
             last_seen_at = session.ended_at or max(session.last_listed_at or 0, session.opened_at or 0)
-            retention_ms = CLOSED_SESSION_RETENTION_MS if session.expired is False else SESSION_RETENTION_MS
+            retention_ms = CLOSED_SESSION_RETENTION_MS if session.has_expired is False else SESSION_RETENTION_MS
             if last_seen_at < now - retention_ms and (session.ended_at or id not in self._expiries):
                 del self.by_id[id]
 
-    def _get_or_add(self, id: int) -> Session:
+    def _get_or_add_session(self, id: int) -> Session:
         return self.by_id.get(id) or self.by_id.setdefault(id, Session(id))

@@ -12,7 +12,7 @@ from zkdash.common import released_texts
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.facts import LossEvidence
 from zkdash.features.sessions.session import Session
-from zkdash.features.sessions.verdict import Finding, LossKind, LossVerdict, explain
+from zkdash.features.sessions.verdict import Finding, LossKind, LossVerdict, explain_losses
 from zkdash.store import Store
 from zkdash.store.rows import Row, from_row, to_storable_text
 
@@ -59,7 +59,7 @@ class Loss:
     finding: Finding = Finding.NONE
 
 
-async def find(store: Store, clusters: Collection[str], limit: int, **filters: Any) -> list[Loss]:
+async def read_stored_losses(store: Store, clusters: Collection[str], limit: int, **filters: Any) -> list[Loss]:
     """Return the latest losses. For `filters` see `queries.find`. Raises StoreUnavailable."""
     return [_to_loss(row) for row in await store.read(queries.find, clusters, limit=limit, **filters)]
 
@@ -68,7 +68,7 @@ def _to_loss(row: Row) -> Loss:
     evidence = tuple(orjson.loads(row["evidence"]))
     sessions = tuple(LostSession(**session) for session in orjson.loads(row["sessions"]))
     finding = row["finding"]
-    if finding is None:
+    if finding is None:  # earlier releases didn't store it
         finding = released_texts.find_loss_finding(row["sentence"], evidence)
     return from_row(Loss, row, evidence=evidence, sessions=sessions, finding=Finding(finding))
 
@@ -83,7 +83,7 @@ class ExplainedLoss(NamedTuple):
 def explain_as_rows(cluster: str, facts: LossEvidence) -> list[ExplainedLoss]:
     """Explain all losses."""
     losses = []
-    for verdict in explain(facts):
+    for verdict in explain_losses(facts):
         session_ids = {session.id for session in verdict.sessions}
         losses.append(ExplainedLoss(_to_row(cluster, verdict, facts), session_ids))
     return losses
@@ -118,7 +118,7 @@ def _to_lost_session(session: Session, facts: LossEvidence) -> LostSession:
         opened=session.opened_at,
         silent=session.silent_since,
         ended=session.expired_at,
-        back=facts.returned_at(session),
+        back=facts.find_return_time(session),
         ephemerals=None if session.paths is None else len(paths),
         paths=paths[:MAX_STORED_PATHS],
     )

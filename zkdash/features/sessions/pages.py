@@ -12,7 +12,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.ensemble.clients import fetch_clients, to_zookeeper_notation
 from zkdash.features.sessions.losses import Loss
-from zkdash.features.sessions.views import advise_on_loss, get_visibility, read_harmless, read_losses
+from zkdash.features.sessions.views import advise_on_loss, get_visibility, read_harmless_sessions, read_losses
 from zkdash.web.components.applications import list_owner_roles
 from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
 from zkdash.web.core.query import Query
@@ -63,7 +63,7 @@ async def show_client(request: web.Request) -> web.Response:
         names=list_owner_roles(request.app[ZKDASH].apps.latest(cluster.name), ephemeral_paths),
         losses=losses,
         connected=connected,
-        census=all_clients,
+        all_clients=all_clients,
         operations=OPERATIONS,
     )
 
@@ -74,15 +74,18 @@ async def _render(
     """Render a page with `losses`, the latest first. It also says what zkdash can't see, or didn't in the last day."""
     now = now_ms()
     periods = (await visible_to(request).events.lanes([cluster.name], now - DAY_MS, now))[cluster.name]
-    gaps = [
-        period for period in reversed(periods[1:]) if period.state is None
-    ]  # before zkdash's first start, it's none
+    # The first period is left out: it may be the time before zkdash's first start.
+    unwatched_periods = [period for period in reversed(periods[1:]) if period.state is None]
 
-    sight = get_visibility(request, cluster)
-    missing = [result for result in (sight.losses, sight.addresses) if result.outcome is Outcome.NOT_CHECKED]
-    checked_since = sight.checked_since
+    visibility = get_visibility(request, cluster)
+    skipped_checks = [
+        result
+        for result in (visibility.losses_check, visibility.addresses_check)
+        if result.outcome is Outcome.NOT_CHECKED
+    ]
+    checked_since = visibility.checked_since
     if address and checked_since is not None:
-        checked_since = None if missing else max(checked_since, sight.addresses.since or 0)
+        checked_since = None if skipped_checks else max(checked_since, visibility.addresses_check.since or 0)
 
     return render(
         request,
@@ -90,12 +93,12 @@ async def _render(
         cluster=cluster,
         address=address,
         losses=sorted(losses, key=lambda loss: loss.last, reverse=True),  # some were noticed late
-        harmless=await read_harmless(request, cluster, address),
+        harmless=await read_harmless_sessions(request, cluster, address),
         what_to_check=advise_on_loss,
-        sight=sight,
+        visibility=visibility,
         checked_since=checked_since,
-        not_checked=missing[0] if missing else None,
+        not_checked=skipped_checks[0] if skipped_checks else None,
         whitelist_advice=advise_on_whitelist(),
-        unwatched=gaps,
+        unwatched_periods=unwatched_periods,
         **content,
     )

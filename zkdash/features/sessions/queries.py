@@ -16,9 +16,9 @@ from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, losses
 
 L = get_logger("zkdash.store.losses")  # its name in released versions
-MAX_BYTES = 256 << 20
+MAX_TOTAL_BYTES = 256 << 20
 """The limit for the losses of all clusters together."""
-ROW_BYTES = 100
+ROW_OVERHEAD_BYTES = 100
 """About how much a row needs besides its texts: for numbers and indexes."""
 
 
@@ -30,7 +30,7 @@ async def put(connection: Connection, loss_id: int, loss: Row) -> int:
     return loss_id
 
 
-async def forget(connection: Connection, loss_ids: Collection[int]) -> None:
+async def delete_losses(connection: Connection, loss_ids: Collection[int]) -> None:
     """Delete losses."""
     await connection.execute(delete(losses).where(losses.c.id.in_(loss_ids)))
 
@@ -74,12 +74,12 @@ async def prune(connection: Connection, before: int, limit: int) -> int:
 
 
 async def prune_to_size(database: store.Store) -> list[str]:
-    """Delete losses beyond MAX_BYTES, or log why that isn't possible now. Returns the clusters that lost some.
+    """Delete losses beyond MAX_TOTAL_BYTES, or log why that isn't possible now. Returns the affected clusters.
 
     The clusters with the most data lose their oldest, so that a noisy one doesn't cost the others their history.
     """
     try:
-        first_ids = await database.read(_find_first_ids_to_keep, MAX_BYTES)
+        first_ids = await database.read(_find_first_ids_to_keep, MAX_TOTAL_BYTES)
     except StoreUnavailable as error:
         L.warning("The size of lost sessions couldn't be measured.", struct_data={"why": str(error)})
         return []
@@ -92,25 +92,25 @@ async def prune_to_size(database: store.Store) -> list[str]:
 
 async def _find_first_ids_to_keep(connection: Connection, max_bytes: int) -> dict[str, int]:
     """Return the id of the oldest loss that fits, for each cluster that has more than its share."""
-    row_bytes = _measure_row(connection)
+    row_bytes = _build_row_size_expression(connection)
     totals = await connection.execute(select(losses.c.cluster, func.sum(row_bytes)).group_by(losses.c.cluster))
     bytes_by_cluster = {cluster: int(size) for cluster, size in totals}
-    share_bytes = _compute_share(bytes_by_cluster.values(), max_bytes)
+    share_bytes = _compute_fair_share_bytes(bytes_by_cluster.values(), max_bytes)
 
     first_ids = {}
     for cluster, size in bytes_by_cluster.items():
         if size <= share_bytes:
             continue
-        with_newer = func.sum(row_bytes).over(order_by=losses.c.id.desc())
-        rows = select(losses.c.id, with_newer.label("bytes")).where(losses.c.cluster == cluster).subquery()
+        bytes_including_newer = func.sum(row_bytes).over(order_by=losses.c.id.desc())
+        rows = select(losses.c.id, bytes_including_newer.label("bytes")).where(losses.c.cluster == cluster).subquery()
         last_excess_id = await connection.scalar(select(func.max(rows.c.id)).where(rows.c.bytes > share_bytes))
         first_ids[cluster] = (last_excess_id or 0) + 1
     return first_ids
 
 
-def _measure_row(connection: Connection) -> sa.ColumnElement[int]:
+def _build_row_size_expression(connection: Connection) -> sa.ColumnElement[int]:
     """Return an expression for the bytes of a row."""
-    size: sa.ColumnElement[int] = sa.literal(ROW_BYTES)
+    size: sa.ColumnElement[int] = sa.literal(ROW_OVERHEAD_BYTES)
     for column in losses.columns:
         if not isinstance(column.type, sa.Text):
             continue
@@ -122,7 +122,7 @@ def _measure_row(connection: Connection) -> sa.ColumnElement[int]:
     return size
 
 
-def _compute_share(sizes: Collection[int], max_bytes: int) -> int:
+def _compute_fair_share_bytes(sizes: Collection[int], max_bytes: int) -> int:
     """Return how many bytes each cluster may keep, if those that need less leave the rest to the others."""
     free_bytes = max_bytes
     for index, size in enumerate(sorted(sizes)):

@@ -16,34 +16,34 @@ from zkdash.features.sessions.session import Session
 from zkdash.features.sessions.verdict import LossKind
 from zkdash.store.schema import Connection
 
-Rows = dict[int, dict[str, Any]]
+LossRowsById = dict[int, dict[str, Any]]
 """Stored losses by id."""
 
 
 class Revision:
-    """The changes of one explanation. `old_loss_ids` and `new_loss_ids` are by session, before and after it."""
+    """The changes of one explanation."""
 
     def __init__(
         self,
         *,
-        stored: Rows,
-        old_loss_ids: Mapping[int, int],
+        stored_losses: LossRowsById,
+        old_loss_id_by_session: Mapping[int, int],
         sessions: Mapping[int, Session],
         final_loss_ids: set[int],
     ) -> None:
-        self.stored = stored
-        self._old_loss_ids = old_loss_ids
+        self.stored_losses = stored_losses
+        self._old_loss_id_by_session = old_loss_id_by_session
         self._old_final_loss_ids = final_loss_ids
 
         # A session that zkdash has forgotten stays part of its loss. Another thread may forget it at any time.
-        self._remembered: dict[int, Session] = {}
-        for session_id in old_loss_ids:
+        self._remembered_sessions: dict[int, Session] = {}
+        for session_id in old_loss_id_by_session:
             if (session := sessions.get(session_id)) is not None:
-                self._remembered[session_id] = session
+                self._remembered_sessions[session_id] = session
 
-        self.new_loss_ids: dict[int, int] = {}
+        self.new_loss_id_by_session: dict[int, int] = {}
         self.final_loss_ids = set(final_loss_ids)
-        self.changed_rows: Rows = {}
+        self.changed_rows: LossRowsById = {}
         self.new_sessions_by_kind: Counter[str] = Counter()
         self._harmless_session_ids: set[int] = set()
 
@@ -52,10 +52,10 @@ class Revision:
         if self.find_new_sessions(session_ids):
             return False
 
-        loss_ids = {session_id: self._old_loss_ids[session_id] for session_id in session_ids}
+        loss_ids = {session_id: self._old_loss_id_by_session[session_id] for session_id in session_ids}
         is_settled = is_too_old or self._old_final_loss_ids.issuperset(loss_ids.values())
         if is_settled:
-            self.new_loss_ids |= loss_ids
+            self.new_loss_id_by_session |= loss_ids
         return is_settled
 
     async def store_loss(
@@ -63,15 +63,15 @@ class Revision:
     ) -> None:
         """Insert a loss, or update the one that it continues."""
         loss_id = self._find_continued_loss(session_ids)
-        old_row = self.stored.get(loss_id, {"first": row["first"], "number": 0, "announced": ""})
-        row = row | self._carry_over(loss_id, old_row, session_ids)
+        old_row = self.stored_losses.get(loss_id, {"first": row["first"], "number": 0, "announced": ""})
+        row = row | self._update_number_and_announcement(loss_id, old_row, session_ids)
         row["first"] = min(row["first"], old_row["first"])
 
         if any(old_row.get(column) != value for column, value in row.items()):
             loss_id = await queries.put(connection, loss_id, row)
             self.changed_rows[loss_id] = old_row | row
 
-        self.new_loss_ids |= dict.fromkeys(session_ids, loss_id)
+        self.new_loss_id_by_session |= dict.fromkeys(session_ids, loss_id)
         if is_final:
             self.final_loss_ids.add(loss_id)
         if row["kind"] == LossKind.NOT_CLOSED:
@@ -81,14 +81,20 @@ class Revision:
 
     def _find_continued_loss(self, session_ids: set[int]) -> int:
         """Return the id of the stored loss that these sessions continue; 0 for none."""
-        candidates = {self._old_loss_ids[session_id] for session_id in session_ids & self._old_loss_ids.keys()}
-        return min(candidates.difference(self.new_loss_ids.values()), default=0)
+        candidates = {
+            self._old_loss_id_by_session[session_id] for session_id in session_ids & self._old_loss_id_by_session.keys()
+        }
+        return min(candidates.difference(self.new_loss_id_by_session.values()), default=0)
 
-    def _carry_over(self, loss_id: int, old_row: Mapping[str, Any], session_ids: set[int]) -> dict[str, Any]:
+    def _update_number_and_announcement(
+        self, loss_id: int, old_row: Mapping[str, Any], session_ids: set[int]
+    ) -> dict[str, Any]:
         """Return the columns that depend on which sessions have joined a loss, and which have left it."""
-        joined = [session_id for session_id in session_ids if self._old_loss_ids.get(session_id) != loss_id]
-        members = [session for id, session in self._remembered.items() if self._old_loss_ids[id] == loss_id]
-        departed = [session for session in members if session.id not in session_ids]
+        joined = [session_id for session_id in session_ids if self._old_loss_id_by_session.get(session_id) != loss_id]
+        old_sessions = [
+            session for id, session in self._remembered_sessions.items() if self._old_loss_id_by_session[id] == loss_id
+        ]
+        departed = [session for session in old_sessions if session.id not in session_ids]
         needs_new_announcement = any(session.ended_at is None for session in departed)
 
         return {
@@ -98,16 +104,20 @@ class Revision:
 
     def find_new_sessions(self, session_ids: set[int]) -> set[int]:
         """Return those of the sessions that weren't part of any loss."""
-        return {session_id for session_id in session_ids if session_id not in self._old_loss_ids}
+        return {session_id for session_id in session_ids if session_id not in self._old_loss_id_by_session}
 
     def find_obsolete_losses(self) -> set[int]:
-        old_ids = {self._old_loss_ids[session_id] for session_id in self._remembered}
-        return old_ids.difference(self.new_loss_ids.values())
+        old_ids = {self._old_loss_id_by_session[session_id] for session_id in self._remembered_sessions}
+        return old_ids.difference(self.new_loss_id_by_session.values())
 
-    def find_cleared_sessions(self) -> set[int]:
+    def find_sessions_no_longer_lost(self) -> set[int]:
         """Return the sessions that don't count as lost any more."""
-        return (self._old_loss_ids.keys() - self.new_loss_ids.keys()) | self._harmless_session_ids
+        return (self._old_loss_id_by_session.keys() - self.new_loss_id_by_session.keys()) | self._harmless_session_ids
 
     def count_reopened_sessions(self) -> Counter[int]:
         """Return how many sessions of each stored loss have turned out to be open."""
-        return Counter(self._old_loss_ids[id] for id, session in self._remembered.items() if session.ended_at is None)
+        return Counter(
+            self._old_loss_id_by_session[id]
+            for id, session in self._remembered_sessions.items()
+            if session.ended_at is None
+        )

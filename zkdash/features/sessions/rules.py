@@ -27,11 +27,11 @@ class ClientCounts:
     silent: ClientCount
 
 
-def _too_many_lost(counts: ClientCounts, settings: RuleConfig) -> Evaluations:
+def _evaluate_lost_clients(counts: ClientCounts, settings: RuleConfig) -> Evaluations:
     return {"": _compare_with_limits(counts.lost, settings)}
 
 
-def _too_many_silent(counts: ClientCounts, settings: RuleConfig) -> Evaluations:
+def _evaluate_silent_clients(counts: ClientCounts, settings: RuleConfig) -> Evaluations:
     return {"": _compare_with_limits(counts.silent, settings)}
 
 
@@ -39,14 +39,15 @@ def _compare_with_limits(clients: ClientCount, settings: RuleConfig) -> Evaluati
     for severity, limit in ((Severity.CRITICAL, settings.critical), (Severity.WARNING, settings.warning)):
         if limit is not None and clients.number > limit:
             return Evaluation(
-                True,
-                severity,
-                clients.description,
+                is_true=True,
+                severity=severity,
+                summary=clients.description,
                 limit=f"{limit:,.0f}",
                 advice="its lost sessions",
                 number=clients.number,
             )
-    return Evaluation(False if clients.complete else None, summary=clients.description)
+    is_true = False if clients.complete else None  # an incomplete count proves nothing
+    return Evaluation(is_true, summary=clients.description)
 
 
 RULES = (
@@ -56,7 +57,7 @@ RULES = (
         severity="warning or critical",
         default="10 / 100",
         unit=Unit.NUMBER,
-        condition=_too_many_lost,
+        condition=_evaluate_lost_clients,
         firing="has many lost sessions",
         resolved="has had few lost sessions lately",
         cause=CauseGroup.OUTAGE,
@@ -68,7 +69,7 @@ RULES = (
         severity="warning or critical",
         default="10 / 100",
         unit=Unit.NUMBER,
-        condition=_too_many_silent,
+        condition=_evaluate_silent_clients,
         firing="has clients that will soon lose their sessions",
         resolved="has no such silent clients any more",
         cause=CauseGroup.OUTAGE,

@@ -13,7 +13,7 @@ class Session:
     opened_at: int | None = None
     timeout_ms: int = 0
     ended_at: int | None = None
-    expired: bool | None = None
+    has_expired: bool | None = None
     """Whether the servers ended it, not its client."""
     is_confirmed: bool = False
     """Whether a transaction says how it ended."""
@@ -25,12 +25,12 @@ class Session:
     last_listed_at: int | None = None
     disconnected_at: int | None = None
     """When its server first listed its connections without this one."""
-    heard_after: int | None = None
+    client_alive_after: int | None = None
     """A server received something from the client after this time."""
     packets_received: int = -1
     paths: tuple[str, ...] | None = None
     """The ephemeral znodes that were removed with it."""
-    absent_at: int | None = None
+    last_absent_at: int | None = None
     """When the leader didn't have it yet."""
     renewed_at: int | None = None
     """When the leader first showed its last time of expiry."""
@@ -38,7 +38,7 @@ class Session:
     @property
     def opened_after(self) -> int | None:
         """The earliest time when it can have been opened. None if it may be much older than zkdash's first sight."""
-        return self.opened_at or self.absent_at
+        return self.opened_at or self.last_absent_at  # without the exact time: the last dump that lacked it
 
     @property
     def began_at(self) -> int:
@@ -53,7 +53,7 @@ class Session:
     @property
     def silent_since(self) -> int:
         """For an expired session: the last time when its client can have been heard."""
-        return (self.ended_at or 0) - self.timeout_ms
+        return self.expired_at - self.timeout_ms
 
     @property
     def ping_interval_ms(self) -> int:
@@ -65,9 +65,12 @@ class Session:
         """For an expired session: whether its connection was still listed long after the client's last ping."""
         if self.last_listed_at is None:
             return False
-        return self.expired_at - self.last_listed_at < self.timeout_ms * 2 // 3
+        # A connection that had closed with the last ping would have been gone for almost the whole timeout.
+        unlisted_ms = self.expired_at - self.last_listed_at
+        return unlisted_ms < self.timeout_ms * 2 // 3
 
 
-def is_brief(used_ms: int, timeout_ms: int, tick_ms: int) -> bool:
+def is_brief_use(used_ms: int, timeout_ms: int, tick_ms: int) -> bool:
     """Return whether a session was only used until about when its first ping was due."""
-    return used_ms < timeout_ms // 3 + 2 * tick_ms
+    first_ping_after_ms = timeout_ms // 3
+    return used_ms < first_ping_after_ms + 2 * tick_ms

@@ -8,5 +8,5 @@ from zkdash.common.bus import Topic
 
 SESSIONS_LOST: Topic[[str, Mapping[str, int]]] = Topic("Sessions.lost!")
 """Lost sessions have been committed: the cluster's name, and the number of new losses by kind."""
-SESSIONS_SIGHT_CHANGED: Topic[[str]] = Topic("Sessions.sight!")
+SESSION_VISIBILITY_CHANGED: Topic[[str]] = Topic("Sessions.sight!")
 """zkdash can see more or less of a cluster's sessions than before: the cluster's name."""

@@ -34,9 +34,9 @@ from zkdash.common.clock import format_duration
 from zkdash.common.words import count, listed
 from zkdash.ensemble.networks import guess_network
 from zkdash.ensemble.server_states import ServerState, find_states_during
-from zkdash.features.sessions.facts import LEADER_LOSS_NOTICE_MS, RECONNECT_WINDOW_MS, Failure, LossEvidence
+from zkdash.features.sessions.facts import LEADER_LOSS_NOTICE_MS, RECONNECT_WINDOW_MS, LossEvidence, ServerFailure
 from zkdash.features.sessions.known import ANY_LEADER, CLOCK_PRECISION_MS
-from zkdash.features.sessions.session import Session, is_brief
+from zkdash.features.sessions.session import Session, is_brief_use
 
 MIN_LOOP_SESSIONS = 4
 """An address that loses this many sessions soon after they were opened has a client that restarts in a loop."""
@@ -80,7 +80,7 @@ class Cause(NamedTuple):
     subject: str = ""
 
 
-NOT_KNOWN = Cause(LossKind.UNKNOWN)
+UNKNOWN_CAUSE = Cause(LossKind.UNKNOWN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +95,7 @@ class LossVerdict:
     finding: Finding = Finding.NONE
 
 
-def explain(facts: LossEvidence) -> list[LossVerdict]:
+def explain_losses(facts: LossEvidence) -> list[LossVerdict]:
     """Explain all losses."""
     lost = [session for session in facts.sessions if _is_lost(session, facts)]
     lost.sort(key=lambda session: session.silent_since)
@@ -111,10 +111,10 @@ def explain(facts: LossEvidence) -> list[LossVerdict]:
 
     explained = {session for verdict in verdicts for session in verdict.sessions}
     for cause, sessions in groups:
-        if rest := [session for session in sessions if session not in explained]:
-            verdicts.append(_build_verdict(cause, rest, facts))
+        if unexplained := [session for session in sessions if session not in explained]:
+            verdicts.append(_build_verdict(cause, unexplained, facts))
     if harmless:
-        verdicts.append(LossVerdict(LossKind.NOT_CLOSED, "", NOT_CLOSED, (), tuple(harmless)))
+        verdicts.append(LossVerdict(LossKind.NOT_CLOSED, "", NOT_CLOSED_SENTENCE, (), tuple(harmless)))
     return verdicts
 
 
@@ -126,27 +126,26 @@ def _is_lost(session: Session, facts: LossEvidence) -> bool:
 
     An administrator can end sessions too, and some clients close theirs with a request of number 0, like the servers.
     """
-    # If no server has listed it, and nothing was heard from it, it may have been zkdash's own before a restart.
-    if (
-        not session.expired
-        or session.ended_at is None
-        or not (session.timeout_ms or session.paths or session.heard_after)
-    ):
+    if not session.has_expired or session.ended_at is None:
         return False
+    if not (session.timeout_ms or session.paths or session.client_alive_after):
+        return False  # nothing is known about it: it may have been zkdash's own before a restart
     if session.opened_at is not None and session.ended_at - session.opened_at < session.timeout_ms:
-        return False
-    if not _was_heard(session):
+        return False  # too young to expire, so somebody has ended it
+    if not _was_heard_too_late_to_expire(session):
         return True
 
     # If its server or the leader has failed since then, the pings may not have counted.
-    servers = session.server, facts.leader_at(session.silent_since)
-    since = session.silent_since - facts.slack_ms
+    servers = session.server, facts.find_leader_at(session.silent_since)
+    since = session.silent_since - facts.expiry_tolerance_ms
     return any(facts.find_failures(server, since, session.ended_at + LEADER_LOSS_NOTICE_MS) for server in servers)
 
 
-def _was_heard(session: Session) -> bool:
+def _was_heard_too_late_to_expire(session: Session) -> bool:
     """Return whether a server received something from the client while it should have been silent."""
-    return bool(session.timeout_ms) and session.heard_after is not None and session.heard_after > session.silent_since
+    if not session.timeout_ms or session.client_alive_after is None:
+        return False
+    return session.client_alive_after > session.silent_since
 
 
 # 2. Why was each of them lost?
@@ -155,63 +154,70 @@ def _was_heard(session: Session) -> bool:
 def _find_cause(session: Session, facts: LossEvidence) -> Cause:
     return (
         _check_missing_facts(session, facts)
-        or _check_election(session, facts)
-        or _check_replaced_session(session, facts)
+        or _blame_election(session, facts)
+        or _blame_server_of_replaced_session(session, facts)
         or _check_zkdash_cut_off(session, facts)
-        or _check_long_failure(session, facts)
-        or _check_paused_leader(session, facts)
-        or _check_connection_limit(session, facts)
-        or _check_restart(session, facts)
-        or _check_client(session, facts)
-        or NOT_KNOWN
+        or _blame_long_failure(session, facts)
+        or _blame_paused_leader(session, facts)
+        or _blame_connection_limit(session, facts)
+        or _blame_restart(session, facts)
+        or _blame_client(session, facts)
+        or UNKNOWN_CAUSE
     )
 
 
 def _check_missing_facts(session: Session, facts: LossEvidence) -> Cause | None:
     """Without probes of its server, nothing proves that the client is to blame."""
-    was_probed = any(state.serves or state.fails for state in _states_of_server(session, facts))
+    was_probed = any(state.serves or state.fails for state in _find_server_states(session, facts))
     if session.timeout_ms and session.address and was_probed:
-        return None
-    return NOT_KNOWN
+        return None  # enough is known to look for the cause
+    return UNKNOWN_CAUSE
 
 
-def _check_election(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_election(session: Session, facts: LossEvidence) -> Cause | None:
     """An election closes every connection, and starts the time of every session again."""
-    elected_at = _find_fatal_election(session, facts)
+    elected_at = _find_fatal_election_time(session, facts)
     if elected_at is None:
         return None
-    stable_at = min(elected_at - 2 * session.timeout_ms, session.last_listed_at or 0) - facts.late_ms
-    old_leader = facts.leader_at(stable_at)
+
+    # The ensemble still worked at this time.
+    before_election_at = min(elected_at - 2 * session.timeout_ms, session.last_listed_at or 0) - facts.late_ms
+    old_leader = facts.find_leader_at(before_election_at)
 
     if _had_left_before_election(session, facts, old_leader, elected_at):
         return Cause(LossKind.CLIENT, session.address)
-    if facts.had_no_connection_left(session):
+    if facts.hit_connection_limit(session):
         return Cause(LossKind.LIMIT, session.address)
 
-    for failure in facts.find_failures(session.server, stable_at, session.expired_at):
+    for failure in facts.find_failures(session.server, before_election_at, session.expired_at):
         if failure.start <= elected_at + facts.late_ms and failure.end >= session.expired_at:
             return Cause(LossKind.SERVER, session.server)  # it didn't come back in time
 
     # zkdash may have noticed the new leader before its epoch, as if there had been two elections.
-    for former_leader in (old_leader, facts.leader_at(elected_at - 1)):
-        if _was_misled_by(former_leader, session, facts):
+    for former_leader in (old_leader, facts.find_leader_at(elected_at - 1)):
+        if _was_expired_by_deposed_leader(former_leader, session, facts):
             return Cause(LossKind.SERVER, former_leader)
 
-    never_returned = not facts.saw_new_session(session) and facts.now > session.expired_at + RECONNECT_WINDOW_MS
+    never_returned = not facts.has_later_session(session) and facts.now > session.expired_at + RECONNECT_WINDOW_MS
     if never_returned:
         return Cause(LossKind.CLIENT, session.address)
-    if facts.were_together_in({ServerState.DOWN, ServerState.SILENT}, share=0.5, since=stable_at, until=elected_at):
+
+    failed_states = {ServerState.DOWN, ServerState.SILENT}
+    had_no_quorum = facts.were_servers_in_states(
+        failed_states, min_share=0.5, since=before_election_at, until=elected_at
+    )
+    if had_no_quorum:
         return Cause(LossKind.ENSEMBLE)
-    return _check_replaced_session(session, facts) or Cause(LossKind.ELECTION)
+    return _blame_server_of_replaced_session(session, facts) or Cause(LossKind.ELECTION)
 
 
-def _find_fatal_election(session: Session, facts: LossEvidence) -> int | None:
+def _find_fatal_election_time(session: Session, facts: LossEvidence) -> int | None:
     """Return the time of the election after which a session expired without being connected again."""
-    elected_at = max((at for at in facts.elections if at <= session.expired_at), default=None)
+    elected_at = max((at for at in facts.election_times if at <= session.expired_at), default=None)
     if elected_at is None:
         return None
 
-    outlived_timeout = session.expired_at - elected_at >= session.timeout_ms + facts.slack_ms
+    outlived_timeout = session.expired_at - elected_at >= session.timeout_ms + facts.expiry_tolerance_ms
     has_reconnected = (session.last_listed_at or 0) >= elected_at
     if outlived_timeout or has_reconnected:
         return None
@@ -220,7 +226,7 @@ def _find_fatal_election(session: Session, facts: LossEvidence) -> int | None:
 
 def _had_left_before_election(session: Session, facts: LossEvidence, old_leader: str, elected_at: int) -> bool:
     """Return whether the client had closed its connection before its server or the leader failed."""
-    closed_at = _closed_by_client_at(session, facts)
+    closed_at = _find_time_closed_by_client(session, facts)
     for server in (session.server, old_leader):
         failures = facts.find_failures(server, session.last_listed_at or 0, elected_at)
         if any(closed_at <= failure.start < elected_at for failure in failures):
@@ -228,159 +234,171 @@ def _had_left_before_election(session: Session, facts: LossEvidence, old_leader:
     return False
 
 
-def _was_misled_by(former_leader: str, session: Session, facts: LossEvidence) -> bool:
+def _was_expired_by_deposed_leader(former_leader: str, session: Session, facts: LossEvidence) -> bool:
     """Return whether a leader that had been frozen told the client that its session had expired."""
     expired_at = session.expired_at
-    for pause in facts.find_failures(former_leader, session.silent_since - facts.slack_ms, expired_at):
+    for pause in facts.find_failures(former_leader, session.silent_since - facts.expiry_tolerance_ms, expired_at):
         if pause.state is not ServerState.SILENT or pause.restarted:
             continue
-        others = (other for other in facts.by_address[session.address] if other.opened_after and other is not session)
-        if any(pause.end - facts.slack_ms <= other.began_at < expired_at for other in others):
+        # When it woke up, it told the client that the session had expired, so the client opened a new one.
+        others = (
+            other for other in facts.sessions_by_address[session.address] if other.opened_after and other is not session
+        )
+        if any(pause.end - facts.expiry_tolerance_ms <= other.began_at < expired_at for other in others):
             return True
     return False
 
 
-def _check_replaced_session(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_server_of_replaced_session(session: Session, facts: LossEvidence) -> Cause | None:
     """ClickHouse never resumes a session, and Curator gives its own up after the timeout."""
-    failure = _find_interruption(session, facts)
-    if failure is not None and failure.closed_connections and facts.was_replaced(session):
+    failure = _find_failure_during_connection(session, facts)
+    if failure is not None and failure.has_closed_connections and facts.was_replaced(session):
         return Cause(LossKind.SERVER, session.server)
     return None
 
 
 def _check_zkdash_cut_off(session: Session, facts: LossEvidence) -> Cause | None:
-    since = session.silent_since - facts.slack_ms
+    since = session.silent_since - facts.expiry_tolerance_ms
     until = session.expired_at
 
-    all_were_silent = facts.were_together_in({ServerState.SILENT}, share=1.0, since=since, until=until)
+    # If no server answered, zkdash itself may have been cut off, and then its probes prove nothing.
+    all_were_silent = facts.were_servers_in_states({ServerState.SILENT}, min_share=1.0, since=since, until=until)
     if not all_were_silent:
         return None
     if facts.lost_all_sessions(session.server, since, until):
         return None  # its clients didn't reach it either
-    return _check_restart(session, facts) or NOT_KNOWN  # a server that has restarted was really gone
+    return _blame_restart(session, facts) or UNKNOWN_CAUSE  # a server that has restarted was really gone
 
 
-def _check_long_failure(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_long_failure(session: Session, facts: LossEvidence) -> Cause | None:
     failure = _find_long_failure(session, facts)
     if failure is None:
         return None
-    if (session.last_listed_at or 0) < failure.start - facts.slack_ms:
-        return NOT_KNOWN  # its client may have gone before
+    if (session.last_listed_at or 0) < failure.start - facts.expiry_tolerance_ms:
+        return UNKNOWN_CAUSE  # its client may have gone before
 
     had_time_to_return = failure.end < session.expired_at - session.ping_interval_ms
     if had_time_to_return and not facts.was_replaced(session):
-        return _check_restart(session, facts) or NOT_KNOWN
-    return _check_connection_limit(session, facts) or Cause(LossKind.SERVER, session.server)
+        return _blame_restart(session, facts) or UNKNOWN_CAUSE
+    return _blame_connection_limit(session, facts) or Cause(LossKind.SERVER, session.server)
 
 
-def _find_long_failure(session: Session, facts: LossEvidence) -> Failure | None:
+def _find_long_failure(session: Session, facts: LossEvidence) -> ServerFailure | None:
     """Return a failure of its server that silenced a connected client, and lasted for half of its timeout."""
-    closed_at = _closed_by_client_at(session, facts)
-    since = session.silent_since - facts.slack_ms
+    closed_at = _find_time_closed_by_client(session, facts)
+    since = session.silent_since - facts.expiry_tolerance_ms
     next_ping_at = session.silent_since + max(session.ping_interval_ms, CLOCK_PRECISION_MS)
 
     for failure in facts.find_failures(session.server, since, next_ping_at):
         was_connected = closed_at > failure.start
-        was_heard_in_second_half = 2 * session.silent_since > failure.start + failure.end
+        was_heard_in_second_half = session.silent_since > (failure.start + failure.end) / 2
         is_long = failure.lasted_ms >= session.timeout_ms // 2
         if was_connected and is_long and not was_heard_in_second_half:
             return failure
     return None
 
 
-def _check_paused_leader(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_paused_leader(session: Session, facts: LossEvidence) -> Cause | None:
     """When the leader is back, it ends the sessions that it hasn't heard of."""
-    since = session.silent_since - facts.slack_ms
+    since = session.silent_since - facts.expiry_tolerance_ms
     expired_at = session.expired_at
-    leader = facts.leader_at(since)
-    if leader != facts.leader_at(expired_at):
+    leader = facts.find_leader_at(since)
+    if leader != facts.find_leader_at(expired_at):
         return None
 
     for pause in facts.find_failures(leader, since, expired_at):
-        is_long = pause.lasted_ms >= _fatal_gap_ms(session) - facts.tick_ms
-        was_connected = _closed_by_client_at(session, facts) > pause.start + session.ping_interval_ms
-        if is_long and was_connected and expired_at <= pause.end + facts.slack_ms:
+        is_long = pause.lasted_ms >= _compute_fatal_gap_ms(session) - facts.tick_ms
+        was_connected = _find_time_closed_by_client(session, facts) > pause.start + session.ping_interval_ms
+        if is_long and was_connected and expired_at <= pause.end + facts.expiry_tolerance_ms:
             return Cause(LossKind.SERVER, leader)
     return None
 
 
-def _check_connection_limit(session: Session, facts: LossEvidence) -> Cause | None:
-    return Cause(LossKind.LIMIT, session.address) if facts.had_no_connection_left(session) else None
+def _blame_connection_limit(session: Session, facts: LossEvidence) -> Cause | None:
+    return Cause(LossKind.LIMIT, session.address) if facts.hit_connection_limit(session) else None
 
 
-def _check_restart(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_restart(session: Session, facts: LossEvidence) -> Cause | None:
     """A standalone server starts the time of every session again, so its restart is over when a client seems silent."""
-    failure = _find_interruption(session, facts)
+    failure = _find_failure_during_connection(session, facts)
     if failure is None:
         return None
     if failure.restarted or (facts.was_replaced(session) and failure.lasted_ms >= session.ping_interval_ms):
         return Cause(LossKind.SERVER, session.server)
-    return NOT_KNOWN if failure.closed_connections else None
+    if failure.has_closed_connections:
+        return UNKNOWN_CAUSE  # the server or the client may be to blame
+    return None
 
 
-def _check_client(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_client(session: Session, facts: LossEvidence) -> Cause | None:
     """Probes may have missed that a server was frozen, but that shows in the times of its answers."""
-    if _was_heard(session):
+    if _was_heard_too_late_to_expire(session):
         return None
 
     expired_at = session.expired_at
-    fatal_gap_ms = _fatal_gap_ms(session)
+    fatal_gap_ms = _compute_fatal_gap_ms(session)
     # The client's server only counts until the next ping was due.
-    pinged_by = min(session.silent_since + session.ping_interval_ms + facts.tick_ms, expired_at)
-    had_left = _closed_by_client_at(session, facts) != NEVER
-    if not had_left and not facts.kept_answering(session.server, session.silent_since, pinged_by, fatal_gap_ms):
-        return None
+    next_ping_at = min(session.silent_since + session.ping_interval_ms + facts.tick_ms, expired_at)
+    has_disconnected = _find_time_closed_by_client(session, facts) != NEVER
+    if not has_disconnected and not facts.kept_answering(
+        session.server, session.silent_since, next_ping_at, fatal_gap_ms
+    ):
+        return None  # its server may have been frozen
 
-    leader = facts.leader_at(session.silent_since) or session.server
-    relayed_ms = fatal_gap_ms - facts.tick_ms // 2  # followers report pings twice per tick
-    if not facts.kept_answering(leader, session.silent_since, expired_at, relayed_ms, also=ANY_LEADER):
-        return None
+    leader = facts.find_leader_at(session.silent_since) or session.server
+    fatal_leader_gap_ms = fatal_gap_ms - facts.tick_ms // 2  # followers report pings twice per tick
+    if not facts.kept_answering(leader, session.silent_since, expired_at, fatal_leader_gap_ms, alias=ANY_LEADER):
+        return None  # the leader may have been frozen
 
-    if ServerState.LOAD_BALANCER in _states_of_server(session, facts):
+    if ServerState.LOAD_BALANCER in _find_server_states(session, facts):
         # A server behind it may have failed. If that was frozen, it lists the connection again afterwards.
-        was_open = -facts.slack_ms <= expired_at - (session.last_listed_at or 0) < fatal_gap_ms
-        if not was_open or facts.find_failures(session.server, session.silent_since - facts.slack_ms, expired_at):
+        was_open = -facts.expiry_tolerance_ms <= expired_at - (session.last_listed_at or 0) < fatal_gap_ms
+        failures = facts.find_failures(session.server, session.silent_since - facts.expiry_tolerance_ms, expired_at)
+        if failures or not was_open:
             return None
     return Cause(LossKind.CLIENT, session.address)
 
 
-def _fatal_gap_ms(session: Session) -> int:
+def _compute_fatal_gap_ms(session: Session) -> int:
     """Return how long a server must be away to cost a session. Clients ping every third of their timeout."""
-    return session.timeout_ms * 2 // 3
+    return session.timeout_ms * 2 // 3  # the first third may have passed since the last ping
 
 
-def _states_of_server(session: Session, facts: LossEvidence) -> frozenset[ServerState]:
+def _find_server_states(session: Session, facts: LossEvidence) -> frozenset[ServerState]:
     """Return the states that a session's server had while its client was silent."""
-    states = find_states_during(facts.changes, session.silent_since - facts.slack_ms, session.expired_at)
+    states = find_states_during(
+        facts.state_changes, session.silent_since - facts.expiry_tolerance_ms, session.expired_at
+    )
     return states.get(session.server, frozenset())
 
 
-def _find_interruption(session: Session, facts: LossEvidence) -> Failure | None:
+def _find_failure_during_connection(session: Session, facts: LossEvidence) -> ServerFailure | None:
     """Return the failure of its server that began while a session had its last connection, and was still in use."""
     if session.last_listed_at is None:
         return None
     in_use_until = session.silent_since + session.ping_interval_ms + facts.tick_ms
-    if ServerState.STANDALONE in _states_of_server(session, facts):
+    if ServerState.STANDALONE in _find_server_states(session, facts):
         in_use_until = session.expired_at  # if it comes back without its data, the session ends at once
 
     until = min((session.disconnected_at or NEVER) - 1, in_use_until)
     failures = facts.find_failures(session.server, session.last_listed_at + 1, until)
-    return max(failures, key=lambda failure: failure.closed_connections, default=None)
+    return max(failures, key=lambda failure: failure.has_closed_connections, default=None)
 
 
-def _closed_by_client_at(session: Session, facts: LossEvidence) -> int:
+def _find_time_closed_by_client(session: Session, facts: LossEvidence) -> int:
     """Return when a client had closed its connection; NEVER if a server may have closed it."""
     if session.disconnected_at is None:
         return NEVER
 
+    # The client has closed the connection only if nothing else can have: a failure, an election or a pause.
     since = session.last_listed_at or 0
     if facts.find_failures(session.server, since, session.disconnected_at - 1):
         return NEVER
-    if any(since <= at <= session.disconnected_at for at in facts.elections):
+    if any(since <= at <= session.disconnected_at for at in facts.election_times):
         return NEVER
-    if not facts.kept_answering(session.server, since, session.disconnected_at, _fatal_gap_ms(session)):
+    if not facts.kept_answering(session.server, since, session.disconnected_at, _compute_fatal_gap_ms(session)):
         return NEVER
-    if ServerState.LOAD_BALANCER in _states_of_server(session, facts):
+    if ServerState.LOAD_BALANCER in _find_server_states(session, facts):
         return NEVER  # it lists the connections of another server each time
     return session.disconnected_at
 
@@ -389,7 +407,8 @@ def _closed_by_client_at(session: Session, facts: LossEvidence) -> int:
 
 
 def _did_no_harm(session: Session, cause: Cause, facts: LossEvidence) -> bool:
-    return cause.kind in (LossKind.CLIENT, LossKind.UNKNOWN) and facts.is_harmless(session)
+    is_no_server_to_blame = cause.kind in (LossKind.CLIENT, LossKind.UNKNOWN)
+    return is_no_server_to_blame and facts.is_harmless(session)
 
 
 # 4. Which losses belong together?
@@ -398,19 +417,19 @@ def _did_no_harm(session: Session, cause: Cause, facts: LossEvidence) -> bool:
 def _group_losses(causes: Mapping[Session, Cause], facts: LossEvidence) -> list[tuple[Cause, list[Session]]]:
     """Group sessions, which are sorted by when they fell silent, by that moment and their cause."""
     groups: dict[tuple[Cause, int], list[Session]] = defaultdict(list)
-    for moment, simultaneous in enumerate(_split_by_moment(causes, facts)):
+    for moment_index, simultaneous in enumerate(_split_by_moment(causes, facts)):
         by_cause: dict[Cause, list[Session]] = defaultdict(list)
         for session in simultaneous:
             by_cause[causes[session]].append(session)
 
-        for cause, sessions in _combine_networks(by_cause, facts).items():
-            occasion = moment
-            # One failure ends sessions with different timeouts, which seem to fall silent at different moments.
-            if cause.kind is LossKind.SERVER and (
-                failures := facts.find_failures(cause.subject, 0, _last_end(sessions))
-            ):
-                occasion = failures[-1].start
-            groups[cause, occasion] += sessions
+        for cause, sessions in _merge_clients_by_network(by_cause, facts).items():
+            group_id = moment_index
+            if cause.kind is LossKind.SERVER:
+                # One failure ends sessions with different timeouts, which seem to fall silent at different moments.
+                failures = facts.find_failures(cause.subject, since=0, until=_find_last_expiry_time(sessions))
+                if failures:
+                    group_id = failures[-1].start
+            groups[cause, group_id] += sessions
     return [(cause, sessions) for (cause, _), sessions in groups.items()]
 
 
@@ -428,7 +447,9 @@ def _split_by_moment(lost: Iterable[Session], facts: LossEvidence, extra_gap_ms:
     return moments
 
 
-def _combine_networks(by_cause: Mapping[Cause, list[Session]], facts: LossEvidence) -> dict[Cause, list[Session]]:
+def _merge_clients_by_network(
+    by_cause: Mapping[Cause, list[Session]], facts: LossEvidence
+) -> dict[Cause, list[Session]]:
     """Combine the clients of a network if all of them fell silent together, with open connections."""
     by_network: dict[str, list[Cause]] = defaultdict(list)
     for cause, lost in by_cause.items():
@@ -438,7 +459,9 @@ def _combine_networks(by_cause: Mapping[Cause, list[Session]], facts: LossEviden
     combined = dict(by_cause)
     for network, causes in by_network.items():
         lost = [session for cause in causes for session in by_cause[cause]]
-        if len(causes) > 1 and not facts.count_unaffected(network, _first_silence(lost), _last_end(lost)):
+        if len(causes) > 1 and not facts.count_unaffected_sessions(
+            network, _find_first_silence_time(lost), _find_last_expiry_time(lost)
+        ):
             for cause in causes:
                 del combined[cause]
             combined[Cause(LossKind.NETWORK, network)] = lost
@@ -454,28 +477,28 @@ def _explain_repeated_losses(groups: Iterable[tuple[Cause, list[Session]]], fact
     verdicts: list[LossVerdict] = []
     for address, lost in by_address.items():
         episodes = _split_by_moment(lost, facts, MAX_LOOP_PAUSE_MS)
-        loops = [loop for episode in episodes if (loop := _explain_loop(address, episode, facts))]
+        loops = [loop for episode in episodes if (loop := _explain_crash_loop(address, episode, facts))]
         if loops:
             verdicts += loops
-        elif pauses := _explain_pauses(address, lost, facts):
+        elif pauses := _explain_client_pauses(address, lost, facts):
             verdicts.append(pauses)
     return verdicts
 
 
-def _explain_loop(address: str, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict | None:
+def _explain_crash_loop(address: str, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict | None:
     """Explain the losses of a client that restarts in a loop: most sessions are brief, and one follows the other."""
-    brief = [session for session in lost if _was_used_briefly(session, facts)]
-    if len(brief) < MIN_LOOP_SESSIONS or len(brief) <= len(lost) / 2:
+    brief_sessions = [session for session in lost if _was_used_briefly(session, facts)]
+    if len(brief_sessions) < MIN_LOOP_SESSIONS or len(brief_sessions) <= len(lost) / 2:
         return None
 
-    brief.sort(key=lambda session: session.began_at)
-    took_ms = brief[-1].began_at - brief[0].began_at
-    overlapping = sum((session.last_listed_at or 0) > later.began_at for session, later in pairwise(brief))
-    if overlapping >= len(brief) / 2 or took_ms < facts.tick_ms:
+    brief_sessions.sort(key=lambda session: session.began_at)
+    took_ms = brief_sessions[-1].began_at - brief_sessions[0].began_at
+    overlapping = sum((session.last_listed_at or 0) > later.began_at for session, later in pairwise(brief_sessions))
+    if overlapping >= len(brief_sessions) / 2 or took_ms < facts.tick_ms:
         return None  # these are several clients
 
-    if all(session.opened_at for session in brief):
-        interval_s = took_ms / (len(brief) - 1) / 1000
+    if all(session.opened_at for session in brief_sessions):
+        interval_s = took_ms / (len(brief_sessions) - 1) / 1000
         sentence = f"A client on {address} opens a new session every {interval_s:.1f} s and doesn't close it"
     else:  # the servers may have listed only some of them
         sentence = f"A client on {address} keeps opening new sessions and doesn't close them"
@@ -484,60 +507,60 @@ def _explain_loop(address: str, lost: Sequence[Session], facts: LossEvidence) ->
 
 
 def _was_used_briefly(session: Session, facts: LossEvidence) -> bool:
-    return is_brief(session.silent_since - session.began_at, session.timeout_ms, facts.tick_ms)
+    return is_brief_use(session.silent_since - session.began_at, session.timeout_ms, facts.tick_ms)
 
 
-def _explain_pauses(address: str, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict | None:
+def _explain_client_pauses(address: str, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict | None:
     """Explain the losses of a client that is back within its timeout each time, and then loses that session too.
 
     If it's back before its session has expired, or its connections were closed, it didn't pause: it was started again.
     """
-    repeated: dict[Session, None] = {}
-    longest_ms = 0
+    repeatedly_lost: dict[Session, None] = {}  # a set that keeps the order
+    longest_silence_ms = 0
     for session, later in pairwise(lost):
-        is_next = facts.returned_at(session) == later.began_at and not facts.was_replaced(session)
-        if is_next and later.began_at <= session.expired_at + session.timeout_ms + facts.late_ms:
-            repeated |= {session: None, later: None}
-            longest_ms = max(longest_ms, later.began_at - session.silent_since)
+        is_same_client = facts.find_return_time(session) == later.began_at and not facts.was_replaced(session)
+        if is_same_client and later.began_at <= session.expired_at + session.timeout_ms + facts.late_ms:
+            repeatedly_lost |= {session: None, later: None}
+            longest_silence_ms = max(longest_silence_ms, later.began_at - session.silent_since)
 
-    with_open_connection = sum(session.had_open_connection for session in repeated)
-    if with_open_connection <= len(repeated) / 2:
+    with_open_connection = sum(session.had_open_connection for session in repeatedly_lost)
+    if with_open_connection <= len(repeatedly_lost) / 2:
         return None
 
-    sessions = tuple(repeated)
+    sessions = tuple(repeatedly_lost)
     timeout = _format_shortest_timeout(sessions)
     sentence = (
         f"The session timeout of {address} is too short for its pauses: it's {timeout}, and the "
-        f"client was silent for up to {longest_ms / 1000:.1f} s"
+        f"client was silent for up to {longest_silence_ms / 1000:.1f} s"
     )
     evidence = f"It lost {count(len(sessions), 'session')}, and was back soon each time."
     verdict = LossVerdict(LossKind.TIMEOUT, address, sentence, evidence=(evidence,), sessions=sessions)
-    if _had_longest_timeout(sessions, facts):
-        return replace(verdict, evidence=(evidence, AT_MAXIMUM), finding=Finding.LONGEST_TIMEOUT)
+    if _had_max_session_timeout(sessions, facts):
+        return replace(verdict, evidence=(evidence, MAX_TIMEOUT_EVIDENCE), finding=Finding.LONGEST_TIMEOUT)
     return verdict
 
 
-def _had_longest_timeout(lost: Iterable[Session], facts: LossEvidence) -> bool:
-    return all(session.timeout_ms == facts.max_timeouts.get(session.server) for session in lost)
+def _had_max_session_timeout(lost: Iterable[Session], facts: LossEvidence) -> bool:
+    return all(session.timeout_ms == facts.max_timeout_ms_by_server.get(session.server) for session in lost)
 
 
-def _first_silence(lost: Iterable[Session]) -> int:
+def _find_first_silence_time(lost: Iterable[Session]) -> int:
     return min(session.silent_since for session in lost)
 
 
-def _last_end(lost: Iterable[Session]) -> int:
+def _find_last_expiry_time(lost: Iterable[Session]) -> int:
     return max(session.expired_at for session in lost)
 
 
 # 5. How is it said?
 
-PAUSED = "It was the leader, which alone decides when sessions expire."
-DEPOSED = (
+PAUSED_LEADER_EVIDENCE = "It was the leader, which alone decides when sessions expire."
+DEPOSED_LEADER_EVIDENCE = (
     "It was the leader, and another one was elected meanwhile. Until a leader that was frozen notices this, it tells "
     "clients that their sessions have expired."
 )
-AT_MAXIMUM = "That timeout is the server's maxSessionTimeout: a client that asks for more gets no more."
-NOT_CLOSED = "Short sessions expired that owned no ephemeral znodes"
+MAX_TIMEOUT_EVIDENCE = "That timeout is the server's maxSessionTimeout: a client that asks for more gets no more."
+NOT_CLOSED_SENTENCE = "Short sessions expired that owned no ephemeral znodes"
 _STATE_PHRASES = {
     ServerState.DOWN: "was down",
     ServerState.SILENT: "didn't answer",
@@ -572,93 +595,96 @@ def _build_verdict(cause: Cause, lost: Sequence[Session], facts: LossEvidence) -
 def _explain_server_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdict:
     server = draft.subject
     lost = draft.sessions
-    since = _first_silence(lost)
-    until = _last_end(lost)
-    failures = facts.find_failures(server, min(since - facts.slack_ms, _earliest_last_listing(lost)), until)
+    since = _find_first_silence_time(lost)
+    until = _find_last_expiry_time(lost)
+    last_connected_at = min(since - facts.expiry_tolerance_ms, _find_earliest_last_listing(lost))
+    failures = facts.find_failures(server, last_connected_at, until)
     failure = max(failures, key=lambda failure: failure.lasted_ms)
     verdict = replace(draft, sentence=f"{server} {_describe_failure(failure, facts)}: {_describe_lost_clients(lost)}")
 
     has_woken = failure.state is ServerState.SILENT and failure.end < until and not failure.restarted
-    was_deposed = facts.leader_at(failure.start) == server and facts.leader_at(until) != server
+    was_deposed = facts.find_leader_at(failure.start) == server and facts.find_leader_at(until) != server
     if has_woken and was_deposed:
-        return replace(verdict, evidence=(DEPOSED,), finding=Finding.PAUSED_LEADER)
-    if server == facts.leader_at(since) and any(session.server != server for session in lost):
-        return replace(verdict, evidence=(PAUSED,), finding=Finding.PAUSED_LEADER)
-    if replaced := _describe_replaced(lost, facts):
-        return replace(verdict, evidence=(replaced,), finding=Finding.REPLACED_SESSION)
+        return replace(verdict, evidence=(DEPOSED_LEADER_EVIDENCE,), finding=Finding.PAUSED_LEADER)
+    if server == facts.find_leader_at(since) and any(session.server != server for session in lost):
+        return replace(verdict, evidence=(PAUSED_LEADER_EVIDENCE,), finding=Finding.PAUSED_LEADER)
+    if replacement_evidence := _describe_replaced(lost, facts):
+        return replace(verdict, evidence=(replacement_evidence,), finding=Finding.REPLACED_SESSION)
 
     if failure.restarted:
         verdict = replace(verdict, finding=Finding.RESTARTED_SERVER)
-    if moved := facts.count_moved(server, failure.start, until + facts.late_ms):
-        evidence = f"{count(moved, 'other')} moved to another server in time. Do the lost ones know all servers?"
+    if moved_count := facts.count_moved_sessions(server, failure.start, until + facts.late_ms):
+        evidence = f"{count(moved_count, 'other')} moved to another server in time. Do the lost ones know all servers?"
         verdict = replace(verdict, evidence=(evidence,))
     return verdict
 
 
-def _describe_failure(failure: Failure, facts: LossEvidence) -> str:
-    lasted = format_duration(round(failure.lasted_ms, -3))
+def _describe_failure(failure: ServerFailure, facts: LossEvidence) -> str:
+    duration = format_duration(round(failure.lasted_ms, -3))
     if failure.restarted:
-        return f"restarted, which took {lasted}" if failure.lasted_ms > facts.late_ms else "restarted"
-    did = _STATE_PHRASES.get(failure.state, "failed")
-    return f"{did} for {lasted}" if failure.end < facts.now else did
+        return f"restarted, which took {duration}" if failure.lasted_ms > facts.late_ms else "restarted"
+    what_happened = _STATE_PHRASES.get(failure.state, "failed")
+    return f"{what_happened} for {duration}" if failure.end < facts.now else what_happened
 
 
 def _explain_election_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdict:
     lost = draft.sessions
     if draft.kind is LossKind.ENSEMBLE:
-        start = f"The ensemble had no quorum. {_describe_lost_clients(lost)}"
+        first_part = f"The ensemble had no quorum. {_describe_lost_clients(lost)}"
         when = "after that"
     else:
-        start = _describe_lost_clients(lost)
+        first_part = _describe_lost_clients(lost)
         when = "after an election"
 
-    if replaced := _describe_replaced(lost, facts):
-        return replace(draft, sentence=f"{start} {when}", evidence=(replaced,), finding=Finding.REPLACED_SESSION)
+    if replacement_evidence := _describe_replaced(lost, facts):
+        return replace(
+            draft, sentence=f"{first_part} {when}", evidence=(replacement_evidence,), finding=Finding.REPLACED_SESSION
+        )
     they = "it" if len(lost) == 1 else "they"
     return replace(
-        draft, sentence=f"{start}, because {they} didn't reconnect within {_format_shortest_timeout(lost)} {when}"
+        draft, sentence=f"{first_part}, because {they} didn't reconnect within {_format_shortest_timeout(lost)} {when}"
     )
 
 
 def _describe_replaced(lost: Sequence[Session], facts: LossEvidence) -> str:
     """Say that clients opened new sessions instead of resuming theirs; "" unless most of them did."""
-    replaced = sum(map(facts.was_replaced, lost))
-    if 2 * replaced <= len(lost):
+    replaced_count = sum(map(facts.was_replaced, lost))
+    if 2 * replaced_count <= len(lost):
         return ""
     if len(lost) == 1:
         return "It opened a new session instead of resuming the old one."
-    return f"{replaced:,} of them opened a new session instead of resuming the old one."
+    return f"{replaced_count:,} of them opened a new session instead of resuming the old one."
 
 
 def _explain_client_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdict:
     lost = draft.sessions
-    since = _first_silence(lost)
-    is_shared = facts.count_unaffected(draft.subject, since, _last_end(lost)) > 0
-    start = _describe_who_lost(draft.subject, len(lost), is_shared=is_shared)
-    pronoun = "each" if is_shared and len(lost) > 1 else "it"
-    silence, finding = _describe_silence(lost, pronoun, facts)
+    since = _find_first_silence_time(lost)
+    is_address_shared = facts.count_unaffected_sessions(draft.subject, since, _find_last_expiry_time(lost)) > 0
+    who_lost = _describe_who_lost(draft.subject, len(lost), is_address_shared=is_address_shared)
+    pronoun = "each" if is_address_shared and len(lost) > 1 else "it"
+    what_it_did, finding = _describe_silence(lost, pronoun, facts)
 
     evidence = []
     if finding is Finding.FROZEN_CLIENT:
-        returned_at = facts.returned_at(lost[0]) or 0
-        if len(lost) == 1 and returned_at > _last_end(lost):
+        returned_at = facts.find_return_time(lost[0]) or 0
+        if len(lost) == 1 and returned_at > _find_last_expiry_time(lost):
             delay = format_duration(round(returned_at - since, -3))
             evidence.append(f"A new session came from this address {delay} after it fell silent.")
-        if _had_longest_timeout(lost, facts):
-            evidence.append(AT_MAXIMUM)
+        if _had_max_session_timeout(lost, facts):
+            evidence.append(MAX_TIMEOUT_EVIDENCE)
     evidence += _describe_unaffected(draft, facts)
-    return replace(draft, sentence=f"{start}: {pronoun} {silence}", evidence=tuple(evidence), finding=finding)
+    return replace(draft, sentence=f"{who_lost}: {pronoun} {what_it_did}", evidence=tuple(evidence), finding=finding)
 
 
-def _describe_who_lost(address: str, number: int, *, is_shared: bool) -> str:
-    """Say who lost this number of sessions. An address `is_shared` if other clients on it kept theirs."""
-    if is_shared and number == 1:
+def _describe_who_lost(address: str, session_count: int, *, is_address_shared: bool) -> str:
+    """Say who lost this number of sessions. An address is shared if other clients on it kept theirs."""
+    if is_address_shared and session_count == 1:
         return f"A client on {address} lost its session"
-    if is_shared:
-        return f"{count(number, 'client')} on {address} lost their sessions"
-    if number == 1:
+    if is_address_shared:
+        return f"{count(session_count, 'client')} on {address} lost their sessions"
+    if session_count == 1:
         return f"{address} lost its session"
-    return f"{address} lost {number:,} sessions"
+    return f"{address} lost {session_count:,} sessions"
 
 
 def _describe_silence(lost: Sequence[Session], pronoun: str, facts: LossEvidence) -> tuple[str, Finding]:
@@ -678,25 +704,25 @@ def _may_have_been_connected(session: Session, facts: LossEvidence) -> bool:
     """Return whether its connection was open, was listed too rarely to tell, or was closed by an election."""
     if session.had_open_connection or facts.late_ms > session.ping_interval_ms:
         return True
-    met_election = any((session.last_listed_at or 0) <= at <= session.expired_at for at in facts.elections)
-    return met_election and _closed_by_client_at(session, facts) == NEVER
+    met_election = any((session.last_listed_at or 0) <= at <= session.expired_at for at in facts.election_times)
+    return met_election and _find_time_closed_by_client(session, facts) == NEVER
 
 
 def _describe_unaffected(draft: LossVerdict, facts: LossEvidence) -> tuple[str, ...]:
     """Return the evidence that clears the servers."""
-    since = _first_silence(draft.sessions)
-    until = _last_end(draft.sessions)
+    since = _find_first_silence_time(draft.sessions)
+    until = _find_last_expiry_time(draft.sessions)
     servers = sorted({session.server for session in draft.sessions})
     origins = {server: f"on {server}" for server in servers} | {draft.subject: f"from {draft.subject}"}
 
     evidence = []
     for group, origin in origins.items():
-        if unaffected := facts.count_unaffected(group, since, until):
+        if unaffected := facts.count_unaffected_sessions(group, since, until):
             were = "wasn't" if unaffected == 1 else "weren't"
             evidence.append(f"{count(unaffected, 'other session')} {origin} {were} affected.")
 
-    connected_at = min(since, _earliest_last_listing(draft.sessions))
-    if not any(facts.find_failures(server, connected_at, until) for server in {*servers, facts.leader_at(since)}):
+    connected_at = min(since, _find_earliest_last_listing(draft.sessions))
+    if not any(facts.find_failures(server, connected_at, until) for server in {*servers, facts.find_leader_at(since)}):
         evidence.append(f"{listed(servers)} answered all the time.")
     return tuple(evidence)
 
@@ -710,6 +736,6 @@ def _format_shortest_timeout(lost: Iterable[Session]) -> str:
     return format_duration(min(session.timeout_ms for session in lost))
 
 
-def _earliest_last_listing(lost: Iterable[Session]) -> int:
+def _find_earliest_last_listing(lost: Iterable[Session]) -> int:
     """Return when the first of these connections was listed for the last time."""
     return min(session.last_listed_at or session.silent_since for session in lost)

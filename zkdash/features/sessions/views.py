@@ -76,50 +76,57 @@ def advise_on_loss(loss: Loss, address: str = "") -> str:
 def get_visibility(request: web.Request, cluster: ClusterReader) -> SessionVisibility:
     """Return what zkdash can see of a cluster's sessions, and since when the stored losses are complete."""
     if not cluster.config.probe:
-        return SessionVisibility.nothing("probes are off", "Set probe = yes in zkdash's configuration.")
-    sight = request.app[SESSIONS].get_sight(cluster.name)
-    if sight is None:
-        return SessionVisibility.nothing("only the active replica of zkdash knows whether it can see sessions")
-    if sight.checked_since is None:
-        return sight
+        return SessionVisibility.not_checked("probes are off", "Set probe = yes in zkdash's configuration.")
+    visibility = request.app[SESSIONS].get_visibility(cluster.name)
+    if visibility is None:
+        return SessionVisibility.not_checked("only the active replica of zkdash knows whether it can see sessions")
+    if visibility.checked_since is None:
+        return visibility
 
-    kept_since = (now_ms() // DAY_MS + 1 - request.app[ZKDASH].config.store.keep_events_days) * DAY_MS
-    return replace(sight, checked_since=max(sight.checked_since, kept_since))
+    # Older losses have been deleted.
+    end_of_today = (now_ms() // DAY_MS + 1) * DAY_MS
+    kept_since = end_of_today - request.app[ZKDASH].config.store.keep_events_days * DAY_MS
+    return replace(visibility, checked_since=max(visibility.checked_since, kept_since))
 
 
 async def read_checks(request: web.Request, cluster: ClusterReader) -> list[CheckResult]:
-    sight = get_visibility(request, cluster)
-    return [describe_losses_check(sight), sight.addresses]
+    visibility = get_visibility(request, cluster)
+    return [describe_losses_check(visibility), visibility.addresses_check]
 
 
-def describe_losses_check(sight: SessionVisibility) -> CheckResult:
+def describe_losses_check(visibility: SessionVisibility) -> CheckResult:
     """Return whether lost sessions are checked, and say so if they are at least counted."""
-    if not sight.is_counting or sight.losses.outcome is not Outcome.NOT_CHECKED:
-        return sight.losses
-    return replace(sight.losses, reason=f"{sight.losses.reason}, so zkdash only counts the sessions that expire")
+    if not visibility.has_only_counts or visibility.losses_check.outcome is not Outcome.NOT_CHECKED:
+        return visibility.losses_check
+    return replace(
+        visibility.losses_check,
+        reason=f"{visibility.losses_check.reason}, so zkdash only counts the sessions that expire",
+    )
 
 
-async def read_harmless(request: web.Request, cluster: ClusterReader, client: str = "") -> HarmlessSessions | None:
+async def read_harmless_sessions(
+    request: web.Request, cluster: ClusterReader, client: str = ""
+) -> HarmlessSessions | None:
     """Sum up the latest sessions that did no harm, optionally only those of a client. Raises StoreUnavailable."""
     dashboard = request.app[ZKDASH]
     clusters = dashboard.clusters.together(cluster.name)
-    rows = await losses.find(
+    stored_losses = await losses.read_stored_losses(
         dashboard.store, clusters, MAX_HARMLESS_ROWS, client=client, kinds=[LossKind.NOT_CLOSED.value]
     )
-    if not rows:
+    if not stored_losses:
         return None
 
-    sessions = [session for row in rows for session in row.sessions]
+    sessions = [session for loss in stored_losses for session in loss.sessions]
     if client:
-        of_client = [session for session in sessions if session.client == client]
-        since = min((session.ended for session in of_client), default=rows[-1].first)
-        return HarmlessSessions(len(of_client), since, addresses=(), were_only_counted=False)
+        client_sessions = [session for session in sessions if session.client == client]
+        since = min((session.ended for session in client_sessions), default=stored_losses[-1].first)
+        return HarmlessSessions(len(client_sessions), since, addresses=(), were_only_counted=False)
 
     return HarmlessSessions(
-        number=sum(row.number for row in rows),
-        since=min(row.first for row in rows),
+        number=sum(loss.number for loss in stored_losses),
+        since=min(loss.first for loss in stored_losses),
         addresses=tuple(sorted({session.client for session in sessions if session.client})),
-        were_only_counted=any(row.finding is Finding.ONLY_COUNTED for row in rows),
+        were_only_counted=any(loss.finding is Finding.ONLY_COUNTED for loss in stored_losses),
     )
 
 
@@ -131,8 +138,9 @@ async def read_losses(request: web.Request, cluster: ClusterReader, limit: int, 
     def add_client_name(session: LostSession) -> LostSession:
         relative_paths = [to_relative_path(path, cluster.config.path) for path in session.paths]
         paths = tuple(path for path in relative_paths if path is not None)
-        return replace(session, paths=paths, name=", ".join(list_owner_roles(applications, paths)) or None)
+        roles = list_owner_roles(applications, paths)
+        return replace(session, paths=paths, name=", ".join(roles) or None)
 
     clusters = dashboard.clusters.together(cluster.name)
-    recorded = await losses.find(dashboard.store, clusters, limit, kinds=HARMFUL_KINDS, **filters)
-    return [replace(loss, sessions=tuple(map(add_client_name, loss.sessions))) for loss in recorded]
+    stored_losses = await losses.read_stored_losses(dashboard.store, clusters, limit, kinds=HARMFUL_KINDS, **filters)
+    return [replace(loss, sessions=tuple(map(add_client_name, loss.sessions))) for loss in stored_losses]

@@ -8,13 +8,13 @@ from zkdash.context import App
 from zkdash.features.sessions import api, pages, queries, views
 from zkdash.features.sessions.finding import find_clients
 from zkdash.features.sessions.service import SessionService
-from zkdash.features.sessions.topics import SESSIONS_LOST, SESSIONS_SIGHT_CHANGED
+from zkdash.features.sessions.topics import SESSION_VISIBILITY_CHANGED, SESSIONS_LOST
 from zkdash.web.components.client_finder import CLIENT_FINDER
 from zkdash.web.core import Live, Shared, menus
 from zkdash.web.core.menus import Menu, MenuItem
 
-LOSSES_LIVE = Live((SESSIONS_LOST, SESSIONS_SIGHT_CHANGED))
-CLIENT_LIVE = Live((SESSIONS_LOST, SESSIONS_SIGHT_CHANGED), check_interval_s=60.0)
+LOSSES_LIVE = Live((SESSIONS_LOST, SESSION_VISIBILITY_CHANGED))
+CLIENT_LIVE = Live((SESSIONS_LOST, SESSION_VISIBILITY_CHANGED), check_interval_s=60.0)
 
 
 def setup(app: App) -> None:

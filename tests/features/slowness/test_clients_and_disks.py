@@ -13,13 +13,13 @@ from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.config.rules import RuleConfig
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.features.slowness.activity import IDLE, RESUMED, Activity, measure_activity
+from zkdash.features.slowness.activity import IDLE_ACTIVITY, RESUMES_METRIC, Activity, measure_activity
 from zkdash.features.slowness.causes import Slowness
 from zkdash.features.slowness.checks import check_slowness
-from zkdash.features.slowness.explanation import explain
+from zkdash.features.slowness.explanation import find_causes
 from zkdash.features.slowness.loads import find_reconnects
 from zkdash.features.slowness.rules import DISK_STALL, LastStalls
-from zkdash.features.slowness.senders import Listing, find_busiest, find_reconnecting
+from zkdash.features.slowness.senders import ConnectionList, find_busiest, find_reconnecting
 from zkdash.features.slowness.stalls import Stall, StallWatch
 from zkdash.features.slowness.usual import compute_baseline_of_hour, compute_recent_baseline
 from zkdash.history.rollups import Series
@@ -28,11 +28,11 @@ from zkdash.zookeeper.admin.answers import ClientConnection
 from zkdash.zookeeper.admin.stats import MAX_PATHS
 from zkdash.zookeeper.states import Severity
 
-USUAL = {"zk1": Activity({**IDLE.rates, "packets_received": 30.0})}
+USUAL = {"zk1": Activity({**IDLE_ACTIVITY.rates, "packets_received": 30.0})}
 
 
 def only_cause(paths: dict[str, PathLoad], **rates: float) -> tuple[str, str]:
-    (cause,) = explain({"zk1": Activity(rates, ServerRole.STANDALONE, paths=paths)}, USUAL)
+    (cause,) = find_causes({"zk1": Activity(rates, ServerRole.STANDALONE, load_by_path=paths)}, USUAL)
     return cause.cause, to_full_text(cause.to_phrases())
 
 
@@ -60,10 +60,10 @@ def test_usual_number_stands_beside_the_present_one() -> None:
 def test_path_is_not_blamed_for_writes_through_other_servers() -> None:
     paths = {"/app": PathLoad(writes=900), "/flood": PathLoad(writes=600)}
     now = {
-        "zk1": Activity({"packets_received": 600.0, "cnt_updatelatency": 600.0}, paths=paths),
-        "zk2": Activity({"packets_received": 900.0, "cnt_updatelatency": 900.0}, paths=paths),
+        "zk1": Activity({"packets_received": 600.0, "cnt_updatelatency": 600.0}, load_by_path=paths),
+        "zk2": Activity({"packets_received": 900.0, "cnt_updatelatency": 900.0}, load_by_path=paths),
     }
-    (cause,) = explain(now, USUAL | {"zk2": now["zk2"]})
+    (cause,) = find_causes(now, USUAL | {"zk2": now["zk2"]})
     assert cause.path != "/app"
 
 
@@ -77,11 +77,11 @@ def test_new_path_counts_unless_the_earlier_list_was_cut() -> None:
     after = sample(10_000, packets_received=20_300, paths={"/app": PathLoad(310), "/solr": PathLoad(20_000)})
     measured = measure_activity(before, after)
     assert measured is not None
-    assert measured.paths == {"/app": PathLoad(30), "/solr": PathLoad(2000)}
+    assert measured.load_by_path == {"/app": PathLoad(30), "/solr": PathLoad(2000)}
 
     measured = measure_activity(replace(before, paths={f"/{n}": PathLoad(1) for n in range(MAX_PATHS)}), after)
     assert measured is not None
-    assert measured.paths == {}
+    assert measured.load_by_path == {}
 
 
 def test_large_writes_are_named_and_only_felt_if_writes_take_longer() -> None:
@@ -89,12 +89,12 @@ def test_large_writes_are_named_and_only_felt_if_writes_take_longer() -> None:
     text = "clients write 9.0 MB per second below /big, 900 kB in each write on average"
     assert only_cause(paths, packets_received=110) == ("large-writes", text)
     for took_ms, felt in ((2, False), (40, True)):
-        now = Activity({"cnt_updatelatency": 110.0, "sum_updatelatency": 110.0 * took_ms}, paths=paths)
-        assert [cause.felt for cause in explain({"zk1": now}, USUAL)] == [felt]
+        now = Activity({"cnt_updatelatency": 110.0, "sum_updatelatency": 110.0 * took_ms}, load_by_path=paths)
+        assert [cause.felt for cause in find_causes({"zk1": now}, USUAL)] == [felt]
 
 
 def resumed(*counts: int) -> list[Sample]:
-    return [sample(15_000 * number, metrics={RESUMED: count}) for number, count in enumerate(counts)]
+    return [sample(15_000 * number, metrics={RESUMES_METRIC: count}) for number, count in enumerate(counts)]
 
 
 def test_client_that_reconnects_to_one_server_after_another_is_noticed() -> None:
@@ -110,8 +110,10 @@ def test_reconnects_after_a_restart_or_now_and_then_are_no_cause(counts: tuple[i
     assert find_reconnects({"zk1": resumed(*counts)}) is None
 
 
-def listing(at: int, *connections: tuple[int, str, int]) -> Listing:
-    return Listing(at, [ClientConnection(session, client, received=sent) for session, client, sent in connections])
+def listing(at: int, *connections: tuple[int, str, int]) -> ConnectionList:
+    return ConnectionList(
+        at, [ClientConnection(session, client, received=sent) for session, client, sent in connections]
+    )
 
 
 @pytest.mark.parametrize(
@@ -139,7 +141,9 @@ def test_reconnecting_client_is_only_named_if_it_is_the_only_one() -> None:
 
 
 def test_znodes_of_a_session_are_only_for_those_who_may_see_them() -> None:
-    cause = Slowness("reads", ("zk1",), "{client} reads", 2.0, client="session 0xa", owned=("/brokers/ids/3",))
+    cause = Slowness(
+        "reads", ("zk1",), "{client} reads", 2.0, client="session 0xa", client_ephemerals=("/brokers/ids/3",)
+    )
     assert to_full_text(cause.to_phrases()) == "session 0xa (the owner of /brokers/ids/3) reads"
     assert to_full_text(cause.to_phrases(with_path=False)) == "session 0xa reads"
     assert Sentence(cause.to_phrases(), "prod").to_text(lambda _clusters, _path: False) == "a client reads"
@@ -149,7 +153,7 @@ def stall_after(*samples: Sample, any_stuck_at: int = 0) -> Stall | None:
     watch = StallWatch()
     for one in samples:
         watch.add(one, any_stuck_at)
-    return watch.last
+    return watch.last_stall
 
 
 def test_longest_write_so_far_is_a_stall() -> None:
@@ -175,7 +179,7 @@ def test_later_stall_is_told_from_a_slow_disk_by_requests_that_hang(zxids: tuple
 
 def test_average_of_a_disk_that_has_stalled_is_called_an_average() -> None:
     now = Activity({"sum_fsynctime": 1050.0, "cnt_fsynctime": 10.0}, longest_sync_ms=5000)
-    (cause,) = explain({"zk1": now}, USUAL)
+    (cause,) = find_causes({"zk1": now}, USUAL)
     assert "needs 105 ms on average, and the longest write since the start took 5 s" in cause.text
 
 
@@ -207,9 +211,9 @@ def test_flood_of_today_does_not_count_beside_earlier_days() -> None:
     assert compute_baseline_of_hour(week, DAY_MS + 6 * HOUR_MS)["zk1"].rate("packets_received") == 30
 
 
-def outcomes(*, without_history: tuple[str, ...] = (), **metrics: float) -> dict[str, Outcome]:
+def outcomes(*, servers_without_history: tuple[str, ...] = (), **metrics: float) -> dict[str, Outcome]:
     status = EnsembleStatus("prod", full={"zk1": sample(0, "zk1", metrics=metrics)})
-    results = check_slowness(status, (), compared=["zk1"], without_history=without_history)
+    results = check_slowness(status, (), compared_servers=["zk1"], servers_without_history=servers_without_history)
     return {result.check: result.outcome for result in results}
 
 
@@ -218,4 +222,4 @@ def test_no_cause_is_only_fine_where_zkdash_can_look() -> None:
     assert outcomes(cnt_readlatency=1, response_bytes=1) == {"slowness": fine, "unusual-load": fine}
     assert outcomes(cnt_readlatency=1)["huge-replies"] is not_checked, "ZooKeeper 3.6"
     assert outcomes() == {"slowness": not_checked, "unusual-load": fine}
-    assert outcomes(without_history=("zk1",))["unusual-load"] is not_checked
+    assert outcomes(servers_without_history=("zk1",))["unusual-load"] is not_checked

@@ -14,9 +14,9 @@ import pytest
 
 from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.ensemble.samples import CHARTED_METRICS, Sample, ServerRole
-from zkdash.features.slowness.activity import COUNTERS, IDLE, IDLE_BASELINES, Activity, measure_activity
-from zkdash.features.slowness.causes import ADVICE
-from zkdash.features.slowness.explanation import explain
+from zkdash.features.slowness.activity import COUNTERS, IDLE_ACTIVITY, IDLE_BASELINES, Activity, measure_activity
+from zkdash.features.slowness.causes import ADVICE_BY_CAUSE
+from zkdash.features.slowness.explanation import find_causes
 from zkdash.features.slowness.usual import compute_baseline_of_hour
 from zkdash.history.rollups import Series
 from zkdash.zookeeper.admin.stats import parse_monitor
@@ -43,7 +43,7 @@ def activities(before: Recorded, after: Recorded) -> dict[str, Activity]:
             clients[client.rpartition(":")[0]] += (requests - before[server]["clients"].get(client, 0)) / seconds
         found = measure_activity(sample(before[server]), sample(now), now["probes"])
         assert found is not None
-        active[server] = replace(found, clients=clients)
+        active[server] = replace(found, rate_by_client=clients)
     return active
 
 
@@ -58,7 +58,7 @@ def usual(before: Recorded, after: Recorded) -> dict[str, Activity]:
 @pytest.mark.parametrize("case", CASES, ids=[f"{number}-{case[0]}" for number, case in enumerate(CASES)])
 def test_cause_and_culprit_are_named(case: list[Any]) -> None:
     _, cause, who, normal, before, after = case
-    causes = explain(activities(before, after), usual(*normal))
+    causes = find_causes(activities(before, after), usual(*normal))
     if not cause:
         assert causes == ()
         return
@@ -70,7 +70,7 @@ def test_cause_and_culprit_are_named(case: list[Any]) -> None:
 
 def test_one_slow_disk_delays_nobody() -> None:
     case = next(case for case in CASES if case[0] == "slow disk, follower")
-    (disk,) = explain(activities(*case[4:]), usual(*case[3]))
+    (disk,) = find_causes(activities(*case[4:]), usual(*case[3]))
     assert not disk.felt
     assert "no client waits for it, because a majority is faster" in to_full_text(disk.to_phrases())
 
@@ -79,14 +79,14 @@ def test_writes_under_load_do_not_wait_for_one_slow_disk() -> None:
     case = next(case for case in CASES if case[0] == "slow disk, leader")
     now = activities(*case[4:])
     acks = now["zk3"].rate("cnt_quorum_ack_latency")
-    (disk,) = explain(now | {"zk3": changed(now["zk3"], sum_quorum_ack_latency=38 * acks)}, usual(*case[3]))
+    (disk,) = find_causes(now | {"zk3": changed(now["zk3"], sum_quorum_ack_latency=38 * acks)}, usual(*case[3]))
     assert not disk.felt
     assert "it isn't known whether clients wait for it" in to_full_text(disk.to_phrases())
 
 
 def test_names_can_be_left_out() -> None:
     case = next(case for case in CASES if case[0] == "reads of one client")
-    cause = explain(activities(*case[4:]), usual(*case[3]))[0]
+    cause = find_causes(activities(*case[4:]), usual(*case[3]))[0]
     hidden = Sentence(cause.to_phrases(), "prod").to_text(lambda _clusters, _path: False)
     assert cause.client not in hidden
     assert cause.path not in hidden
@@ -97,28 +97,28 @@ def test_names_can_be_left_out() -> None:
     )
     assert re.search(r"reads per second to \w+, which usually gets", hidden)
     now = activities(*case[4:])
-    busy = next(server for server in now if now[server].clients.get(cause.client, 0) > 1000)
-    counted = replace(now[busy], clients={cause.client: 1e6})
-    cause = explain(now | {busy: counted}, usual(*case[3]))[0]
+    busy = next(server for server in now if now[server].rate_by_client.get(cause.client, 0) > 1000)
+    counted = replace(now[busy], rate_by_client={cause.client: 1e6})
+    cause = find_causes(now | {busy: counted}, usual(*case[3]))[0]
     assert "1,000,000" not in to_full_text(cause.to_phrases()), "it has sent more before"
 
 
 def test_without_a_history_no_load_is_unusual() -> None:
     for case in CASES:
-        causes = explain(activities(*case[4:]), {})
+        causes = find_causes(activities(*case[4:]), {})
         assert {cause.cause for cause in causes} <= {"disk", "pauses", "cpu"}, case[0]
 
 
 def test_distant_server_and_slow_zkdash_are_no_pauses() -> None:
     far, near = (
-        Activity(IDLE.rates, probes=[82.0 + delay for delay in range(20)]),
-        Activity(IDLE.rates, probes=[1.0] * 20),
+        Activity(IDLE_ACTIVITY.rates, probe_durations_ms=[82.0 + delay for delay in range(20)]),
+        Activity(IDLE_ACTIVITY.rates, probe_durations_ms=[1.0] * 20),
     )
-    assert explain({"far": far, "near": near}, {}) == ()
-    late = Activity(IDLE.rates, probes=[1.0, 300.0] * 10)
-    assert explain({"a": late, "b": late, "c": late}, {}) == ()
-    assert explain({"a": replace(late, probes=[1.0, 300.0]), "b": near}, {}) == (), "too few probes"
-    assert [cause.cause for cause in explain({"a": late, "b": near}, {})] == ["pauses"]
+    assert find_causes({"far": far, "near": near}, {}) == ()
+    late = Activity(IDLE_ACTIVITY.rates, probe_durations_ms=[1.0, 300.0] * 10)
+    assert find_causes({"a": late, "b": late, "c": late}, {}) == ()
+    assert find_causes({"a": replace(late, probe_durations_ms=[1.0, 300.0]), "b": near}, {}) == (), "too few probes"
+    assert [cause.cause for cause in find_causes({"a": late, "b": near}, {})] == ["pauses"]
 
 
 def test_restarted_server_has_no_activity() -> None:
@@ -135,7 +135,7 @@ def test_restarted_server_has_no_activity() -> None:
 
 
 def test_every_cause_has_advice_and_known_metrics() -> None:
-    assert {case[1] for case in CASES} - {""} <= set(ADVICE)
+    assert {case[1] for case in CASES} - {""} <= set(ADVICE_BY_CAUSE)
     assert len(set(COUNTERS)) == len(COUNTERS)
 
 
@@ -153,9 +153,9 @@ def test_late_answers_that_only_zkdash_notices_are_no_pauses() -> None:
     now, before = quiet()
     late = [1.0, 300.0] * 10
     for server in now:
-        assert explain(now | {server: replace(now[server], probes=late)}, before) == (), server
-    alone = replace(now["zk1"], role=ServerRole.STANDALONE, probes=late)
-    assert explain({"zk1": alone}, before) == (), "nobody else can tell whether zkdash is slow"
+        assert find_causes(now | {server: replace(now[server], probe_durations_ms=late)}, before) == (), server
+    alone = replace(now["zk1"], role=ServerRole.STANDALONE, probe_durations_ms=late)
+    assert find_causes({"zk1": alone}, before) == (), "nobody else can tell whether zkdash is slow"
 
 
 def test_servers_that_all_answer_late_do_not_pause() -> None:
@@ -165,49 +165,56 @@ def test_servers_that_all_answer_late_do_not_pause() -> None:
         "zk2": [28, 41, 47, 109, 121, 136, 164, 166, 180, 189, 192, 201, 210, 280, 294, 320, 351, 456, 1213, 1364],
         "zk3": [27, 37, 83, 94, 100, 112, 119, 127, 163, 164, 170, 179, 181, 201, 204, 276, 319, 357, 363, 691],
     }
-    assert explain({server: Activity(IDLE.rates, probes=probes) for server, probes in waited.items()}, {}) == ()
+    assert (
+        find_causes(
+            {server: Activity(IDLE_ACTIVITY.rates, probe_durations_ms=probes) for server, probes in waited.items()}, {}
+        )
+        == ()
+    )
 
 
 def test_few_late_answers_suffice_if_other_servers_have_waited() -> None:
     """Regular pauses may miss most probes, and those that meet one may come near its end."""
     case = next(case for case in CASES if case[0] == "pauses, follower")
     now, before = activities(*case[4:]), usual(*case[3])
-    late = now | {"zk2": replace(now["zk2"], probes=[2.0] * 19 + [74.0, 171.0])}
-    assert [cause.cause for cause in explain(late, before)] == ["pauses"]
-    assert any(explain(late, dict.fromkeys(late, calm)) for calm in IDLE_BASELINES), "then the history is read"
+    late = now | {"zk2": replace(now["zk2"], probe_durations_ms=[2.0] * 19 + [74.0, 171.0])}
+    assert [cause.cause for cause in find_causes(late, before)] == ["pauses"]
+    assert any(find_causes(late, dict.fromkeys(late, calm)) for calm in IDLE_BASELINES), "then the history is read"
 
 
 def test_few_writes_do_not_disprove_pauses() -> None:
     """They may all fall between the pauses. The clients of the paused server write nothing meanwhile."""
     now, before = quiet()
-    late = replace(now["zk2"], probes=[7.0] * 20 + [47.0, 84.0, 124.0, 155.0])
-    assert explain(now | {"zk2": late}, before) == ()
+    late = replace(now["zk2"], probe_durations_ms=[7.0] * 20 + [47.0, 84.0, 124.0, 155.0])
+    assert find_causes(now | {"zk2": late}, before) == ()
     few = {server: changed(activity, cnt_updatelatency=1.0) for server, activity in now.items()}
     few["zk2"] = changed(late, cnt_updatelatency=40.0)
-    (cause,) = explain(few, before)
+    (cause,) = find_causes(few, before)
     assert (cause.cause, cause.servers) == ("pauses", ("zk2",))
     assert "zk2 answers late again and again, by up to 155 ms" in to_full_text(cause.to_phrases())
     assert "or the network between it and zkdash" in to_full_text(cause.to_phrases()), "no other server has waited"
-    assert explain(few | {"zk2": replace(few["zk2"], probes=[7.0] * 10 + [80.0, 90.0])}, before) == (), (
-        "two late answers"
-    )
+    assert (
+        find_causes(few | {"zk2": replace(few["zk2"], probe_durations_ms=[7.0] * 10 + [80.0, 90.0])}, before) == ()
+    ), "two late answers"
 
 
 def test_one_late_answer_shows_that_pauses_go_on() -> None:
     case = next(case for case in CASES if case[0] == "slow link")
     now, before = activities(*case[4:]), usual(*case[3])
-    now["zk2"] = replace(now["zk2"], probes=[2.0] * 23 + [171.0])
-    assert [cause.cause for cause in explain(now, before)] == ["network"]
-    assert [cause.cause for cause in explain(now, before, {"zk2"})] == ["network", "pauses"], "clear causes come first"
-    now["zk2"] = replace(now["zk2"], probes=[2.0] * 24)
-    assert [cause.cause for cause in explain(now, before, {"zk2"})] == ["network"]
+    now["zk2"] = replace(now["zk2"], probe_durations_ms=[2.0] * 23 + [171.0])
+    assert [cause.cause for cause in find_causes(now, before)] == ["network"]
+    assert [cause.cause for cause in find_causes(now, before, {"zk2"})] == ["network", "pauses"], (
+        "clear causes come first"
+    )
+    now["zk2"] = replace(now["zk2"], probe_durations_ms=[2.0] * 24)
+    assert [cause.cause for cause in find_causes(now, before, {"zk2"})] == ["network"]
 
 
 def test_single_late_write_is_no_slow_disk() -> None:
     """It may have met a pause. Without clients, a server writes only now and then."""
     now, before = quiet()
-    assert explain(now | {"zk2": changed(now["zk2"], sum_fsynctime=180 * 0.04, cnt_fsynctime=0.04)}, before) == ()
-    assert explain(now | {"zk2": changed(now["zk2"], sum_fsynctime=180.0, cnt_fsynctime=1.0)}, before) != ()
+    assert find_causes(now | {"zk2": changed(now["zk2"], sum_fsynctime=180 * 0.04, cnt_fsynctime=0.04)}, before) == ()
+    assert find_causes(now | {"zk2": changed(now["zk2"], sum_fsynctime=180.0, cnt_fsynctime=1.0)}, before) != ()
 
 
 def test_single_late_write_is_no_slow_network() -> None:
@@ -217,8 +224,8 @@ def test_single_late_write_is_no_slow_network() -> None:
     late = changed(now["zk1"], cnt_updatelatency=0.02, sum_updatelatency=4.0, **unknown)
     before["zk1"] = changed(before["zk1"], **unknown)
     for role in (ServerRole.FOLLOWER, ServerRole.OBSERVER):
-        assert explain(now | {"zk1": replace(late, role=role)}, before) == ()
-    assert explain(now | {"zk1": changed(late, cnt_updatelatency=1.0, sum_updatelatency=200.0)}, before) != ()
+        assert find_causes(now | {"zk1": replace(late, role=role)}, before) == ()
+    assert find_causes(now | {"zk1": changed(late, cnt_updatelatency=1.0, sum_updatelatency=200.0)}, before) != ()
 
 
 def test_few_delayed_writes_are_no_slow_network_if_the_server_may_pause() -> None:
@@ -230,9 +237,9 @@ def test_few_delayed_writes_are_no_slow_network_if_the_server_may_pause() -> Non
         "cnt_proposal_latency": 1.0,
         "sum_proposal_latency": 27.0,
     }
-    few["zk2"] = replace(changed(now["zk2"], **slow), probes=[8.0] * 24)
-    assert [cause.cause for cause in explain(few, before)] == ["network"]
-    assert explain(few | {"zk2": replace(few["zk2"], probes=[8.0] * 23 + [142.0])}, before) == ()
+    few["zk2"] = replace(changed(now["zk2"], **slow), probe_durations_ms=[8.0] * 24)
+    assert [cause.cause for cause in find_causes(few, before)] == ["network"]
+    assert find_causes(few | {"zk2": replace(few["zk2"], probe_durations_ms=[8.0] * 23 + [142.0])}, before) == ()
 
 
 def test_busy_server_neither_pauses_nor_has_a_slow_network() -> None:
@@ -240,15 +247,15 @@ def test_busy_server_neither_pauses_nor_has_a_slow_network() -> None:
     now, before = quiet()
     slow = {"sum_proposal_latency": 40 * now["zk2"].rate("cnt_proposal_latency")}
     load = changed(now["zk2"], packets_received=1441, cnt_readlatency=1419, **slow)
-    late = replace(load, probes=[8.0] * 15 + [82.0, 90.0, 99.0, 142.0])
-    assert [cause.cause for cause in explain(now | {"zk2": late}, before)] == ["reads"]
+    late = replace(load, probe_durations_ms=[8.0] * 15 + [82.0, 90.0, 99.0, 142.0])
+    assert [cause.cause for cause in find_causes(now | {"zk2": late}, before)] == ["reads"]
 
 
 def test_answer_may_have_to_wait_twice_for_cpu_time() -> None:
     case = next(case for case in CASES if case[0] == "CPU limit, leader")
     now, before = activities(*case[4:]), usual(*case[3])
     waited = [3, 12, 14, 18, 19, 23, 25, 28, 32, 42, 50, 51, 51, 59, 61, 68, 72, 75, 76, 79, 97, 123, 195]
-    (cause,) = explain(now | {"zk3": replace(now["zk3"], probes=waited)}, before)
+    (cause,) = find_causes(now | {"zk3": replace(now["zk3"], probe_durations_ms=waited)}, before)
     assert (cause.cause, cause.servers) == ("cpu", ("zk3",))
 
 
@@ -256,9 +263,9 @@ def test_server_that_answers_late_is_no_slow_network() -> None:
     """It may pause, but the other servers answer late as well, so that isn't known."""
     case = next(case for case in CASES if case[0] == "slow link")
     now, before = activities(*case[4:]), usual(*case[3])
-    late = {server: replace(now[server], probes=[3.0] * 14 + [60.0] * 10) for server in now}
-    assert [cause.cause for cause in explain(now, before)] == ["network"]
-    assert explain(late, before) == ()
+    late = {server: replace(now[server], probe_durations_ms=[3.0] * 14 + [60.0] * 10) for server in now}
+    assert [cause.cause for cause in find_causes(now, before)] == ["network"]
+    assert find_causes(late, before) == ()
 
 
 def test_reads_after_notifications_are_caused_by_watches() -> None:
@@ -266,17 +273,17 @@ def test_reads_after_notifications_are_caused_by_watches() -> None:
     now, before = quiet()
     fired = {"sum_node_children_watch_count": 1900.0, "cnt_node_children_watch_count": 10.0}
     load = changed(now["zk2"], packets_received=2045, cnt_readlatency=2020, **fired)
-    (cause,) = explain(now | {"zk2": load}, before)
+    (cause,) = find_causes(now | {"zk2": load}, before)
     assert cause.cause == "watches"
     assert "zk2 notifies watchers 1,900 times per second, 190 for each change" in to_full_text(cause.to_phrases())
     few = changed(load, sum_node_children_watch_count=200)
-    assert [cause.cause for cause in explain(now | {"zk2": few}, before)] == ["reads"]
+    assert [cause.cause for cause in find_causes(now | {"zk2": few}, before)] == ["reads"]
 
 
 def test_clock_that_was_set_is_no_slow_network() -> None:
     now, before = quiet()
     writes = now["zk1"].rate("cnt_proposal_latency")
-    assert explain(now | {"zk1": changed(now["zk1"], sum_proposal_latency=5000 * writes)}, before) == ()
+    assert find_causes(now | {"zk1": changed(now["zk1"], sum_proposal_latency=5000 * writes)}, before) == ()
 
 
 def test_clients_of_a_restarted_server_are_no_unusual_load_elsewhere() -> None:
@@ -284,10 +291,10 @@ def test_clients_of_a_restarted_server_are_no_unusual_load_elsewhere() -> None:
     now, before = quiet()
     before |= {"zk1": changed(before["zk1"], packets_received=1000.0, response_bytes=8e6)}
     moved = changed(now["zk2"], packets_received=1000.0, cnt_readlatency=950.0, response_bytes=8e6)
-    assert explain({"zk2": moved, "zk3": now["zk3"]}, before) == ()
-    assert explain(now | {"zk1": changed(now["zk1"], packets_received=3.0), "zk2": moved}, before) == ()
+    assert find_causes({"zk2": moved, "zk3": now["zk3"]}, before) == ()
+    assert find_causes(now | {"zk1": changed(now["zk1"], packets_received=3.0), "zk2": moved}, before) == ()
     stays = now | {"zk1": changed(now["zk1"], packets_received=1000.0)}
-    assert explain(stays | {"zk2": moved}, before), "nobody has left zk1"
+    assert find_causes(stays | {"zk2": moved}, before), "nobody has left zk1"
 
 
 def test_observers_do_not_make_up_for_slow_disks() -> None:
@@ -297,14 +304,14 @@ def test_observers_do_not_make_up_for_slow_disks() -> None:
     for server in ("zk1", "zk2"):
         now[server] = changed(now[server], sum_fsynctime=45 * now[server].rate("cnt_fsynctime"))
     observer = replace(quiet()[0]["zk1"], role=ServerRole.OBSERVER)
-    (disk,) = explain(now | {"zk4": observer, "zk5": observer}, before)
+    (disk,) = find_causes(now | {"zk4": observer, "zk5": observer}, before)
     assert disk.felt
 
 
 def test_servers_that_do_not_count_reads_get_requests() -> None:
     """Such as those before 3.6, and ClickHouse Keeper."""
     busy, before = Activity({"packets_received": 2000.0}), Activity({"packets_received": 30.0})
-    (load,) = explain({"zk1": busy}, {"zk1": before})
+    (load,) = find_causes({"zk1": busy}, {"zk1": before})
     assert to_full_text(load.to_phrases()) == "zk1 gets 2,000 requests per second instead of 30"
 
 

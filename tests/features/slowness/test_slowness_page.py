@@ -153,7 +153,7 @@ async def test_rates_are_not_counted_across_a_clock_change(tmp_path: Path) -> No
         heard = Explanations()
         site.bus.PubSub.subscribe("Slowness.explained!", heard.hear)
         assert site.client.server is not None
-        clock = site.client.server.app[SLOWNESS]._clock  # type: ignore[attr-defined]  # aiohttp's TestServer has it
+        clock = site.client.server.app[SLOWNESS]._clock_watch  # type: ignore[attr-defined]  # aiohttp's TestServer has it
         for number, samples in enumerate(rounds(8, now_ms() - 120_000, packets_received=33.0), 1):
             if number == 5:
                 clock._offset_ms += 40_000  # as if the clock had been set back since then

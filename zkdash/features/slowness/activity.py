@@ -9,23 +9,23 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from zkdash.ensemble.samples import Sample, ServerRole, get_metric
-from zkdash.features.slowness.stalls import LONGEST_SYNC
+from zkdash.features.slowness.stalls import LONGEST_SYNC_METRIC
 from zkdash.zookeeper.admin import PathLoad
 from zkdash.zookeeper.admin.stats import MAX_PATHS
 
-RECEIVED = "packets_received"
-CONNECTED = "connection_request_count"
+RECEIVED_METRIC = "packets_received"
+CONNECTS_METRIC = "connection_request_count"
 """Counts the connections that ask for a session, a new one or their old one."""
-RESUMED = "connection_revalidate_count"
+RESUMES_METRIC = "connection_revalidate_count"
 """Counts the connections that ask for their old session."""
 DURATION_METRICS = ("fsynctime", "quorum_ack_latency", "proposal_latency", "updatelatency", "readlatency")
 WATCH_METRICS = ("node_changed_watch_count", "node_children_watch_count")
 COUNTERS = (
     *(f"sum_{name}" for name in (*DURATION_METRICS, *WATCH_METRICS)),
     *(f"cnt_{name}" for name in (*DURATION_METRICS, *WATCH_METRICS)),
-    RECEIVED,
-    CONNECTED,
-    RESUMED,
+    RECEIVED_METRIC,
+    CONNECTS_METRIC,
+    RESUMES_METRIC,
     "response_bytes",
     "request_throttle_wait_count",
 )
@@ -37,52 +37,60 @@ UNUSUAL_LOAD_FACTOR = 5
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """What a server does. `rates` are the increases of its counters per second, `paths` those of top-level znodes.
+    """What a server does. `rates` are the increases of its counters per second. Paths are top-level znodes.
 
-    `probes` are the durations (ms) of zkdash's quick probes, `clients` the requests per second by client, if known.
+    `probe_durations_ms` are those of zkdash's quick probes. `rate_by_client` has requests per second, if known.
     `longest_sync_ms` is the longest write to its transaction log since it started, 0 if unknown.
     """
 
     rates: Mapping[str, float] = field(default_factory=dict)
     role: ServerRole = ServerRole.UNKNOWN
-    probes: Sequence[float] = ()
-    paths: Mapping[str, PathLoad] = field(default_factory=dict)
-    clients: Mapping[str, float] = field(default_factory=dict)
+    probe_durations_ms: Sequence[float] = ()
+    load_by_path: Mapping[str, PathLoad] = field(default_factory=dict)
+    rate_by_client: Mapping[str, float] = field(default_factory=dict)
     longest_sync_ms: float = 0.0
 
-    def rate(self, name: str) -> float:
-        return self.rates.get(name, 0.0)
+    def rate(self, counter: str) -> float:
+        return self.rates.get(counter, 0.0)
 
-    def weigh_increase(self, name: str, current_rate: float, min_rate: float) -> float:
+    def compare_with_unusual_rate(self, counter: str, current_rate: float, min_rate: float) -> float:
         """Return how clearly a rate is higher than this one: at least 1 if it is. Below `min_rate`, none matters."""
-        if name not in self.rates:
+        if counter not in self.rates:
             return 0.0
-        unusual_rate = UNUSUAL_LOAD_FACTOR * max(self.rates[name], 1.0)
-        return current_rate / max(min_rate, unusual_rate)
+        unusual_rate = UNUSUAL_LOAD_FACTOR * max(self.rates[counter], 1.0)
+        return current_rate / max(min_rate, unusual_rate)  # from 1 on, it's unusual
 
-    def mean(self, name: str) -> float:
+    def mean(self, metric: str) -> float:
         """Return the average of a duration (ms) or number, 0 if there was none."""
-        count = self.rate(f"cnt_{name}")
-        return self.rate(f"sum_{name}") / count if count > 0 else 0.0
+        count = self.rate(f"cnt_{metric}")
+        return self.rate(f"sum_{metric}") / count if count > 0 else 0.0
 
     def probe_quantile_ms(self, share: float) -> float:
         """Return the duration (ms) that this share of the quick probes stayed below; 0 if there were too few."""
-        if len(self.probes) < MIN_PROBES:
+        if len(self.probe_durations_ms) < MIN_PROBES:
             return 0.0
-        index = min(int(share * len(self.probes)), len(self.probes) - 1)
-        return sorted(self.probes)[index]
+        index = min(int(share * len(self.probe_durations_ms)), len(self.probe_durations_ms) - 1)
+        return sorted(self.probe_durations_ms)[index]
+
+    @property
+    def fastest_probe_ms(self) -> float:
+        return self.probe_quantile_ms(0.0)
+
+    @property
+    def slowest_probe_ms(self) -> float:
+        return self.probe_quantile_ms(1.0)
 
 
 Activities = Mapping[str, Activity]
 """Activities by server."""
-IDLE = Activity(dict.fromkeys(COUNTERS, 0.0))
-IDLE_BASELINES = (IDLE, Activity({**IDLE.rates, "cnt_proposal_latency": 1.0}))
+IDLE_ACTIVITY = Activity(dict.fromkeys(COUNTERS, 0.0))
+IDLE_BASELINES = (IDLE_ACTIVITY, Activity({**IDLE_ACTIVITY.rates, "cnt_proposal_latency": 1.0}))
 """Two servers without load, the second with messages from the leader that take no time. Nothing is slow that isn't slow
 compared with any of them.
 """
 
 
-def measure_activity(before: Sample, after: Sample, probes: Sequence[float] = ()) -> Activity | None:
+def measure_activity(before: Sample, after: Sample, probe_durations_ms: Sequence[float] = ()) -> Activity | None:
     """Return what a server did between two full samples, None if it has restarted or doesn't report it."""
     seconds = (after.at - before.at) / 1000
     if seconds <= 0:
@@ -103,19 +111,21 @@ def measure_activity(before: Sample, after: Sample, probes: Sequence[float] = ()
     return Activity(
         rates=rates,
         role=after.role,
-        probes=probes,
-        paths=_measure_paths(before, after, seconds),
-        longest_sync_ms=after.metrics.get(LONGEST_SYNC, 0.0),
+        probe_durations_ms=probe_durations_ms,
+        load_by_path=_measure_paths(before, after, seconds),
+        longest_sync_ms=after.metrics.get(LONGEST_SYNC_METRIC, 0.0),
     )
 
 
 def _measure_paths(before: Sample, after: Sample, seconds: float) -> dict[str, PathLoad]:
     """Return the load per second below each top-level znode. A server lists one only after its first request."""
-    has_listed_all = len(before.paths) < MAX_PATHS and (before.paths or get_metric(before.metrics, "cnt_readlatency"))
+    # If the earlier list was complete, a path that it lacks had no requests until then.
+    reports_paths = bool(before.paths or get_metric(before.metrics, "cnt_readlatency"))
+    was_list_complete = reports_paths and len(before.paths) < MAX_PATHS
 
     loads = {}
     for path, load in after.paths.items():
-        if path in before.paths or has_listed_all:
+        if path in before.paths or was_list_complete:
             earlier = before.paths.get(path, PathLoad())
             loads[path] = PathLoad(*((new - old) / seconds for old, new in zip(earlier, load, strict=True)))
     return loads

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from zkdash.common.sentences import Phrase, to_phrases
 from zkdash.common.words import listed
 
-ADVICE = {
+ADVICE_BY_CAUSE = {
     "disk": "what else writes to the disk of dataLogDir",
     "stalls": "what else writes to the disk of dataLogDir, the limits of its volume, and the kernel's log",
     "pauses": "the log of the garbage collector, swapping, and the load of the machine that it runs on",
@@ -38,9 +38,9 @@ _PLACEHOLDER = re.compile(r"(\{client\}|\{below\})")
 class Slowness:
     """A cause of slowness. `weight` is how clear the evidence is: the measured value divided by its limit.
 
-    `felt` is whether clients may have to wait because of it, and `everywhere` whether those of all servers may. In
+    `felt` is whether clients may have to wait because of it; with `affects_all_servers`, on any server. In
     `text`, {client} stands for the client, and {below} for what is `below` the {path}, so that both can be left out.
-    `owned` are ephemeral znodes of the client, by which people recognise it.
+    People recognise the client by its `client_ephemerals`.
     """
 
     cause: str
@@ -51,21 +51,26 @@ class Slowness:
     client: str = ""
     path: str = ""
     below: str = ""
-    everywhere: bool = False
-    owned: tuple[str, ...] = ()
+    affects_all_servers: bool = False
+    client_ephemerals: tuple[str, ...] = ()
 
     def to_phrases(self, *, with_path: bool = True) -> tuple[Phrase, ...]:
         """Return the cause in words. Paths are those of the servers, and mean nothing to a cluster with a chroot."""
         replacements: dict[str, str | Phrase] = {"{client}": "a client", "{below}": ""}
         if self.client:
             client = self.client
-            if self.owned and with_path:
-                client = f"{client} (the owner of {listed(self.owned, MAX_NAMED_ZNODES)})"
+            if self.client_ephemerals and with_path:
+                client = f"{client} (the owner of {listed(self.client_ephemerals, MAX_NAMED_ZNODES)})"
             replacements["{client}"] = Phrase.about_clients(client, instead="a client")
         if self.path and with_path:
             replacements["{below}"] = Phrase(self.below.replace("{path}", self.path), path=self.path, is_shared=True)
         return to_phrases(*(replacements.get(part, part) for part in _PLACEHOLDER.split(self.text)))
 
     @property
+    def is_clear(self) -> bool:
+        """Whether the evidence is enough to report it."""
+        return self.weight >= 1  # the weight is the measured value divided by its limit
+
+    @property
     def advice(self) -> str:
-        return ADVICE[self.cause]
+        return ADVICE_BY_CAUSE[self.cause]

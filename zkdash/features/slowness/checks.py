@@ -13,56 +13,68 @@ from zkdash.features.slowness.causes import Slowness
 from zkdash.zookeeper.admin import Command, FailureReason
 
 MAX_NAMED_SERVERS = 3
+TOO_FEW_PROBES = "there aren't enough probes yet"
 LOAD_CAUSES = frozenset({"reads", "writes", "sessions"})
 """The causes that need no more than `srvr` and the history."""
-SLOWNESS = CheckResult(
-    check="slowness", title="Causes of slowness", outcome=Outcome.NOT_CHECKED, reason="there aren't enough probes yet"
+SLOWNESS_CHECK = CheckResult(
+    check="slowness", title="Causes of slowness", outcome=Outcome.NOT_CHECKED, reason=TOO_FEW_PROBES
 )
-LOAD = replace(SLOWNESS, check="unusual-load", title="Unusual load")
-REPLIES = replace(SLOWNESS, check="huge-replies", title="Huge replies")
-WITHOUT_PROBES = (SLOWNESS, LOAD)
+LOAD_CHECK = replace(SLOWNESS_CHECK, check="unusual-load", title="Unusual load")
+REPLIES_CHECK = replace(SLOWNESS_CHECK, check="huge-replies", title="Huge replies")
+RESULTS_WITHOUT_PROBES = (SLOWNESS_CHECK, LOAD_CHECK)
 
 
 def check_slowness(
-    status: EnsembleStatus, causes: Sequence[Slowness], *, compared: Collection[str], without_history: Collection[str]
+    status: EnsembleStatus,
+    causes: Sequence[Slowness],
+    *,
+    compared_servers: Collection[str],
+    servers_without_history: Collection[str],
 ) -> list[CheckResult]:
-    """Return the results. `compared` servers have enough samples, and busy ones may be `without_history`."""
-    results = [_check_servers(status, causes, compared), _check_load(causes, compared, without_history)]
+    """Return the results. The `compared_servers` are those with enough samples."""
+    results = [
+        _check_servers(status, causes, compared_servers),
+        _check_load(causes, compared_servers, servers_without_history),
+    ]
 
-    too_old = set(_find_servers_without(status, "response_bytes")) - set(
-        _find_servers_without(status, "cnt_readlatency")
-    )
+    # Servers that report no durations either are already named in the first result.
+    without_reply_sizes = set(_find_servers_without(status, "response_bytes"))
+    too_old = without_reply_sizes.difference(_find_servers_without(status, "cnt_readlatency"))
     if too_old:
         reason = f"the size of replies isn't reported by {listed(sorted(too_old), MAX_NAMED_SERVERS)}"
-        results.append(REPLIES.not_checked(reason, remedy="This needs ZooKeeper 3.7 or newer."))
+        results.append(REPLIES_CHECK.not_checked(reason, remedy="This needs ZooKeeper 3.7 or newer."))
     return results
 
 
-def _check_servers(status: EnsembleStatus, causes: Sequence[Slowness], compared: Collection[str]) -> CheckResult:
+def _check_servers(
+    status: EnsembleStatus, causes: Sequence[Slowness], compared_servers: Collection[str]
+) -> CheckResult:
     if any(cause.cause not in LOAD_CAUSES for cause in causes):
-        return replace(SLOWNESS, outcome=Outcome.FINDING, reason="zkdash has found a cause")
+        return replace(SLOWNESS_CHECK, outcome=Outcome.FINDING, reason="zkdash has found a cause")
 
-    lacking = _find_servers_without(status, "cnt_readlatency")
-    if refusing := [server for server in lacking if _refuses_mntr(status, server)]:
-        return SLOWNESS.needs_word("mntr", refusing)
-    if lacking:
-        reason = f"zkdash gets no durations of requests and disks from {listed(lacking, MAX_NAMED_SERVERS)}"
-        return SLOWNESS.not_checked(reason, remedy="This needs the metrics of ZooKeeper 3.6 or newer.")
-    if not compared:
-        return SLOWNESS
-    return replace(SLOWNESS, outcome=Outcome.FINE, reason="")
+    without_durations = _find_servers_without(status, "cnt_readlatency")
+    if refusing := [server for server in without_durations if _refuses_mntr(status, server)]:
+        return SLOWNESS_CHECK.needs_word("mntr", refusing)
+    if without_durations:
+        reason = f"zkdash gets no durations of requests and disks from {listed(without_durations, MAX_NAMED_SERVERS)}"
+        return SLOWNESS_CHECK.not_checked(reason, remedy="This needs the metrics of ZooKeeper 3.6 or newer.")
+    if not compared_servers:
+        return SLOWNESS_CHECK.not_checked(TOO_FEW_PROBES)
+    return replace(SLOWNESS_CHECK, outcome=Outcome.FINE, reason="")
 
 
-def _check_load(causes: Sequence[Slowness], compared: Collection[str], without_history: Collection[str]) -> CheckResult:
+def _check_load(
+    causes: Sequence[Slowness], compared_servers: Collection[str], servers_without_history: Collection[str]
+) -> CheckResult:
     if any(cause.cause in LOAD_CAUSES for cause in causes):
-        return replace(LOAD, outcome=Outcome.FINDING, reason="a server gets far more requests than usual")
-    if not compared:
-        return LOAD
-    if without_history:
-        return LOAD.not_checked(
-            f"the history doesn't say what is usual for {listed(without_history, MAX_NAMED_SERVERS)}"
+        return replace(LOAD_CHECK, outcome=Outcome.FINDING, reason="a server gets far more requests than usual")
+    if not compared_servers:
+        return LOAD_CHECK.not_checked(TOO_FEW_PROBES)
+    if servers_without_history:
+        return LOAD_CHECK.not_checked(
+            f"the history doesn't say what is usual for {listed(servers_without_history, MAX_NAMED_SERVERS)}"
         )
-    return replace(LOAD, outcome=Outcome.FINE, reason="")
+    return replace(LOAD_CHECK, outcome=Outcome.FINE, reason="")
 
 
 def _find_servers_without(status: EnsembleStatus, metric_name: str) -> list[str]:

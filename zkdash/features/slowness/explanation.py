@@ -6,27 +6,29 @@ from collections.abc import Collection
 
 from zkdash.features.slowness.activity import Activities
 from zkdash.features.slowness.causes import Slowness
-from zkdash.features.slowness.loads import find_large_writes, find_loads
+from zkdash.features.slowness.loads import find_large_writes, weigh_loads
 from zkdash.features.slowness.servers import find_pauses, find_slow_disks, find_slow_links
 
 
-def explain(current: Activities, usual: Activities, stopping: Collection[str] = ()) -> tuple[Slowness, ...]:
+def find_causes(current: Activities, usual: Activities, pausing_servers: Collection[str] = ()) -> tuple[Slowness, ...]:
     """Return the causes: first those that clients feel, the clearest first. What isn't known is missing in `usual`.
 
-    `stopping` are servers that have stopped again and again until now: one more late answer shows that it isn't over.
+    `pausing_servers` have stopped again and again until now: one more late answer shows that it isn't over.
     Their causes come last while they aren't clear.
     """
-    loads = [cause for cause in find_loads(current, usual) if cause.weight >= 1]
-    busy = {server for cause in loads for server in cause.servers}  # it answers late and passes messages on late
-    pauses = [cause for cause in find_pauses(current, usual, stopping) if busy.isdisjoint(cause.servers)]
-    stopped = {server for cause in pauses for server in cause.servers}
+    loads = [cause for cause in weigh_loads(current, usual) if cause.is_clear]
+    # A busy server answers late and passes messages on late, which looks like pauses or a slow network.
+    busy_servers = {server for cause in loads for server in cause.servers}
+    pauses = [cause for cause in find_pauses(current, usual, pausing_servers) if busy_servers.isdisjoint(cause.servers)]
+    paused_servers = {server for cause in pauses for server in cause.servers}
 
     causes = [
         *loads,
         *find_large_writes(current, usual),
         *pauses,
-        *find_slow_disks(current, usual, stopped),
-        *find_slow_links(current, usual, busy | stopped),
+        *find_slow_disks(current, usual, paused_servers),
+        *find_slow_links(current, usual, busy_servers | paused_servers),
     ]
-    clear = [cause for cause in causes if cause.weight >= 1 or (cause in pauses and cause.servers[0] in stopping)]
-    return tuple(sorted(clear, key=lambda cause: (cause.weight < 1, not cause.felt, -cause.weight)))
+    continued_pauses = [cause for cause in pauses if cause.servers[0] in pausing_servers]
+    reported = [cause for cause in causes if cause.is_clear or cause in continued_pauses]
+    return tuple(sorted(reported, key=lambda cause: (not cause.is_clear, not cause.felt, -cause.weight)))

@@ -6,17 +6,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from zkdash.config.rules import RuleConfig
-from zkdash.features.slowness.causes import ADVICE
+from zkdash.features.slowness.causes import ADVICE_BY_CAUSE
 from zkdash.features.slowness.stalls import Stall
 from zkdash.rules.probes import WINDOW_MS
 from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Explanations, Rule
 from zkdash.zookeeper.states import Severity
 
 
-def _is_slow(causes: Explanations | None, _settings: RuleConfig) -> Evaluations:
-    if causes is None:
+def _evaluate_slow(explanations: Explanations | None, _settings: RuleConfig) -> Evaluations:
+    if explanations is None:
         return {"": UNKNOWN}
-    if "" in causes:
+    if "" in explanations:  # the subject "" is the cluster as a whole
         return {"": Evaluation(True, Severity.INFO, "the servers are slower or busier than usual")}
     return {"": Evaluation(False, Severity.INFO, "nothing unusual is known any more")}
 
@@ -30,15 +30,15 @@ class LastStalls:
     watched_ms: int
 
 
-def _have_stalled(stalls: LastStalls, _settings: RuleConfig) -> Evaluations:
-    readings = {}
+def _evaluate_stalls(stalls: LastStalls, _settings: RuleConfig) -> Evaluations:
+    evaluations = {}
     for server, stall in stalls.by_server.items():
         if stall is not None and stalls.now - stall.at < WINDOW_MS:
             severity = Severity.WARNING if stall.felt else Severity.INFO
-            readings[server] = Evaluation(True, severity, stall.describe(), advice=ADVICE["stalls"])
+            evaluations[server] = Evaluation(True, severity, stall.describe(), advice=ADVICE_BY_CAUSE["stalls"])
         elif stalls.watched_ms >= WINDOW_MS:
-            readings[server] = Evaluation(False, summary=f"zkdash has seen no stall on {server} for 5 minutes")
-    return readings
+            evaluations[server] = Evaluation(False, summary=f"zkdash has seen no stall on {server} for 5 minutes")
+    return evaluations
 
 
 DISK_STALL = Rule(
@@ -46,7 +46,7 @@ DISK_STALL = Rule(
     description="A single write to a server's transaction log took a second or longer in the last 5 minutes.",
     severity="info, or warning if clients had to wait",
     default="on",
-    condition=_have_stalled,
+    condition=_evaluate_stalls,
     firing="has a disk that stalls on {subject}",
     resolved="has had no stall of the disk on {subject} lately",
     affected="If a majority of the disks stalls, writes hang, and clients may lose their connections.",
@@ -58,7 +58,7 @@ SLOW = Rule(
     description="The servers are slower or busier than usual, and [zkdash knows why](slowness.md).",
     severity="info",
     default="for 1m",
-    condition=_is_slow,
+    condition=_evaluate_slow,
     firing="is slower or busier than usual",
     resolved="isn't slower or busier than usual any more",
     cause=CauseGroup.SLOWNESS,

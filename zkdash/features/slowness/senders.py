@@ -19,7 +19,7 @@ MAX_PATH_CHARS = 200
 
 
 @dataclass(frozen=True, slots=True)
-class Listing:
+class ConnectionList:
     """A server's connections at a time (UTC ms)."""
 
     at: int
@@ -31,23 +31,23 @@ class Sender:
     """A client with its requests per second. `session` is set if its address alone doesn't say which one it is."""
 
     name: str
-    rate: float = 0.0
+    requests_per_s: float = 0.0
     session: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Senders:
-    """The `busiest` client of each server, a client that is `reconnecting`, and the znodes `owned` by each, by name."""
+    """The busiest client of each server, a client that keeps reconnecting, and their ephemeral znodes by name."""
 
     busiest: Mapping[str, Sender] = field(default_factory=dict)
     reconnecting: Sender | None = None
     owned: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
-async def find_senders(targets: Sequence[CommandTarget], seconds: float) -> Senders:
+async def find_senders(targets: Sequence[CommandTarget], duration_s: float) -> Senders:
     """Watch the connections of these servers for some seconds. Servers that don't answer are left out."""
     before = await _list_connections(targets)
-    await asyncio.sleep(seconds)
+    await asyncio.sleep(duration_s)
     after = await _list_connections(targets)
 
     busiest = {}
@@ -57,73 +57,81 @@ async def find_senders(targets: Sequence[CommandTarget], seconds: float) -> Send
     reconnecting = await asyncio.to_thread(find_reconnecting, before.values(), after.values())
 
     answering = [target for target in targets if target.name in after]
-    named = [sender for sender in (*busiest.values(), reconnecting) if sender and sender.session is not None]
-    owned = await _read_owned(answering[0], named) if named else {}
-    return Senders(busiest, reconnecting, owned)
+    senders_with_session = [
+        sender for sender in (*busiest.values(), reconnecting) if sender and sender.session is not None
+    ]
+    ephemerals_by_client = await _fetch_ephemerals(answering[0], senders_with_session) if senders_with_session else {}
+    return Senders(busiest, reconnecting, ephemerals_by_client)
 
 
-async def _list_connections(targets: Sequence[CommandTarget]) -> dict[str, Listing]:
+async def _list_connections(targets: Sequence[CommandTarget]) -> dict[str, ConnectionList]:
     listings = {}
     for answer in await asyncio.gather(*(ask(target, Command.CONS) for target in targets)):
         if isinstance(answer, CommandAnswer):
-            listings[answer.server] = Listing(answer.at, await asyncio.to_thread(parse_connections, answer))
+            listings[answer.server] = ConnectionList(answer.at, await asyncio.to_thread(parse_connections, answer))
     return listings
 
 
-async def _read_owned(target: CommandTarget, senders: Iterable[Sender]) -> dict[str, tuple[str, ...]]:
+async def _fetch_ephemerals(target: CommandTarget, senders: Iterable[Sender]) -> dict[str, tuple[str, ...]]:
     answer = await ask(target, Command.DUMP)
     if not isinstance(answer, CommandAnswer):
         return {}
-    return await asyncio.to_thread(_parse_owned, answer, {sender.session: sender.name for sender in senders})
+    return await asyncio.to_thread(_parse_ephemerals, answer, {sender.session: sender.name for sender in senders})
 
 
-def _parse_owned(dump: CommandAnswer, names: Mapping[int | None, str]) -> dict[str, tuple[str, ...]]:
-    owned = defaultdict[str, list[str]](list)
+def _parse_ephemerals(dump: CommandAnswer, client_by_session: Mapping[int | None, str]) -> dict[str, tuple[str, ...]]:
+    paths_by_client = defaultdict[str, list[str]](list)
     for session, path in parse_all_ephemerals(dump):
-        if session in names:
-            owned[names[session]].append(path[:MAX_PATH_CHARS])
-    return {name: tuple(sorted(paths)) for name, paths in owned.items()}
+        if session in client_by_session:
+            paths_by_client[client_by_session[session]].append(path[:MAX_PATH_CHARS])
+    return {name: tuple(sorted(paths)) for name, paths in paths_by_client.items()}
 
 
-def find_busiest(before: Listing, after: Listing) -> Sender | None:
+def find_busiest(before: ConnectionList, after: ConnectionList) -> Sender | None:
     """Return the client that has sent the most requests in between: an address, or one of its sessions. Pure."""
     seconds = (after.at - before.at) / 1000
     if seconds <= 0 or not after.connections:
         return None
 
-    earlier = {connection.client: connection.received or 0 for connection in before.connections}
-    by_address = defaultdict[str, dict[int, float]](dict)
+    earlier_packets_by_client = {connection.client: connection.received or 0 for connection in before.connections}
+    session_rates_by_address = defaultdict[str, dict[int, float]](dict)
     for connection in after.connections:
-        sent = (connection.received or 0) - earlier.get(connection.client, 0)
-        by_address[get_client_address(connection)][connection.session] = max(0, sent) / seconds
+        new_packets = (connection.received or 0) - earlier_packets_by_client.get(connection.client, 0)
+        session_rates_by_address[get_client_address(connection)][connection.session] = max(0, new_packets) / seconds
 
-    senders = [_name_sender(address, rates) for address, rates in by_address.items()]
-    return max(senders, key=lambda sender: sender.rate)
+    senders = [_identify_sender(address, rates) for address, rates in session_rates_by_address.items()]
+    return max(senders, key=lambda sender: sender.requests_per_s)
 
 
-def _name_sender(address: str, rates: Mapping[int, float]) -> Sender:
-    """Return who sends the requests from an address. `rates` are those of its sessions."""
-    total = sum(rates.values())
-    session = max(rates, key=lambda session: rates[session])
-    stands_out = len(rates) > 1 and rates[session] > DOMINANT_SHARE * total
-    if address in LOCAL_PROXIES or stands_out:
-        return Sender(_name_session(address, session), rates[session], session)
+def _identify_sender(address: str, rate_by_session: Mapping[int, float]) -> Sender:
+    """Return who sends the requests from an address. `rate_by_session` are those of its sessions."""
+    total = sum(rate_by_session.values())
+    session = max(rate_by_session, key=lambda session: rate_by_session[session])
+    has_dominant_session = len(rate_by_session) > 1 and rate_by_session[session] > DOMINANT_SHARE * total
+    if address in LOCAL_PROXIES or has_dominant_session:
+        return Sender(_describe_session(address, session), rate_by_session[session], session)
     return Sender(address, total)
 
 
-def _name_session(address: str, session: int) -> str:
+def _describe_session(address: str, session: int) -> str:
     return f"session {session:#x}" if address in LOCAL_PROXIES else f"{address} with session {session:#x}"
 
 
-def find_reconnecting(before: Iterable[Listing], after: Iterable[Listing]) -> Sender | None:
+def find_reconnecting(before: Iterable[ConnectionList], after: Iterable[ConnectionList]) -> Sender | None:
     """Return the client whose session has another connection than before; None unless there is exactly one. Pure."""
-    earlier = {connection.session: connection.client for listing in before for connection in listing.connections}
-    moved = []
+    earlier_socket_by_session = {
+        connection.session: connection.client for listing in before for connection in listing.connections
+    }
+    new_connections = []
     for listing in after:
         for connection in listing.connections:
-            if earlier.get(connection.session, connection.client) != connection.client and not connection.is_own:
-                moved.append(connection)
+            earlier_socket = earlier_socket_by_session.get(connection.session, connection.client)
+            if earlier_socket != connection.client and not connection.is_own:
+                new_connections.append(connection)
 
-    if len(moved) != 1:
+    if len(new_connections) != 1:
         return None
-    return Sender(_name_session(get_client_address(moved[0]), moved[0].session), session=moved[0].session)
+    return Sender(
+        _describe_session(get_client_address(new_connections[0]), new_connections[0].session),
+        session=new_connections[0].session,
+    )

@@ -20,13 +20,20 @@ from zkdash.common.tasks import TimedCache
 from zkdash.ensemble.samples import Sample, get_metric
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
-from zkdash.features.slowness.activity import COUNTERS, IDLE_BASELINES, RECEIVED, Activities, Activity, measure_activity
+from zkdash.features.slowness.activity import (
+    COUNTERS,
+    IDLE_BASELINES,
+    RECEIVED_METRIC,
+    Activities,
+    Activity,
+    measure_activity,
+)
 from zkdash.features.slowness.causes import CLIENT_CAUSES, DISK_CAUSES, Slowness
-from zkdash.features.slowness.checks import WITHOUT_PROBES, check_slowness
-from zkdash.features.slowness.explanation import explain
+from zkdash.features.slowness.checks import RESULTS_WITHOUT_PROBES, check_slowness
+from zkdash.features.slowness.explanation import find_causes
 from zkdash.features.slowness.loads import MIN_BUSY_REQUESTS_PER_S, find_reconnects
 from zkdash.features.slowness.senders import Senders, find_senders
-from zkdash.features.slowness.stalls import LONGEST_SYNC, Stall, StallWatch
+from zkdash.features.slowness.stalls import LONGEST_SYNC_METRIC, Stall, StallWatch
 from zkdash.features.slowness.usual import Baseline, read_baseline
 from zkdash.history import HistoryService
 from zkdash.rules.rule import Explanations
@@ -42,7 +49,7 @@ CLIENT_COUNT_DURATION_S = 3.0
 """How long the requests of each client are counted."""
 CLIENT_COUNT_TTL_S = 60.0
 """How often clients are counted."""
-STALL_SHOWN_MS = 2 * MINUTE_MS
+STALL_SHOWN_FOR_MS = 2 * MINUTE_MS
 MAX_QUICK_PROBES = 50
 SLOWNESS_EXPLAINED: Topic[[str, Mapping[str, tuple[str, str]] | None]] = Topic("Slowness.explained!")
 
@@ -52,7 +59,7 @@ class _Observations:
     """What is known of a cluster, by server. `full_samples` contain only the metrics that are compared.
 
     `quick_probes` are pairs of a time (UTC ms) and a duration (ms). `unusual_since` is when the load began to need an
-    explanation, and `without_history` are the busy servers for which nothing is known to be usual.
+    explanation, and for the busy `servers_without_history`, nothing is known to be usual.
     """
 
     full_samples: defaultdict[str, deque[Sample]] = field(
@@ -61,55 +68,60 @@ class _Observations:
     quick_probes: defaultdict[str, deque[tuple[int, float]]] = field(
         default_factory=lambda: defaultdict(lambda: deque(maxlen=MAX_QUICK_PROBES))
     )
-    stalls: defaultdict[str, StallWatch] = field(default_factory=lambda: defaultdict(StallWatch))
+    stall_watches: defaultdict[str, StallWatch] = field(default_factory=lambda: defaultdict(StallWatch))
     causes: tuple[Slowness, ...] = ()
     checks: Sequence[CheckResult] = ()
-    clearest: Explanations | None = None
+    main_explanations: Explanations | None = None
     unusual_since: int | None = None
     baseline: Baseline = field(default_factory=Baseline)
-    without_history: Sequence[str] = ()
-    task: asyncio.Task[None] | None = None
+    servers_without_history: Sequence[str] = ()
+    explaining_task: asyncio.Task[None] | None = None
 
-    def add(self, sample: Sample) -> None:
-        any_stuck_at = max((watch.stuck_at for watch in self.stalls.values()), default=0)
-        self.stalls[sample.server].add(sample, any_stuck_at)
+    def add_sample(self, sample: Sample) -> None:
+        any_server_stuck_at = max((watch.requests_stuck_at for watch in self.stall_watches.values()), default=0)
+        self.stall_watches[sample.server].add(sample, any_server_stuck_at)
         if not sample.ok:
             self.full_samples.pop(sample.server, None)
         elif sample.full:
-            values = {name: get_metric(sample.metrics, name) for name in (*COUNTERS, LONGEST_SYNC)}
+            values = {name: get_metric(sample.metrics, name) for name in (*COUNTERS, LONGEST_SYNC_METRIC)}
             metrics = {name: value for name, value in values.items() if value is not None}
             self.full_samples[sample.server].append(replace(sample, metrics=metrics))
         else:
             self.quick_probes[sample.server].append((sample.at, sample.took_ms))
 
     @property
-    def compared(self) -> dict[str, deque[Sample]]:
+    def comparable_samples(self) -> dict[str, deque[Sample]]:
         """The full samples of the servers that have enough of them."""
         return {server: samples for server, samples in self.full_samples.items() if len(samples) == COMPARED_SAMPLES}
 
     @property
-    def stopping(self) -> set[str]:
+    def pausing_servers(self) -> set[str]:
         """The servers that have stopped again and again until now."""
         return {server for cause in self.causes if cause.cause == "pauses" for server in cause.servers}
 
 
 @dataclass(frozen=True, slots=True)
-class _Measurements:
-    """What the servers have done in all compared rounds (`overall`), in the `latest`, and in the `earlier` ones."""
+class _ActivityWindows:
+    """What the servers have done in all compared rounds, in the last one, and in the earlier ones."""
 
-    overall: dict[str, Activity] = field(default_factory=dict)
-    latest: dict[str, Activity] = field(default_factory=dict)
-    earlier: dict[str, Activity] = field(default_factory=dict)
+    all_rounds: dict[str, Activity] = field(default_factory=dict)
+    last_round: dict[str, Activity] = field(default_factory=dict)
+    earlier_rounds: dict[str, Activity] = field(default_factory=dict)
 
-    def needs_explanation(self, stopping: Collection[str]) -> bool:
-        """Return whether anything would be slow compared with servers without load, during all of these times.
+    def may_be_slow_throughout(self, pausing_servers: Collection[str]) -> bool:
+        """Return whether anything would be slow compared with servers without load, in each of the windows.
 
         A load that has ended is still one on average, and so is a single write that took very long.
         """
-        for activities in (self.overall, self.latest, self.earlier):
-            if not any(explain(activities, dict.fromkeys(self.overall, idle), stopping) for idle in IDLE_BASELINES):
-                return False
-        return True
+        windows = (self.all_rounds, self.last_round, self.earlier_rounds)
+        return all(self._is_slower_than_idle(activities, pausing_servers) for activities in windows)
+
+    def _is_slower_than_idle(self, activities: Activities, pausing_servers: Collection[str]) -> bool:
+        for idle_activity in IDLE_BASELINES:
+            idle_servers = dict.fromkeys(self.all_rounds, idle_activity)
+            if find_causes(activities, usual=idle_servers, pausing_servers=pausing_servers):
+                return True
+        return False
 
 
 class SlownessService(Service):
@@ -133,19 +145,21 @@ class SlownessService(Service):
         self._history = history
         self._on_stall = on_stall
         self._observations: dict[str, _Observations] = {}
-        self._clock = ClockWatch(lambda _moved_ms: self._observations.clear())
-        self._senders = TimedCache[Senders]()
+        self._clock_watch = ClockWatch(lambda _moved_ms: self._observations.clear())
+        self._senders_cache = TimedCache[Senders]()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_sampled)
-        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_servers_sampled)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
 
     async def stop(self) -> None:
         self._tasks = [
-            observations.task for observations in self._observations.values() if observations.task is not None
+            observations.explaining_task
+            for observations in self._observations.values()
+            if observations.explaining_task is not None
         ]
         await super().stop()
-        await self._senders.stop()
+        await self._senders_cache.stop()
 
     def get_causes(self, cluster: str) -> tuple[Slowness, ...]:
         """Return why a cluster is slow, the clearest cause first; empty if it isn't, or if that isn't known."""
@@ -153,14 +167,14 @@ class SlownessService(Service):
 
     def get_checks(self, cluster: str) -> Sequence[CheckResult]:
         """Return what has been checked."""
-        return self._get_observations(cluster).checks or WITHOUT_PROBES
+        return self._get_observations(cluster).checks or RESULTS_WITHOUT_PROBES
 
-    def get_clearest_causes(self, cluster: str) -> Explanations | None:
+    def get_main_explanations(self, cluster: str) -> Explanations | None:
         """Return the clearest cause for each server that it slows down, and for the cluster if clients feel it.
 
         It's None while nothing can be ruled out: until there are enough samples, and what is usual is known.
         """
-        return self._get_observations(cluster).clearest
+        return self._get_observations(cluster).main_explanations
 
     def explain_disks(self, cluster: str) -> Explanations:
         """Return what the cluster's page says about each server's disk."""
@@ -172,7 +186,7 @@ class SlownessService(Service):
 
     def get_last_stalls(self, cluster: str) -> dict[str, Stall | None]:
         """Return the last stall of each server's disk."""
-        return {server: watch.last for server, watch in self._get_observations(cluster).stalls.items()}
+        return {server: watch.last_stall for server, watch in self._get_observations(cluster).stall_watches.items()}
 
     def get_path_loads(self, cluster: str) -> dict[str, PathLoad]:
         """Return the requests per second below each top-level znode of the servers in the last minute.
@@ -184,7 +198,7 @@ class SlownessService(Service):
             server_activity = measure_activity(samples[0], samples[-1])
             if server_activity is None:
                 continue
-            for path, load in server_activity.paths.items():
+            for path, load in server_activity.load_by_path.items():
                 total = totals.get(path, PathLoad())
                 totals[path] = PathLoad(
                     reads=total.reads + load.reads,
@@ -195,52 +209,54 @@ class SlownessService(Service):
         return totals
 
     def _get_observations(self, cluster: str) -> _Observations:
-        return self._observations.get(self._first_of_ensemble(cluster)) or _Observations()
+        return self._observations.get(self._get_first_cluster_of_ensemble(cluster)) or _Observations()
 
-    def _first_of_ensemble(self, cluster: str) -> str:
+    def _get_first_cluster_of_ensemble(self, cluster: str) -> str:
         """Return the first of the clusters that are paths of the same ensemble."""
         return next(iter(self._clusters.together(cluster)), cluster)
 
-    def _on_clusters(self, _message: str) -> None:
+    def _on_clusters_changed(self, _message: str) -> None:
         self._observations = {
             name: observations for name, observations in self._observations.items() if self._clusters.get(name)
         }
 
-    def _on_sampled(self, _message: str, clusters: Sequence[str], samples: Collection[Sample]) -> None:
+    def _on_servers_sampled(self, _message: str, clusters: Sequence[str], samples: Collection[Sample]) -> None:
         cluster = clusters[0]
-        self._clock.check_for_jump()
-        if self._first_of_ensemble(cluster) != cluster:
+        self._clock_watch.check_for_jump()
+        if self._get_first_cluster_of_ensemble(cluster) != cluster:  # an ensemble is observed only once
             return
         if cluster not in self._observations:
             self._observations[cluster] = _Observations()
         observations = self._observations[cluster]
 
         for sample in samples:
-            last_stall = observations.stalls[sample.server].last
-            observations.add(sample)
-            if observations.stalls[sample.server].last != last_stall:
+            last_stall = observations.stall_watches[sample.server].last_stall
+            observations.add_sample(sample)
+            if observations.stall_watches[sample.server].last_stall != last_stall:
                 self._on_stall()
 
         is_due = not observations.full_samples or any(sample.full for sample in samples)
-        if is_due and (observations.task is None or observations.task.done()):
-            observations.task = asyncio.get_running_loop().create_task(self._explain(cluster, observations))
+        if is_due and (observations.explaining_task is None or observations.explaining_task.done()):
+            observations.explaining_task = asyncio.get_running_loop().create_task(
+                self._explain_and_publish(cluster, observations)
+            )
 
-    async def _explain(self, cluster: str, observations: _Observations) -> None:
+    async def _explain_and_publish(self, cluster: str, observations: _Observations) -> None:
         try:
             observations.causes = await self._causes(cluster, observations)
         except Exception:
             L.exception("The causes of slowness could not be found.", struct_data={"cluster": cluster})
         self._update_checks(cluster, observations)
 
-        clearest = self._choose_clearest(cluster, observations)
-        if clearest or (observations.compared and not observations.without_history):
-            observations.clearest = clearest
+        explanations = self._choose_main_explanations(cluster, observations)
+        if explanations or (observations.comparable_samples and not observations.servers_without_history):
+            observations.main_explanations = explanations
             plain_texts = {}
-            for server, (text, advice) in clearest.items():
+            for server, (text, advice) in explanations.items():
                 plain_texts[server] = (to_full_text(to_phrases(text)), advice)
             self._bus.publish(SLOWNESS_EXPLAINED, cluster, plain_texts)
         else:
-            observations.clearest = None
+            observations.main_explanations = None
             self._bus.publish(SLOWNESS_EXPLAINED, cluster, None)
 
     def _update_checks(self, cluster: str, observations: _Observations) -> None:
@@ -248,79 +264,88 @@ class SlownessService(Service):
         if status is None:
             return
         results = check_slowness(
-            status, observations.causes, compared=observations.compared, without_history=observations.without_history
+            status,
+            observations.causes,
+            compared_servers=observations.comparable_samples,
+            servers_without_history=observations.servers_without_history,
         )
         observations.checks = carry_over_since(results, observations.checks, now_ms())
 
-    def _choose_clearest(self, cluster: str, observations: _Observations) -> Explanations:
+    def _choose_main_explanations(self, cluster: str, observations: _Observations) -> Explanations:
         containers = map(self._clusters.get, self._clusters.together(cluster))
-        with_path = all(container is not None and container.config.path == "/" for container in containers)
+        has_no_chroot = all(container is not None and container.config.path == "/" for container in containers)
 
-        clearest: dict[str, tuple[Text, str]] = {}
+        # The causes are sorted, so the first one for each subject is the clearest.
+        explanations: dict[str, tuple[Text, str]] = {}
         for cause in observations.causes:
-            subjects = [""] if cause.felt else []
+            subjects = [""] if cause.felt else []  # "" is the cluster as a whole
             if cause.cause != "reconnects":  # they don't slow a server down
-                subjects += observations.full_samples if cause.everywhere else cause.servers
+                subjects += observations.full_samples if cause.affects_all_servers else cause.servers
             for subject in subjects:
-                clearest.setdefault(subject, (cause.to_phrases(with_path=with_path), cause.advice))
-        return clearest
+                explanations.setdefault(subject, (cause.to_phrases(with_path=has_no_chroot), cause.advice))
+        return explanations
 
     async def _causes(self, cluster: str, observations: _Observations) -> tuple[Slowness, ...]:
         causes = await self._compare_with_usual(cluster, observations)
 
         stalls = [stall.to_cause() for stall in _find_recent_stalls(observations)]
-        stalled = {server for cause in stalls for server in cause.servers}
+        stalled_servers = {server for cause in stalls for server in cause.servers}
         # The average of a disk that has stalled says nothing about its other writes.
-        causes = [cause for cause in causes if cause.cause != "disk" or not stalled.issuperset(cause.servers)]
+        causes = [cause for cause in causes if cause.cause != "disk" or not stalled_servers.issuperset(cause.servers)]
 
         causes = [*stalls, *causes]
-        if reconnects := find_reconnects(observations.compared):
-            causes.append(await self._name_reconnecting(cluster, observations, reconnects))
-        return tuple(sorted(causes, key=lambda cause: (cause.weight < 1, not cause.felt)))
+        if reconnects := find_reconnects(observations.comparable_samples):
+            causes.append(await self._add_reconnecting_client(cluster, observations, reconnects))
+        return tuple(sorted(causes, key=lambda cause: (not cause.is_clear, not cause.felt)))
 
     async def _compare_with_usual(self, cluster: str, observations: _Observations) -> list[Slowness]:
-        stopping = observations.stopping
-        measured = _measure(observations)
-        if not measured.needs_explanation(stopping):
+        pausing_servers = observations.pausing_servers
+        windows = _measure_windows(observations)
+        if not windows.may_be_slow_throughout(pausing_servers):
             observations.unusual_since = None
-            observations.without_history = ()
+            observations.servers_without_history = ()
             return []
         if observations.unusual_since is None:
             observations.unusual_since = now_ms()
 
-        current = measured.overall
+        current = windows.all_rounds
         usual = await self._read_baseline(cluster, observations, current)
-        busy = [server for server in current if current[server].rate(RECEIVED) >= MIN_BUSY_REQUESTS_PER_S]
-        with_history = {server for server in usual if RECEIVED in usual[server].rates}
-        observations.without_history = [server for server in busy if server not in with_history]
+        busy_servers = [
+            server for server in current if current[server].rate(RECEIVED_METRIC) >= MIN_BUSY_REQUESTS_PER_S
+        ]
+        with_history = {server for server in usual if RECEIVED_METRIC in usual[server].rates}
+        observations.servers_without_history = [server for server in busy_servers if server not in with_history]
 
-        causes = explain(current, usual, stopping)
-        loads = frozenset((cause.servers[0], cause.cause) for cause in causes if cause.cause in CLIENT_CAUSES)
-        if not loads:
+        causes = find_causes(current, usual, pausing_servers)
+        client_loads = frozenset((cause.servers[0], cause.cause) for cause in causes if cause.cause in CLIENT_CAUSES)
+        if not client_loads:
             return list(causes)
 
         # A single client may be behind them, so explain them again with the busiest one of each server.
-        find = partial(self._find_senders, cluster, {server for server, _ in loads})
-        senders = await self._senders.get((cluster, observations.unusual_since, loads), find, CLIENT_COUNT_TTL_S)
+        find_busiest = partial(self._find_senders, cluster, {server for server, _ in client_loads})
+        senders = await self._senders_cache.get(
+            (cluster, observations.unusual_since, client_loads), find_busiest, CLIENT_COUNT_TTL_S
+        )
         for server, sender in senders.busiest.items():
             if server in current:
-                current[server] = replace(current[server], clients={sender.name: sender.rate})
+                current[server] = replace(current[server], rate_by_client={sender.name: sender.requests_per_s})
 
-        causes = explain(current, usual, stopping)
-        return [replace(cause, owned=senders.owned.get(cause.client, ())) for cause in causes]
+        causes = find_causes(current, usual, pausing_servers)
+        return [replace(cause, client_ephemerals=senders.owned.get(cause.client, ())) for cause in causes]
 
-    async def _name_reconnecting(self, cluster: str, observations: _Observations, cause: Slowness) -> Slowness:
-        find = partial(self._find_senders, cluster, set(observations.full_samples))
-        senders = await self._senders.get((cluster, cause.cause), find, CLIENT_COUNT_TTL_S)
+    async def _add_reconnecting_client(self, cluster: str, observations: _Observations, slowness: Slowness) -> Slowness:
+        find_reconnecting = partial(self._find_senders, cluster, set(observations.full_samples))
+        cache_key = (cluster, slowness.cause)
+        senders = await self._senders_cache.get(cache_key, find_reconnecting, CLIENT_COUNT_TTL_S)
         if senders.reconnecting is None:
-            return cause
+            return slowness
         client = senders.reconnecting.name
-        return replace(cause, client=client, owned=senders.owned.get(client, ()))
+        return replace(slowness, client=client, client_ephemerals=senders.owned.get(client, ()))
 
-    async def _read_baseline(self, cluster: str, observations: _Observations, present: Activities) -> Activities:
+    async def _read_baseline(self, cluster: str, observations: _Observations, current: Activities) -> Activities:
         if now_ms() >= observations.baseline.valid_until:
             with suppress(StoreUnavailable):
-                observations.baseline = await read_baseline(self._history, cluster, present, now_ms())
+                observations.baseline = await read_baseline(self._history, cluster, current, now_ms())
         return observations.baseline.by_server
 
     async def _find_senders(self, cluster: str, servers: Collection[str]) -> Senders:
@@ -331,29 +356,35 @@ class SlownessService(Service):
         return await find_senders(targets, CLIENT_COUNT_DURATION_S)
 
 
-def _measure(observations: _Observations) -> _Measurements:
+def _measure_windows(observations: _Observations) -> _ActivityWindows:
     """Return what the servers have done. The older samples of a server that has restarted are dropped."""
-    measured = _Measurements()
-    stopping = observations.stopping
+    windows = _ActivityWindows()
+    pausing_servers = observations.pausing_servers
     # Late answers are compared with those of the other servers at the same time.
     since = max((samples[0].at for samples in observations.full_samples.values()), default=0)
 
     for server, samples in observations.full_samples.items():
         # One round may miss pauses that go on, so they are only over after a longer time without any.
-        longer_ms = (samples[-1].at - samples[0].at) // 2 if server in stopping else 0
-        probes = [
-            took_ms for at, took_ms in observations.quick_probes[server] if since - longer_ms < at <= samples[-1].at
+        extra_lookback_ms = (samples[-1].at - samples[0].at) // 2 if server in pausing_servers else 0
+        probe_durations_ms = [
+            took_ms
+            for at, took_ms in observations.quick_probes[server]
+            if since - extra_lookback_ms < at <= samples[-1].at
         ]
-        overall = measure_activity(samples[0], samples[-1], probes)
+        overall = measure_activity(samples[0], samples[-1], probe_durations_ms)
         if overall is None:  # it has restarted, or there's only one sample
             observations.full_samples[server] = deque([samples[-1]], COMPARED_SAMPLES)
             continue
-        measured.overall[server] = overall
-        measured.latest[server] = measure_activity(samples[-2], samples[-1], probes) or overall
-        measured.earlier[server] = measure_activity(samples[0], samples[-2], probes) or overall
-    return measured
+        windows.all_rounds[server] = overall
+        windows.last_round[server] = measure_activity(samples[-2], samples[-1], probe_durations_ms) or overall
+        windows.earlier_rounds[server] = measure_activity(samples[0], samples[-2], probe_durations_ms) or overall
+    return windows
 
 
 def _find_recent_stalls(observations: _Observations) -> list[Stall]:
-    since = now_ms() - STALL_SHOWN_MS
-    return [watch.last for watch in observations.stalls.values() if watch.last is not None and watch.last.at > since]
+    since = now_ms() - STALL_SHOWN_FOR_MS
+    return [
+        watch.last_stall
+        for watch in observations.stall_watches.values()
+        if watch.last_stall is not None and watch.last_stall.at > since
+    ]

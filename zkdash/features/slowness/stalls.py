@@ -8,8 +8,8 @@ from zkdash.common.clock import format_duration
 from zkdash.ensemble.samples import Sample, ServerRole, get_metric
 from zkdash.features.slowness.causes import Slowness
 
-LONGEST_SYNC = "max_fsynctime"
-STALL_MS = 1000
+LONGEST_SYNC_METRIC = "max_fsynctime"
+MIN_STALL_MS = 1000
 """From this duration on, ZooKeeper itself logs a warning about a write."""
 
 
@@ -28,7 +28,7 @@ class Stall:
         return f"{text}, and clients had to wait" if self.felt else text
 
     def to_cause(self) -> Slowness:
-        return Slowness("stalls", (self.server,), self.describe(), self.longest_ms / STALL_MS, felt=self.felt)
+        return Slowness("stalls", (self.server,), self.describe(), self.longest_ms / MIN_STALL_MS, felt=self.felt)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,52 +41,52 @@ class _SyncTimes:
 
 
 class StallWatch:
-    """Watches the samples of one server. `last` is its last stall, and `stuck_at` when (UTC ms) its clients last hung.
+    """Watches the samples of one server. `requests_stuck_at` is when (UTC ms) its clients last hung.
 
     A server only reports its longest write so far. A shorter stall shows in quick probes: requests wait, and the last
     transaction stays the same.
     """
 
     def __init__(self) -> None:
-        self.last: Stall | None = None
-        self.stuck_at = 0
-        self._times: _SyncTimes | None = None
-        self._waiting: Sample | None = None
+        self.last_stall: Stall | None = None
+        self.requests_stuck_at = 0
+        self._last_sync_times: _SyncTimes | None = None
+        self._first_waiting_sample: Sample | None = None
         """The first of the latest quick samples with waiting requests and the same zxid."""
 
-    def add(self, sample: Sample, any_stuck_at: int = 0) -> None:
-        """Add a sample. `any_stuck_at` is the last `stuck_at` of all servers."""
+    def add(self, sample: Sample, any_server_stuck_at: int = 0) -> None:
+        """Add a sample. `any_server_stuck_at` is the last `requests_stuck_at` of all servers."""
         if not sample.ok:
-            self._waiting = None
+            self._first_waiting_sample = None
         elif sample.full:
-            self._add_full(sample, max(any_stuck_at, self.stuck_at))
+            self._add_full_sample(sample, max(any_server_stuck_at, self.requests_stuck_at))
         else:
-            self._add_quick(sample)
+            self._add_quick_sample(sample)
 
-    def _add_quick(self, sample: Sample) -> None:
+    def _add_quick_sample(self, sample: Sample) -> None:
         if sample.zxid is None or not sample.metrics.get("outstanding_requests"):
-            self._waiting = None
-        elif self._waiting is None or self._waiting.zxid != sample.zxid:
-            self._waiting = sample
-        elif sample.at - self._waiting.at >= STALL_MS:
-            self.stuck_at = sample.at
+            self._first_waiting_sample = None
+        elif self._first_waiting_sample is None or self._first_waiting_sample.zxid != sample.zxid:
+            self._first_waiting_sample = sample
+        elif sample.at - self._first_waiting_sample.at >= MIN_STALL_MS:
+            self.requests_stuck_at = sample.at
 
-    def _add_full(self, sample: Sample, any_stuck_at: int) -> None:
+    def _add_full_sample(self, sample: Sample, any_server_stuck_at: int) -> None:
         total_ms = get_metric(sample.metrics, "sum_fsynctime")
         if total_ms is None:
             return
 
-        before = self._times
-        after = _SyncTimes(sample.at, total_ms, sample.metrics.get(LONGEST_SYNC))
-        self._times = after
+        before = self._last_sync_times
+        after = _SyncTimes(sample.at, total_ms, sample.metrics.get(LONGEST_SYNC_METRIC))
+        self._last_sync_times = after
         if before is None:
             return
 
-        spent_ms = after.total_ms - before.total_ms
-        longest_ms = spent_ms if after.longest_ms is None else min(spent_ms, after.longest_ms)
-        is_record = (after.longest_ms or 0) > (before.longest_ms or 0)
+        sync_ms_in_between = after.total_ms - before.total_ms
+        longest_ms = sync_ms_in_between if after.longest_ms is None else min(sync_ms_in_between, after.longest_ms)
+        is_new_maximum = (after.longest_ms or 0) > (before.longest_ms or 0)
         # A write is counted when it ends, so it may have begun before the last full sample.
-        since = max(before.at - longest_ms, self.last.at if self.last else 0)
-        if longest_ms >= STALL_MS and (is_record or self.stuck_at > since):
-            felt = any_stuck_at > since or sample.role is ServerRole.STANDALONE
-            self.last = Stall(sample.server, sample.at, longest_ms, felt)
+        stall_began_after = max(before.at - longest_ms, self.last_stall.at if self.last_stall else 0)
+        if longest_ms >= MIN_STALL_MS and (is_new_maximum or self.requests_stuck_at > stall_began_after):
+            felt = any_server_stuck_at > stall_began_after or sample.role is ServerRole.STANDALONE
+            self.last_stall = Stall(sample.server, sample.at, longest_ms, felt)

@@ -25,8 +25,8 @@ def setup(app: App) -> None:
         return LastStalls({server: stalls.get(server) for server in probes.servers}, probes.now, probes.watched_ms)
 
     app.server_rules.add(DISK_STALL, find_stalls)
-    app.server_rules.add(SLOW, lambda probes: service.get_clearest_causes(probes.status.cluster))
-    app.server_rules.explain(EXPLAINED, service.get_clearest_causes)
+    app.server_rules.add(SLOW, lambda probes: service.get_main_explanations(probes.status.cluster))
+    app.server_rules.explain(EXPLAINED, service.get_main_explanations)
     app.server_rules.explain(["fsync"], service.explain_disks)
 
     app.site.provide(pages.SLOWNESS, service)

@@ -22,7 +22,7 @@ from zkdash.ensemble.samples import Sample, Server
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast import coverage, service
 from zkdash.features.forecast.checks import GIB, LAST_SEQUENCE, MAX_BUFFER, REPLY_BYTES, compute_forecasts
-from zkdash.features.forecast.coverage import Evidence, WholeCount, check_coverage, without_hidden_znodes
+from zkdash.features.forecast.coverage import Evidence, ZnodeCount, check_coverage, without_hidden_znodes
 from zkdash.features.forecast.history import History
 from zkdash.features.forecast.rules import BREAKS_SOON, Outlook
 from zkdash.features.forecast.service import ForecastService
@@ -47,30 +47,30 @@ def results_of(evidence: Evidence) -> dict[str, CheckResult]:
     return {result.check: result for result in check_coverage(evidence)}
 
 
-EVIDENCE = Evidence(status=status_of(serving(SERVER)), history=History(), now=NOW, disk_limit=GIB)
+EVIDENCE = Evidence(status=status_of(serving(SERVER)), history=History(), now=NOW, disk_limit_bytes=GIB)
 
 
 @pytest.mark.parametrize(
     ("whole_count", "reason"),
     [
         (None, "nobody has counted"),
-        (WholeCount(NOW - 8 * DAY_MS, unread=0), "more than a week old"),
-        (WholeCount(NOW, unread=1), "couldn't read 1 znode"),
+        (ZnodeCount(NOW - 8 * DAY_MS, unread=0), "more than a week old"),
+        (ZnodeCount(NOW, unread=1), "couldn't read 1 znode"),
     ],
 )
-def test_lists_are_only_checked_by_a_recent_count_of_all_znodes(whole_count: WholeCount | None, reason: str) -> None:
-    assert reason in results_of(replace(EVIDENCE, whole_count=whole_count))["list"].reason
-    assert results_of(replace(EVIDENCE, whole_count=WholeCount(NOW, unread=0)))["list"].outcome is Outcome.FINE
+def test_lists_are_only_checked_by_a_recent_count_of_all_znodes(whole_count: ZnodeCount | None, reason: str) -> None:
+    assert reason in results_of(replace(EVIDENCE, last_znode_count=whole_count))["list"].reason
+    assert results_of(replace(EVIDENCE, last_znode_count=ZnodeCount(NOW, unread=0)))["list"].outcome is Outcome.FINE
 
 
 def test_checks_of_znodes_are_as_old_as_their_count() -> None:
-    results = check_coverage(replace(EVIDENCE, whole_count=WholeCount(NOW - DAY_MS, unread=0)))
+    results = check_coverage(replace(EVIDENCE, last_znode_count=ZnodeCount(NOW - DAY_MS, unread=0)))
     assert find_oldest_count(results) == NOW - DAY_MS
     assert find_oldest_count(without_hidden_znodes(results)) is None
 
 
 def test_limited_visitor_learns_nothing_about_hidden_znodes() -> None:
-    results = [coverage.LISTS, replace(coverage.LISTS, outcome=Outcome.FINDING, since=1)]
+    results = [coverage.LONG_LISTS_CHECK, replace(coverage.LONG_LISTS_CHECK, outcome=Outcome.FINDING, since=1)]
     fine, finding = without_hidden_znodes(results)
     assert fine == finding
     assert fine.outcome is Outcome.NOT_CHECKED
@@ -90,13 +90,13 @@ def test_disk_above_its_limit_is_a_finding_without_any_history() -> None:
 
 def test_znode_that_java_clients_refuse_is_named_with_an_option_of_the_jvm() -> None:
     sizes = {"/fits": MAX_BUFFER - REPLY_BYTES, "/large": MAX_BUFFER - REPLY_BYTES + 1}
-    (large,) = compute_forecasts(EVIDENCE.status, History(), NO_RELEASES, None, NOW, sizes=sizes)
+    (large,) = compute_forecasts(EVIDENCE.status, History(), NO_RELEASES, None, NOW, large_znode_sizes=sizes)
     assert (large.path, large.setting) == ("/large", "-Djute.maxbuffer=4194304")
 
 
 def test_used_up_numbers_let_everybody_hold_the_lock() -> None:
     lock = CrowdedParent("/lock", LAST_SEQUENCE, NOW - 300 * DAY_MS, numbered=True, newest_at=NOW)
-    (sequence,) = compute_forecasts(EVIDENCE.status, History(), NO_RELEASES, None, NOW, crowded=[lock])
+    (sequence,) = compute_forecasts(EVIDENCE.status, History(), NO_RELEASES, None, NOW, crowded_parents=[lock])
     assert "are used up: all clients of a lock here can hold it at once" in sequence.text
 
 
@@ -106,21 +106,21 @@ NOT_COUNTED = results_of(EVIDENCE)["sequence"]
 @pytest.mark.parametrize(
     ("fired", "result", "resolves"),
     [
-        ("disk", coverage.DISK, True),
-        ("disk", coverage.DISK.not_checked("no sizes"), False),
-        ("disk", coverage.ABSENT.not_checked("zk2 is down"), False),
-        ("disk", coverage.ALL_FORECASTS.not_checked("all are down"), False),
-        ("disk", coverage.HEAP.not_checked("never possible"), True),
+        ("disk", coverage.DISK_CHECK, True),
+        ("disk", coverage.DISK_CHECK.not_checked("no sizes"), False),
+        ("disk", coverage.ABSENT_SERVERS_CHECK.not_checked("zk2 is down"), False),
+        ("disk", coverage.ALL_FORECASTS_CHECK.not_checked("all are down"), False),
+        ("disk", coverage.HEAP_CHECK.not_checked("never possible"), True),
         ("disk", NOT_COUNTED, True),
         ("sequence", NOT_COUNTED, True),  # its parent was counted again
         (None, NOT_COUNTED, False),  # zkdash has restarted
-        (None, coverage.SEQUENCE.not_checked("an ACL"), True),
+        (None, coverage.SEQUENCE_CHECK.not_checked("an ACL"), True),
     ],
 )
 def test_rule_resolves_only_if_the_check_that_made_it_fire_was_made(
     fired: str | None, result: CheckResult, resolves: bool
 ) -> None:
-    outlook = Outlook([], NOW, checks=[result], last_dates={fired: NOW + DAY_MS} if fired else {})
+    outlook = Outlook([], NOW, checks=[result], last_date_by_check={fired: NOW + DAY_MS} if fired else {})
     settings: RuleConfig = replace(default_rule_settings()["disk-use"], warning=7, critical=None)
     assert BREAKS_SOON.condition(outlook, settings)[""].is_true is (False if resolves else None)
 

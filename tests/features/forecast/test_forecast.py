@@ -24,7 +24,7 @@ from zkdash.features.forecast.checks import (
     find_restart_blocker,
 )
 from zkdash.features.forecast.failures import group_servers_by_host, predict_failure
-from zkdash.features.forecast.history import DATA_SIZE, HOURS_PER_WEEK, History
+from zkdash.features.forecast.history import DATA_SIZE_METRIC, HOURS_PER_WEEK, History
 from zkdash.features.restart.advice import advise
 from zkdash.features.versions.releases import Branch, Releases, load_releases
 from zkdash.znodes.usage import CrowdedParent, Usage
@@ -211,7 +211,7 @@ def test_hours_without_data_do_not_shorten_the_time_of_growth() -> None:
 def test_data_that_outgrows_the_heap_has_a_date() -> None:
     sizes = [114.0 * 2_000_000 * (1 + hour / HOURS_PER_WEEK / 10) for hour in range(HOURS_PER_WEEK)]
     past = history(1, approximate_data_size=sizes, znode_count=[size / 114 for size in sizes])
-    now: dict[str, Any] = {"znode_count": sizes[-1] / 114, DATA_SIZE: sizes[-1], "disk_bytes": 0.0}
+    now: dict[str, Any] = {"znode_count": sizes[-1] / 114, DATA_SIZE_METRIC: sizes[-1], "disk_bytes": 0.0}
     (heap, *_) = found(view(**now, heap_max=1.0 * GIB), past)
     assert (heap.check, heap.setting) == ("heap", "-Xmx2g")
     assert heap.at is not None
@@ -265,14 +265,14 @@ def test_lock_that_runs_out_of_numbers_has_a_date() -> None:
     begun = NOW - 300 * DAY_MS
     used = round(LAST_SEQUENCE * 0.9)
     lock = CrowdedParent("/locks/orders", used, begun, numbered=True, newest_at=NOW - 1000)
-    (sequence,) = compute_forecasts(view(), History(), NO_RELEASES, None, NOW, crowded=[lock])
+    (sequence,) = compute_forecasts(view(), History(), NO_RELEASES, None, NOW, crowded_parents=[lock])
     assert (sequence.check, sequence.path) == ("sequence", "/locks/orders")
     assert sequence.at is not None
     assert (sequence.at - NOW) / DAY_MS == pytest.approx(300 / 9, rel=0.01)
-    (later,) = compute_forecasts(view(), History(), NO_RELEASES, None, NOW + 20 * DAY_MS, crowded=[lock])
+    (later,) = compute_forecasts(view(), History(), NO_RELEASES, None, NOW + 20 * DAY_MS, crowded_parents=[lock])
     assert later.at == sequence.at, "the usage was counted 20 days ago"
     used_up = replace(lock, next_number=LAST_SEQUENCE)
-    (sequence,) = compute_forecasts(view(), History(), NO_RELEASES, None, NOW, crowded=[used_up])
+    (sequence,) = compute_forecasts(view(), History(), NO_RELEASES, None, NOW, crowded_parents=[used_up])
     assert (sequence.at, sequence.dated) == (lock.newest_at, False), "it isn't known since when"
     for other in (
         replace(lock, numbered=False),
@@ -280,7 +280,7 @@ def test_lock_that_runs_out_of_numbers_has_a_date() -> None:
         replace(lock, created_at=0),
         replace(lock, newest_at=NOW - 100 * DAY_MS),  # nobody uses it any more
     ):
-        assert compute_forecasts(view(), History(), NO_RELEASES, None, NOW, crowded=[other]) == ()
+        assert compute_forecasts(view(), History(), NO_RELEASES, None, NOW, crowded_parents=[other]) == ()
 
 
 def test_usage_finds_parents_with_many_children() -> None:
@@ -294,7 +294,7 @@ def test_usage_finds_parents_with_many_children() -> None:
     assert usage.crowded["/locks"] == CrowdedParent(
         "/locks", 2_000_000_000, 5000, 88 + 4 + 15, numbered=True, newest_at=5000
     )
-    listed = compute_forecasts(view(), History(), NO_RELEASES, None, NOW, crowded=usage.crowded.values())
+    listed = compute_forecasts(view(), History(), NO_RELEASES, None, NOW, crowded_parents=usage.crowded.values())
     assert [(one.check, one.path) for one in listed if one.check == "list"] == [("list", "/wide")]
 
 

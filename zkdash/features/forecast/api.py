@@ -83,7 +83,7 @@ async def list_forecasts(request: web.Request) -> Forecasts:
         forecasts += [(cluster.name, forecast) for forecast in cluster_forecasts]
         results = get_visible_checks(request, cluster, cluster_forecasts)
         checks += [ForecastCheck.of(result, cluster=cluster.name) for result in results]
-    forecasts.sort(key=lambda pair: pair[1].rank)
+    forecasts.sort(key=lambda cluster_and_forecast: cluster_and_forecast[1].rank)
 
     return Forecasts(
         forecasts=[ForecastJson.of(forecast, cluster=name) for name, forecast in forecasts],

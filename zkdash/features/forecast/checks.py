@@ -18,7 +18,7 @@ from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.common.words import count, format_size, listed
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.failures import get_serving_samples, group_servers_by_host, predict_failure
-from zkdash.features.forecast.history import DATA_SIZE, History, estimate_typical_day, split_into_days
+from zkdash.features.forecast.history import DATA_SIZE_METRIC, History, estimate_typical_day, split_into_days
 from zkdash.features.versions.releases import Releases
 from zkdash.znodes.usage import CrowdedParent
 
@@ -28,7 +28,7 @@ LAST_SEQUENCE = 0x7FFF_FFFF
 """The last number of a sequential znode. Since 3.6, all further ones get it, too; before, they get negative ones."""
 MAX_BUFFER = 0xF_FFFF
 """The default of jute.maxbuffer: the largest answer that Java clients accept, in bytes."""
-OLD_MAX_BUFFER = 4 << 20
+OLD_MAX_BUFFER_BYTES = 4 << 20
 """The same before 3.6. Advice must not lower it."""
 REPLY_BYTES = 88
 """What an answer has besides a znode's data."""
@@ -36,11 +36,12 @@ HORIZON_MS = 30 * DAY_MS
 """What happens later isn't reported."""
 SEQUENCE_HORIZON_MS = 365 * DAY_MS
 """The same for the numbers of sequential znodes."""
-AUTOPURGE = "autopurge.purgeInterval=24"
+AUTOPURGE_SETTING = "autopurge.purgeInterval=24"
 GIB = 1 << 30
 HEAP_BYTES_PER_ZNODE = 325
 """What a znode needs besides its path and data. Measured on Java 17."""
 EMPTY_SERVER_HEAP_BYTES = 8 << 20
+NEARLY_FULL_HEAP_SHARE = 0.6
 
 FIXES = {
     "election": "Restart the leader at a quiet time before: each new leader's counter begins at 0.",
@@ -101,31 +102,30 @@ def compute_forecasts(
     status: EnsembleStatus,
     history: History,
     releases: Releases,
-    disk_limit: float | None,
+    disk_limit_bytes: float | None,
     now: int,
-    certificates: Mapping[str, int] = MappingProxyType({}),
-    crowded: Iterable[CrowdedParent] = (),
-    sizes: Mapping[str, int] = MappingProxyType({}),
+    certificate_expiries: Mapping[str, int] = MappingProxyType({}),
+    crowded_parents: Iterable[CrowdedParent] = (),
+    large_znode_sizes: Mapping[str, int] = MappingProxyType({}),
 ) -> tuple[Forecast, ...]:
     """Return what will break, the nearest first.
 
-    `disk_limit` is the limit of the rule disk-use, in bytes. `certificates` is when those that the servers show to each
-    other expire (UTC ms), `crowded` are the largest parents, and `sizes` the bytes of the largest znodes, as far as
-    they're known.
+    `disk_limit_bytes` is that of the rule disk-use. The certificates are those that the servers show to each other.
+    The last three arguments contain only what is known.
     """
     forecasts = chain(
         _check_transaction_counter(status, history),
         _check_client_certificates(status, now),
-        _check_peer_certificates(certificates, now),
+        _check_peer_certificates(certificate_expiries, now),
         _check_time_to_rejoin(status, history, now),
-        _check_disk_size(status, disk_limit),
-        _check_disk_growth(status, history, disk_limit, now),
+        _check_disk_size(status, disk_limit_bytes),
+        _check_disk_growth(status, history, disk_limit_bytes, now),
         _check_heaps(status, history, now),
         _check_shared_hosts(status),
         _check_open_files(status),
         _check_versions(status, releases),
-        _check_crowded_parents(crowded, now),
-        _check_large_znodes(sizes),
+        _check_crowded_parents(crowded_parents, now),
+        _check_large_znodes(large_znode_sizes),
     )
     soon = [forecast for forecast in forecasts if _is_within_horizon(forecast, now)]
     return tuple(sorted(soon, key=lambda forecast: forecast.rank))
@@ -137,9 +137,11 @@ def _is_within_horizon(forecast: Forecast, now: int) -> bool:
     return forecast.at - now < HORIZON_MS
 
 
-def find_restart_blocker(status: EnsembleStatus, history: History, certificates: Mapping[str, int], now: int) -> str:
+def find_restart_blocker(
+    status: EnsembleStatus, history: History, certificate_expiries: Mapping[str, int], now: int
+) -> str:
     """Return why a server that is restarted now may not get back in, "" if nothing speaks against it."""
-    expired = [server for server, expires_at in certificates.items() if expires_at <= now + HOUR_MS]
+    expired = [server for server, expires_at in certificate_expiries.items() if expires_at <= now + HOUR_MS]
     if expired:
         return (
             f"the TLS certificate of {listed(expired)} for the other servers has expired, or will within an hour, "
@@ -245,7 +247,7 @@ def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) ->
         tick_ms = float(settings.get("tick_time", 0))
         limit_ms = tick_ms * float(settings.get("init_limit", 0))
         snapshot_ms = history.estimate_snapshot_ms(server)
-        bytes_per_ms = history.estimate_growth_per_ms(server, DATA_SIZE)
+        bytes_per_ms = history.estimate_growth_per_ms(server, DATA_SIZE_METRIC)
 
         is_too_slow = 0 < limit_ms <= snapshot_ms
         is_getting_too_slow = bytes_per_ms > 0 and 0 < limit_ms <= 2 * snapshot_ms
@@ -254,7 +256,7 @@ def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) ->
 
         too_slow_at = None
         if bytes_per_ms:
-            sizes = [size for size in history.hours[server, DATA_SIZE] if size]
+            sizes = [size for size in history.hourly_averages[server, DATA_SIZE_METRIC] if size]
             snapshot_ms *= sizes[-1] / median(sizes)  # the usual time is that for the usual size, not for today's
             bytes_left = (limit_ms / snapshot_ms - 1) * sizes[-1]
             if bytes_left > 0:
@@ -275,40 +277,47 @@ def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) ->
         )
 
 
-def _check_disk_size(status: EnsembleStatus, limit: float | None) -> Iterator[Forecast]:
+def _check_disk_size(status: EnsembleStatus, limit_bytes: float | None) -> Iterator[Forecast]:
     for server, sample in get_serving_samples(status).items():
-        size = sample.metrics.get("disk_bytes", 0.0)
-        if limit and size > limit:
+        disk_bytes = sample.metrics.get("disk_bytes", 0.0)
+        if limit_bytes and disk_bytes > limit_bytes:
             yield Forecast(
                 check="disk",
                 text=f"{server}'s snapshots and logs are above their limit. If its disk is full, the server stops.",
-                evidence=f"They have {format_size(size)}, and the rule disk-use allows {format_size(limit)}",
-                setting=AUTOPURGE,
+                evidence=(
+                    f"They have {format_size(disk_bytes)}, and the rule disk-use allows {format_size(limit_bytes)}"
+                ),
+                setting=AUTOPURGE_SETTING,
             )
 
 
-def _check_disk_growth(status: EnsembleStatus, history: History, limit: float | None, now: int) -> Iterator[Forecast]:
+def _check_disk_growth(
+    status: EnsembleStatus, history: History, limit_bytes: float | None, now: int
+) -> Iterator[Forecast]:
     """Yield servers that will reach the limit, because they never delete old snapshots."""
-    if not limit:
+    if not limit_bytes:
         return
 
     for server, sample in get_serving_samples(status).items():
         bytes_per_ms = history.estimate_growth_per_ms(server, "disk_bytes")
-        if not bytes_per_ms or sample.metrics.get("disk_bytes", 0.0) > limit:
+        current_bytes = sample.metrics.get("disk_bytes", 0.0)
+        if not bytes_per_ms or current_bytes > limit_bytes:
             continue
 
-        sizes = history.get_averages(server, "disk_bytes")
-        size = sizes[-1]
-        has_ever_purged = any(later < earlier for earlier, later in pairwise(sizes))
-        if has_ever_purged or size >= limit:
+        hourly_bytes = history.get_averages(server, "disk_bytes")
+        last_hour_bytes = hourly_bytes[-1]
+        has_ever_purged = any(later < earlier for earlier, later in pairwise(hourly_bytes))
+        if has_ever_purged or last_hour_bytes >= limit_bytes:
             continue
 
         yield Forecast(
             check="disk",
-            text=f"{server}'s snapshots and logs reach {format_size(limit)}, unless old ones are deleted.",
-            evidence=f"They have {format_size(size)}, and grow by {format_size(bytes_per_ms * DAY_MS)} a day",
-            at=round(now + (limit - size) / bytes_per_ms),
-            setting=AUTOPURGE,
+            text=f"{server}'s snapshots and logs reach {format_size(limit_bytes)}, unless old ones are deleted.",
+            evidence=(
+                f"They have {format_size(last_hour_bytes)}, and grow by {format_size(bytes_per_ms * DAY_MS)} a day"
+            ),
+            at=round(now + (limit_bytes - last_hour_bytes) / bytes_per_ms),
+            setting=AUTOPURGE_SETTING,
         )
 
 
@@ -316,14 +325,14 @@ def _check_heaps(status: EnsembleStatus, history: History, now: int) -> Iterator
     """Yield servers whose data outgrows their heap. Only with Prometheus as metrics provider, they say its size."""
     for server, sample in get_serving_samples(status).items():
         heap_bytes = sample.metrics.get("heap_max", 0.0)
-        data_bytes = sample.metrics.get(DATA_SIZE, 0.0)
+        data_bytes = sample.metrics.get(DATA_SIZE_METRIC, 0.0)
         znodes = sample.metrics.get("znode_count", 0.0)
         needed_bytes = EMPTY_SERVER_HEAP_BYTES + data_bytes + HEAP_BYTES_PER_ZNODE * znodes
 
         znodes_per_ms = history.estimate_growth_per_ms(server, "znode_count")
-        bytes_per_ms = history.estimate_growth_per_ms(server, DATA_SIZE) + HEAP_BYTES_PER_ZNODE * znodes_per_ms
+        bytes_per_ms = history.estimate_growth_per_ms(server, DATA_SIZE_METRIC) + HEAP_BYTES_PER_ZNODE * znodes_per_ms
 
-        if bytes_per_ms and 0.6 * heap_bytes < needed_bytes < heap_bytes:
+        if bytes_per_ms and NEARLY_FULL_HEAP_SHARE * heap_bytes < needed_bytes < heap_bytes:
             yield Forecast(
                 check="heap",
                 text=f"{server}'s data fills its heap.",
@@ -384,33 +393,36 @@ def _check_versions(status: EnsembleStatus, releases: Releases) -> Iterator[Fore
             )
 
 
-def _check_crowded_parents(crowded: Iterable[CrowdedParent], now: int) -> Iterator[Forecast]:
+def _check_crowded_parents(crowded_parents: Iterable[CrowdedParent], now: int) -> Iterator[Forecast]:
     """Yield parents whose clients soon can't create or list children. A count of the usage has found them."""
-    for parent in crowded:
+    for parent in crowded_parents:
         yield from _check_sequence_numbers(parent, now)
         yield from _check_list_size(parent)
 
 
 def _check_sequence_numbers(parent: CrowdedParent, now: int) -> Iterator[Forecast]:
     """Locks put a UUID before the number, so their names never collide. No client then finds a lower number."""
-    used = parent.next_number
+    used_numbers = parent.next_number
     age_ms = parent.newest_at - parent.created_at  # the numbers are as old as the count, and its newest child was young
     is_in_use = parent.newest_at > now - age_ms / 10
-    if not parent.numbered or not is_in_use or used <= LAST_SEQUENCE / 2:
+    if not parent.numbered or not is_in_use or used_numbers <= LAST_SEQUENCE / 2:
         return
 
-    left_ms = (LAST_SEQUENCE - used) * age_ms / used
+    left_ms = (LAST_SEQUENCE - used_numbers) * age_ms / used_numbers
     if left_ms >= SEQUENCE_HORIZON_MS:
         return
 
-    if used >= LAST_SEQUENCE:
+    if used_numbers >= LAST_SEQUENCE:
         text = "The numbers for sequential znodes are used up: all clients of a lock here can hold it at once."
     else:
         text = "The numbers for sequential znodes run out: then all clients of a lock here can hold it at once."
     yield Forecast(
         check="sequence",
         text=f"{text} A queue refuses new entries, or loses their order.",
-        evidence=f"{used:,} of {LAST_SEQUENCE:,} numbers are used, {used * DAY_MS / max(age_ms, 1):,.0f} a day",
+        evidence=(
+            f"{used_numbers:,} of {LAST_SEQUENCE:,} numbers are used, "
+            f"{used_numbers * DAY_MS / max(age_ms, 1):,.0f} a day"
+        ),
         at=round(parent.newest_at + left_ms),
         dated=left_ms > 0 and age_ms > 7 * DAY_MS,  # nobody knows since when there are none left
         path=parent.path,
@@ -434,8 +446,8 @@ def _check_list_size(parent: CrowdedParent) -> Iterator[Forecast]:
     )
 
 
-def _check_large_znodes(sizes: Mapping[str, int]) -> Iterator[Forecast]:
-    for path, data_bytes in sizes.items():
+def _check_large_znodes(bytes_by_path: Mapping[str, int]) -> Iterator[Forecast]:
+    for path, data_bytes in bytes_by_path.items():
         if is_too_large(data_bytes):
             answer_bytes = data_bytes + REPLY_BYTES
             yield Forecast(
@@ -454,4 +466,4 @@ def is_too_large(data_bytes: int) -> bool:
 
 def _suggest_max_buffer(answer_bytes: int) -> str:
     """Return the option for the JVM. As a line in zoo.cfg, it has no effect."""
-    return f"-Djute.maxbuffer={max(4 * answer_bytes, OLD_MAX_BUFFER)}"
+    return f"-Djute.maxbuffer={max(4 * answer_bytes, OLD_MAX_BUFFER_BYTES)}"

@@ -13,38 +13,38 @@ from zkdash.ensemble.facts import ServerConfig
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.checks import Forecast
 from zkdash.features.forecast.failures import get_serving_samples, group_servers_by_host
-from zkdash.features.forecast.history import DATA_SIZE, HOURS_PER_DAY, History
+from zkdash.features.forecast.history import DATA_SIZE_METRIC, HOURS_PER_DAY, History
 from zkdash.features.forecast.rules import ABSENT_SERVERS, WITHOUT_DATA
 from zkdash.zookeeper.admin import Command, find_refusing
 
-ALL_FORECASTS = CheckResult(check=WITHOUT_DATA, title="What breaks next", outcome=Outcome.FINE)
-ABSENT = CheckResult(check=ABSENT_SERVERS, title="Servers that aren't serving", outcome=Outcome.FINE)
-UNREACHABLE = CheckResult(check="unreachable-servers", title="Servers out of reach", outcome=Outcome.FINE)
-ELECTION = CheckResult(check="election", title="Transaction counter", outcome=Outcome.FINE)
-CLIENT_CERTIFICATES = CheckResult(check="certificate", title="Certificates for clients", outcome=Outcome.FINE)
-PEER_CERTIFICATES = CheckResult(
+ALL_FORECASTS_CHECK = CheckResult(check=WITHOUT_DATA, title="What breaks next", outcome=Outcome.FINE)
+ABSENT_SERVERS_CHECK = CheckResult(check=ABSENT_SERVERS, title="Servers that aren't serving", outcome=Outcome.FINE)
+UNREACHABLE_SERVERS_CHECK = CheckResult(check="unreachable-servers", title="Servers out of reach", outcome=Outcome.FINE)
+ELECTION_CHECK = CheckResult(check="election", title="Transaction counter", outcome=Outcome.FINE)
+CLIENT_CERTIFICATES_CHECK = CheckResult(check="certificate", title="Certificates for clients", outcome=Outcome.FINE)
+PEER_CERTIFICATES_CHECK = CheckResult(
     check="certificate between servers", title="Certificates between servers", outcome=Outcome.FINE
 )
-REJOIN = CheckResult(check="rejoin", title="Time to rejoin", outcome=Outcome.FINE)
-DISK = CheckResult(check="disk", title="Size of snapshots and logs", outcome=Outcome.FINE)
-DISK_GROWTH = CheckResult(check="disk-growth", title="Growth of snapshots and logs", outcome=Outcome.FINE)
-HEAP = CheckResult(check="heap", title="Heap", outcome=Outcome.FINE)
-FILES = CheckResult(check="files", title="Open files", outcome=Outcome.FINE)
-HOSTS = CheckResult(check="quorum", title="Servers on one host", outcome=Outcome.FINE)
-VERSION = CheckResult(check="version", title="Versions that lose data", outcome=Outcome.FINE)
-SEQUENCE = CheckResult(check="sequence", title="Sequence numbers", outcome=Outcome.FINE)
-LISTS = CheckResult(check="list", title="Long lists", outcome=Outcome.FINE)
-LARGE_ZNODES = CheckResult(check="znode", title="Large znodes", outcome=Outcome.FINE)
-ZNODE_CHECKS = (SEQUENCE, LISTS, LARGE_ZNODES)
+REJOIN_CHECK = CheckResult(check="rejoin", title="Time to rejoin", outcome=Outcome.FINE)
+DISK_CHECK = CheckResult(check="disk", title="Size of snapshots and logs", outcome=Outcome.FINE)
+DISK_GROWTH_CHECK = CheckResult(check="disk-growth", title="Growth of snapshots and logs", outcome=Outcome.FINE)
+HEAP_CHECK = CheckResult(check="heap", title="Heap", outcome=Outcome.FINE)
+OPEN_FILES_CHECK = CheckResult(check="files", title="Open files", outcome=Outcome.FINE)
+SHARED_HOSTS_CHECK = CheckResult(check="quorum", title="Servers on one host", outcome=Outcome.FINE)
+VERSION_CHECK = CheckResult(check="version", title="Versions that lose data", outcome=Outcome.FINE)
+SEQUENCE_CHECK = CheckResult(check="sequence", title="Sequence numbers", outcome=Outcome.FINE)
+LONG_LISTS_CHECK = CheckResult(check="list", title="Long lists", outcome=Outcome.FINE)
+LARGE_ZNODES_CHECK = CheckResult(check="znode", title="Large znodes", outcome=Outcome.FINE)
+ZNODE_CHECKS = (SEQUENCE_CHECK, LONG_LISTS_CHECK, LARGE_ZNODES_CHECK)
 
-NEEDED_METRICS = (DATA_SIZE, "certificate_days", "disk_bytes", "heap_max", "max_file_descriptor_count")
+NEEDED_METRICS = (DATA_SIZE_METRIC, "certificate_days", "disk_bytes", "heap_max", "max_file_descriptor_count")
 MAX_COUNT_AGE_MS = 7 * DAY_MS
 """An older count of the znodes says too little about today."""
 NEEDS_A_WEEK = "zkdash needs a week of history"
-COUNT_SIZES = "Open Sizes, on the tab Znodes, for the root."
+COUNT_ZNODES_REMEDY = "Open Sizes, on the tab Znodes, for the root."
 
 
-class PeerCertificates(enum.Enum):
+class PeerCertificateStatus(enum.Enum):
     """Whether the servers' election ports have been asked for their certificates."""
 
     NOT_ASKED = enum.auto()
@@ -53,7 +53,7 @@ class PeerCertificates(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class WholeCount:
+class ZnodeCount:
     """The last count of all znodes: when it ended (UTC ms), and how many znodes it couldn't read."""
 
     at: int
@@ -67,13 +67,13 @@ class Evidence:
     status: EnsembleStatus
     history: History
     now: int
-    disk_limit: float | None = None
+    disk_limit_bytes: float | None = None
     uses_tls: bool = False
-    peer_certificates: PeerCertificates = PeerCertificates.NOT_ASKED
-    whole_count: WholeCount | None = None
+    peer_certificate_status: PeerCertificateStatus = PeerCertificateStatus.NOT_ASKED
+    last_znode_count: ZnodeCount | None = None
 
 
-def summarise_sources(status: EnsembleStatus) -> Hashable:
+def fingerprint_sources(status: EnsembleStatus) -> Hashable:
     """Return a value that changes when a server begins or ceases to report something that the checks need."""
     sources = []
     for server, sample in get_serving_samples(status).items():
@@ -93,7 +93,7 @@ def check_coverage(evidence: Evidence) -> list[CheckResult]:
             _check_election(evidence),
             _check_peer_certificates(evidence),
             _check_rejoin(evidence),
-            _check_metric(FILES, evidence.status, "max_file_descriptor_count"),
+            _check_metric(OPEN_FILES_CHECK, evidence.status, "max_file_descriptor_count"),
             _check_hosts(evidence.status),
             _check_versions(evidence.status),
         ]
@@ -132,9 +132,9 @@ def _check_absent_servers(status: EnsembleStatus) -> Iterator[CheckResult]:
     ]
     absent = [server.name for server in without_data if server.name not in unreachable]
     if absent:
-        yield ABSENT.not_checked(f"there is no data from {listed(absent)}")
+        yield ABSENT_SERVERS_CHECK.not_checked(f"there is no data from {listed(absent)}")
     if unreachable:
-        yield UNREACHABLE.not_checked(f"there is no data from {listed(unreachable)}")
+        yield UNREACHABLE_SERVERS_CHECK.not_checked(f"there is no data from {listed(unreachable)}")
 
 
 def _check_metric(check: CheckResult, status: EnsembleStatus, metric: str) -> CheckResult:
@@ -156,37 +156,37 @@ def _explain_missing_conf(
     return check.not_checked(f"zkdash has no {missing_value} from {listed(servers)}")
 
 
-def _has_a_week(evidence: Evidence, metric: str) -> bool:
+def _has_week_of_history(evidence: Evidence, metric: str) -> bool:
     return all(evidence.history.has_a_week(server, metric) for server in get_serving_samples(evidence.status))
 
 
 def _check_disks(evidence: Evidence) -> list[CheckResult]:
-    checks = (DISK, DISK_GROWTH)
-    if not evidence.disk_limit:
+    checks = (DISK_CHECK, DISK_GROWTH_CHECK)
+    if not evidence.disk_limit_bytes:
         remedy = "Set its limit to what fits on the disk."
         return [check.not_checked("the rule disk-use is off", remedy=remedy) for check in checks]
 
     samples = get_serving_samples(evidence.status)
     if missing := [server for server, sample in samples.items() if "disk_bytes" not in sample.metrics]:
         return [_explain_missing_conf(check, evidence.status, missing, "sizes") for check in checks]
-    if not _has_a_week(evidence, "disk_bytes"):
-        return [DISK, DISK_GROWTH.not_checked(NEEDS_A_WEEK)]
-    return [DISK, DISK_GROWTH]
+    if not _has_week_of_history(evidence, "disk_bytes"):
+        return [DISK_CHECK, DISK_GROWTH_CHECK.not_checked(NEEDS_A_WEEK)]
+    return [DISK_CHECK, DISK_GROWTH_CHECK]
 
 
 def _check_heaps(evidence: Evidence) -> CheckResult:
     if any("heap_max" not in sample.metrics for sample in get_serving_samples(evidence.status).values()):
-        return HEAP.not_checked("only servers with Prometheus as their metricsProvider report its size")
-    if not _has_a_week(evidence, DATA_SIZE):
-        return HEAP.not_checked(NEEDS_A_WEEK)
-    return HEAP
+        return HEAP_CHECK.not_checked("only servers with Prometheus as their metricsProvider report its size")
+    if not _has_week_of_history(evidence, DATA_SIZE_METRIC):
+        return HEAP_CHECK.not_checked(NEEDS_A_WEEK)
+    return HEAP_CHECK  # it can be made
 
 
 def _check_client_certificates(status: EnsembleStatus) -> CheckResult:
     samples = get_serving_samples(status)
     if missing := [server for server, sample in samples.items() if "certificate_days" not in sample.metrics]:
-        return CLIENT_CERTIFICATES.not_checked(f"zkdash has no verified certificate of {listed(missing)}")
-    return CLIENT_CERTIFICATES
+        return CLIENT_CERTIFICATES_CHECK.not_checked(f"zkdash has no verified certificate of {listed(missing)}")
+    return CLIENT_CERTIFICATES_CHECK  # it can be made
 
 
 def _check_election(evidence: Evidence) -> CheckResult:
@@ -194,66 +194,65 @@ def _check_election(evidence: Evidence) -> CheckResult:
     servers = get_serving_samples(evidence.status)
     hours = max((len(evidence.history.get_averages(server, "zxid")) for server in servers), default=0)
     if hours < HOURS_PER_DAY:
-        return ELECTION.not_checked("zkdash needs a day of history")
-    return ELECTION
+        return ELECTION_CHECK.not_checked("zkdash needs a day of history")
+    return ELECTION_CHECK  # it can be made
 
 
 def _check_peer_certificates(evidence: Evidence) -> CheckResult:
     status = evidence.status
-    if missing := [
-        server for server in get_serving_samples(status) if _get_config(status, server).election_port is None
-    ]:
-        return _explain_missing_conf(PEER_CERTIFICATES, status, missing, "election port")
+    servers = get_serving_samples(status)
+    if missing := [server for server in servers if _get_config(status, server).election_port is None]:
+        return _explain_missing_conf(PEER_CERTIFICATES_CHECK, status, missing, "election port")
 
     remedy = "Open What breaks next."
-    if evidence.peer_certificates is PeerCertificates.NOT_ASKED:
-        return PEER_CERTIFICATES.not_checked("zkdash only asks for them on request", remedy=remedy)
-    if evidence.peer_certificates is PeerCertificates.NO_ANSWER:
-        return PEER_CERTIFICATES.not_checked("an election port didn't answer zkdash")
-    return PEER_CERTIFICATES
+    if evidence.peer_certificate_status is PeerCertificateStatus.NOT_ASKED:
+        return PEER_CERTIFICATES_CHECK.not_checked("zkdash only asks for them on request", remedy=remedy)
+    if evidence.peer_certificate_status is PeerCertificateStatus.NO_ANSWER:
+        return PEER_CERTIFICATES_CHECK.not_checked("an election port didn't answer zkdash")
+    return PEER_CERTIFICATES_CHECK  # it can be made
 
 
 def _check_rejoin(evidence: Evidence) -> CheckResult:
     status = evidence.status
     servers = get_serving_samples(status)
     if missing := [server for server in servers if "init_limit" not in (_get_config(status, server).settings or {})]:
-        return _explain_missing_conf(REJOIN, status, missing, "initLimit")
+        return _explain_missing_conf(REJOIN_CHECK, status, missing, "initLimit")
 
-    if untimed := [server for server in servers if not evidence.history.estimate_snapshot_ms(server)]:
-        result = _check_metric(REJOIN, status, "cnt_snapshottime")
+    if without_snapshot_time := [server for server in servers if not evidence.history.estimate_snapshot_ms(server)]:
+        result = _check_metric(REJOIN_CHECK, status, "cnt_snapshottime")
         if result.outcome is Outcome.NOT_CHECKED:
             return result
-        return REJOIN.not_checked(f"zkdash has seen too few snapshots of {listed(untimed)}")
-    return REJOIN
+        return REJOIN_CHECK.not_checked(f"zkdash has seen too few snapshots of {listed(without_snapshot_time)}")
+    return REJOIN_CHECK  # it can be made
 
 
 def _check_hosts(status: EnsembleStatus) -> CheckResult:
     servers = get_serving_samples(status)
     if any(not _get_config(status, server).voters for server in servers):
-        return HOSTS.not_checked("zkdash needs AdminServer to learn the servers' hosts")
+        return SHARED_HOSTS_CHECK.not_checked("zkdash needs AdminServer to learn the servers' hosts")
 
-    located = set().union(*group_servers_by_host(status).values())
-    voting = set(servers).difference(status.verdict.observers)
-    if not voting <= located:
-        return HOSTS.not_checked("addresses such as 127.0.0.1 and 0.0.0.0 say nothing about hosts")
-    return HOSTS
+    servers_with_known_host = set().union(*group_servers_by_host(status).values())
+    voting_servers = set(servers).difference(status.verdict.observers)
+    if not voting_servers <= servers_with_known_host:
+        return SHARED_HOSTS_CHECK.not_checked("addresses such as 127.0.0.1 and 0.0.0.0 say nothing about hosts")
+    return SHARED_HOSTS_CHECK  # it can be made
 
 
 def _check_versions(status: EnsembleStatus) -> CheckResult:
     samples = get_serving_samples(status).values()
     if not all(sample.version.startswith("3.") for sample in samples):
-        return VERSION.not_checked("zkdash only knows the releases of Apache ZooKeeper")
+        return VERSION_CHECK.not_checked("zkdash only knows the releases of Apache ZooKeeper")
     if len(samples) < 2:
-        return VERSION.not_checked("only one server reports its version")
-    return VERSION
+        return VERSION_CHECK.not_checked("only one server reports its version")
+    return VERSION_CHECK  # it can be made
 
 
 def _check_znodes(check: CheckResult, evidence: Evidence) -> CheckResult:
-    last_count = evidence.whole_count
+    last_count = evidence.last_znode_count
     if last_count is None:
-        return check.not_checked("nobody has counted all znodes since zkdash started", remedy=COUNT_SIZES)
+        return check.not_checked("nobody has counted all znodes since zkdash started", remedy=COUNT_ZNODES_REMEDY)
     if evidence.now - last_count.at > MAX_COUNT_AGE_MS:
-        return check.not_checked("the last count of all znodes is more than a week old", remedy=COUNT_SIZES)
+        return check.not_checked("the last count of all znodes is more than a week old", remedy=COUNT_ZNODES_REMEDY)
     if last_count.unread:
         return check.not_checked(
             f"zkdash couldn't read {count(last_count.unread, 'znode')}, because of ACLs or their size"

@@ -57,8 +57,8 @@ def _does_quorum_survive(verdict: Verdict, failed: set[str]) -> bool | None:
     if verdict.may_fail is None:
         return None
 
-    may_vote = {verdict.leader, *verdict.followers} | _find_unobserved_servers(verdict)
-    if len(failed & may_vote) <= verdict.may_fail:
+    possible_voters = {verdict.leader, *verdict.followers} | _find_unobserved_servers(verdict)
+    if len(failed & possible_voters) <= verdict.may_fail:
         return True
     if verdict.at_least:
         return None  # may_fail is only a lower bound
@@ -117,8 +117,8 @@ def _count_connections_over_limit(
     limits = [clients.limits[server] for server in servers if server not in failed]
     if not limits or 0 in limits:  # 0 means no limit
         return {}
-    excess = {client.address: len(client.sessions) - sum(limits) for client in clients.clients}
-    return {address: count for address, count in excess.items() if count > 0}
+    excess_by_address = {client.address: len(client.sessions) - sum(limits) for client in clients.clients}
+    return {address: count for address, count in excess_by_address.items() if count > 0}
 
 
 def get_serving_samples(status: EnsembleStatus) -> dict[str, Sample]:

@@ -15,8 +15,8 @@ Value = TypeVar("Value")
 HOURS_PER_DAY = 24
 HOURS_PER_WEEK = 7 * HOURS_PER_DAY
 HISTORY_HOURS = 2 * HOURS_PER_WEEK
-DATA_SIZE = "approximate_data_size"
-METRICS = ("zxid", DATA_SIZE, "znode_count", "sum_snapshottime", "cnt_snapshottime", "disk_bytes")
+DATA_SIZE_METRIC = "approximate_data_size"
+METRICS = ("zxid", DATA_SIZE_METRIC, "znode_count", "sum_snapshottime", "cnt_snapshottime", "disk_bytes")
 """The metrics whose history the checks need."""
 
 GROWTH_CHANGE_FACTOR = 1.3
@@ -34,7 +34,7 @@ MIN_SNAPSHOTS = 3
 class History:
     """Hourly averages of the servers' metrics until now, by (server, metric); None for hours without data."""
 
-    hours: Mapping[tuple[str, str], Sequence[float | None]] = field(default_factory=dict)
+    hourly_averages: Mapping[tuple[str, str], Sequence[float | None]] = field(default_factory=dict)
 
     def get_averages(self, server: str, metric: str) -> list[float]:
         """Return the hourly averages of the last whole weeks, or of all hours if there's less than a week."""
@@ -62,8 +62,8 @@ class History:
 
     def estimate_snapshot_ms(self, server: str) -> float:
         """Return how long a server usually takes to write a snapshot, 0 if unknown. One slow snapshot doesn't count."""
-        totals_ms = self.hours.get((server, "sum_snapshottime"), ())
-        counts = self.hours.get((server, "cnt_snapshottime"), ())
+        totals_ms = self.hourly_averages.get((server, "sum_snapshottime"), ())
+        counts = self.hourly_averages.get((server, "cnt_snapshottime"), ())
 
         durations_ms = []
         for total_ms, snapshots in zip(totals_ms, counts, strict=False):
@@ -73,7 +73,7 @@ class History:
 
     def _get_whole_weeks(self, server: str, metric: str) -> Sequence[float | None]:
         """Return the hours of the last whole weeks. If there's less than a week, return all since the first data."""
-        hours = self.hours.get((server, metric), ())
+        hours = self.hourly_averages.get((server, metric), ())
         first_with_data = next((index for index, value in enumerate(hours) if value is not None), len(hours))
         hours = hours[first_with_data:]
 
@@ -112,8 +112,8 @@ def _has_trend(*, before: Sequence[float], after: Sequence[float]) -> bool:
     return min(factors) > GROWTH_CHANGE_FACTOR or max(factors) < 1 / GROWTH_CHANGE_FACTOR
 
 
-def _is_steady(week: Sequence[float]) -> bool:
-    return sum(week) > STEADY_WEEK_FACTOR * max(week)
+def _is_steady(daily_growth: Sequence[float]) -> bool:
+    return sum(daily_growth) > STEADY_WEEK_FACTOR * max(daily_growth)  # no single day dominates
 
 
 def split_into_days(hours: Sequence[Value]) -> list[Sequence[Value]]:

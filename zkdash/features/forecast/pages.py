@@ -16,9 +16,9 @@ from zkdash.common.words import listed
 from zkdash.ensemble.clients import ConnectedClients, fetch_clients
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.checks import Forecast
-from zkdash.features.forecast.coverage import ALL_FORECASTS, with_findings, without_hidden_znodes
+from zkdash.features.forecast.coverage import ALL_FORECASTS_CHECK, with_findings, without_hidden_znodes
 from zkdash.features.forecast.failures import FailureImpact, group_servers_by_host, predict_failure
-from zkdash.features.forecast.service import MAX_AGE_MS, ForecastService, merge_by_ensemble
+from zkdash.features.forecast.service import MAX_FORECAST_AGE_MS, ForecastService, merge_by_ensemble
 from zkdash.features.versions.pages import find_old_versions, find_vulnerable_releases
 from zkdash.web.components.checks import find_oldest_count, group_by_reason, list_checked
 from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
@@ -66,12 +66,9 @@ async def show_all_risks(request: web.Request) -> web.Response:
         unchecked = request.app[FORECASTS].find_unchecked(clusters)
         without_data = [name for name in clusters if name not in forecasts_by_cluster and name not in unchecked]
 
-    rows = [
-        ForecastRow([clusters[name] for name in shared.clusters], shared.forecast)
-        for shared in merge_by_ensemble(
-            forecasts_by_cluster, visible.alerts.names_of_clusters.clusters_on_same_ensemble
-        )
-    ]
+    rows = []
+    for shared in merge_by_ensemble(forecasts_by_cluster, visible.alerts.names_of_clusters.clusters_on_same_ensemble):
+        rows.append(ForecastRow([clusters[name] for name in shared.clusters], shared.forecast))
     rows.sort(key=lambda row: row.forecast.rank)
 
     checks_by_cluster = {
@@ -139,10 +136,10 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
 
 async def read_checks(request: web.Request, cluster: ClusterReader) -> Sequence[CheckResult]:
     """Return the results of the forecast's checks, for the list of what zkdash can see."""
-    reading = read_visible_forecasts(request, [cluster.name], max_age_ms=HOUR_MS)
-    forecasts_by_cluster = await read_or_none(request.app[ZKDASH], reading)
+    pending_forecasts = read_visible_forecasts(request, [cluster.name], max_age_ms=HOUR_MS)
+    forecasts_by_cluster = await read_or_none(request.app[ZKDASH], pending_forecasts)
     if forecasts_by_cluster is None:
-        return [ALL_FORECASTS.not_checked("the history of the servers can't be read")]
+        return [ALL_FORECASTS_CHECK.not_checked("the history of the servers can't be read")]
     return get_visible_checks(request, cluster, forecasts_by_cluster.get(cluster.name, ()))
 
 
@@ -157,7 +154,7 @@ def get_visible_checks(
 
 
 async def read_visible_forecasts(
-    request: web.Request, clusters: Collection[str], max_age_ms: int = MAX_AGE_MS
+    request: web.Request, clusters: Collection[str], max_age_ms: int = MAX_FORECAST_AGE_MS
 ) -> dict[str, list[Forecast]]:
     """Return the forecasts that the user may see, for the clusters that have data. Raises StoreUnavailable."""
     forecasts_by_cluster = await request.app[FORECASTS].get_forecasts(clusters, max_age_ms)
@@ -216,11 +213,13 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
     )
 
 
-def _list_scenarios(status: EnsembleStatus, servers: list[str], chosen: list[str]) -> list[tuple[str, list[str]]]:
+def _list_scenarios(
+    status: EnsembleStatus, servers: list[str], chosen_servers: list[str]
+) -> list[tuple[str, list[str]]]:
     """Return the title and servers of what can fail: the user's choice, hosts with several servers, each server."""
     scenarios = []
-    if len(chosen) > 1:
-        scenarios.append((listed(chosen), chosen))
+    if len(chosen_servers) > 1:
+        scenarios.append((listed(chosen_servers), chosen_servers))
     for host, servers_on_host in group_servers_by_host(status).items():
         if len(servers_on_host) > 1:
             scenarios.append((f"Host {host}", servers_on_host))

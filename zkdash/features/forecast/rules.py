@@ -30,17 +30,17 @@ WITHOUT_DATA = "forecasts"
 class Outlook:
     """The forecasts of a cluster at the time `now` (UTC ms); None if none have been made yet.
 
-    `checks` are the results of their checks. `last_dates` has the last date (UTC ms) that each check has found since
+    `checks` are the results of their checks. `last_date_by_check` has what each check found last (UTC ms) since
     zkdash started.
     """
 
     forecasts: Sequence[Forecast] | None
     now: int
     checks: Sequence[CheckResult] = ()
-    last_dates: Mapping[str, int] = field(default_factory=dict)
+    last_date_by_check: Mapping[str, int] = field(default_factory=dict)
 
 
-def _may_have_lost_sight(outlook: Outlook, limit_days: float) -> bool:
+def _is_relevant_check_skipped(outlook: Outlook, limit_days: float) -> bool:
     """Return whether a check that may have made the rule fire can't be made now.
 
     Other checks don't count, because some are never possible, and the rule would never resolve.
@@ -50,9 +50,9 @@ def _may_have_lost_sight(outlook: Outlook, limit_days: float) -> bool:
         return True
 
     deadline = outlook.now + limit_days * DAY_MS
-    fired = {check for check, at in outlook.last_dates.items() if at < deadline}
-    if fired:
-        return any(check in skipped for check in fired - {"sequence"})  # only a new count removes that finding
+    firing_checks = {check for check, at in outlook.last_date_by_check.items() if at < deadline}
+    if firing_checks:
+        return any(check in skipped for check in firing_checks - {"sequence"})  # only a new count removes that finding
 
     # It may have fired before zkdash started. Without a remedy, the check wasn't possible then either.
     return any(check in skipped and skipped[check].remedy for check in FORGOTTEN_AT_RESTART)
@@ -62,7 +62,7 @@ def _evaluate_breaks_soon(outlook: Outlook, settings: RuleConfig) -> Evaluations
     if outlook.forecasts is None:
         return {"": UNKNOWN}
 
-    nearest = _find_nearest(outlook.forecasts)
+    nearest = _find_nearest_dated(outlook.forecasts)
     days_left = math.inf
     if nearest is not None and nearest.at is not None:
         days_left = (nearest.at - outlook.now) / DAY_MS
@@ -72,21 +72,23 @@ def _evaluate_breaks_soon(outlook: Outlook, settings: RuleConfig) -> Evaluations
 
     if nearest is not None and limit_days is not None and days_left < limit_days:
         when = "Now" if days_left <= 0 else f"Within {format_amount(math.ceil(days_left), 'day')}"
-        reading = Evaluation(
-            True,
+        evaluation = Evaluation(
+            is_true=True,
             severity=Severity.CRITICAL if is_critical else Severity.WARNING,
-            summary=Phrase(f"{when}: {first_sentence(nearest.text)}", f"{when}: Something breaks", nearest.path),
+            summary=Phrase(
+                f"{when}: {first_sentence(nearest.text)}", instead=f"{when}: Something breaks", path=nearest.path
+            ),
             limit=format_amount(limit_days, "day"),
             advice="“What breaks next”, which says what prevents it",
         )
-        return {"": reading}
+        return {"": evaluation}
 
-    if limit_days is not None and _may_have_lost_sight(outlook, limit_days):
+    if limit_days is not None and _is_relevant_check_skipped(outlook, limit_days):
         return {"": UNKNOWN}
     return {"": Evaluation(False, summary="Nothing is known to break soon")}
 
 
-def _find_nearest(forecasts: Sequence[Forecast]) -> Forecast | None:
+def _find_nearest_dated(forecasts: Sequence[Forecast]) -> Forecast | None:
     dated = [forecast for forecast in forecasts if forecast.dated and forecast.at is not None]
     return min(dated, key=lambda forecast: (forecast.at, forecast.text), default=None)
 

@@ -22,12 +22,12 @@ from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.checks import Forecast, compute_forecasts, find_restart_blocker, is_too_large
 from zkdash.features.forecast.coverage import (
-    ALL_FORECASTS,
+    ALL_FORECASTS_CHECK,
     Evidence,
-    PeerCertificates,
-    WholeCount,
+    PeerCertificateStatus,
+    ZnodeCount,
     check_coverage,
-    summarise_sources,
+    fingerprint_sources,
     with_findings,
 )
 from zkdash.features.forecast.history import HISTORY_HOURS, METRICS, History
@@ -41,7 +41,7 @@ from zkdash.zookeeper.paths import is_within
 from zkdash.zookeeper.service import ClusterService
 
 L = get_logger("zkdash.ensemble.forecast_service")  # its name in released versions
-MAX_AGE_MS = 15_000
+MAX_FORECAST_AGE_MS = 15_000
 """Opening a page about forecasts refreshes older ones."""
 MAX_REFRESHES_PER_REQUEST = 10
 REFRESH_INTERVAL_S = 600.0
@@ -95,27 +95,27 @@ class _PortAnswer:
 class _ClusterState:
     """What is known about one cluster, and its latest forecasts. Times are UTC ms."""
 
-    certificates: dict[str, int] = field(default_factory=dict)
-    peer_certificates: PeerCertificates = PeerCertificates.NOT_ASKED
-    crowded: tuple[CrowdedParent, ...] = ()
-    sizes: dict[str, int] = field(default_factory=dict)
-    whole_count: WholeCount | None = None
+    certificate_expiries: dict[str, int] = field(default_factory=dict)
+    peer_certificate_status: PeerCertificateStatus = PeerCertificateStatus.NOT_ASKED
+    crowded_parents: tuple[CrowdedParent, ...] = ()
+    large_znode_sizes: dict[str, int] = field(default_factory=dict)
+    last_znode_count: ZnodeCount | None = None
 
     computed_at: int = 0
     """0 if the forecasts must be made again."""
-    sources: Hashable = None
+    sources_fingerprint: Hashable = None
     forecasts: tuple[Forecast, ...] | None = None
     """None if no server reports its data."""
     checks: tuple[CheckResult, ...] = ()
-    sendable: Sequence[Forecast] | None = None
+    sendable_forecasts: Sequence[Forecast] | None = None
     """The latest forecasts that notifications may mention."""
-    last_dates: dict[str, int] = field(default_factory=dict)
+    last_date_by_check: dict[str, int] = field(default_factory=dict)
 
     def set_results(
         self, status: EnsembleStatus, *, forecasts: tuple[Forecast, ...] | None, checks: Iterable[CheckResult]
     ) -> None:
         self.computed_at = now_ms()
-        self.sources = summarise_sources(status)
+        self.sources_fingerprint = fingerprint_sources(status)
         self.forecasts = forecasts
         self.checks = carry_over_since(checks, self.checks, self.computed_at)
 
@@ -139,33 +139,33 @@ class ForecastService(Service):
         self._history = history
         self._releases = releases
         self._states: defaultdict[str, _ClusterState] = defaultdict(_ClusterState)
-        self._histories = TimedCache[History]()
+        self._history_cache = TimedCache[History]()
         self._port_answers: dict[tuple[str, int, int | None], _PortAnswer] = {}
 
     async def stop(self) -> None:
         await super().stop()
-        await self._histories.stop()
+        await self._history_cache.stop()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield SUBTREE_COUNTED.subscriber(self._bus, self._on_counted)
+        yield SUBTREE_COUNTED.subscriber(self._bus, self._on_subtree_counted)
 
-    def _on_counted(self, _message: str, count: CountedSubtree) -> None:
+    def _on_subtree_counted(self, _message: str, subtree: CountedSubtree) -> None:
         """Replace what is known about the znodes that the count has seen with all their children. Keep the rest."""
 
         def is_counted(path: str) -> bool:
-            return is_within(path, count.root) and count.is_seen(path)
+            return is_within(path, subtree.root) and subtree.is_seen(path)
 
-        state = self._states[count.cluster]
-        uncounted_parents = [parent for parent in state.crowded if not is_counted(parent.path)]
-        counted_parents = [parent for parent in count.crowded if is_counted(parent.path)]
-        state.crowded = (*uncounted_parents, *counted_parents)
+        state = self._states[subtree.cluster]
+        uncounted_parents = [parent for parent in state.crowded_parents if not is_counted(parent.path)]
+        counted_parents = [parent for parent in subtree.crowded if is_counted(parent.path)]
+        state.crowded_parents = (*uncounted_parents, *counted_parents)
 
-        state.sizes = {path: size for path, size in state.sizes.items() if not is_counted(path)}
-        state.sizes |= {path: size for path, size in count.largest.items() if is_too_large(size)}
+        state.large_znode_sizes = {path: size for path, size in state.large_znode_sizes.items() if not is_counted(path)}
+        state.large_znode_sizes |= {path: size for path, size in subtree.largest.items() if is_too_large(size)}
 
-        if count.is_whole:
-            state.whole_count = WholeCount(now_ms(), count.unread)
-        state.computed_at = 0
+        if subtree.is_whole:
+            state.last_znode_count = ZnodeCount(now_ms(), subtree.unread)
+        state.computed_at = 0  # so that the forecasts are computed again
 
     def background(self) -> Iterable[Work]:
         return (self._refresh_regularly,)
@@ -176,7 +176,7 @@ class ForecastService(Service):
             for cluster in self._clusters.names():
                 began = time.monotonic()
                 try:
-                    await self._compute(cluster)
+                    await self._compute_forecasts(cluster)
                 except StoreUnavailable as error:
                     L.warning("What breaks next isn't known.", struct_data={"cluster": cluster, "why": str(error)})
                 except Exception:
@@ -184,7 +184,7 @@ class ForecastService(Service):
                 await pause_after_work(began, REST_FACTOR)
 
     async def get_forecasts(
-        self, clusters: Collection[str], max_age_ms: int = MAX_AGE_MS
+        self, clusters: Collection[str], max_age_ms: int = MAX_FORECAST_AGE_MS
     ) -> dict[str, tuple[Forecast, ...]]:
         """Return the forecasts of those clusters that have any data. Raises StoreUnavailable."""
         await self._refresh_oldest(clusters, max_age_ms)
@@ -201,13 +201,13 @@ class ForecastService(Service):
         outdated = [cluster for cluster in clusters if self._is_outdated(cluster, max_age_ms)]
         outdated.sort(key=lambda cluster: self._states[cluster].computed_at)
         for cluster in outdated[:MAX_REFRESHES_PER_REQUEST]:
-            await self._compute(cluster)
+            await self._compute_forecasts(cluster)
 
     def _is_outdated(self, cluster: str, max_age_ms: int) -> bool:
         state = self._states[cluster]
-        return now_ms() - state.computed_at > max_age_ms or state.sources != summarise_sources(
-            self._get_status(cluster)
-        )
+        if now_ms() - state.computed_at > max_age_ms:
+            return True
+        return state.sources_fingerprint != fingerprint_sources(self._get_status(cluster))
 
     def _get_status(self, cluster: str) -> EnsembleStatus:
         return self._ensemble.latest(cluster) or EnsembleStatus(cluster)
@@ -219,7 +219,7 @@ class ForecastService(Service):
     def get_outlook(self, cluster: str, now: int) -> Outlook:
         """Return the evidence for the rule breaks-soon."""
         state = self._states[cluster]
-        return Outlook(state.sendable, now, state.checks, state.last_dates)
+        return Outlook(state.sendable_forecasts, now, state.checks, state.last_date_by_check)
 
     def find_unchecked(self, clusters: Iterable[str]) -> list[str]:
         """Return the clusters that haven't been checked since zkdash started. `get_forecasts` checks some each time."""
@@ -244,17 +244,17 @@ class ForecastService(Service):
         answers = await self._ask_election_ports(cluster)
         expiries = {server: answer.expires_at for server, answer in answers.items() if answer.expires_at is not None}
         if not answers:
-            outcome = PeerCertificates.NOT_ASKED
+            outcome = PeerCertificateStatus.NOT_ASKED
         elif any(answer.has_failed for answer in answers.values()):
-            outcome = PeerCertificates.NO_ANSWER
+            outcome = PeerCertificateStatus.NO_ANSWER
         else:
-            outcome = PeerCertificates.ANSWERED
+            outcome = PeerCertificateStatus.ANSWERED
 
         state = self._states[cluster]
-        if (expiries, outcome) != (state.certificates, state.peer_certificates):
-            state.certificates = expiries
-            state.peer_certificates = outcome
-            state.computed_at = 0
+        if (expiries, outcome) != (state.certificate_expiries, state.peer_certificate_status):
+            state.certificate_expiries = expiries
+            state.peer_certificate_status = outcome
+            state.computed_at = 0  # so that the forecasts are computed again
         return expiries
 
     async def _ask_election_ports(self, cluster: str) -> dict[str, _PortAnswer]:
@@ -263,13 +263,15 @@ class ForecastService(Service):
         if container is None or container.members is None:
             return {}
 
-        questions = {}
+        requests_by_server = {}
         for server in container.members.targets:
             config = status.facts.get(server.name)
             if config is not None and config.election_port is not None:
                 restarted_at = status.restarts.get(server.name)
-                questions[server.name] = self._ask_election_port(server.ip, config.election_port, restarted_at)
-        return dict(zip(questions, await asyncio.gather(*questions.values()), strict=True))
+                requests_by_server[server.name] = self._ask_election_port(server.ip, config.election_port, restarted_at)
+
+        answers = await asyncio.gather(*requests_by_server.values())
+        return dict(zip(requests_by_server, answers, strict=True))
 
     async def _ask_election_port(self, ip: str, port: int, restarted_at: int | None) -> _PortAnswer:
         key = (ip, port, restarted_at)  # after a restart, the server may have another certificate
@@ -284,7 +286,7 @@ class ForecastService(Service):
         return answer
 
     async def _get_history(self, cluster: str) -> History:
-        return await self._histories.get(cluster, partial(self._read_history, cluster), MAX_AGE_MS / 1000)
+        return await self._history_cache.get(cluster, partial(self._read_history, cluster), MAX_FORECAST_AGE_MS / 1000)
 
     async def _read_history(self, cluster: str) -> History:
         stored_under = next(iter(self._clusters.together(cluster)), cluster)  # an ensemble has one history
@@ -293,11 +295,13 @@ class ForecastService(Service):
         stored = await self._history.series(stored_under, None, METRICS, since, now, HISTORY_HOURS + 1)
         return History({key: [_get_average(hour) for hour in hours] for key, hours in stored.series.items()})
 
-    async def _compute(self, cluster: str) -> None:
+    async def _compute_forecasts(self, cluster: str) -> None:
         status = self._get_status(cluster)
         state = self._states[cluster]
         if not any(sample.ok for sample in status.full.values()):
-            state.set_results(status, forecasts=None, checks=[ALL_FORECASTS.not_checked("no server reports its data")])
+            state.set_results(
+                status, forecasts=None, checks=[ALL_FORECASTS_CHECK.not_checked("no server reports its data")]
+            )
             return
 
         evidence = await self._gather_evidence(cluster, status)
@@ -305,20 +309,20 @@ class ForecastService(Service):
             status,
             evidence.history,
             self._releases,
-            disk_limit=evidence.disk_limit,
+            disk_limit_bytes=evidence.disk_limit_bytes,
             now=evidence.now,
-            certificates=state.certificates,
-            crowded=state.crowded,
-            sizes=state.sizes,
+            certificate_expiries=state.certificate_expiries,
+            crowded_parents=state.crowded_parents,
+            large_znode_sizes=state.large_znode_sizes,
         )
         state.set_results(status, forecasts=forecasts, checks=with_findings(check_coverage(evidence), forecasts))
 
         may_send_paths = may_send_names(self._config().access, [cluster])
-        state.sendable = [forecast for forecast in forecasts if may_send_paths or not forecast.path]
-        for forecast in reversed(state.sendable):  # so that the nearest date of each check remains
+        state.sendable_forecasts = [forecast for forecast in forecasts if may_send_paths or not forecast.path]
+        for forecast in reversed(state.sendable_forecasts):  # so that the nearest date of each check remains
             if forecast.dated and forecast.at is not None:
-                state.last_dates[forecast.check] = forecast.at
-        self._bus.publish(FORECASTS_MADE, cluster, state.sendable)
+                state.last_date_by_check[forecast.check] = forecast.at
+        self._bus.publish(FORECASTS_MADE, cluster, state.sendable_forecasts)
 
     async def _gather_evidence(self, cluster: str, status: EnsembleStatus) -> Evidence:
         history = await self._get_history(cluster)
@@ -329,15 +333,15 @@ class ForecastService(Service):
             status=status,
             history=history,
             now=now_ms(),
-            disk_limit=None if disk_rule is None else disk_rule.critical or disk_rule.warning,
+            disk_limit_bytes=None if disk_rule is None else disk_rule.critical or disk_rule.warning,
             uses_tls=container is not None and container.config.tls is not None,
-            peer_certificates=state.peer_certificates,
-            whole_count=state.whole_count,
+            peer_certificate_status=state.peer_certificate_status,
+            last_znode_count=state.last_znode_count,
         )
 
 
-def _get_average(hour: tuple[float, float, float] | None) -> float | None:
-    if hour is None:
+def _get_average(bucket: tuple[float, float, float] | None) -> float | None:
+    if bucket is None:
         return None
-    _minimum, average, _maximum = hour
+    _minimum, average, _maximum = bucket
     return average

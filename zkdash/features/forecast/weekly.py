@@ -55,12 +55,12 @@ class WeeklyMessages(Service):
 
         forecasts_by_cluster = await self._forecasts.get_forecasts(self._clusters.names())
         for route in routes:
-            lines = self._write_lines(route, forecasts_by_cluster)
+            lines = self._format_lines(route, forecasts_by_cluster)
             if lines:
                 title = f"What breaks next: {len(lines)}"
                 await self._alerts.send_weekly(route.name, now, title=title, text="\n".join(lines), path="/next")
 
-    def _write_lines(self, route: AlertConfig, forecasts_by_cluster: Mapping[str, Iterable[Forecast]]) -> list[str]:
+    def _format_lines(self, route: AlertConfig, forecasts_by_cluster: Mapping[str, Iterable[Forecast]]) -> list[str]:
         """Return a line for each forecast that a route may get."""
         lookup = self._alerts.names
         selected = {
@@ -80,6 +80,9 @@ class WeeklyMessages(Service):
 
 def _format_forecast(forecast: Forecast) -> str:
     """Return a forecast as a line of text."""
-    when = f"{format_iso_time(forecast.at)[:10]}: " if forecast.at is not None and forecast.dated else ""
+    when = ""
+    if forecast.at is not None and forecast.dated:
+        date = format_iso_time(forecast.at).partition("T")[0]
+        when = f"{date}: "
     path = f"{forecast.path}: " if forecast.path else ""
     return f"{when}{path}{forecast.text} {forecast.fix} {forecast.setting}".rstrip()

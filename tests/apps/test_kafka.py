@@ -34,7 +34,7 @@ def topic(model: Kafka, name: str) -> Topic:
 async def test_a_healthy_cluster_has_no_problems() -> None:
     model = await kafka("kafka")
     assert model.summary == "3 brokers, 6 topics"
-    assert (model.controller, model.problems, model.not_preferred) == (2, (), 0)
+    assert (model.controller, model.problems, model.unpreferred_leader_count) == (2, (), 0)
     assert [broker.rack for broker in model.brokers] == ["rack-1", "rack-2", "rack-1"]
 
 
@@ -42,8 +42,8 @@ async def test_partitions_without_another_replica_go_offline_with_their_broker()
     model = await kafka("kafka-broker-down")
     assert model.controller == 3
     assert [broker.id for broker in model.brokers if not broker.live] == [2]
-    assert topic(model, "single").offline == (1,)
-    assert topic(model, "orders").under_replicated == 6
+    assert topic(model, "single").offline_partitions == (1,)
+    assert topic(model, "orders").under_replicated_count == 6
     assert {len(partition.isr) for partition in topic(model, "orders").partitions} == {2}
     assert model.summary.startswith("2 of 3 brokers, 1 partition offline, 17 under-replicated")
     found = {(problem.rule, problem.subject) for problem in model.problems}
@@ -53,8 +53,8 @@ async def test_partitions_without_another_replica_go_offline_with_their_broker()
 async def test_replicas_being_added_do_not_count_as_missing() -> None:
     model = await kafka("kafka-reassigning")
     assert model.summary == "3 brokers, 2 being reassigned"
-    assert (topic(model, "single").moving, topic(model, "single").under_replicated) == (2, 0)
-    assert {(one.name, partition.added) for one, partition in model.reassignments} == {("single", 0)}
+    assert (topic(model, "single").reassigning_count, topic(model, "single").under_replicated_count) == (2, 0)
+    assert {(one.name, partition.new_replicas_in_sync) for one, partition in model.reassignments} == {("single", 0)}
     assert model.problems == ()
 
 
@@ -118,13 +118,13 @@ async def test_a_topic_that_is_deleted_while_a_broker_is_down_waits_for_it() -> 
 
 async def test_a_partition_whose_state_was_not_read_is_unknown() -> None:
     model = await changed("kafka", gone="orders/partitions/[1-9]")
-    assert (topic(model, "orders").unknown, topic(model, "orders").under_replicated) == (5, 0)
+    assert (topic(model, "orders").unread_count, topic(model, "orders").under_replicated_count) == (5, 0)
     assert "5 partitions not read" in model.summary
 
 
 async def test_a_partition_without_any_live_replica_is_offline_even_if_its_state_is_unknown() -> None:
     model = await changed("kafka", gone="brokers/ids/2$|single/partitions/1")
-    assert topic(model, "single").offline == (1,)
+    assert topic(model, "single").offline_partitions == (1,)
 
 
 async def test_a_dead_leader_with_a_replica_in_sync_is_about_to_be_replaced() -> None:
@@ -133,21 +133,21 @@ async def test_a_dead_leader_with_a_replica_in_sync_is_about_to_be_replaced() ->
     assert problems["election"].brief
     assert "until the controller elects another leader" in problems["election"].text
     assert "orders" not in problems
-    assert topic(model, "orders").offline
+    assert topic(model, "orders").offline_partitions
 
 
 async def test_a_dead_replica_is_missing_even_if_the_controller_has_not_noticed() -> None:
     model = await changed("kafka", gone="brokers/ids/3$")
-    led = [each for each in topic(model, "orders").partitions if not each.offline]
-    assert [each.isr for each in led if 3 in each.isr or not each.under_replicated] == []
-    assert topic(model, "orders").under_replicated == len(led) == 4
+    led = [each for each in topic(model, "orders").partitions if not each.is_offline]
+    assert [each.isr for each in led if 3 in each.isr or not each.is_under_replicated] == []
+    assert topic(model, "orders").under_replicated_count == len(led) == 4
 
 
 async def test_min_insync_replicas_of_all_brokers_counts() -> None:
     model = await changed(
         "kafka-broker-down", {"/kafka/config/brokers/<default>": {"config": {"min.insync.replicas": "3"}}}
     )
-    assert topic(model, "orders").below_min_isr == 6
+    assert topic(model, "orders").below_min_isr_count == 6
     assert topic(model, "__transaction_state").min_isr == 1
 
 
@@ -157,17 +157,17 @@ TWO_IN_SYNC = {"/kafka/config/brokers/<default>": {"config": {"min.insync.replic
 async def test_fewer_replicas_than_min_insync_replicas_are_a_doubt_if_kafkas_version_is_unknown() -> None:
     model = await changed("kafka", TWO_IN_SYNC)
     single = topic(model, "single")
-    assert (single.below_min_isr, single.at_min_isr, model.problems) == (None, len(single.partitions), ())
+    assert (single.below_min_isr_count, single.at_min_isr_count, model.problems) == (None, len(single.partitions), ())
     assert model.summary == "3 brokers, 1 topic may refuse acks=all"
-    assert topic(model, "orders").below_min_isr == 0
+    assert topic(model, "orders").below_min_isr_count == 0
 
 
 async def test_fewer_replicas_than_min_insync_replicas_refuse_writes_in_old_versions() -> None:
     model = await changed("kafka", {**TWO_IN_SYNC, "/kafka/controller": {"version": 1, "brokerid": 2}})
     single = topic(model, "single")
-    assert (single.below_min_isr, single.at_min_isr) == (len(single.partitions), 0)
+    assert (single.below_min_isr_count, single.at_min_isr_count) == (len(single.partitions), 0)
     assert [problem.subject for problem in model.problems] == ["min.insync.replicas"]
-    assert model.may_refuse_writes == []
+    assert model.topics_with_too_few_replicas == []
 
 
 async def test_what_a_restart_of_a_broker_and_a_failure_of_a_rack_would_take_offline() -> None:

@@ -13,7 +13,7 @@ from tests.support.replay import tree
 from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications, application_types
 from zkdash.apps.model import Rule, Unclear
 from zkdash.apps.reading import DENIED
-from zkdash.apps.rule_service import VANISHED_MS, ApplicationRules
+from zkdash.apps.rule_service import VANISHED_GRACE_PERIOD_MS, ApplicationRules
 from zkdash.apps.rules import ApplicationEvidence
 from zkdash.apps.systems.locks import Entry, Locks, Queue, QueueKind
 from zkdash.apps.systems.patroni import Patroni
@@ -138,8 +138,8 @@ async def test_a_problem_began_when_its_znode_changed_but_not_before_it_was_last
 async def test_a_member_that_was_away_between_two_readings_is_logged() -> None:
     judge, up = Judge(), await known("kafka", "kafka")
     first = up.statuses[0]
-    again = replace(first, registered={"/kafka/brokers/ids/2": 200, "/kafka/brokers/ids/3": 5})
-    for status in (replace(first, registered={"/kafka/brokers/ids/2": 7, "/kafka/brokers/ids/3": 5}), again, again):
+    again = replace(first, member_czxids={"/kafka/brokers/ids/2": 200, "/kafka/brokers/ids/3": 5})
+    for status in (replace(first, member_czxids={"/kafka/brokers/ids/2": 7, "/kafka/brokers/ids/3": 5}), again, again):
         judge.rules.compare("prod", replace(up, statuses=(status,)))
     assert [one.reason for one in judge.log] == ["Kafka: broker 2 left and joined again"]
 
@@ -192,7 +192,7 @@ async def test_an_application_that_does_not_return_for_a_day_counts_as_removed()
     judge = Judge()
     judge.watch(await known("kafka-broker-down", "kafka"), 40)
     judge.watch(ClusterApplications(at=1), 0)
-    judge.now += VANISHED_MS
+    judge.now += VANISHED_GRACE_PERIOD_MS
     judge.watch(ClusterApplications(at=1), 0)
     assert judge.said()[-1] == ("app-unavailable", "kafka /kafka", Cause.RESOLVED)
     assert "assumes that it was removed" in judge.log[-1].reason

@@ -11,7 +11,7 @@ from kazoo.protocol.states import ZnodeStat
 from tests.support.bus import Bus
 from tests.support.config import Configured
 from zkdash.apps.model import Snapshot, Znode
-from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, evaluate_znode_rule, to_place
+from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, evaluate_znode_rule, to_subtree
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
 from zkdash.rules.engine import RuleLog
 from zkdash.rules.firing import PendingRule
@@ -44,7 +44,7 @@ def read(when: str, path: str = "/a", /, **znodes: Znode) -> dict[str, bool | No
 def test_conditions_distinguish_znodes(when: str, true: Znode, false: Znode) -> None:
     assert read(when, a=true) == {"/a": True}
     assert read(when, a=false) == {"/a": False}
-    assert read(when, a=Znode(trouble="no read permission")) == {"/a": None}
+    assert read(when, a=Znode(error="no read permission")) == {"/a": None}
     assert read(when) == {}
 
 
@@ -71,7 +71,7 @@ async def test_znode_rule_ignores_data_from_before_an_outage() -> None:
     to_log = RuleLog(log.append, now=lambda: now[0], set_pending=lambda _cluster, _kind, found: soon.extend(found))
     bus = Bus()
     rules = ZnodeRules(bus, unused, unused, bus.rule_engine(to_log))
-    rules._watched["prod", "beat"] = watched
+    rules._watched_rules["prod", "beat"] = watched
     rules.judge("prod")
     rules._discard_snapshots("prod")
     now[0] += 20 * MINUTE
@@ -84,9 +84,9 @@ async def test_znode_rule_ignores_data_from_before_an_outage() -> None:
 
 
 def test_only_znodes_needed_by_a_pattern_are_read() -> None:
-    assert (to_place("/a/b/c").path, to_place("/a/b/c").watched) == ("/a/b", ("/a/b/c",))
-    wide = to_place("/services/order-*/leader")
-    assert (wide.path, wide.reads, wide.watched) == ("/services", ("*/leader",), ("/services",))
+    assert (to_subtree("/a/b/c").path, to_subtree("/a/b/c").paths_to_watch) == ("/a/b", ("/a/b/c",))
+    wide = to_subtree("/services/order-*/leader")
+    assert (wide.path, wide.read_patterns, wide.paths_to_watch) == ("/services", ("*/leader",), ("/services",))
 
 
 def test_a_rule_is_read_from_the_configuration(tmp_path: Path) -> None:

@@ -18,9 +18,9 @@ from zkdash.apps.systems.kafka import Partition, Topic
 from zkdash.demo import LOOPBACK, free_port
 
 DESCRIBED = {
-    "--unavailable-partitions": lambda _topic, one: one.offline,
-    "--under-replicated-partitions": lambda _topic, one: one.under_replicated,
-    "--under-min-isr-partitions": lambda topic, one: one.offline or len(one.isr) < (topic.min_isr or 1),
+    "--unavailable-partitions": lambda _topic, one: one.is_offline,
+    "--under-replicated-partitions": lambda _topic, one: one.is_under_replicated,
+    "--under-min-isr-partitions": lambda topic, one: one.is_offline or len(one.isr) < (topic.min_isr or 1),
     "--at-min-isr-partitions": lambda topic, one: len(one.isr) == (topic.min_isr or 1),
 }
 """The options of kafka-topics.sh --describe, and what they mean in zkdash's model."""

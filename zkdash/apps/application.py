@@ -18,35 +18,40 @@ from zkdash.common.paths import to_relative_path
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
-SYSTEMS = "zkdash.apps.systems"
+SYSTEMS_PACKAGE = "zkdash.apps.systems"
 
 
-class Names:
+class ChildNames:
     """The names of the children of each listed path."""
 
     def __init__(self) -> None:
-        self._names: dict[str, frozenset[str]] = {}
+        self._names_by_parent: dict[str, frozenset[str]] = {}
 
-    def add(self, parents: Sequence[str], answers: Sequence[list[str] | Exception]) -> None:
+    def add(self, parents: Sequence[str], listings: Sequence[list[str] | Exception]) -> None:
         """Store the children's names for each path in `parents`. Skip paths that couldn't be listed."""
-        for path, names in zip(parents, answers, strict=True):
+        for path, names in zip(parents, listings, strict=True):
             if not isinstance(names, Exception):
-                self._names[path] = frozenset(names)
+                self._names_by_parent[path] = frozenset(names)
 
-    def of(self, path: str) -> frozenset[str]:
+    def get_children(self, path: str) -> frozenset[str]:
         """Return the names of the children of `path`; an empty set if they weren't listed."""
-        return self._names.get(path, frozenset())
+        return self._names_by_parent.get(path, frozenset())
 
-    def known(self, path: str) -> bool:
+    def was_listed(self, path: str) -> bool:
         """Return whether the children of `path` were listed."""
-        return path in self._names
+        return path in self._names_by_parent
 
-    def has(self, path: str) -> bool:
+    def exists(self, path: str) -> bool:
         """Return whether a znode exists, according to its parent's list of children."""
-        return path == "/" or paths.last_name(path) in self.of(paths.parent(path) or "/")
+        return path == "/" or paths.last_name(path) in self.get_children(paths.parent(path) or "/")
+
+    # Signatures in extensions use the names of earlier releases.
+    of = get_children
+    known = was_listed
+    has = exists
 
 
-Signature = Callable[[Names, str], bool]
+Signature = Callable[[ChildNames, str], bool]
 """A function that checks whether an application is at a path, using the names of its children and grandchildren."""
 
 
@@ -60,39 +65,40 @@ def known_by(*expected: str) -> Signature:
         if slash:
             grandchildren.append((child, grandchild))
 
-    def has_expected_children(names: Names, path: str) -> bool:
-        if not children <= names.of(path):
+    def has_expected_children(names: ChildNames, path: str) -> bool:
+        if not children <= names.get_children(path):
             return False
-        return all(grandchild in names.of(paths.join(path, child)) for child, grandchild in grandchildren)
+        return all(grandchild in names.get_children(paths.join(path, child)) for child, grandchild in grandchildren)
 
     return has_expected_children
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Subtree:
     """The root znode of an application or of one of its parts, and the znodes to read below it; see Form."""
 
     path: str
-    reads: tuple[str, ...]
-    own: tuple[str, ...] = ()
+    read_patterns: tuple[str, ...]
+    other_own_children: tuple[str, ...] = ()
 
     @property
-    def read_children(self) -> frozenset[str]:
+    def children_to_read(self) -> frozenset[str]:
         """The names of the root's children whose subtrees are read; "*" stands for all children."""
-        names = frozenset(pattern.partition("/")[0] for pattern in self.reads) - {""}
+        # Patterns for the root itself and absolute ones begin with an empty name.
+        names = frozenset(pattern.partition("/")[0] for pattern in self.read_patterns) - {""}
         return names or frozenset({"*"})
 
     @property
-    def watched(self) -> tuple[str, ...]:
+    def paths_to_watch(self) -> tuple[str, ...]:
         """The full paths of the subtrees to watch for changes."""
-        if "*" in self.read_children:
+        if "*" in self.children_to_read:
             below_root = [self.path]
         else:
-            below_root = [paths.join(self.path, name) for name in sorted(self.read_children)]
-        elsewhere = [pattern.partition("/*")[0] for pattern in self.reads if pattern.startswith("/")]
-        return (*below_root, *elsewhere)
+            below_root = [paths.join(self.path, name) for name in sorted(self.children_to_read)]
+        outside_root = [pattern.partition("/*")[0] for pattern in self.read_patterns if pattern.startswith("/")]
+        return (*below_root, *outside_root)
 
-    def has(self, path: str) -> bool:
+    def contains(self, path: str) -> bool:
         """Return whether a znode belongs to the application: the root, its own children, and everything below them."""
         if path == self.path:
             return True
@@ -100,7 +106,7 @@ class Place:
         names = self.split_below_root(path)
         if not names:
             return False
-        own_children = {*self.read_children, *self.own}
+        own_children = {*self.children_to_read, *self.other_own_children}
         return "*" in own_children or names[0] in own_children
 
     def split_below_root(self, path: str) -> list[str]:
@@ -124,9 +130,9 @@ class Form:
     reads: tuple[str, ...]
     own: tuple[str, ...] = ()
 
-    def at(self, path: str) -> Place:
-        """Create a Place of this form for the application at `path`."""
-        return Place(path, self.reads, self.own)
+    def at(self, path: str) -> Subtree:
+        """Create the Subtree of this form for the application at `path`."""
+        return Subtree(path, read_patterns=self.reads, other_own_children=self.own)
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,10 +153,10 @@ class ApplicationType:
     """A type of application. `name` is used in URLs and for the template, `title` is shown to people.
 
     `read` returns None if the data shows that it isn't such an application after all. If a type is `together`, all of
-    its places in a cluster are one application. If it's `certain`, znode names alone identify it, and zkdash looks for
-    no other application in its znodes. `children_max` limits how many children of one znode are read, lowest sequence
-    numbers first. With `names_clients`, its page asks the servers for the client addresses of its sessions.
-    `tree` recognises the root of a tree that contains many places of a type; a configured path is such a root, too.
+    its subtrees in a cluster are one application. If it's `certain`, znode names alone identify it, and zkdash looks
+    for no other application in its znodes. `children_max` limits how many children of one znode are read, lowest
+    sequence numbers first. With `names_clients`, its page asks the servers for the client addresses of its sessions.
+    `tree` recognises the root of a tree that contains many subtrees of a type; a configured path is such a root, too.
     A `lasting` type is recognised by its members, but as long as its root znode exists, it's still there when all of
     them have failed.
     """
@@ -167,6 +173,11 @@ class ApplicationType:
     tree: Signature | None = None
     lasting: bool = False
 
+    @property
+    def is_one_per_cluster(self) -> bool:
+        """Whether all its subtrees in a cluster, such as all locks, are shown as one application."""
+        return self.together
+
 
 def application_type(
     module: str, read: Callable[[Reading], Model | None], *, fits: Signature | None = None, **more: Any
@@ -175,11 +186,11 @@ def application_type(
 
     `fits` is the signature of a form that has no `known_by`. For `more` see ApplicationType.
     """
-    table = read_toml(module, Path(module).with_suffix(".toml").name)
-    is_lasting = bool(table.get("lasting"))
-    forms = tuple(_parse_form(form, fits, is_lasting=is_lasting) for form in table.pop("forms"))
-    meanings = tuple(Meaning(path, *texts) for path, texts in table.pop("meanings").items())
-    return ApplicationType(Path(module).stem, forms=forms, read=read, meanings=meanings, **table, **more)
+    description = read_toml(module, Path(module).with_suffix(".toml").name)
+    is_lasting = bool(description.get("lasting"))
+    forms = tuple(_parse_form(form, fits, is_lasting=is_lasting) for form in description.pop("forms"))
+    meanings = tuple(Meaning(path, *texts) for path, texts in description.pop("meanings").items())
+    return ApplicationType(Path(module).stem, forms=forms, read=read, meanings=meanings, **description, **more)
 
 
 def _parse_form(table: Mapping[str, Any], signature: Signature | None, *, is_lasting: bool) -> Form:
@@ -198,15 +209,15 @@ def application_types() -> Mapping[str, ApplicationType]:
 
     The types that are `together` or not `certain` come last, so that they only match znodes that no other type matches.
     """
-    package = importlib.import_module(SYSTEMS)
+    package = importlib.import_module(SYSTEMS_PACKAGE)
     types = []
     for module_info in pkgutil.iter_modules(package.__path__):
-        module = importlib.import_module(f"{SYSTEMS}.{module_info.name}")
+        module = importlib.import_module(f"{SYSTEMS_PACKAGE}.{module_info.name}")
         app_type = getattr(module, "APPLICATION", None)
         if isinstance(app_type, ApplicationType):
             types.append(app_type)
 
-    types.sort(key=lambda app_type: (app_type.together, not app_type.certain, app_type.name))
+    types.sort(key=lambda app_type: (app_type.is_one_per_cluster, not app_type.certain, app_type.name))
     return {app_type.name: app_type for app_type in types}
 
 
@@ -214,12 +225,12 @@ def application_types() -> Mapping[str, ApplicationType]:
 class Application:
     """An application in a cluster. `root` is the path of its root znode, or "/" if its type is `together`.
 
-    `complete` is False if its tree has more znodes than were searched, so that some of its places may be missing.
+    `complete` is False if its tree has more znodes than were searched, so that some of its subtrees may be missing.
     """
 
     type: ApplicationType
     root: str
-    places: tuple[Place, ...]
+    places: tuple[Subtree, ...]
     complete: bool = True
 
     @property
@@ -229,7 +240,7 @@ class Application:
 
 
 def keep_lasting_applications(current: Iterable[Application], earlier: Iterable[Application]) -> list[Application]:
-    """Add the earlier applications of `lasting` types, and their earlier places, to those that are recognised now.
+    """Add the earlier applications of `lasting` types, and their earlier subtrees, to those that are recognised now.
 
     ZooKeeper deletes the containers of an election when nobody takes part in it any more.
     """
@@ -237,8 +248,8 @@ def keep_lasting_applications(current: Iterable[Application], earlier: Iterable[
     for old in earlier:
         if old.type.lasting:
             new = by_key.get(old.key, old)
-            places = {place.path: place for place in (*old.places, *new.places)}
-            by_key[old.key] = replace(new, places=tuple(places[path] for path in sorted(places)))
+            subtree_by_path = {subtree.path: subtree for subtree in (*old.places, *new.places)}
+            by_key[old.key] = replace(new, places=tuple(subtree_by_path[path] for path in sorted(subtree_by_path)))
     return list(by_key.values())
 
 
@@ -251,11 +262,11 @@ class ZnodeDescription(NamedTuple):
 
 def describe_znode(application: Application, path: str) -> ZnodeDescription | None:
     """Return what a znode means in an application; None if it has no description."""
-    for place in application.places:
-        if not place.has(path):
+    for subtree in application.places:
+        if not subtree.contains(path):
             continue
 
-        names = place.split_below_root(path)
+        names = subtree.split_below_root(path)
         for meaning in application.type.meanings:
             wildcards = _match_wildcards(meaning.path, names)
             if wildcards is not None:
@@ -284,8 +295,8 @@ class ApplicationStatus:
 
     `model` is None until the application has been read, and if its data can't be parsed; `trouble` has the reason.
     `incomplete` means that it has more znodes than zkdash reads, `outdated` that its cluster couldn't be read since.
-    `members` are the znodes to watch for members that leave or join. `registered` are their ephemeral znodes with their
-    czxid: another one means that the member has been away.
+    `member_paths` are the znodes to watch for members that leave or join. `member_czxids` are those of their ephemeral
+    znodes: another one means that the member has been away.
     """
 
     application: Application
@@ -295,8 +306,8 @@ class ApplicationStatus:
     trouble: str = ""
     incomplete: bool = False
     outdated: bool = False
-    members: tuple[str, ...] = ()
-    registered: Mapping[str, int] = field(default_factory=dict)
+    member_paths: tuple[str, ...] = ()
+    member_czxids: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def summary(self) -> str:

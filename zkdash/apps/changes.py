@@ -37,21 +37,21 @@ def _find_recreated_names(previous: ApplicationStatus, current: ApplicationStatu
     One of them is the id of a member, as in "ids/2" and "replica1/is_active".
     """
     names: set[str] = set()
-    for path, czxid in current.registered.items():
-        if path in previous.registered and previous.registered[path] != czxid:
-            names.update(path.split("/")[-2:])
+    for path, czxid in current.member_czxids.items():
+        if path in previous.member_czxids and previous.member_czxids[path] != czxid:
+            names.update(path.split("/")[-2:])  # the member's id is the znode's name or its parent's
     return names
 
 
 def _describe_members(before: Membership, after: Membership, recreated_names: set[str]) -> list[str]:
     texts = []
-    if left := before.members - after.members:
-        texts.append(f"{listed(sorted(left), MAX_LISTED_MEMBERS)} left")
+    if departed := before.members - after.members:
+        texts.append(f"{listed(sorted(departed), MAX_LISTED_MEMBERS)} left")
     if joined := after.members - before.members:
         texts.append(f"{listed(sorted(joined), MAX_LISTED_MEMBERS)} joined")
 
-    stayed = before.members & after.members
-    if returned := {member for member in stayed if _extract_id(member) in recreated_names}:
+    still_present = before.members & after.members
+    if returned := {member for member in still_present if _extract_id(member) in recreated_names}:
         texts.append(f"{listed(sorted(returned), MAX_LISTED_MEMBERS)} left and joined again")
     return texts
 
@@ -81,4 +81,4 @@ def _find_new_failures(before: Model, after: Model) -> list[Problem]:
 
 def _extract_id(member: str) -> str:
     """Return "2" for "broker 2"."""
-    return member.rpartition(" ")[2]
+    return member.rpartition(" ")[2]  # "broker 2" has the id "2"

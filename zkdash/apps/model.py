@@ -23,6 +23,7 @@ from zkdash.zookeeper.states import Severity
 MAX_NOTES = 20
 """The maximum number of notes about data that zkdash can't parse."""
 MAX_DIGITS = 18
+SEQUENCE_DIGITS = 10
 MAX_FIELD_NAME_CHARS = 60
 _TYPE_NAMES = {dict: "an object", list: "a list", str: "a text", int: "a number", float: "a number", bool: "yes or no"}
 
@@ -107,8 +108,8 @@ class Model:
     since: int | None = None
     owner_roles: Mapping[str, str] = field(default_factory=dict)
 
-    def within(self, sees: Callable[[str], bool]) -> Model | None:
-        """Return a copy with only the parts whose paths `sees` accepts; None if no parts are left.
+    def within(self, is_visible: Callable[[str], bool]) -> Model | None:
+        """Return a copy with only the parts that the user may see; None if no parts are left.
 
         Most types have no parts that can be shown separately.
         """
@@ -145,28 +146,28 @@ class Unclear:
 
 @dataclass(frozen=True, slots=True)
 class Znode:
-    """A znode as it was read: its masked `value` (None: none) and its stat. If it couldn't be read, `trouble` says why
+    """A znode as it was read: its masked `value` (None: none) and its stat. If it couldn't be read, `error` says why
     and `stat` is None.
     """
 
     value: bytes | None = None
     stat: ZnodeStat | None = None
-    trouble: str = ""
+    error: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
     """An application's data at the time `at` (UTC ms): its znodes and the names of their children, by path.
 
-    `unlisted` maps znodes whose children can't be listed to the reason. `complete` is False if the application has
+    `listing_errors` says why a znode's children can't be listed. `complete` is False if the application has
     more znodes than zkdash reads. `pzxid_counts_deletions` is only known of Apache ZooKeeper: on ClickHouse Keeper,
     only the creation of a child changes its parent's pzxid.
     """
 
     at: int
     znodes: Mapping[str, Znode]
-    names: Mapping[str, tuple[str, ...]]
-    unlisted: Mapping[str, str] = field(default_factory=dict)
+    child_names: Mapping[str, tuple[str, ...]]
+    listing_errors: Mapping[str, str] = field(default_factory=dict)
     complete: bool = True
     pzxid_counts_deletions: bool = False
 
@@ -176,7 +177,7 @@ class Fields:
 
     def __init__(self, values: Mapping[str, Any], note: Callable[[str], None]) -> None:
         self._values = values
-        self._note = note
+        self._note_unexpected_data = note
 
     def __contains__(self, name: str) -> bool:
         return name in self._values
@@ -199,8 +200,8 @@ class Fields:
         if isinstance(value, float) and math.isfinite(value) and value == int(value):
             return int(value)
 
-        checked = self._get_typed(name, int, None)
-        return None if checked is None else int(checked)
+        integer = self._get_typed(name, int, None)
+        return None if integer is None else int(integer)
 
     def flag(self, name: str) -> bool:
         """Return a boolean, which may be written as text; False if the field is missing."""
@@ -223,51 +224,55 @@ class Fields:
 
     def fields(self, name: str) -> Fields:
         """Return a nested object; an empty one if the field is missing."""
-        return Fields(self._get_typed(name, dict, {}), self._note)
+        return Fields(self._get_typed(name, dict, {}), self._note_unexpected_data)
 
     def objects(self, name: str) -> tuple[Fields, ...]:
         """Return the JSON objects in a list, skipping everything else."""
-        return tuple(Fields(item, self._note) for item in self._get_typed(name, list, []) if isinstance(item, dict))
+        return tuple(
+            Fields(item, self._note_unexpected_data)
+            for item in self._get_typed(name, list, [])
+            if isinstance(item, dict)
+        )
 
     def _get_typed(self, name: str, expected_type: type, default: Any) -> Any:
         value = self._values.get(name)
         if value is None:
             return default
         if not isinstance(value, expected_type) or (expected_type is int and isinstance(value, bool)):
-            self._note(f"{name[:MAX_FIELD_NAME_CHARS]} isn't {_TYPE_NAMES[expected_type]}")
+            self._note_unexpected_data(f"{name[:MAX_FIELD_NAME_CHARS]} isn't {_TYPE_NAMES[expected_type]}")
             return default
         return value
 
 
-class Message:
+class ProtobufMessage:
     """The fields of a Protocol Buffers message by their numbers. Missing ones are empty."""
 
     def __init__(self, values: Mapping[int, int | bytes]) -> None:
         self._values = values
 
     @classmethod
-    def decode(cls, data: bytes) -> Message | None:
+    def decode(cls, data: bytes) -> ProtobufMessage | None:
         """Decode a message; None if the data isn't one."""
         try:
             return cls(message(data))
         except NotAMessage:
             return None
 
-    def text(self, number: int) -> str:
+    def text(self, field_number: int) -> str:
         """Return a string; "" if the field is missing."""
-        value = self._values.get(number, b"")
+        value = self._values.get(field_number, b"")
         return value.decode(errors="replace") if isinstance(value, bytes) else str(value)
 
-    def number(self, number: int) -> int | None:
+    def number(self, field_number: int) -> int | None:
         """Return an integer; None if the field is missing."""
-        value = self._values.get(number)
+        value = self._values.get(field_number)
         return value if isinstance(value, int) else None
 
-    def message(self, number: int) -> Message:
+    def message(self, field_number: int) -> ProtobufMessage:
         """Return a nested message; an empty one if the field is missing."""
-        value = self._values.get(number, b"")
-        nested = Message.decode(value) if isinstance(value, bytes) else None
-        return nested or Message({})
+        value = self._values.get(field_number, b"")
+        nested_message = ProtobufMessage.decode(value) if isinstance(value, bytes) else None
+        return nested_message or ProtobufMessage({})
 
 
 class Znodes:
@@ -277,7 +282,7 @@ class Znodes:
         self.root = root
         self.pzxid_counts_deletions = snapshot.pzxid_counts_deletions
         self._snapshot = snapshot
-        self._notes = notes
+        self._reasons_by_unclear_path = notes
 
     def path(self, path: str = "") -> str:
         """Convert a relative path to the full path in the cluster, unless it begins with a slash."""
@@ -289,15 +294,15 @@ class Znodes:
 
     def names(self, path: str = "") -> tuple[str, ...]:
         """Return the sorted names of the children; empty if the znode doesn't exist."""
-        if trouble := self._snapshot.unlisted.get(self.path(path)):
-            self.note(path, trouble)
-        return self._snapshot.names.get(self.path(path), ())
+        if error := self._snapshot.listing_errors.get(self.path(path)):
+            self.note(path, error)
+        return self._snapshot.child_names.get(self.path(path), ())
 
     def get(self, path: str = "") -> Znode | None:
         """Return a znode; None if it doesn't exist. If it can't be read, add a note with the reason."""
         znode = self._snapshot.znodes.get(self.path(path))
-        if znode is not None and znode.trouble:
-            self.note(path, znode.trouble)
+        if znode is not None and znode.error:
+            self.note(path, znode.error)
         return znode
 
     def has(self, path: str) -> bool:
@@ -328,7 +333,8 @@ class Znodes:
 
     def json(self, path: str = "") -> Fields:
         """Return the JSON object in a znode; an empty one if there is none."""
-        return Fields(self.array(path, dict), partial(self.note, path))
+        json_object = self.array(path, kind=dict)
+        return Fields(json_object, note=partial(self.note, path))
 
     def array(self, path: str, kind: type = list) -> Any:
         """Return the JSON array in a znode, or another `kind` of value; an empty one if there is none."""
@@ -346,18 +352,18 @@ class Znodes:
             return kind()
         return value
 
-    def message(self, path: str) -> Message:
+    def message(self, path: str) -> ProtobufMessage:
         """Return the Protocol Buffers message in a znode; an empty one if there is none."""
         data = self.data(path)
-        message = Message.decode(data)
+        message = ProtobufMessage.decode(data)
         if message is None:
             self.note(path, "it isn't a Protocol Buffers message")
-        return message or Message({})
+        return message or ProtobufMessage({})
 
     def note(self, path: str, reason: str) -> None:
         """Note why a znode can't be parsed. Only the first reason for each znode is kept."""
-        if len(self._notes) < MAX_NOTES:
-            self._notes.setdefault(self.path(path), reason)
+        if len(self._reasons_by_unclear_path) < MAX_NOTES:
+            self._reasons_by_unclear_path.setdefault(self.path(path), reason)
 
 
 @dataclass(frozen=True, slots=True)
@@ -384,13 +390,16 @@ class Reading:
         return tuple(Unclear(path, reason) for path, reason in self.notes.items())
 
 
-def build_reading(
-    places: Sequence[str], snapshot: Snapshot, before: Model | None = None, before_at: int = 0
-) -> Reading:
+def build_reading(roots: Sequence[str], snapshot: Snapshot, before: Model | None = None, before_at: int = 0) -> Reading:
     """Build the input for an application's module from a snapshot of its znodes."""
     notes: dict[str, str] = {}
-    subtrees = tuple(Znodes(path, snapshot, notes) for path in sorted(places))
+    subtrees = tuple(Znodes(path, snapshot, notes) for path in sorted(roots))
     return Reading(places=subtrees, at=snapshot.at, before=before, before_at=before_at, notes=notes)
+
+
+def sort_by_sequence_number(names: Iterable[str]) -> list[str]:
+    """Sort the names of sequential znodes, whatever comes before their numbers."""
+    return sorted(names, key=lambda name: name[-SEQUENCE_DIGITS:])
 
 
 def parse_iso_time(text: str) -> int | None:

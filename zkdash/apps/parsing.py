@@ -21,12 +21,12 @@ async def build_status(
 ) -> ApplicationStatus | None:
     """Return an application's status; None if the data shows that it isn't of this type."""
     if application.type.lasting:
-        existing_places = tuple(place for place in application.places if place.path in snapshot.znodes)
-        if not existing_places:
+        existing_subtrees = tuple(subtree for subtree in application.places if subtree.path in snapshot.znodes)
+        if not existing_subtrees:
             return None
-        application = replace(application, places=existing_places)
+        application = replace(application, places=existing_subtrees)
 
-    roots = [place.path for place in application.places]
+    roots = [subtree.path for subtree in application.places]
     if previous is None:
         reading = build_reading(roots, snapshot)
     else:
@@ -47,9 +47,9 @@ async def build_status(
         return None
 
     member_paths = [] if model.membership() is None else _find_member_paths(application, snapshot)
-    if unlisted := snapshot.unlisted.keys() & member_paths:
-        path = min(unlisted)
-        trouble = f"zkdash can't tell which members are alive: {path} can't be listed ({snapshot.unlisted[path]})"
+    if unlisted_paths := snapshot.listing_errors.keys() & member_paths:
+        path = min(unlisted_paths)
+        trouble = f"zkdash can't tell which members are alive: {path} can't be listed ({snapshot.listing_errors[path]})"
         return ApplicationStatus(application, snapshot.at, unclear=reading.unclear, trouble=trouble)
 
     return ApplicationStatus(
@@ -58,19 +58,19 @@ async def build_status(
         model=model,
         unclear=reading.unclear,
         incomplete=not (snapshot.complete and application.complete),
-        members=tuple(member_paths),
-        registered=_find_registrations(member_paths, snapshot),
+        member_paths=tuple(member_paths),
+        member_czxids=_find_ephemeral_czxids(member_paths, snapshot),
     )
 
 
 def _find_member_paths(application: Application, snapshot: Snapshot) -> list[str]:
     """Return the znodes whose changes show that a member has left, joined or taken over a role."""
     member_paths = []
-    for place in application.places:
+    for subtree in application.places:
         for meaning in application.type.meanings:
             if meaning.holder:
                 pattern = meaning.path.removesuffix("*")  # one watch of the parent covers all children
-                member_paths += _expand_pattern(place.path, pattern, snapshot)
+                member_paths += _expand_pattern(subtree.path, pattern, snapshot)
     return member_paths
 
 
@@ -88,11 +88,11 @@ def _expand_pattern(root: str, pattern: str, snapshot: Snapshot) -> list[str]:
 def _list_children(parents: Iterable[str], snapshot: Snapshot) -> list[str]:
     children = []
     for parent in parents:
-        children += [paths.join(parent, name) for name in snapshot.names.get(parent, ())]
+        children += [paths.join(parent, name) for name in snapshot.child_names.get(parent, ())]
     return children
 
 
-def _find_registrations(member_paths: list[str], snapshot: Snapshot) -> dict[str, int]:
+def _find_ephemeral_czxids(member_paths: list[str], snapshot: Snapshot) -> dict[str, int]:
     """Return the czxid of each ephemeral znode at or directly below these paths."""
     czxids = {}
     for path in member_paths + _list_children(member_paths, snapshot):

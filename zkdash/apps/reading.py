@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
-from zkdash.apps.application import Application, Place
+from zkdash.apps.application import Application, Subtree
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
@@ -49,7 +49,7 @@ class _ReadPlan:
 
     paths: dict[str, None] = field(default_factory=dict)
     """A dict, because it keeps the order."""
-    names: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    child_names: dict[str, tuple[str, ...]] = field(default_factory=dict)
     is_complete: bool = True
 
 
@@ -62,90 +62,93 @@ class ApplicationReader:
 
     def __init__(self, application: Application) -> None:
         self.application = application
-        self._names: dict[str, tuple[str, ...]] = {}
+        self._child_names: dict[str, tuple[str, ...]] = {}
         self._znodes: dict[str, Znode | None] = {}
-        self._unlisted: dict[str, str] = {}
+        self._listing_errors: dict[str, str] = {}
 
     def forget(self, change: ZnodeChange) -> None:
         """Remove changed znodes from the cache, so that the next read() fetches them again."""
         if change.kind is ChangeKind.GAP:
-            self._names.clear()
+            self._child_names.clear()
             self._znodes.clear()
-            self._unlisted.clear()
+            self._listing_errors.clear()
             return
 
         self._znodes.pop(change.path, None)
         if change.kind is not ChangeKind.CHANGED:
             parent = paths.parent(change.path) or "/"
             for path in (change.path, parent):
-                self._names.pop(path, None)
+                self._child_names.pop(path, None)
                 self._znodes.pop(path, None)
 
     async def read(self, reads: BulkReads) -> Snapshot:
         """Return the application's current znodes. Raises ClusterUnavailable."""
         began_at = now_ms()
-        places = self.application.places
-        plan = await self._expand_patterns(reads, places)
+        subtrees = self.application.places
+        plan = await self._expand_patterns(reads, subtrees)
         is_complete = plan.is_complete
 
-        while not plan.is_complete and len(places) > 1:  # read some places completely instead of all of them in part
-            places = places[: len(places) // 2]
-            plan = await self._expand_patterns(reads, places)
+        # If there are too many znodes, read some subtrees completely instead of all of them in part.
+        while not plan.is_complete and len(subtrees) > 1:
+            subtrees = subtrees[: len(subtrees) // 2]
+            plan = await self._expand_patterns(reads, subtrees)
 
         await self._read_data(reads, [path for path in plan.paths if path not in self._znodes])
 
         # The cache keeps only what is still needed.
         self._znodes = {path: self._znodes.get(path) for path in plan.paths}
-        self._names = plan.names
+        self._child_names = plan.child_names
         return Snapshot(
             at=began_at,
             znodes={path: znode for path, znode in self._znodes.items() if znode is not None},
-            names=plan.names,
-            unlisted=dict(self._unlisted),
+            child_names=plan.child_names,
+            listing_errors=dict(self._listing_errors),
             complete=is_complete,
         )
 
-    async def _expand_patterns(self, reads: BulkReads, places: Iterable[Place]) -> _ReadPlan:
+    async def _expand_patterns(self, reads: BulkReads, subtrees: Iterable[Subtree]) -> _ReadPlan:
         """Follow the patterns down the tree, one level at a time. "a/*" reads all children of a, "a/" their names."""
         plan = _ReadPlan()
-        level: list[_PartialMatch] = []
-        for place in places:
-            level += [_start_match(place, pattern) for pattern in place.reads]
+        partial_matches: list[_PartialMatch] = []
+        for subtree in subtrees:
+            partial_matches += [_start_match(subtree, pattern) for pattern in subtree.read_patterns]
 
-        while level:
-            parents = dict.fromkeys(path for path, parts in level if parts and parts[0] in ("*", ""))
-            await self._read_names(reads, [path for path in parents if path not in self._names])
-            plan.names |= {path: self._names[path] for path in parents}
+        while partial_matches:
+            # "*" needs the names of the children, and so does the "" after a final slash.
+            parents = dict.fromkeys(path for path, parts in partial_matches if parts and parts[0] in ("*", ""))
+            await self._read_child_names(reads, [path for path in parents if path not in self._child_names])
+            plan.child_names |= {path: self._child_names[path] for path in parents}
 
-            plan.paths |= dict.fromkeys(path for path, parts in level if not parts)
-            level = self._match_next_part(level)
+            plan.paths |= dict.fromkeys(path for path, parts in partial_matches if not parts)
+            partial_matches = self._match_next_part(partial_matches)
 
             budget = MAX_ZNODES - len(plan.paths)
-            if len(level) > budget and len({path for path, _ in level}) > budget:  # patterns may share paths
-                level = level[:budget]
+            # Patterns may share paths, so only different ones count.
+            if len(partial_matches) > budget and len({path for path, _ in partial_matches}) > budget:
+                partial_matches = partial_matches[:budget]
                 plan.is_complete = False
         return plan
 
-    def _match_next_part(self, level: Iterable[_PartialMatch]) -> list[_PartialMatch]:
-        next_level: list[_PartialMatch] = []
-        for path, parts in level:
+    def _match_next_part(self, partial_matches: Iterable[_PartialMatch]) -> list[_PartialMatch]:
+        next_matches: list[_PartialMatch] = []
+        for path, parts in partial_matches:
             if not parts or not parts[0]:
-                continue
-            names = self._names[path] if parts[0] == "*" else parts[:1]
+                continue  # the pattern is complete, or ends with a slash
+            names = self._child_names[path] if parts[0] == "*" else parts[:1]
             remaining_parts = parts[1:]
-            next_level += [(paths.join(path, name), remaining_parts) for name in names]
-        return next_level
+            next_matches += [(paths.join(path, name), remaining_parts) for name in names]
+        return next_matches
 
-    async def _read_names(self, reads: BulkReads, parents: list[str]) -> None:
+    async def _read_child_names(self, reads: BulkReads, parents: list[str]) -> None:
         for batch in _split_into_batches(parents):
             for path, answer in zip(batch, await reads.children(batch), strict=True):
-                self._unlisted.pop(path, None)
+                self._listing_errors.pop(path, None)
                 if isinstance(answer, NoAuthError):
-                    self._unlisted[path] = DENIED
+                    self._listing_errors[path] = DENIED
                 elif isinstance(answer, Exception) and not isinstance(answer, NoNodeError):
-                    self._unlisted[path] = str(answer)
+                    self._listing_errors[path] = str(answer)
 
-                self._names[path] = () if isinstance(answer, Exception) else self._sort_and_limit(answer)
+                self._child_names[path] = () if isinstance(answer, Exception) else self._sort_and_limit(answer)
 
     def _sort_and_limit(self, names: list[str]) -> tuple[str, ...]:
         limit = self.application.type.children_max
@@ -159,17 +162,17 @@ class ApplicationReader:
                 if isinstance(answer, NoNodeError):
                     self._znodes[path] = None
                 elif isinstance(answer, NoAuthError):
-                    self._znodes[path] = Znode(trouble=DENIED)
+                    self._znodes[path] = Znode(error=DENIED)
                 elif isinstance(answer, Exception):
-                    self._znodes[path] = Znode(trouble=str(answer))
+                    self._znodes[path] = Znode(error=str(answer))
                 else:
                     self._znodes[path] = Znode(*answer)
 
 
-def _start_match(place: Place, pattern: str) -> _PartialMatch:
+def _start_match(subtree: Subtree, pattern: str) -> _PartialMatch:
     if not pattern:
-        return place.path, []
-    start = "/" if pattern.startswith("/") else place.path
+        return subtree.path, []
+    start = "/" if pattern.startswith("/") else subtree.path
     return start, pattern.removeprefix("/").split("/")
 
 
@@ -189,7 +192,7 @@ def _sequence_sort_key(name: str) -> tuple[str, str]:
     return sequence_number, name
 
 
-class Follower:
+class ApplicationWatcher:
     """Reads an application after each change, until stop(). `get_application` returns its current description."""
 
     def __init__(
@@ -201,7 +204,7 @@ class Follower:
         get_application: Callable[[], Application | None],
         on_snapshot: Callable[[Snapshot], Awaitable[None]],
     ) -> None:
-        self.viewers = 0
+        self.viewer_count = 0
         self.is_current = False
         """Whether the data is current: the server would have reported a change since the last read."""
         self._cluster = cluster
@@ -209,8 +212,8 @@ class Follower:
         self._open_reads = open_reads
         self._get_application = get_application
         self._on_snapshot = on_snapshot
-        self._changes: list[ZnodeChange] = []
-        self._changed = Wakeup(later)
+        self._pending_changes: list[ZnodeChange] = []
+        self._wakeup = Wakeup(later)
         self._first_read = asyncio.Event()
         self._task = asyncio.create_task(self._follow_forever())
 
@@ -238,14 +241,14 @@ class Follower:
         """Read the application after each change, until its description or its cluster changes."""
         reader = ApplicationReader(application)
         subscriptions: list[Subscription] = []
-        for place in application.places:
-            subscriptions += [watch(container, path, recursive=True) for path in place.watched]
+        for subtree in application.places:
+            subscriptions += [watch(container, path, recursive=True) for path in subtree.paths_to_watch]
         listeners = [asyncio.create_task(self._collect_changes(subscription)) for subscription in subscriptions]
 
         try:
             while self._clusters.get(self._cluster) is container and self._get_application() == application:
-                await self._changed.sleep(POLL_INTERVAL_S)
-                if self._changes or _may_miss_changes(subscriptions):
+                await self._wakeup.sleep(POLL_INTERVAL_S)
+                if self._pending_changes or _may_miss_changes(subscriptions):
                     await self._read_changes(container, reader, subscriptions)
         finally:
             for listener, subscription in zip(listeners, subscriptions, strict=True):
@@ -255,8 +258,8 @@ class Follower:
     async def _read_changes(
         self, container: ClusterContainer, reader: ApplicationReader, subscriptions: list[Subscription]
     ) -> None:
-        changes = self._changes or [EVERYTHING_CHANGED]
-        self._changes = []
+        changes = self._pending_changes or [EVERYTHING_CHANGED]
+        self._pending_changes = []
         for change in changes:
             reader.forget(change)
 
@@ -265,18 +268,18 @@ class Follower:
             snapshot = await reader.read(self._open_reads(container))
             await self._on_snapshot(snapshot)
             self._first_read.set()
-            self.is_current = not self._changes and not _may_miss_changes(subscriptions)
+            self.is_current = not self._pending_changes and not _may_miss_changes(subscriptions)
         except ClusterUnavailable:
             if container.is_connected():  # a timeout: retry; otherwise a GAP follows after the reconnect
-                self._changes = [*changes, *self._changes]
-                self._changed.wake()
+                self._pending_changes = [*changes, *self._pending_changes]
+                self._wakeup.wake()
         await pause_after_work(began, REST_FACTOR, MIN_REST_S)
 
     async def _collect_changes(self, subscription: Subscription) -> None:
         async for change in subscription:
-            self._changes.append(change)
+            self._pending_changes.append(change)
             self.is_current = False
-            self._changed.wake()
+            self._wakeup.wake()
 
 
 def _may_miss_changes(subscriptions: Iterable[Subscription]) -> bool:

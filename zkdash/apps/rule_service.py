@@ -11,7 +11,7 @@ from typing import Any
 from zkdash.apps.application import ApplicationStatus, ClusterApplications
 from zkdash.apps.changes import describe_changes
 from zkdash.apps.model import Rule
-from zkdash.apps.rules import APPLICATION_RULES, ApplicationEvidence, DataReading, pick_worst, to_incident_subject
+from zkdash.apps.rules import APPLICATION_RULES, ApplicationEvidence, DataEvaluation, pick_worst, to_incident_subject
 from zkdash.apps.service import ApplicationService
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Bus, Subscriber
@@ -30,41 +30,43 @@ from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.states import Cause, EventKind, Observation
 
 L = get_logger("zkdash.apps.rules")  # its name in released versions
-RENAMED = Phrase("Grants have changed, so it's now reported under another name")
-GONE = "The application is no longer there"
-VANISHED_MS = 24 * 3_600_000
+RENAMED_REASON = Phrase("Grants have changed, so it's now reported under another name")
+GONE_REASON = "The application is no longer there"
+VANISHED_GRACE_PERIOD_MS = 24 * 3_600_000
 """How long the incidents of an application stay open after its znodes have vanished during an outage."""
-VANISHED = Phrase(
+VANISHED_REASON = Phrase(
     "The znodes of the application have vanished during its outage. It counts as unavailable until they return, for "
     "24 hours at most"
 )
-NOT_RETURNED = "The znodes of the application haven't returned for 24 hours, so zkdash assumes that it was removed"
+NOT_RETURNED_REASON = (
+    "The znodes of the application haven't returned for 24 hours, so zkdash assumes that it was removed"
+)
 EVALUATION_INTERVAL_S = 5.0
 
 
 def _carry_over_renamed(
-    states: Mapping[RuleKey, RuleState], readings: Mapping[RuleKey, Evaluation], *, may_name_paths: bool, now: int
+    states: Mapping[RuleKey, RuleState], evaluations: Mapping[RuleKey, Evaluation], *, may_name_paths: bool, now: int
 ) -> tuple[dict[RuleKey, RuleState], dict[RuleKey, Evaluation]]:
     """Rename conditions after the grants have changed: "kafka /prod/kafka" is now "kafka", or vice versa.
 
-    Return the states, in which renamed conditions keep their start time, and the readings of the old names. An old
+    Return the states, in which renamed conditions keep their start time, and the evaluations of the old names. An old
     name resolves as soon as it's known whether its condition is still true.
     """
     new_states = dict(states)
-    old_readings = {}
-    keys_without_reading = states.keys() - readings.keys()
+    evaluations_of_old_names = {}
+    keys_without_evaluation = states.keys() - evaluations.keys()
 
-    for old_key in sorted(keys_without_reading, key=lambda key: states[key].since):
-        new_keys = [key for key in readings if _is_renamed(old_key, key, may_name_paths=may_name_paths)]
+    for old_key in sorted(keys_without_evaluation, key=lambda key: states[key].since):
+        new_keys = [key for key in evaluations if _is_renamed(old_key, key, may_name_paths=may_name_paths)]
         if not new_keys:
             continue
 
-        worst = pick_worst([readings[key] for key in new_keys])
-        old_readings[old_key] = Evaluation(False, summary=RENAMED) if worst.is_true else worst
+        worst = pick_worst([evaluations[key] for key in new_keys])
+        evaluations_of_old_names[old_key] = Evaluation(False, summary=RENAMED_REASON) if worst.is_true else worst
         for key in new_keys:
-            if readings[key].is_true:
-                new_states.setdefault(key, RuleState(states[old_key].since, now))
-    return new_states, old_readings
+            if evaluations[key].is_true:
+                new_states.setdefault(key, RuleState(since=states[old_key].since, last_seen_at=now))
+    return new_states, evaluations_of_old_names
 
 
 def _is_renamed(old_key: RuleKey, new_key: RuleKey, *, may_name_paths: bool) -> bool:
@@ -85,7 +87,7 @@ class ContentRules(Service, ABC):
         self._bus = bus
         self._clusters = clusters
         self._engine = engine
-        self._log = engine.log
+        self._rule_log = engine.log
         self.tracker = tracker
         self._last_false_at: dict[tuple[str, RuleKey], int] = {}
         """When the data was last read in which a condition was false (UTC ms)."""
@@ -110,49 +112,48 @@ class ContentRules(Service, ABC):
     def _check_cluster(self, container: ClusterContainer) -> None:
         """Evaluate the rules of a cluster if it's connected."""
 
-    def _report(
-        self, cluster: str, readings: Mapping[RuleKey, Evaluation], explain_absence: Callable[[RuleKey], str]
+    def _report_evaluations(
+        self, cluster: str, evaluations: Mapping[RuleKey, Evaluation], explain_absence: Callable[[RuleKey], str]
     ) -> None:
         """Log which rules fire or resolve.
 
-        `explain_absence` returns why a condition without a reading has resolved, "" if that's unknown.
+        `explain_absence` returns why a condition without an evaluation has resolved, "" if that's unknown.
         """
-        now = self._log.now()
-        states, readings_of_old_names = _carry_over_renamed(
+        now = self._rule_log.now()
+        states, evaluations_of_old_names = _carry_over_renamed(
             self.tracker.states_by_cluster.get(cluster, {}),
-            readings,
+            evaluations,
             may_name_paths=self._may_name_paths(cluster),
             now=now,
         )
         self.tracker.states_by_cluster[cluster] = states
 
         resolved = {}
-        for key in states.keys() - readings.keys():
+        for key in states.keys() - evaluations.keys():
             if reason := explain_absence(key):
                 resolved[key] = Evaluation(False, summary=reason)
 
-        confirmed = self._mark_confirmed(cluster, readings, now)
-        self.tracker.report(cluster, {**confirmed, **resolved, **readings_of_old_names}, now)
+        confirmed = self._mark_confirmed(cluster, evaluations, now)
+        self.tracker.report(cluster, {**confirmed, **resolved, **evaluations_of_old_names}, now)
 
     def _mark_confirmed(
-        self, cluster: str, readings: Mapping[RuleKey, Evaluation], now: int
+        self, cluster: str, evaluations: Mapping[RuleKey, Evaluation], now: int
     ) -> Mapping[RuleKey, Evaluation]:
         """Let a rule fire only if data that was read after its delay still shows the problem."""
         get_settings = self.tracker.get_settings_lookup(cluster)
-        marked = dict(readings)
+        marked = dict(evaluations)
 
-        for key, reading in readings.items():
-            if not isinstance(reading, DataReading) or (settings := get_settings(key)) is None:
+        for key, evaluation in evaluations.items():
+            if not isinstance(evaluation, DataEvaluation) or (settings := get_settings(key)) is None:
                 continue
 
-            if reading.is_true is False:
-                self._last_false_at[cluster, key] = reading.at
-            elif reading.is_true:
-                began_at = max(reading.since or reading.at, self._last_false_at.get((cluster, key), 0))
-                state = self.tracker.states_by_cluster[cluster].setdefault(
-                    key, RuleState(min(began_at, reading.at), now)
-                )
-                marked[key] = replace(reading, is_confirmed=reading.at - state.since >= 1000 * settings.for_s)
+            if evaluation.is_true is False:
+                self._last_false_at[cluster, key] = evaluation.at
+            elif evaluation.is_true:
+                began_at = max(evaluation.since or evaluation.at, self._last_false_at.get((cluster, key), 0))
+                new_state = RuleState(since=min(began_at, evaluation.at), last_seen_at=now)
+                state = self.tracker.states_by_cluster[cluster].setdefault(key, new_state)
+                marked[key] = replace(evaluation, is_confirmed=evaluation.at - state.since >= 1000 * settings.for_s)
         return marked
 
 
@@ -168,7 +169,7 @@ class ApplicationRules(ContentRules):
         """Since when applications are missing that were unavailable (UTC ms), by cluster and subject."""
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield APPLICATIONS_CHANGED.subscriber(self._bus, self._on_changed)
+        yield APPLICATIONS_CHANGED.subscriber(self._bus, self._on_applications_changed)
 
     def _check_cluster(self, container: ClusterContainer) -> None:
         if not container.is_connected():
@@ -180,23 +181,26 @@ class ApplicationRules(ContentRules):
 
     def _has_pending_rule(self, cluster: str) -> bool:
         """Return whether a condition was true just now, but its rule isn't firing yet."""
-        cutoff = self._log.now() - 1000 * EVALUATION_INTERVAL_S
+        cutoff = self._rule_log.now() - 1000 * EVALUATION_INTERVAL_S
         states = self.tracker.states_by_cluster.get(cluster, {}).values()
         return any(state.firing is None and state.last_seen_at >= cutoff for state in states)
 
     def judge(self, cluster: str, applications: ClusterApplications) -> None:
         """Evaluate the rules of a cluster, and log changes."""
-        if applications.at is None or applications.trouble or self._log.offline():
+        if applications.at is None or applications.trouble or self._rule_log.offline():
             return  # without current data, nothing can be evaluated
 
-        evidence = ApplicationEvidence(applications, self._log.now(), may_name_paths=self._may_name_paths(cluster))
-        readings = self.tracker.check_conditions(cluster, evidence)
+        evidence = ApplicationEvidence(applications, self._rule_log.now(), may_name_paths=self._may_name_paths(cluster))
+        evaluations = self.tracker.check_conditions(cluster, evidence)
 
         if applications.complete:
             self._note_vanished(cluster, applications)
-            self._report(cluster, readings, explain_absence=lambda key: self._explain_absence(cluster, key))
+            self._report_evaluations(
+                cluster, evaluations, explain_absence=lambda key: self._explain_absence(cluster, key)
+            )
         else:
-            self._report(cluster, readings, explain_absence=lambda _key: "")  # the search may have missed it
+            # The search may have missed an application, so none counts as gone.
+            self._report_evaluations(cluster, evaluations, explain_absence=lambda _key: "")
 
     def _note_vanished(self, cluster: str, applications: ClusterApplications) -> None:
         """Remember which applications have vanished during an outage, and record that once.
@@ -209,25 +213,27 @@ class ApplicationRules(ContentRules):
             present_subjects.add(to_incident_subject(status.application, named=False))
 
         vanished_earlier = self._vanished_at.get(cluster, {})
-        vanished_at = self._vanished_at[cluster] = {}
-        now = self._log.now()
+        vanished_at: dict[str, int] = {}
+        self._vanished_at[cluster] = vanished_at
+        now = self._rule_log.now()
         for (rule, subject), state in self.tracker.states_by_cluster.get(cluster, {}).items():
-            if rule != Rule.UNAVAILABLE or state.firing is None or subject in present_subjects:
+            is_unavailable = rule == Rule.UNAVAILABLE and state.firing is not None
+            if not is_unavailable or subject in present_subjects:
                 continue
             vanished_at[subject] = vanished_earlier.get(subject, now)
             if subject not in vanished_earlier:
                 event = Observation(cluster, now, EventKind.APPLICATION, Cause.APPLICATION, subject=subject)
-                self._engine.record(event, VANISHED)
+                self._engine.record(event, VANISHED_REASON)
 
     def _explain_absence(self, cluster: str, key: RuleKey) -> str:
         """Return why a rule about an application that is no longer found resolves; "" if it doesn't yet."""
         _, subject = key
         vanished_at = self._vanished_at[cluster].get(subject)
         if vanished_at is None:
-            return GONE
-        return NOT_RETURNED if self._log.now() - vanished_at >= VANISHED_MS else ""
+            return GONE_REASON
+        return NOT_RETURNED_REASON if self._rule_log.now() - vanished_at >= VANISHED_GRACE_PERIOD_MS else ""
 
-    def _on_changed(self, _message: str, cluster: str) -> None:
+    def _on_applications_changed(self, _message: str, cluster: str) -> None:
         self.compare(cluster, self._apps.latest(cluster))
 
     def compare(self, cluster: str, applications: ClusterApplications) -> None:
@@ -240,17 +246,17 @@ class ApplicationRules(ContentRules):
             previous = last_statuses.get(status.application.key)
             last_statuses[status.application.key] = status
             if previous is not None:
-                self._record_changes(cluster, previous, status)
+                self._record_status_change(cluster, previous, status)
 
-    def _record_changes(self, cluster: str, previous: ApplicationStatus, current: ApplicationStatus) -> None:
+    def _record_status_change(self, cluster: str, previous: ApplicationStatus, current: ApplicationStatus) -> None:
         changes = describe_changes(previous, current)
         if not changes:
             return
 
         title = current.application.type.title
-        what = Phrase(f"{title}: {'; '.join(changes)}", f"{title} has changed", path="/")
-        when = f", at some time after {format_iso_time(previous.at)}" if previous.outdated else ""
+        description = Phrase(f"{title}: {'; '.join(changes)}", instead=f"{title} has changed", path="/")
+        time_note = f", at some time after {format_iso_time(previous.at)}" if previous.outdated else ""
 
         subject = to_incident_subject(current.application, named=self._may_name_paths(cluster))
-        event = Observation(cluster, self._log.now(), EventKind.APPLICATION, Cause.APPLICATION, subject=subject)
-        self._engine.record(event, to_phrases(what, when))
+        event = Observation(cluster, self._rule_log.now(), EventKind.APPLICATION, Cause.APPLICATION, subject=subject)
+        self._engine.record(event, to_phrases(description, time_note))

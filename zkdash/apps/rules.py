@@ -17,7 +17,7 @@ from zkdash.zookeeper.states import Severity
 if TYPE_CHECKING:
     from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications
 
-R = TypeVar("R", bound=Evaluation)
+AnyEvaluation = TypeVar("AnyEvaluation", bound=Evaluation)
 
 
 def to_incident_subject(application: Application, *, named: bool = True) -> str:
@@ -26,8 +26,8 @@ def to_incident_subject(application: Application, *, named: bool = True) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class DataReading(Evaluation):
-    """A reading of data that was read `at` this time. The condition is true `since` then, 0 if unknown (UTC ms)."""
+class DataEvaluation(Evaluation):
+    """An evaluation of data that was read `at` this time. The condition is true `since` then, 0 if unknown (UTC ms)."""
 
     at: int = 0
     since: int = 0
@@ -49,54 +49,56 @@ class _Finding:
 
 
 def _evaluate_applications(rule: str, evidence: ApplicationEvidence, settings: RuleConfig) -> Evaluations:
-    by_subject: dict[str, list[DataReading]] = defaultdict(list)
+    by_subject: dict[str, list[DataEvaluation]] = defaultdict(list)
     for status in evidence.applications.statuses:
         subject = to_incident_subject(status.application, named=evidence.may_name_paths)
         by_subject[subject].append(_evaluate_application(status, rule=rule, settings=settings, now=evidence.now))
-    return {subject: pick_worst(readings) for subject, readings in by_subject.items()}
+    return {subject: pick_worst(evaluations) for subject, evaluations in by_subject.items()}
 
 
-def pick_worst(readings: list[R]) -> R:
-    """Return the first reading that is true. If there is none, prefer an unknown reading to a false one."""
+def pick_worst(evaluations: list[AnyEvaluation]) -> AnyEvaluation:
+    """Return the first evaluation that is true. If there is none, prefer an unknown evaluation to a false one."""
     rank_by_result = {True: 0, None: 1, False: 2}
-    return min(readings, key=lambda reading: rank_by_result[reading.is_true])
+    return min(evaluations, key=lambda evaluation: rank_by_result[evaluation.is_true])
 
 
-def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: RuleConfig, now: int) -> DataReading:
+def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: RuleConfig, now: int) -> DataEvaluation:
     if status.model is None or status.outdated:
-        return DataReading(None, at=status.at)
+        return DataEvaluation(None, at=status.at)
 
     problems = [problem for problem in status.problems if problem.rule == rule]
     findings = [_Finding(problem.severity, problem.text.rstrip(".")) for problem in problems]
 
-    timed_problems = [timed for timed in status.model.lasting() if timed.rule == rule]
-    for timed in sorted(timed_problems, key=lambda timed: timed.since):
-        if severity := _rate_duration(now - timed.since, settings):
-            findings.append(_Finding(severity, f"{timed.text} {format_duration(now - timed.since)}"))
+    timed_problems = [timed_problem for timed_problem in status.model.lasting() if timed_problem.rule == rule]
+    for timed_problem in sorted(timed_problems, key=lambda timed_problem: timed_problem.since):
+        if severity := _find_severity_of_duration(now - timed_problem.since, settings):
+            findings.append(_Finding(severity, f"{timed_problem.text} {format_duration(now - timed_problem.since)}"))
 
     title = status.application.type.title
     if findings:
         worst = min(findings, key=lambda finding: finding.severity.rank)
-        others = f". {count(len(findings) - 1, 'more problem')}" if len(findings) > 1 else ""
-        return DataReading(
-            True,
+        more_problems = f". {count(len(findings) - 1, 'more problem')}" if len(findings) > 1 else ""
+        return DataEvaluation(
+            is_true=True,
             severity=worst.severity,
             summary=Phrase(
-                f"{title}: {worst.text}{others}", f"{title} has {count(len(findings), 'problem')}", path="/"
+                f"{title}: {worst.text}{more_problems}",
+                instead=f"{title} has {count(len(findings), 'problem')}",
+                path="/",
             ),
             advice="the application's page",
             at=status.at,
             since=min((problem.since for problem in problems if problem.since), default=0),
         )
 
-    if any(_rate_duration(now - timed.earliest, settings) for timed in timed_problems):
-        return DataReading(None, at=status.at)  # zkdash hasn't watched for long enough to know
+    if any(_find_severity_of_duration(now - timed_problem.earliest, settings) for timed_problem in timed_problems):
+        return DataEvaluation(None, at=status.at)  # zkdash hasn't watched for long enough to know
 
-    summary = Phrase(f"{title}: {status.summary_at(now)}", f"{title} has recovered", path="/")
-    return DataReading(False, summary=summary, at=status.at)
+    summary = Phrase(f"{title}: {status.summary_at(now)}", instead=f"{title} has recovered", path="/")
+    return DataEvaluation(False, summary=summary, at=status.at)
 
 
-def _rate_duration(duration_ms: int, settings: RuleConfig) -> Severity | None:
+def _find_severity_of_duration(duration_ms: int, settings: RuleConfig) -> Severity | None:
     """Return the severity of the highest limit that a duration exceeds, or None if it's within all limits."""
     if settings.critical is not None and duration_ms > 1000 * settings.critical:
         return Severity.CRITICAL

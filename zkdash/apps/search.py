@@ -1,7 +1,9 @@
 """The search for applications by znode names, which takes only a few requests.
 
 The search is breadth-first, and lists one level of the tree at a time. It stops at the root of an application that it
-has recognised. Two sets of limits apply: a shallow one for the cluster, and a deep one within *trees*, which belong to
+has recognised.
+
+Two sets of limits apply. Most of a cluster gets a *shallow search*. A *deep search* covers the *trees* of
 applications like ClickHouse, whose parts can be anywhere below one root.
 """
 
@@ -11,23 +13,23 @@ import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from zkdash.apps.application import Application, ApplicationType, Names, Place
+from zkdash.apps.application import Application, ApplicationType, ChildNames, Subtree
 from zkdash.znodes.stat import SEQUENTIAL
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 
-MAX_LEVELS = 5
+MAX_LEVELS_IN_SHALLOW_SEARCH = 5
 """How many levels are searched outside of trees, including the cluster's own path."""
-MAX_LISTED = 3000
+MAX_LISTED_IN_SHALLOW_SEARCH = 3000
 """How many znodes outside of trees have their children listed."""
-MAX_CHILDREN = 500
+MAX_CHILDREN_IN_SHALLOW_SEARCH = 500
 """If a znode outside of trees has more children than this, only the first ones are searched."""
-MAX_LEVELS_IN_TREES = 10
-MAX_LISTED_IN_TREES = 20_000
+MAX_LEVELS_IN_DEEP_SEARCH = 10
+MAX_LISTED_IN_DEEP_SEARCH = 20_000
 MAX_CHILDREN_TO_LIST_AGAIN = 20_000
 """A znode with more children than this is listed only once, because each listing transfers megabytes."""
 BATCH_SIZE = 500
-ZOOKEEPERS_OWN = "/zookeeper"
+ZOOKEEPER_SYSTEM_PATH = "/zookeeper"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +43,7 @@ class SearchResult:
 @dataclass(frozen=True, slots=True)
 class _Match:
     type: ApplicationType
-    place: Place
+    subtree: Subtree
 
 
 async def find_applications(
@@ -55,16 +57,16 @@ async def find_applications(
     `too_wide` collects the znodes with so many children that later searches skip them.
     """
     search = _Search(types, configured, set() if too_wide is None else too_wide)
-    for _ in range(MAX_LEVELS_IN_TREES):
+    for _ in range(MAX_LEVELS_IN_DEEP_SEARCH):
         answers: list[list[str] | Exception] = []
-        for start in range(0, len(search.level), BATCH_SIZE):
-            answers += await reads.children(search.level[start : start + BATCH_SIZE])
+        for start in range(0, len(search.paths_to_list), BATCH_SIZE):
+            answers += await reads.children(search.paths_to_list[start : start + BATCH_SIZE])
         await asyncio.to_thread(search.descend, answers)
     return await asyncio.to_thread(search.build_result)
 
 
 class _Search:
-    """The state of one search. `level` contains the paths to list next.
+    """The state of one search.
 
     The methods take a tenth of a second for a large cluster, so they run outside the event loop.
     """
@@ -76,104 +78,116 @@ class _Search:
         too_wide: set[str],
     ) -> None:
         self._types = types
-        self._tree_signatures = [app_type.tree for app_type in types if app_type.tree is not None]
-        self._too_wide = too_wide
-        self._names = Names()
+        self._deep_root_signatures = [app_type.tree for app_type in types if app_type.tree is not None]
+        self._too_wide_paths = too_wide
+        self._child_names = ChildNames()
         self._depth = 0
-        self._listed_outside_trees = 0
+        self._shallow_listing_count = 0
         self._has_skipped_children = False
-        self._are_trees_complete = True
+        self._is_deep_search_complete = True
 
-        self._matches: dict[str, _Match] = {}
-        self._in_trees: set[str] = set()
+        self._matches_by_path: dict[str, _Match] = {}
+        self._deep_search_paths: set[str] = set()
         """The znodes in trees that have been listed, or will be next."""
         for app_type, path in configured:
             if app_type.tree is None:
-                self._matches[path] = _Match(app_type, app_type.forms[0].at(path))
+                self._matches_by_path[path] = _Match(app_type, app_type.forms[0].at(path))
             else:
-                self._in_trees.add(path)
+                self._deep_search_paths.add(path)
 
-        self.level = [] if "/" in too_wide else ["/"]
-        self.level += sorted(self._in_trees - {"/"})
+        self.paths_to_list = [] if "/" in too_wide else ["/"]
+        self.paths_to_list += sorted(self._deep_search_paths - {"/"})
 
-    def descend(self, answers: Sequence[list[str] | Exception]) -> None:
+    def descend(self, listings: Sequence[list[str] | Exception]) -> None:
         """Process the children of the current level, and choose those to list next."""
-        self._names.add(self.level, answers)
+        self._child_names.add(self.paths_to_list, listings)
         self._depth += 1
-        self._too_wide.update(path for path in self.level if len(self._names.of(path)) > MAX_CHILDREN_TO_LIST_AGAIN)
+        self._too_wide_paths.update(
+            path
+            for path in self.paths_to_list
+            if len(self._child_names.get_children(path)) > MAX_CHILDREN_TO_LIST_AGAIN
+        )
 
         # Signatures also look at grandchildren, so the parents may match only now.
-        parents = [paths.parent(path) or "/" for path in self.level]
-        candidates = list(dict.fromkeys([*parents, *self.level]))
-        self._mark_trees(candidates)
+        parents = [paths.parent(path) or "/" for path in self.paths_to_list]
+        candidates = list(dict.fromkeys([*parents, *self.paths_to_list]))
+        self._mark_paths_for_deep_search(candidates)
         self._match_applications(candidates)
 
-        inside = [path for path in self.level if path in self._in_trees]
-        outside = [path for path in self.level if path not in self._in_trees]
-        roots = self._find_exclusive_roots()
-        self.level = self._choose_next_outside_trees(outside, roots) + self._choose_next_in_trees(inside, roots)
+        deep_parents = [path for path in self.paths_to_list if path in self._deep_search_paths]
+        shallow_parents = [path for path in self.paths_to_list if path not in self._deep_search_paths]
+        application_roots = self._find_exclusive_roots()
+        self.paths_to_list = self._choose_children_for_shallow_search(shallow_parents, application_roots)
+        self.paths_to_list += self._choose_children_for_deep_search(deep_parents, application_roots)
 
-    def _mark_trees(self, candidates: Iterable[str]) -> None:
+    def _mark_paths_for_deep_search(self, candidates: Iterable[str]) -> None:
         for path in candidates:
-            if any(is_tree(self._names, path) for is_tree in self._tree_signatures):
-                self._in_trees.add(path)
+            if any(is_deep_root(self._child_names, path) for is_deep_root in self._deep_root_signatures):
+                self._deep_search_paths.add(path)
 
-        below_trees = [path for path in self.level if paths.parent(path) in self._in_trees]
-        self._in_trees.update(below_trees)
+        below_deep_paths = [path for path in self.paths_to_list if paths.parent(path) in self._deep_search_paths]
+        self._deep_search_paths.update(below_deep_paths)
 
     def _match_applications(self, candidates: Iterable[str]) -> None:
         for path in candidates:
-            if path not in self._matches and (match := self._find_first_match(path)) is not None:
-                self._matches[path] = match
+            if path not in self._matches_by_path and (match := self._find_first_match(path)) is not None:
+                self._matches_by_path[path] = match
 
     def _find_first_match(self, path: str) -> _Match | None:
         for app_type in self._types:
             for form in app_type.forms:
-                if form.fits(self._names, path):
+                if form.fits(self._child_names, path):
                     return _Match(app_type, form.at(path))
         return None
 
-    def _choose_next_outside_trees(self, parents: Sequence[str], roots: Mapping[str, Place]) -> list[str]:
-        self._listed_outside_trees += len(parents)
-        if any(len(self._names.of(parent)) > MAX_CHILDREN for parent in parents):
+    def _choose_children_for_shallow_search(
+        self, parents: Sequence[str], application_roots: Mapping[str, Subtree]
+    ) -> list[str]:
+        self._shallow_listing_count += len(parents)
+        if any(len(self._child_names.get_children(parent)) > MAX_CHILDREN_IN_SHALLOW_SEARCH for parent in parents):
             self._has_skipped_children = True
-        if self._depth >= MAX_LEVELS:
+        if self._depth >= MAX_LEVELS_IN_SHALLOW_SEARCH:
             return []
 
         children = []
         for parent in parents:
-            names = sorted(name for name in self._names.of(parent) if not SEQUENTIAL.search(name))  # no queue entries
-            children += [paths.join(parent, name) for name in names[:MAX_CHILDREN]]
+            all_names = self._child_names.get_children(parent)
+            names = sorted(name for name in all_names if not SEQUENTIAL.search(name))  # no queue entries
+            children += [paths.join(parent, name) for name in names[:MAX_CHILDREN_IN_SHALLOW_SEARCH]]
 
-        children = [child for child in children if self._needs_listing(child, roots)]
-        return children[: MAX_LISTED - self._listed_outside_trees]
+        children = [child for child in children if self._needs_listing(child, application_roots)]
+        return children[: MAX_LISTED_IN_SHALLOW_SEARCH - self._shallow_listing_count]
 
-    def _choose_next_in_trees(self, parents: Sequence[str], roots: Mapping[str, Place]) -> list[str]:
+    def _choose_children_for_deep_search(
+        self, parents: Sequence[str], application_roots: Mapping[str, Subtree]
+    ) -> list[str]:
         children = []
         for parent in parents:
-            children += [paths.join(parent, name) for name in sorted(self._names.of(parent))]
-        children = [child for child in children if self._needs_listing(child, roots)]
+            children += [paths.join(parent, name) for name in sorted(self._child_names.get_children(parent))]
+        children = [child for child in children if self._needs_listing(child, application_roots)]
 
-        remaining_budget = max(0, MAX_LISTED_IN_TREES - len(self._in_trees))
-        is_too_deep = bool(children) and self._depth >= MAX_LEVELS_IN_TREES
-        if is_too_deep or len(children) > remaining_budget:
-            self._are_trees_complete = False
+        remaining_budget = max(0, MAX_LISTED_IN_DEEP_SEARCH - len(self._deep_search_paths))
+        is_last_level = bool(children) and self._depth >= MAX_LEVELS_IN_DEEP_SEARCH
+        if is_last_level or len(children) > remaining_budget:
+            self._is_deep_search_complete = False  # some children will never be listed
 
         chosen = children[:remaining_budget]
-        self._in_trees.update(chosen)
+        self._deep_search_paths.update(chosen)
         return chosen
 
-    def _needs_listing(self, path: str, roots: Mapping[str, Place]) -> bool:
-        if path == ZOOKEEPERS_OWN or path in self._too_wide or self._names.known(path):
+    def _needs_listing(self, path: str, application_roots: Mapping[str, Subtree]) -> bool:
+        if path == ZOOKEEPER_SYSTEM_PATH or path in self._too_wide_paths or self._child_names.was_listed(path):
             return False
-        return not _is_inside_application(path, roots)
+        return not _is_inside_application(path, application_roots)
 
-    def _find_exclusive_roots(self) -> dict[str, Place]:
+    def _find_exclusive_roots(self) -> dict[str, Subtree]:
         """Return the root znodes of applications below which no other application is looked for."""
         roots = {}
-        for path, match in self._matches.items():
-            if match.type.certain and (match.type.tree or not match.type.together):
-                roots[path] = match.place
+        for path, match in self._matches_by_path.items():
+            # Other applications may be below a lock, which can be anywhere.
+            owns_its_subtree = match.type.tree is not None or not match.type.is_one_per_cluster
+            if match.type.certain and owns_its_subtree:  # certain: names alone identify it
+                roots[path] = match.subtree
         return roots
 
     def build_result(self) -> SearchResult:
@@ -182,35 +196,42 @@ class _Search:
         applications = []
         matches_to_merge: dict[str, list[_Match]] = {}
 
-        for path, match in sorted(self._matches.items()):
+        for path, match in sorted(self._matches_by_path.items()):
             if _is_inside_application(path, roots):
                 continue
             if not match.type.certain and any(path in paths.ancestors(root) for root in roots):
                 continue  # the znodes that look like this type belong to an application further down
-            if match.type.together:
+            if match.type.is_one_per_cluster:
                 matches_to_merge.setdefault(match.type.name, []).append(match)
             else:
-                applications.append(Application(match.type, path, (match.place,)))
+                applications.append(Application(match.type, path, (match.subtree,)))
 
         applications += [self._merge_matches(matches) for matches in matches_to_merge.values()]
         return SearchResult(tuple(applications), complete=self._has_searched_everything())
 
     def _merge_matches(self, matches: Sequence[_Match]) -> Application:
-        """Return the one application that all places of a type form."""
+        """Return the one application that all subtrees of a type form."""
         app_type = matches[0].type
         return Application(
             type=app_type,
             root="/",
-            places=tuple(match.place for match in matches),
-            complete=app_type.tree is None or self._are_trees_complete,
+            places=tuple(match.subtree for match in matches),
+            complete=app_type.tree is None or self._is_deep_search_complete,
         )
 
     def _has_searched_everything(self) -> bool:
-        if self._has_skipped_children or not self._are_trees_complete or self._listed_outside_trees >= MAX_LISTED:
+        if (
+            self._has_skipped_children
+            or not self._is_deep_search_complete
+            or self._shallow_listing_count >= MAX_LISTED_IN_SHALLOW_SEARCH
+        ):
             return False
-        return not any(self._names.has(path) for path in self._too_wide)
+        return not any(self._child_names.exists(path) for path in self._too_wide_paths)
 
 
-def _is_inside_application(path: str, roots: Mapping[str, Place]) -> bool:
+def _is_inside_application(path: str, application_roots: Mapping[str, Subtree]) -> bool:
     """Return whether a znode belongs to an application whose root is above it."""
-    return any(ancestor in roots and roots[ancestor].has(path) for ancestor in paths.ancestors(path))
+    return any(
+        ancestor in application_roots and application_roots[ancestor].contains(path)
+        for ancestor in paths.ancestors(path)
+    )

@@ -18,7 +18,7 @@ from zkdash.apps.application import (
 )
 from zkdash.apps.model import Snapshot
 from zkdash.apps.parsing import build_status
-from zkdash.apps.reading import ApplicationReader, Follower
+from zkdash.apps.reading import ApplicationReader, ApplicationWatcher
 from zkdash.apps.search import find_applications
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Bus, Subscriber
@@ -57,14 +57,14 @@ MAX_CONCURRENT_CLUSTERS = 4
 LONG_AGO = -1e9
 
 
-class _FollowerKey(NamedTuple):
+class _WatcherKey(NamedTuple):
     cluster: str
     type_name: str
     root: str
 
 
 @dataclass(slots=True)
-class _Cluster:
+class _ClusterState:
     """The service's internal state for one cluster. All times are from the monotonic clock."""
 
     config: Hashable
@@ -73,7 +73,7 @@ class _Cluster:
     looked: float = LONG_AGO
     read_duration_s: float = 0.0
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
-    too_wide: set[str] = field(default_factory=set)
+    too_wide_paths: set[str] = field(default_factory=set)
     member_watches: dict[str, Subscription] = field(default_factory=dict)
     """The watches of the znodes that show which members and leaders are alive, by path."""
 
@@ -86,8 +86,8 @@ class _Cluster:
 
     def take_member_changes(self) -> bool:
         """Empty all watches, and return whether any of them had a change."""
-        changes = [subscription.take() for subscription in self.member_watches.values()]
-        return any(changes)
+        changes_by_watch = [subscription.take() for subscription in self.member_watches.values()]
+        return any(changes_by_watch)
 
 
 class ApplicationService(Service):
@@ -100,8 +100,8 @@ class ApplicationService(Service):
         self._bus = bus
         self._config = config
         self._clusters = clusters
-        self._states: dict[str, _Cluster] = {}
-        self._followers: dict[_FollowerKey, Follower] = {}
+        self._states: dict[str, _ClusterState] = {}
+        self._watchers: dict[_WatcherKey, ApplicationWatcher] = {}
         self._running_reads: dict[str, asyncio.Task[None]] = {}
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -114,9 +114,9 @@ class ApplicationService(Service):
     async def stop(self) -> None:
         self._tasks = [*self._tasks, *self._running_reads.values()]
         await super().stop()
-        for follower in self._followers.values():
-            follower.stop()
-        self._followers.clear()
+        for watcher in self._watchers.values():
+            watcher.stop()
+        self._watchers.clear()
 
     # Current data
 
@@ -141,11 +141,11 @@ class ApplicationService(Service):
         statuses = self.latest(cluster).statuses
         return next((status for status in statuses if status.application.key == (type_name, root)), None)
 
-    def _get_state(self, container: ClusterContainer) -> _Cluster:
+    def _get_state(self, container: ClusterContainer) -> _ClusterState:
         """Return a cluster's state, which begins anew when its configuration changes."""
         state = self._states.get(container.name)
         if state is None or state.config != container.config:
-            state = _Cluster(container.config, next_read_at=time.monotonic() + FIRST_READ_DELAY_S)
+            state = _ClusterState(container.config, next_read_at=time.monotonic() + FIRST_READ_DELAY_S)
             self._states[container.name] = state
         return state
 
@@ -163,7 +163,7 @@ class ApplicationService(Service):
             self._store_and_publish(container, state, state.known)
 
     def _store_and_publish(
-        self, container: ClusterContainer, state: _Cluster, applications: ClusterApplications
+        self, container: ClusterContainer, state: _ClusterState, applications: ClusterApplications
     ) -> None:
         """Replace the data of a cluster, and publish a message if it has changed."""
         previous = state.known
@@ -201,9 +201,9 @@ class ApplicationService(Service):
             self._running_reads[container.name] = asyncio.create_task(read)
 
     async def _read_and_reschedule(
-        self, cluster: str, state: _Cluster, *, interval_s: float, slots: asyncio.Semaphore
+        self, cluster: str, state: _ClusterState, *, interval_s: float, slots: asyncio.Semaphore
     ) -> None:
-        is_viewed = any(key.cluster == cluster for key in self._followers)
+        is_viewed = any(key.cluster == cluster for key in self._watchers)
         if is_viewed:
             interval_s = min(interval_s, INTERVAL_WHILE_VIEWED_S)
         state.next_read_at = time.monotonic() + interval_s
@@ -227,7 +227,7 @@ class ApplicationService(Service):
         """Return an object that reads all of a cluster's znodes, with secrets masked."""
         return ClusterReader(container, EVERYTHING, self._config().masking).bulk(beside_crawls=True)
 
-    async def _refresh(self, container: ClusterContainer, state: _Cluster) -> None:
+    async def _refresh(self, container: ClusterContainer, state: _ClusterState) -> None:
         began = time.monotonic()
         try:
             applications = await self._find_and_read(container, state)
@@ -238,8 +238,8 @@ class ApplicationService(Service):
             state.read_duration_s = state.looked - began
         self._store_and_publish(container, state, applications)
 
-    async def _find_and_read(self, container: ClusterContainer, state: _Cluster) -> ClusterApplications:
-        """Look for the cluster's applications, and read those that no follower keeps current."""
+    async def _find_and_read(self, container: ClusterContainer, state: _ClusterState) -> ClusterApplications:
+        """Look for the cluster's applications, and read those that no watcher keeps current."""
         if container.config.applications is None:
             return ClusterApplications(trouble="They are switched off for this cluster.")
 
@@ -247,7 +247,7 @@ class ApplicationService(Service):
         reads = self.open_reads(container)
         types = application_types()
         configured = [(types[name], path) for name, path in container.config.applications]
-        search = await find_applications(reads, types.values(), configured, too_wide=state.too_wide)
+        search = await find_applications(reads, types.values(), configured, too_wide=state.too_wide_paths)
 
         earlier = [status.application for status in state.known.statuses]
         applications = keep_lasting_applications(search.applications, earlier)
@@ -256,8 +256,8 @@ class ApplicationService(Service):
 
         newest_statuses = []
         for application, status in zip(applications, statuses, strict=True):
-            # A follower may have read it meanwhile.
-            newest = self._get_followed_status(container.name, application, answered_at=began_at) or status
+            # A watcher may have read it meanwhile.
+            newest = self._get_followed_status(container.name, application, cluster_answered_at=began_at) or status
             if newest is not None:
                 newest_statuses.append(newest)
         return ClusterApplications(sort_worst_first(newest_statuses), at=now_ms(), complete=search.complete)
@@ -284,17 +284,17 @@ class ApplicationService(Service):
         return await build_status(application, snapshot, previous)
 
     def _get_followed_status(
-        self, cluster: str, application: Application, answered_at: int = 0
+        self, cluster: str, application: Application, cluster_answered_at: int = 0
     ) -> ApplicationStatus | None:
-        """Return an application's status if it has a follower. `answered_at` is when the cluster last did (UTC ms)."""
-        key = _FollowerKey(cluster, *application.key)
+        """Return an application's status if it has a watcher. Times are UTC ms."""
+        key = _WatcherKey(cluster, *application.key)
         status = self._find_status(*key)
-        follower = self._followers.get(key)
-        if status is None or follower is None or status.application != application:
+        watcher = self._watchers.get(key)
+        if status is None or watcher is None or status.application != application:
             return None
 
-        if follower.is_current and not status.outdated:
-            return replace(status, at=max(status.at, answered_at))
+        if watcher.is_current and not status.outdated:  # nothing has changed since it was read
+            return replace(status, at=max(status.at, cluster_answered_at))
         return status
 
     # Following
@@ -304,41 +304,41 @@ class ApplicationService(Service):
 
         Returns when it has been read, or after a short timeout.
         """
-        key = _FollowerKey(cluster, type_name, root)
-        if key not in self._followers:
-            self._followers[key] = Follower(
+        key = _WatcherKey(cluster, type_name, root)
+        if key not in self._watchers:
+            self._watchers[key] = ApplicationWatcher(
                 cluster,
                 clusters=self._clusters,
                 open_reads=self.open_reads,
                 get_application=lambda: self._find_application(key),
-                on_snapshot=lambda snapshot: self._on_follower_snapshot(key, snapshot),
+                on_snapshot=lambda snapshot: self._on_watcher_snapshot(key, snapshot),
             )
 
-        follower = self._followers[key]
-        follower.viewers += 1
+        watcher = self._watchers[key]
+        watcher.viewer_count += 1
         try:
-            await follower.wait_for_first_read()
+            await watcher.wait_for_first_read()
         except BaseException:
             self.unfollow(*key)
             raise
 
     def unfollow(self, cluster: str, type_name: str, root: str) -> None:
         """Remove a viewer of an application."""
-        key = _FollowerKey(cluster, type_name, root)
-        follower = self._followers.get(key)
-        if follower is None:
+        key = _WatcherKey(cluster, type_name, root)
+        watcher = self._watchers.get(key)
+        if watcher is None:
             return
 
-        follower.viewers -= 1
-        if not follower.viewers:
-            follower.stop()
-            del self._followers[key]
+        watcher.viewer_count -= 1
+        if not watcher.viewer_count:
+            watcher.stop()
+            del self._watchers[key]
 
-    def _find_application(self, key: _FollowerKey) -> Application | None:
+    def _find_application(self, key: _WatcherKey) -> Application | None:
         status = self._find_status(*key)
         return None if status is None else status.application
 
-    async def _on_follower_snapshot(self, key: _FollowerKey, snapshot: Snapshot) -> None:
+    async def _on_watcher_snapshot(self, key: _WatcherKey, snapshot: Snapshot) -> None:
         container = self._clusters.get(key.cluster)
         application = self._find_application(key)
         if container is None or application is None:
@@ -365,6 +365,7 @@ def _choose_paths_to_watch(statuses: Iterable[ApplicationStatus]) -> set[str]:
     """Return the znodes that show the members, or an even sample of them: a few tables of ClickHouse are enough."""
     member_paths: set[str] = set()
     for status in statuses:
-        step = len(status.members) // MAX_WATCHES_PER_APPLICATION + 1
-        member_paths.update(status.members[::step])
+        # With too many members, an even sample is watched.
+        step = len(status.member_paths) // MAX_WATCHES_PER_APPLICATION + 1
+        member_paths.update(status.member_paths[::step])
     return member_paths

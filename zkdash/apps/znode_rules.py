@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 import re2
 
-from zkdash.apps.application import Application, ApplicationType, Place
+from zkdash.apps.application import Application, ApplicationType, Subtree
 from zkdash.apps.model import Snapshot, Znode
-from zkdash.apps.reading import Follower
-from zkdash.apps.rule_service import RENAMED, ContentRules
+from zkdash.apps.reading import ApplicationWatcher
+from zkdash.apps.rule_service import RENAMED_REASON, ContentRules
 from zkdash.apps.rules import pick_worst
 from zkdash.apps.service import ApplicationService
 from zkdash.common.bus import Bus, Subscriber
@@ -36,21 +36,21 @@ RECENT_CHANGE_MS = 5 * MINUTE_MS
 """How long the condition "changed" stays true after a znode has changed."""
 MAX_MATCHES = 100
 """How many znodes a rule checks. If more match, it only checks the first ones."""
-RULE_TYPE = ApplicationType(name="rule", title="Rule", forms=(), read=lambda _: None)
-ZNODE_GONE = "The znode no longer exists"
+RULE_APPLICATION_TYPE = ApplicationType(name="rule", title="Rule", forms=(), read=lambda _: None)
+ZNODE_GONE_REASON = "The znode no longer exists"
 
 
 def to_application(rule: ZnodeRuleConfig) -> Application:
     """Describe a rule's znodes as an application, so that they can be read and followed like one."""
-    return Application(RULE_TYPE, rule.path, (to_place(rule.path),))
+    return Application(RULE_APPLICATION_TYPE, rule.path, (to_subtree(rule.path),))
 
 
-def to_place(path: str) -> Place:
+def to_subtree(path: str) -> Subtree:
     """Return the znodes to read for a rule's path, whose components may be patterns."""
     names = path.strip("/").split("/")
     root_names = _take_until_pattern(names[:-1])
     names_below = ["*" if _is_pattern(name) else name for name in names[len(root_names) :]]
-    return Place(path="/" + "/".join(root_names), reads=("/".join(names_below),))
+    return Subtree(path="/" + "/".join(root_names), read_patterns=("/".join(names_below),))
 
 
 def _take_until_pattern(names: Iterable[str]) -> list[str]:
@@ -62,18 +62,18 @@ def _is_pattern(name: str) -> bool:
 
 
 def evaluate_znode_rule(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> dict[str, Evaluation]:
-    """Return a rule's readings by path: one for each matching znode, or a single one for "missing" and "scarce"."""
+    """Return a rule's evaluations by path: one for each matching znode, or a single one for "missing" and "scarce"."""
     patterns = rule.path.split("/")
-    matching = [path for path in snapshot.znodes if _matches_patterns(path, patterns)]
+    matching_paths = [path for path in snapshot.znodes if _matches_patterns(path, patterns)]
     if rule.condition.kind in ("missing", "scarce"):
-        may_have_missed_some = bool(snapshot.unlisted) or not snapshot.complete
-        return {rule.path: _check_match_count(rule, len(matching), may_have_missed_some=may_have_missed_some)}
+        may_have_missed_some = bool(snapshot.listing_errors) or not snapshot.complete
+        return {rule.path: _check_match_count(rule, len(matching_paths), may_have_missed_some=may_have_missed_some)}
 
-    readings = {}
-    for path in sorted(matching)[:MAX_MATCHES]:
+    evaluations = {}
+    for path in sorted(matching_paths)[:MAX_MATCHES]:
         is_true, description = _check_condition(rule.condition, snapshot.znodes[path], now)
-        readings[path] = Evaluation(is_true, Severity(rule.severity), f"{path} {description}")
-    return readings
+        evaluations[path] = Evaluation(is_true, Severity(rule.severity), f"{path} {description}")
+    return evaluations
 
 
 def _matches_patterns(path: str, patterns: list[str]) -> bool:
@@ -81,12 +81,12 @@ def _matches_patterns(path: str, patterns: list[str]) -> bool:
     return len(names) == len(patterns) and all(map(fnmatchcase, names, patterns))
 
 
-def _check_match_count(rule: ZnodeRuleConfig, matches: int, *, may_have_missed_some: bool) -> Evaluation:
-    needed = int(rule.condition.limit) or 1
-    has_too_few = matches < needed
+def _check_match_count(rule: ZnodeRuleConfig, match_count: int, *, may_have_missed_some: bool) -> Evaluation:
+    min_count = int(rule.condition.limit) or 1
+    has_too_few = match_count < min_count
 
     if rule.condition.kind == "scarce":
-        text = f"{rule.path} matches {count(matches, 'znode')} (limit {needed:,})"
+        text = f"{rule.path} matches {count(match_count, 'znode')} (limit {min_count:,})"
     elif has_too_few:
         text = f"{rule.path} doesn't exist"
     else:
@@ -100,7 +100,7 @@ def _check_condition(condition: ZnodeCondition, znode: Znode, now: int) -> tuple
     """Return whether a znode meets a condition (None: unknown), and a description of its state."""
     stat = znode.stat
     if stat is None:
-        return None, f"can't be read: {znode.trouble}"
+        return None, f"can't be read: {znode.error}"
 
     age_ms = now - stat.mtime
     match condition.kind:
@@ -135,7 +135,7 @@ class _WatchedRule:
     """A znode rule in one cluster, with the last snapshot of the znodes that it checks."""
 
     rule: ZnodeRuleConfig
-    follower: Follower
+    watcher: ApplicationWatcher
     snapshot: Snapshot | None = None
 
 
@@ -146,7 +146,7 @@ def to_subject(rule: str, path: str) -> str:
 
 def _extract_rule_name(key: RuleKey) -> str:
     _, subject = key
-    return subject.partition(" ")[0]
+    return subject.partition(" ")[0]  # a subject is "NAME PATH"
 
 
 class _ZnodeTracker(RuleTracker[None]):
@@ -154,30 +154,30 @@ class _ZnodeTracker(RuleTracker[None]):
 
     def __init__(self, engine: RuleEngine, watched: Mapping[tuple[str, str], _WatchedRule]) -> None:
         super().__init__(engine, rules=())
-        self._watched = watched
+        self._watched_rules = watched
 
     def tracks(self, name: str) -> bool:
         return name == ZNODE_RULE
 
     def get_settings_lookup(self, cluster: str) -> SettingsLookup:
         def get_settings(key: RuleKey) -> RuleConfig | None:
-            watched = self._watched.get((cluster, _extract_rule_name(key)))
+            watched = self._watched_rules.get((cluster, _extract_rule_name(key)))
             return None if watched is None else RuleConfig(for_s=watched.rule.for_s)
 
         return get_settings
 
     def record_change(self, cluster: str, change: RuleTransition, now: int) -> None:
         phrases = to_phrases(change.reason)
-        if RENAMED not in phrases:  # the rule hasn't resolved then, and no znode is named
+        if RENAMED_REASON not in phrases:  # the rule hasn't resolved then, and no znode is named
             name, _, path = change.subject.partition(" ")
             without_path = f"The rule {name} is firing." if change.firing else f"The rule {name} has resolved."
-            reason = Phrase(to_full_text(phrases), without_path, path or self._find_root(cluster, name))
+            reason = Phrase(to_full_text(phrases), instead=without_path, path=path or self._find_root(cluster, name))
             change = replace(change, reason=reason)
         super().record_change(cluster, change, now)
 
     def _find_root(self, cluster: str, rule: str) -> str:
         """Return the znode at or below which all are that a rule can match."""
-        watched = self._watched.get((cluster, rule))
+        watched = self._watched_rules.get((cluster, rule))
         if watched is None:
             return "/"
         names = watched.rule.path.strip("/").split("/")
@@ -188,9 +188,9 @@ class ZnodeRules(ContentRules):
     """Watches the znodes of all rules, and logs when rules fire and resolve."""
 
     def __init__(self, bus: Bus, clusters: ClusterService, apps: ApplicationService, engine: RuleEngine) -> None:
-        self._watched: dict[tuple[str, str], _WatchedRule] = {}
+        self._watched_rules: dict[tuple[str, str], _WatchedRule] = {}
         self._apps = apps
-        super().__init__(bus, clusters, engine, _ZnodeTracker(engine, self._watched))
+        super().__init__(bus, clusters, engine, _ZnodeTracker(engine, self._watched_rules))
         engine.add(self.tracker)
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -198,8 +198,8 @@ class ZnodeRules(ContentRules):
 
     async def stop(self) -> None:
         await super().stop()
-        for watched in self._watched.values():
-            watched.follower.stop()
+        for watched in self._watched_rules.values():
+            watched.watcher.stop()
 
     def _on_clusters(self, _message: str) -> None:
         """Update the watches after the rules or the clusters have changed."""
@@ -209,13 +209,13 @@ class ZnodeRules(ContentRules):
                 if any(fnmatchcase(cluster, pattern) for pattern in rule.clusters):
                     configured[cluster, rule.name] = rule
 
-        for key, watched in list(self._watched.items()):
+        for key, watched in list(self._watched_rules.items()):
             if configured.get(key) != watched.rule:
-                watched.follower.stop()
-                del self._watched[key]
+                watched.watcher.stop()
+                del self._watched_rules[key]
 
         for (cluster, name), rule in configured.items():
-            if (cluster, name) not in self._watched:
+            if (cluster, name) not in self._watched_rules:
                 self._start_watching(cluster, rule)
 
     def _start_watching(self, cluster: str, rule: ZnodeRuleConfig) -> None:
@@ -223,54 +223,54 @@ class ZnodeRules(ContentRules):
         application = to_application(rule)
 
         async def store_snapshot(snapshot: Snapshot) -> None:
-            if key in self._watched:
-                self._watched[key].snapshot = snapshot
+            if key in self._watched_rules:
+                self._watched_rules[key].snapshot = snapshot
 
-        follower = Follower(
+        watcher = ApplicationWatcher(
             cluster,
             clusters=self._clusters,
             open_reads=self._apps.open_reads,
             get_application=lambda: application,
             on_snapshot=store_snapshot,
         )
-        self._watched[key] = _WatchedRule(rule, follower)
+        self._watched_rules[key] = _WatchedRule(rule, watcher)
 
     def _check_cluster(self, container: ClusterContainer) -> None:
         if not container.is_connected():
             self._discard_snapshots(container.name)
-        elif not self._log.offline():
+        elif not self._rule_log.offline():
             self.judge(container.name)
 
     def _discard_snapshots(self, cluster: str) -> None:
         """The data may have changed by the end of an outage."""
-        for watched in self._list_watched(cluster):
+        for watched in self._list_watched_rules(cluster):
             watched.snapshot = None
 
-    def _list_watched(self, cluster: str) -> list[_WatchedRule]:
-        return [watched for (name, _rule), watched in self._watched.items() if name == cluster]
+    def _list_watched_rules(self, cluster: str) -> list[_WatchedRule]:
+        return [watched for (name, _rule), watched in self._watched_rules.items() if name == cluster]
 
     def judge(self, cluster: str) -> None:
         """Evaluate the rules of a cluster, and log changes."""
-        now = self._log.now()
-        readings: dict[RuleKey, Evaluation] = {}
+        now = self._rule_log.now()
+        evaluations: dict[RuleKey, Evaluation] = {}
         evaluated_rules = set()
 
-        for watched in self._list_watched(cluster):
+        for watched in self._list_watched_rules(cluster):
             if watched.snapshot is None:
                 continue
             evaluated_rules.add(watched.rule.name)
 
             by_path = evaluate_znode_rule(watched.rule, watched.snapshot, now)
             if not self._may_name_paths(cluster):
-                by_path = {"": _merge_readings(list(by_path.values()))}
-            for path, reading in by_path.items():
-                readings[ZNODE_RULE, to_subject(watched.rule.name, path)] = reading
+                by_path = {"": _merge_evaluations(list(by_path.values()))}
+            for path, evaluation in by_path.items():
+                evaluations[ZNODE_RULE, to_subject(watched.rule.name, path)] = evaluation
 
         def explain_absence(key: RuleKey) -> str:
-            return ZNODE_GONE if _extract_rule_name(key) in evaluated_rules else ""
+            return ZNODE_GONE_REASON if _extract_rule_name(key) in evaluated_rules else ""
 
-        self._report(cluster, readings, explain_absence)
+        self._report_evaluations(cluster, evaluations, explain_absence)
 
 
-def _merge_readings(readings: list[Evaluation]) -> Evaluation:
-    return pick_worst(readings) if readings else Evaluation(False, summary=ZNODE_GONE)
+def _merge_evaluations(evaluations: list[Evaluation]) -> Evaluation:
+    return pick_worst(evaluations) if evaluations else Evaluation(False, summary=ZNODE_GONE_REASON)

@@ -8,13 +8,13 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from zkdash.apps.application import Names, application_type
+from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, parse_iso_time
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
 
-INSTANCE = re.compile(r".+\.\d{10}\Z")
-ANY_ADDRESS = ("0.0.0.0", "::")  # noqa: S104 - what services say that they listen on
+INSTANCE_NAME = re.compile(r".+\.\d{10}\Z")
+WILDCARD_ADDRESSES = ("0.0.0.0", "::")  # noqa: S104 - what services say that they listen on
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,13 +47,15 @@ class Services(Model):
         return Membership(frozenset(instance.id for instance in self.instances))
 
 
-def _looks_like_root(names: Names, path: str) -> bool:
-    return "run" in names.of(path) and any(INSTANCE.fullmatch(name) for name in names.of(paths.join(path, "run")))
+def _looks_like_root(child_names: ChildNames, path: str) -> bool:
+    if "run" not in child_names.get_children(path):
+        return False
+    return any(INSTANCE_NAME.fullmatch(name) for name in child_names.get_children(paths.join(path, "run")))
 
 
 def _read_model(reading: Reading) -> Services | None:
     znodes = reading.root
-    instances = [_read_instance(znodes, name) for name in znodes.names("run") if INSTANCE.fullmatch(name)]
+    instances = [_read_instance(znodes, name) for name in znodes.names("run") if INSTANCE_NAME.fullmatch(name)]
     instances.sort(key=lambda instance: (not instance.attention, instance.service, instance.id))
     needing_attention = [instance for instance in instances if instance.attention]
     services = {instance.service for instance in instances}
@@ -71,9 +73,9 @@ def _read_model(reading: Reading) -> Services | None:
 def _read_instance(znodes: Znodes, name: str) -> Instance:
     path = f"run/{name}"
     fields = znodes.json(path)
-    requests = fields.fields("attention_required")
-    messages = tuple(requests.fields(key).text("message") or "no message" for key in requests)
-    web = [(str(address[0]), str(address[1])) for address in fields.lists("web") if len(address) >= 2]
+    attention_requests = fields.fields("attention_required")
+    messages = tuple(attention_requests.fields(key).text("message") or "no message" for key in attention_requests)
+    web_addresses = [(str(address[0]), str(address[1])) for address in fields.lists("web") if len(address) >= 2]
 
     return Instance(
         path=znodes.path(path),
@@ -83,8 +85,8 @@ def _read_instance(znodes: Znodes, name: str) -> Instance:
         site=fields.text("site_id"),
         host=fields.text("host"),
         version=fields.text("version"),
-        web=tuple(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in web),
-        discoverable=any(host in ANY_ADDRESS for host, _ in web),
+        web=tuple(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in web_addresses),
+        discoverable=any(host in WILDCARD_ADDRESSES for host, _ in web_addresses),
         launched=parse_iso_time(fields.text("launch_time")),
         attention=messages,
     )

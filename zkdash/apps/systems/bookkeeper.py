@@ -12,7 +12,7 @@ from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.words import count
 from zkdash.zookeeper.states import Severity
 
-LEDGERS = "underreplication/ledgers"
+UNDER_REPLICATED_PATH = "underreplication/ledgers"
 """The ledgers with too few copies, below four levels that are parts of their numbers."""
 
 
@@ -34,8 +34,8 @@ def _read_model(reading: Reading) -> BookKeeper:
     writable = tuple(name for name in znodes.names("available") if name != "readonly")
     read_only = znodes.names("available/readonly")
     missing = tuple(name for name in znodes.names("cookies") if name not in {*writable, *read_only})
-    live = len(writable) + len(read_only)
-    parts = [f"{live} of {live + len(missing)} bookies" if missing else count(live, "bookie")]
+    live_count = len(writable) + len(read_only)
+    parts = [f"{live_count} of {live_count + len(missing)} bookies" if missing else count(live_count, "bookie")]
     if read_only:
         parts.append(f"{len(read_only)} read-only")
 
@@ -49,11 +49,11 @@ def _read_model(reading: Reading) -> BookKeeper:
     for name in read_only:
         text = f"{name} is read-only: its disks may be full."
         problems.append(Problem(Rule.BEHIND, text, name, path=znodes.path(f"available/readonly/{name}")))
-    if ledgers := _count_at_depth(znodes, LEDGERS, 4):
-        parts.append(f"{ledgers:,} under-replicated")
+    if under_replicated := _count_at_depth(znodes, UNDER_REPLICATED_PATH, levels=4):
+        parts.append(f"{under_replicated:,} under-replicated")
         note = ". Automatic recovery is disabled" if znodes.has("underreplication/disable") else ""
-        text = f"{count(ledgers, 'ledger')} {'has' if ledgers == 1 else 'have'} too few copies{note}."
-        problems.append(Problem(Rule.BEHIND, text, "ledgers", path=znodes.path(LEDGERS)))
+        text = f"{count(under_replicated, 'ledger')} {'has' if under_replicated == 1 else 'have'} too few copies{note}."
+        problems.append(Problem(Rule.BEHIND, text, "ledgers", path=znodes.path(UNDER_REPLICATED_PATH)))
 
     return BookKeeper(
         summary=", ".join(parts),
@@ -61,14 +61,16 @@ def _read_model(reading: Reading) -> BookKeeper:
         writable=writable,
         read_only=read_only,
         missing=missing,
-        under_replicated=ledgers,
+        under_replicated=under_replicated,
     )
 
 
 def _count_at_depth(znodes: Znodes, path: str, levels: int) -> int:
     """Count the znodes that are a number of levels below the children of `path`."""
     names = znodes.names(path)
-    return sum(_count_at_depth(znodes, f"{path}/{name}", levels - 1) for name in names) if levels else len(names)
+    if levels == 0:
+        return len(names)
+    return sum(_count_at_depth(znodes, f"{path}/{name}", levels - 1) for name in names)
 
 
 APPLICATION = application_type(__file__, _read_model)

@@ -9,19 +9,19 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from zkdash.apps.application import Names, application_type
+from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Membership, Model, NamedPart, Problem, Reading, Rule, Znodes, parse_integer
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
-BEHIND = 100
+MIN_TASKS_BEHIND = 100
 """A replica with at least this many outstanding tasks is behind."""
-SLOW_MS = 600_000
+STUCK_AFTER_MS = 600_000
 """A statement is stuck if some hosts haven't run it after this time."""
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-HOST = re.compile(r"'([^']+)'")
-STATEMENT_CHARS = 300
+QUOTED_HOST = re.compile(r"'([^']+)'")
+MAX_STATEMENT_CHARS = 300
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,19 +73,21 @@ class ClickHouse(Model):
     statements: tuple[DdlStatement, ...]
     at: int = 0
 
-    def within(self, sees: Callable[[str], bool]) -> ClickHouse | None:
-        tables = [table for table in self.tables if sees(table.path)]
-        statements = [statement for statement in self.statements if sees(statement.path)]
+    def within(self, is_visible: Callable[[str], bool]) -> ClickHouse | None:
+        tables = [table for table in self.tables if is_visible(table.path)]
+        statements = [statement for statement in self.statements if is_visible(statement.path)]
         return _build_model(tables, statements, self.at) if tables or statements else None
 
     def named_parts(self, root: str) -> Iterable[NamedPart]:
         return (NamedPart("table", table.path, table.path) for table in self.tables)
 
     def membership(self) -> Membership:
-        return Membership(frozenset(f"server {server}" for server, alive in _servers(self.tables).items() if alive))
+        return Membership(
+            frozenset(f"server {server}" for server, alive in _find_liveness_by_server(self.tables).items() if alive)
+        )
 
 
-def _servers(tables: Iterable[ReplicatedTable]) -> dict[str, bool]:
+def _find_liveness_by_server(tables: Iterable[ReplicatedTable]) -> dict[str, bool]:
     """Return whether each server is alive, that is, whether any of its replicas is active."""
     alive: dict[str, bool] = {}
     for table in tables:
@@ -94,101 +96,127 @@ def _servers(tables: Iterable[ReplicatedTable]) -> dict[str, bool]:
     return alive
 
 
-def _is_queue(names: Names, path: str) -> bool:
-    return paths.last_name(path) == "ddl" and any(name.startswith("query-") for name in names.of(path))
+def _is_ddl_queue(child_names: ChildNames, path: str) -> bool:
+    return paths.last_name(path) == "ddl" and any(name.startswith("query-") for name in child_names.get_children(path))
 
 
-def _is_tree(names: Names, path: str) -> bool:
-    uuids = any(UUID.fullmatch(name) for name in names.of(paths.join(path, "tables")))
-    return paths.last_name(path) == "clickhouse" or uuids or "ddl" in names.of(paths.join(path, "task_queue"))
+def _is_clickhouse_root(child_names: ChildNames, path: str) -> bool:
+    has_table_uuids = any(UUID.fullmatch(name) for name in child_names.get_children(paths.join(path, "tables")))
+    return (
+        paths.last_name(path) == "clickhouse"
+        or has_table_uuids
+        or "ddl" in child_names.get_children(paths.join(path, "task_queue"))
+    )
 
 
 def _read_model(reading: Reading) -> ClickHouse:
     ddl_queues = [znodes for znodes in reading.places if paths.last_name(znodes.root) == "ddl"]
-    before = {table.path: table for table in reading.before.tables} if isinstance(reading.before, ClickHouse) else {}
+    previous_tables = (
+        {table.path: table for table in reading.before.tables} if isinstance(reading.before, ClickHouse) else {}
+    )
     table_roots = [znodes for znodes in reading.places if znodes not in ddl_queues and znodes.has("replicas")]
-    tables = [_read_table(znodes, before.get(znodes.root)) for znodes in table_roots]
+    tables = [_read_table(znodes, previous_tables.get(znodes.root)) for znodes in table_roots]
     statements = [_read_statement(znodes, name) for znodes in ddl_queues for name in reversed(znodes.names())]
-    return _build_model(tables, statements, reading.at - reading.at % SLOW_MS)
+
+    rounded_now = reading.at - reading.at % STUCK_AFTER_MS  # so that the model doesn't change with each read
+    return _build_model(tables, statements, rounded_now)
 
 
-def _read_table(znodes: Znodes, before: ReplicatedTable | None) -> ReplicatedTable:
-    log = [number for name in znodes.names("log") if (number := parse_integer(name.rpartition("-")[2])) is not None]
-    replicas = tuple(_read_replica(znodes, name, log) for name in znodes.names("replicas"))
+def _read_table(znodes: Znodes, previous_table: ReplicatedTable | None) -> ReplicatedTable:
+    log_numbers = [
+        number for name in znodes.names("log") if (number := parse_integer(name.rpartition("-")[2])) is not None
+    ]
+    replicas = tuple(_read_replica(znodes, name, log_numbers) for name in znodes.names("replicas"))
     if any(replica.active for replica in replicas):
         return ReplicatedTable(znodes.root, replicas)
 
-    left = {replica.name for replica in replicas}
-    dropped = _saw_removal_while_down(before, left) or _stats_show_removal_while_down(znodes, left)
-    return ReplicatedTable(znodes.root, replicas, dropped)
+    remaining_names = {replica.name for replica in replicas}
+    # DROP TABLE removes one replica, and leaves those that are down.
+    if _saw_removal_while_down(previous_table, remaining_names):
+        return ReplicatedTable(znodes.root, replicas, dropped=True)
+    return ReplicatedTable(znodes.root, replicas, dropped=_stats_show_removal_while_down(znodes, remaining_names))
 
 
-def _saw_removal_while_down(before: ReplicatedTable | None, left: set[str]) -> bool:
-    """Return whether zkdash has seen a replica disappear while those that are `left` were already down."""
-    if before is None:
+def _saw_removal_while_down(previous_table: ReplicatedTable | None, remaining_names: set[str]) -> bool:
+    """Return whether zkdash has seen a replica disappear while the remaining ones were already down."""
+    if previous_table is None:
         return False
-    were_down = {replica.name for replica in before.replicas if not replica.active}
-    return left <= were_down and (before.dropped or len(left) < len(before.replicas))
+    were_down = {replica.name for replica in previous_table.replicas if not replica.active}
+    has_lost_replica = previous_table.dropped or len(remaining_names) < len(previous_table.replicas)
+    return has_lost_replica and remaining_names <= were_down
 
 
-def _stats_show_removal_while_down(znodes: Znodes, left: set[str]) -> bool:
-    """Return whether the list of replicas has changed since each of those that are `left` lost its `is_active`."""
+def _stats_show_removal_while_down(znodes: Znodes, remaining_names: set[str]) -> bool:
+    """Return whether the list of replicas has changed since each of the remaining ones lost its `is_active`."""
     parent = znodes.stat("replicas")
     if not znodes.pzxid_counts_deletions or parent is None or parent.cversion == parent.numChildren:
-        return False
-    stats = [znodes.stat(f"replicas/{name}") for name in left]
+        return False  # it isn't known when a replica was removed, or none ever was
+
+    # A replica's pzxid is when its child is_active was deleted.
+    stats = [znodes.stat(f"replicas/{name}") for name in remaining_names]
     return all(stat is not None and stat.pzxid < parent.pzxid for stat in stats)
 
 
-def _read_replica(znodes: Znodes, name: str, log: Iterable[int]) -> TableReplica:
+def _read_replica(znodes: Znodes, name: str, log_numbers: Iterable[int]) -> TableReplica:
     path = f"replicas/{name}"
-    host = dict(line.partition(": ")[::2] for line in znodes.text(f"{path}/host").splitlines())
-    pointer = znodes.number(f"{path}/log_pointer")
+    host_fields = _parse_fields(znodes.text(f"{path}/host"))
+    log_pointer = znodes.number(f"{path}/log_pointer")
 
     return TableReplica(
         name=name,
-        host=f"{host.get('host', '')}:{host.get('tcp_port', '')}".strip(":"),
+        host=f"{host_fields.get('host', '')}:{host_fields.get('tcp_port', '')}".strip(":"),
         active=znodes.has(f"{path}/is_active"),
         lost=znodes.text(f"{path}/is_lost").strip() == "1",
-        behind=None if pointer is None else sum(number >= pointer for number in log),
+        behind=None if log_pointer is None else sum(number >= log_pointer for number in log_numbers),
         queue=len(znodes.names(f"{path}/queue")),
     )
 
 
 def _read_statement(znodes: Znodes, name: str) -> DdlStatement:
-    fields = dict(line.partition(": ")[::2] for line in znodes.text(name).splitlines())
+    fields = _parse_fields(znodes.text(name))
     stat = znodes.stat(name)
-    hosts = HOST.findall(fields.get("hosts", ""))
-    done = {host: znodes.text(f"{name}/finished/{host}").strip() for host in znodes.names(f"{name}/finished")}
+    hosts = QUOTED_HOST.findall(fields.get("hosts", ""))
+    result_by_host = {host: znodes.text(f"{name}/finished/{host}").strip() for host in znodes.names(f"{name}/finished")}
 
     return DdlStatement(
         path=znodes.path(name),
-        text=fields.get("query", "").replace("\\'", "'")[:STATEMENT_CHARS],
+        text=fields.get("query", "").replace("\\'", "'")[:MAX_STATEMENT_CHARS],
         at=0 if stat is None else stat.ctime,
-        waiting=tuple(_unescape_host(host) for host in hosts if host not in done),
-        failed=tuple(_unescape_host(host) for host, code in done.items() if code.partition("\n")[0] != "0"),
+        waiting=tuple(_unescape_host(host) for host in hosts if host not in result_by_host),
+        failed=tuple(
+            _unescape_host(host) for host, result in result_by_host.items() if result.partition("\n")[0] != "0"
+        ),
     )
+
+
+def _parse_fields(text: str) -> dict[str, str]:
+    """Parse lines of the form "name: value"."""
+    fields = {}
+    for line in text.splitlines():
+        name, _, value = line.partition(": ")
+        fields[name] = value
+    return fields
 
 
 def _unescape_host(name: str) -> str:
     return name.replace("%2E", ".").replace("%2D", "-")
 
 
-def _build_model(tables: Sequence[ReplicatedTable], statements: Sequence[DdlStatement], at: int) -> ClickHouse:
+def _build_model(tables: Sequence[ReplicatedTable], statements: Sequence[DdlStatement], now: int) -> ClickHouse:
     in_use = [table for table in tables if not table.dropped]
-    dead = frozenset(server for server, alive in _servers(in_use).items() if not alive)
-    stuck = list(_find_stuck_statements(statements, dead, at))
+    dead_servers = frozenset(server for server, alive in _find_liveness_by_server(in_use).items() if not alive)
+    stuck_statements = list(_find_stuck_statements(statements, dead_servers, now))
 
-    problems = list(_report_dead_servers(in_use, dead))
+    problems = list(_report_dead_servers(in_use, dead_servers))
     for table in tables:
-        problems += _find_problems(table, dead)
+        problems += _find_problems(table, dead_servers)
 
     return ClickHouse(
-        summary=_summarize(in_use, stuck_statements=len(stuck)),
-        problems=(*problems, *stuck),
+        summary=_summarize(in_use, stuck_statements=len(stuck_statements)),
+        problems=(*problems, *stuck_statements),
         tables=tuple(tables),
         statements=tuple(statements),
-        at=at,
+        at=now,
     )
 
 
@@ -203,11 +231,13 @@ def _summarize(tables: Sequence[ReplicatedTable], stuck_statements: int) -> str:
     return ", ".join(parts)
 
 
-def _find_stuck_statements(statements: Iterable[DdlStatement], dead: Iterable[str], at: int) -> Iterator[Problem]:
+def _find_stuck_statements(
+    statements: Iterable[DdlStatement], dead_servers: Iterable[str], now: int
+) -> Iterator[Problem]:
     """Report the statements that have waited for long, or wait for a server that is down."""
-    down_hosts = {_strip_domain(server) for server in dead}
+    down_hosts = {_strip_domain(server) for server in dead_servers}
     for statement in statements:
-        is_slow = bool(statement.waiting) and at - statement.at > SLOW_MS
+        is_slow = bool(statement.waiting) and now - statement.at > STUCK_AFTER_MS
         if is_slow or any(_strip_domain(host) in down_hosts for host in statement.waiting):
             hosts = [f"{host} (down)" if _strip_domain(host) in down_hosts else host for host in statement.waiting]
             text = f"An ON CLUSTER statement hasn't run on {listed(hosts, 5)}: {statement.text[:80]}"
@@ -217,21 +247,22 @@ def _find_stuck_statements(statements: Iterable[DdlStatement], dead: Iterable[st
 def _strip_domain(address: str) -> str:
     """Return an address without the domain, which a cluster's configuration may omit."""
     host, _, port = address.rpartition(":")
-    return address if host.replace(".", "").isdigit() else f"{host.partition('.')[0]}:{port}"
+    is_ip_address = host.replace(".", "").isdigit()
+    return address if is_ip_address else f"{host.partition('.')[0]}:{port}"
 
 
-def _report_dead_servers(tables: Iterable[ReplicatedTable], dead: Iterable[str]) -> Iterator[Problem]:
+def _report_dead_servers(tables: Iterable[ReplicatedTable], dead_servers: Iterable[str]) -> Iterator[Problem]:
     """Report each server that is down once, however many tables it has."""
-    for server in sorted(dead):
+    for server in sorted(dead_servers):
         replicas = [(table, replica) for table in tables for replica in table.replicas if replica.server == server]
         tasks = sum((replica.behind or 0) + replica.queue for _, replica in replicas)
-        late = f", {count(tasks, 'task')} behind" if tasks else ""
-        text = f"{server} is down: it has replicas of {count(len(replicas), 'table')}{late}."
+        backlog_note = f", {count(tasks, 'task')} behind" if tasks else ""
+        text = f"{server} is down: it has replicas of {count(len(replicas), 'table')}{backlog_note}."
         first_table, first_replica = replicas[0]
         yield Problem(Rule.MEMBER_MISSING, text, server, path=f"{first_table.path}/replicas/{first_replica.name}")
 
 
-def _find_problems(table: ReplicatedTable, dead: Collection[str]) -> Iterator[Problem]:
+def _find_problems(table: ReplicatedTable, dead_servers: Collection[str]) -> Iterator[Problem]:
     if table.dropped and table.replicas:
         names = listed([replica.name for replica in table.replicas], 5)
         text = (
@@ -247,16 +278,16 @@ def _find_problems(table: ReplicatedTable, dead: Collection[str]) -> Iterator[Pr
         path = f"{table.path}/replicas/{replica.name}"
         subject = f"{table.path} {replica.name}"
         tasks = (replica.behind or 0) + replica.queue
-        late = f", {count(tasks, 'task')} behind" if tasks else ""
+        backlog_note = f", {count(tasks, 'task')} behind" if tasks else ""
         if replica.lost:
             text = f"{replica.name} of {table.path} is lost: it has to be cloned."
             yield Problem(Rule.MEMBER_MISSING, text, subject, path=path)
-        elif not replica.active and replica.server not in dead:
-            text = f"{replica.name} of {table.path} is down{late}, though its server {replica.server} is up."
+        elif not replica.active and replica.server not in dead_servers:
+            text = f"{replica.name} of {table.path} is down{backlog_note}, though its server {replica.server} is up."
             yield Problem(Rule.MEMBER_MISSING, text, subject, path=path)
-        elif replica.active and tasks >= BEHIND:
+        elif replica.active and tasks >= MIN_TASKS_BEHIND:
             text = f"{replica.name} of {table.path} is {count(tasks, 'task')} behind."
             yield Problem(Rule.BEHIND, text, subject, path=path)
 
 
-APPLICATION = application_type(__file__, _read_model, fits=_is_queue, tree=_is_tree)
+APPLICATION = application_type(__file__, _read_model, fits=_is_ddl_queue, tree=_is_clickhouse_root)

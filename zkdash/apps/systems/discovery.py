@@ -8,12 +8,12 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from zkdash.apps.application import Names, application_type
+from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Model, Reading, Znodes
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
 
-INSTANCE = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[\w.\[\]:-]+:\d{1,5}", re.ASCII)
+INSTANCE_ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[\w.\[\]:-]+:\d{1,5}", re.ASCII)
 """The usual formats of instance IDs: a UUID, or an address with a port."""
 
 
@@ -42,9 +42,12 @@ class Registry(Model):
     services: tuple[Service, ...]
 
 
-def _looks_like_root(names: Names, path: str) -> bool:
-    instances = ((name, instance) for name in names.of(path) for instance in names.of(paths.join(path, name)))
-    return any(INSTANCE.fullmatch(instance) or instance.startswith(f"{name}-") for name, instance in instances)
+def _looks_like_root(child_names: ChildNames, path: str) -> bool:
+    for service in child_names.get_children(path):
+        for instance in child_names.get_children(paths.join(path, service)):
+            if INSTANCE_ID.fullmatch(instance) or instance.startswith(f"{service}-"):
+                return True
+    return False
 
 
 def _read_model(reading: Reading) -> Registry | None:

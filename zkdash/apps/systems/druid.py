@@ -8,23 +8,23 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from zkdash.apps.application import Names, application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.apps.application import ChildNames, application_type
+from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
-SERVERS = "internal-discovery"
-LEADERS = {"coordinator": "coordinator/_COORDINATOR", "overlord": "overlord/_OVERLORD"}
+SERVERS_PATH = "internal-discovery"
+LATCH_PATH_BY_ROLE = {"coordinator": "coordinator/_COORDINATOR", "overlord": "overlord/_OVERLORD"}
 """The roles of which one server leads, with the znodes of its latch."""
-NEEDED = {
+EFFECT_BY_REQUIRED_ROLE = {
     "coordinator": "segments aren't balanced or deleted",
     "overlord": "no task starts",
     "broker": "queries fail",
     "historical": "stored data can't be queried",
 }
 """What happens without a server of a role. The other roles may have none, though Druid creates their znodes."""
-WORKERS = {"middle manager", "indexer"}
+WORKER_ROLES = {"middle manager", "indexer"}
 """Without any of them, tasks only run in Kubernetes."""
 
 
@@ -49,10 +49,11 @@ class Druid(Model):
         return Membership(members, leaders)
 
 
-def _looks_like_root(names: Names, path: str) -> bool:
-    return SERVERS in names.of(path) and not NEEDED.keys().isdisjoint(
-        map(_parse_role, names.of(paths.join(path, SERVERS)))
-    )
+def _looks_like_root(child_names: ChildNames, path: str) -> bool:
+    if SERVERS_PATH not in child_names.get_children(path):
+        return False
+    role_names = child_names.get_children(paths.join(path, SERVERS_PATH))
+    return any(_parse_role(name) in EFFECT_BY_REQUIRED_ROLE for name in role_names)
 
 
 def _parse_role(name: str) -> str:
@@ -72,37 +73,46 @@ def _read_model(reading: Reading) -> Druid:
 def _read_roles(reading: Reading) -> Iterator[DruidRole]:
     """Yield the roles that Druid needs, those that are registered, and the workers if all of them have gone."""
     znodes = reading.root
-    registered = {
-        _parse_role(name): names for name in znodes.names(SERVERS) if (names := znodes.names(f"{SERVERS}/{name}"))
-    }
+    servers_by_role = {}
+    for name in znodes.names(SERVERS_PATH):
+        if servers := znodes.names(f"{SERVERS_PATH}/{name}"):
+            servers_by_role[_parse_role(name)] = servers
 
     gone_workers = []
-    if WORKERS.isdisjoint(registered) and isinstance(reading.before, Druid):
-        gone_workers = sorted(role.name for role in reading.before.roles if role.name in WORKERS)
+    if WORKER_ROLES.isdisjoint(servers_by_role) and isinstance(reading.before, Druid):
+        gone_workers = sorted(role.name for role in reading.before.roles if role.name in WORKER_ROLES)
 
-    for name in dict.fromkeys((*NEEDED, *registered, *gone_workers)):
-        leader = _read_leader(znodes, LEADERS[name]) if name in LEADERS else None
-        yield DruidRole(name, registered.get(name, ()), leader)
+    for name in dict.fromkeys((*EFFECT_BY_REQUIRED_ROLE, *servers_by_role, *gone_workers)):
+        leader = _read_leader_address(znodes, LATCH_PATH_BY_ROLE[name]) if name in LATCH_PATH_BY_ROLE else None
+        yield DruidRole(name, servers_by_role.get(name, ()), leader)
 
 
 def _find_problems(znodes: Znodes, roles: Sequence[DruidRole]) -> Iterator[Problem]:
     for role in roles:
         if not role.servers:
-            text = f"No {role.name} is registered: {NEEDED.get(role.name, 'no task runs')}."
-            yield Problem(Rule.UNAVAILABLE, text, role.name, Severity.CRITICAL, znodes.path(SERVERS))
+            text = f"No {role.name} is registered: {EFFECT_BY_REQUIRED_ROLE.get(role.name, 'no task runs')}."
+            yield Problem(Rule.UNAVAILABLE, text, role.name, Severity.CRITICAL, znodes.path(SERVERS_PATH))
 
     for role in roles:
         if role.servers and role.leader == "":
-            text = f"No {role.name} leads: {NEEDED[role.name]}."
+            text = f"No {role.name} leads: {EFFECT_BY_REQUIRED_ROLE[role.name]}."
             yield Problem(
-                Rule.UNAVAILABLE, text, role.name, Severity.CRITICAL, znodes.path(LEADERS[role.name]), brief=True
+                Rule.UNAVAILABLE,
+                text,
+                role.name,
+                Severity.CRITICAL,
+                znodes.path(LATCH_PATH_BY_ROLE[role.name]),
+                brief=True,
             )
 
 
-def _read_leader(znodes: Znodes, path: str) -> str:
+def _read_leader_address(znodes: Znodes, latch_path: str) -> str:
     """Return the address of the server with the lowest sequence number in a latch; "" if there is none."""
-    first = min(znodes.names(path), key=lambda name: name[-10:], default="")
-    return znodes.text(f"{path}/{first}").partition("://")[2] if first else ""
+    candidates = sort_by_sequence_number(znodes.names(latch_path))
+    if not candidates:
+        return ""
+    leader_url = znodes.text(f"{latch_path}/{candidates[0]}")
+    return leader_url.partition("://")[2]
 
 
 APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root)

@@ -9,13 +9,13 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from zkdash.apps.application import Names, application_type
+from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Model, Problem, Reading, Rule, Znodes
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
 
-ANY = "*"
-INSTANCES = "/services"
+WILDCARD = "*"
+INSTANCES_PATH = "/services"
 """Where Dubbo 3 registers the instances of applications."""
 
 
@@ -33,7 +33,7 @@ class Endpoint:
     def can_use(self, provider: Endpoint) -> bool:
         """Return whether a consumer accepts a provider's group and version. It may list several groups."""
         groups = [group.strip() for group in self.group.split(",")]
-        return (self.group == ANY or provider.group in groups) and self.version in (ANY, provider.version)
+        return (self.group == WILDCARD or provider.group in groups) and self.version in (WILDCARD, provider.version)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,17 +50,17 @@ class Interface:
     applications: Mapping[str, int] = field(default_factory=dict)
 
     @property
-    def provided(self) -> bool:
+    def serves_all_consumers(self) -> bool:
         """Whether each consumer has a provider."""
-        return not self.unserved
+        return not self.unserved_consumers
 
     @property
-    def unserved(self) -> list[Endpoint]:
+    def unserved_consumers(self) -> list[Endpoint]:
         """The consumers without a provider. Instances of `applications` may serve any: their groups aren't known."""
         if any(self.applications.values()):
             return []
-        offers = {(provider.group, provider.version): provider for provider in self.providers}.values()
-        return [consumer for consumer in self.consumers if not any(map(consumer.can_use, offers))]
+        distinct_providers = {(provider.group, provider.version): provider for provider in self.providers}.values()
+        return [consumer for consumer in self.consumers if not any(map(consumer.can_use, distinct_providers))]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,9 +70,12 @@ class Dubbo(Model):
     interfaces: tuple[Interface, ...]
 
 
-def _looks_like_root(names: Names, path: str) -> bool:
-    below = [names.of(paths.join(path, name)) for name in names.of(path)]
-    return any("providers" in names or {"consumers", "configurators"} <= names for names in below)
+def _looks_like_root(child_names: ChildNames, path: str) -> bool:
+    for interface in child_names.get_children(path):
+        categories = child_names.get_children(paths.join(path, interface))
+        if "providers" in categories or {"consumers", "configurators"} <= categories:
+            return True
+    return False
 
 
 def _read_model(reading: Reading) -> Dubbo | None:
@@ -85,9 +88,11 @@ def _read_model(reading: Reading) -> Dubbo | None:
             interfaces.append(
                 Interface(unquote(name), providers, consumers, _read_applications(znodes, name, providers))
             )
-    interfaces.sort(key=lambda interface: (interface.provided, interface.name))
+    interfaces.sort(key=lambda interface: (interface.serves_all_consumers, interface.name))
 
-    problems = tuple(_report_unserved_consumers(interface) for interface in interfaces if not interface.provided)
+    problems = tuple(
+        _report_unserved_consumers(interface) for interface in interfaces if not interface.serves_all_consumers
+    )
     summary = count(len(interfaces), "interface")
     if problems:
         summary += f", {len(problems):,} without providers"
@@ -98,21 +103,21 @@ def _read_applications(znodes: Znodes, interface: str, providers: tuple[Endpoint
     """Return how many instances each application has that provides an interface without registering `providers`."""
     if znodes.root == "/":
         return {}
-    mapped = {name.strip() for name in znodes.text(f"mapping/{unquote(interface)}").split(",")}
-    names = sorted(mapped - {provider.application for provider in providers} - {""})
-    instances = {name: len(znodes.names(f"{INSTANCES}/{name}")) for name in names}
+    mapped_applications = {name.strip() for name in znodes.text(f"mapping/{unquote(interface)}").split(",")}
+    names = sorted(mapped_applications - {provider.application for provider in providers} - {""})
+    instance_counts = {name: len(znodes.names(f"{INSTANCES_PATH}/{name}")) for name in names}
     if providers:  # the mapping keeps applications that provided it long ago
-        return {name: number for name, number in instances.items() if number}
-    return instances
+        return {name: number for name, number in instance_counts.items() if number}
+    return instance_counts
 
 
 def _report_unserved_consumers(interface: Interface) -> Problem:
-    unserved = interface.unserved
+    unserved = interface.unserved_consumers
     if interface.providers:
         requested = listed(sorted({_describe_group_and_version(consumer) for consumer in unserved}), 5)
         reason = f"no provider has {requested}"
     elif interface.applications:
-        reason = f"{INSTANCES} has no instance of {listed(interface.applications)}"
+        reason = f"{INSTANCES_PATH} has no instance of {listed(interface.applications)}"
     else:
         reason = "nobody provides it"
     text = f"{interface.name} has {count(len(unserved), 'consumer')}, but {reason}."

@@ -13,7 +13,7 @@ from zkdash.common.words import count
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
-JAVA_BLOCK = b"\xac\xed\x00\x05\x77"
+JAVA_STREAM_PREFIX = b"\xac\xed\x00\x05\x77"
 """A Java stream that begins with a short block of data."""
 
 
@@ -42,48 +42,51 @@ class Flink(Model):
 
 def _read_model(reading: Reading) -> Flink:
     znodes = reading.root
-    candidates = len(znodes.names("leader/latch"))
-    dispatcher = _read_leader(znodes, "dispatcher")
+    candidate_count = len(znodes.names("leader/latch"))
+    dispatcher = _read_leader_address(znodes, "dispatcher")
     jobs = tuple(
-        FlinkJob(id, _read_leader(znodes, f"job-{id}"), _find_newest_checkpoint(znodes, id))
+        FlinkJob(id, _read_leader_address(znodes, f"job-{id}"), _find_newest_checkpoint(znodes, id))
         for id in znodes.names("jobgraphs")
     )
 
     problems = []
-    if not candidates and not dispatcher:
+    if not candidate_count and not dispatcher:
         text = "No job manager leads" + (f", and {count(len(jobs), 'job')} should run." if jobs else ".")
         problems.append(Problem(Rule.UNAVAILABLE, text, "job manager", Severity.CRITICAL, znodes.path("leader")))
 
-    standby = max(0, candidates - 1)
-    if not candidates and not dispatcher:
+    standby_count = max(0, candidate_count - 1)
+    if not candidate_count and not dispatcher:
         state = "no leader"
-    elif not standby:
+    elif not standby_count:
         state = "no standby"
     else:
-        state = count(standby, "standby")
+        state = count(standby_count, "standby")
 
     return Flink(
         summary=f"{paths.last_name(znodes.root)}: {count(len(jobs), 'job')}, {state}",
         problems=tuple(problems),
         dispatcher=dispatcher,
-        resource_manager=_read_leader(znodes, "resource_manager"),
-        rest=_read_leader(znodes, "rest_server"),
-        standby=standby,
+        resource_manager=_read_leader_address(znodes, "resource_manager"),
+        rest=_read_leader_address(znodes, "rest_server"),
+        standby=standby_count,
         jobs=jobs,
     )
 
 
-def _read_leader(znodes: Znodes, component: str) -> str:
+def _read_leader_address(znodes: Znodes, component: str) -> str:
     """Return the address of a component's leader, which is the first string in a Java stream."""
     path = f"leader/{component}/connection_info"
     data = znodes.data(path)
     if not data:
         return ""
-    size = int.from_bytes(data[6:8], "big")
-    if not data.startswith(JAVA_BLOCK) or len(data) < 8 + size:
+
+    # After the prefix come the size of the block (1 byte), the size of the address (2 bytes), and the address.
+    address_start = len(JAVA_STREAM_PREFIX) + 3
+    address_end = address_start + int.from_bytes(data[address_start - 2 : address_start], "big")
+    if not data.startswith(JAVA_STREAM_PREFIX) or len(data) < address_end:
         znodes.note(path, "it isn't a leader's address as Flink writes it")
         return ""
-    return data[8 : 8 + size].decode(errors="replace")
+    return data[address_start:address_end].decode(errors="replace")
 
 
 def _find_newest_checkpoint(znodes: Znodes, job: str) -> int | None:

@@ -12,7 +12,8 @@ from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
-LOCK, CRUMB = "ActiveStandbyElectorLock", "ActiveBreadCrumb"
+LOCK_ZNODE = "ActiveStandbyElectorLock"
+BREADCRUMB_ZNODE = "ActiveBreadCrumb"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,22 +33,22 @@ class Hadoop(Model):
 def _read_model(reading: Reading) -> Hadoop:
     znodes = reading.root
     name = paths.last_name(znodes.root)
-    active, address = _read_node(znodes, LOCK)
-    last, last_address = _read_node(znodes, CRUMB)
+    active, address = _read_id_and_address(znodes, LOCK_ZNODE)
+    last_active, last_address = _read_id_and_address(znodes, BREADCRUMB_ZNODE)
     role = "name node" if address or last_address else "resource manager"
-    if not active and not last and isinstance(reading.before, Hadoop):
+    if not active and not last_active and isinstance(reading.before, Hadoop):
         role = reading.before.role
 
     problems = []
-    if not znodes.has(LOCK):
-        text = f"No {role} is active. The last one was {last}." if last else f"No {role} is active."
+    if not znodes.has(LOCK_ZNODE):
+        text = f"No {role} is active. The last one was {last_active}." if last_active else f"No {role} is active."
         problems.append(Problem(Rule.UNAVAILABLE, text, name, Severity.CRITICAL, znodes.path()))
-    elif last and last != active:
-        text = f"The last failover wasn't clean: {last} may still believe that it's active."
-        problems.append(Problem(Rule.ATTENTION, text, name, path=znodes.path(CRUMB)))
+    elif last_active and last_active != active:
+        text = f"The last failover wasn't clean: {last_active} may still believe that it's active."
+        problems.append(Problem(Rule.ATTENTION, text, name, path=znodes.path(BREADCRUMB_ZNODE)))
 
     state = f"{active} is the active {role}" if active else f"no active {role}"
-    stat = znodes.stat(LOCK)
+    stat = znodes.stat(LOCK_ZNODE)
 
     return Hadoop(
         summary=f"{name}: {state}",
@@ -60,14 +61,17 @@ def _read_model(reading: Reading) -> Hadoop:
     )
 
 
-def _read_node(znodes: Znodes, name: str) -> tuple[str, str]:
+def _read_id_and_address(znodes: Znodes, name: str) -> tuple[str, str]:
     """Return the ID of a node, and its address if it's a name node."""
     if not znodes.data(name):
         return "", ""
-    node = znodes.message(name)
-    host = node.text(3)
-    port = node.number(4)
-    return node.text(2), f"{host}:{port}" if host else ""
+
+    node_info = znodes.message(name)
+    node_id = node_info.text(field_number=2)
+    host = node_info.text(field_number=3)
+    port = node_info.number(field_number=4)
+    address = f"{host}:{port}" if host else ""
+    return node_id, address
 
 
 APPLICATION = application_type(__file__, _read_model)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Membership, Message, Model, Problem, Reading, Rule, Znodes, parse_integer
+from zkdash.apps.model import Membership, Model, Problem, ProtobufMessage, Reading, Rule, Znodes, parse_integer
 from zkdash.common.words import count
 from zkdash.zookeeper.states import Severity
 
@@ -49,37 +49,37 @@ class HBase(Model):
 
 def _read_model(reading: Reading) -> HBase:
     znodes = reading.root
-    master = _parse_address(znodes.message("master").message(1))
-    meta = _parse_address(znodes.message("meta-region-server").message(1))
+    master = _parse_address(znodes.message("master").message(field_number=1))
+    meta_server = _parse_address(znodes.message("meta-region-server").message(field_number=1))
     backups = tuple(_parse_server_name(name) for name in znodes.names("backup-masters"))
     draining = znodes.names("draining")
     servers = tuple(_parse_server_name(name, draining=name in draining) for name in znodes.names("rs"))
-    running = znodes.has("running")
+    is_running = znodes.has("running")
 
     problems = []
-    if running and not znodes.has("master"):
+    if is_running and not znodes.has("master"):
         problems.append(
             Problem(Rule.UNAVAILABLE, "There is no active master.", "master", Severity.CRITICAL, znodes.path())
         )
-    if running and not servers:
+    if is_running and not servers:
         text = "No region server is running: no data can be read."
         problems.append(Problem(Rule.UNAVAILABLE, text, "region servers", Severity.CRITICAL, znodes.path("rs")))
     parts = [f"master {master}" if master else "no master", count(len(servers), "region server")]
 
     return HBase(
-        summary=", ".join(parts if running else ["shut down", *parts]),
+        summary=", ".join(parts if is_running else ["shut down", *parts]),
         problems=tuple(problems),
         master=master,
         backup_masters=backups,
         region_servers=servers,
-        meta=meta,
+        meta=meta_server,
         tables=tuple(_read_table(znodes, name) for name in znodes.names("table")),
     )
 
 
-def _parse_address(message: Message) -> str:
-    host = message.text(1)
-    port = message.number(2)
+def _parse_address(server_name: ProtobufMessage) -> str:
+    host = server_name.text(field_number=1)
+    port = server_name.number(field_number=2)
     return f"{host}:{port}" if host else ""
 
 
@@ -91,7 +91,7 @@ def _parse_server_name(name: str, *, draining: bool = False) -> HBaseServer:
 
 
 def _read_table(znodes: Znodes, name: str) -> HBaseTable:
-    state = znodes.message(f"table/{name}").number(1)
+    state = znodes.message(f"table/{name}").number(field_number=1)
     return HBaseTable(name, TABLE_STATES.get(0 if state is None else state, "unknown"))
 
 

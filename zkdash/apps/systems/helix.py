@@ -14,7 +14,7 @@ from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
-NOT_SERVING = ("OFFLINE", "DROPPED", "ERROR")
+NOT_SERVING_STATES = ("OFFLINE", "DROPPED", "ERROR")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,9 +47,13 @@ def _read_model(reading: Reading) -> Helix:
     missing = tuple(name for name in znodes.names("INSTANCES") if name not in live)
     controller = znodes.json("CONTROLLER/LEADER").text("id")
     resources = tuple(_read_resource(znodes, name) for name in znodes.names("IDEALSTATES"))
-    wrong = sum(len({*resource.short, *resource.errors}) for resource in resources)
+    faulty_partitions = sum(len({*resource.short, *resource.errors}) for resource in resources)
     parts = [f"{len(live)} of {len(live) + len(missing)} instances" if missing else count(len(live), "instance")]
-    parts.append(f"{count(wrong, 'partition')} not as configured" if wrong else count(len(resources), "resource"))
+    parts.append(
+        f"{count(faulty_partitions, 'partition')} not as configured"
+        if faulty_partitions
+        else count(len(resources), "resource")
+    )
 
     return Helix(
         summary=f"{paths.last_name(znodes.root)}: {', '.join(parts)}",
@@ -62,22 +66,22 @@ def _read_model(reading: Reading) -> Helix:
 
 
 def _read_resource(znodes: Znodes, name: str) -> Resource:
-    ideal = znodes.json(f"IDEALSTATES/{name}")
-    view = znodes.json(f"EXTERNALVIEW/{name}").fields("mapFields")
-    settings = ideal.fields("simpleFields")
-    partitions = sorted({*ideal.fields("mapFields"), *ideal.fields("listFields"), *view})
+    ideal_state = znodes.json(f"IDEALSTATES/{name}")
+    external_view = znodes.json(f"EXTERNALVIEW/{name}").fields("mapFields")
+    settings = ideal_state.fields("simpleFields")
+    partitions = sorted({*ideal_state.fields("mapFields"), *ideal_state.fields("listFields"), *external_view})
     replicas = settings.number("REPLICAS") if settings.text("REPLICAS").isdigit() else None
 
-    short = []
-    errors = []
+    under_replicated = []
+    in_error = []
     for partition in partitions:
-        by_instance = view.fields(partition)
+        by_instance = external_view.fields(partition)
         states = [by_instance.text(instance) for instance in by_instance]
         if "ERROR" in states:
-            errors.append(partition)
-        if replicas is not None and sum(state not in NOT_SERVING for state in states) < replicas:
-            short.append(partition)
-    return Resource(name, len(partitions), replicas, tuple(short), tuple(errors))
+            in_error.append(partition)
+        if replicas is not None and sum(state not in NOT_SERVING_STATES for state in states) < replicas:
+            under_replicated.append(partition)
+    return Resource(name, len(partitions), replicas, tuple(under_replicated), tuple(in_error))
 
 
 def _find_problems(znodes: Znodes, missing: tuple[str, ...], resources: tuple[Resource, ...]) -> Iterator[Problem]:

@@ -8,15 +8,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
-from zkdash.apps.application import Names, application_type
+from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
-PREFIXES = ("serverUri=", "serviceUri=")
+INSTANCE_PREFIXES = ("serverUri=", "serviceUri=")
 """How the names of instances begin. Kyuubi up to 1.8.0 writes the second one."""
-DEFAULTS = ("hiveserver2", "kyuubi")
+DEFAULT_REGISTRY_NAMES = ("hiveserver2", "kyuubi")
 """The default names of registries, which are recognised even without instances."""
 
 
@@ -36,21 +36,25 @@ class SqlServers(Model):
 
     registries: Mapping[str, tuple[SqlServer, ...]]
 
-    def within(self, sees: Callable[[str], bool]) -> SqlServers | None:
-        return _build_model({path: instances for path, instances in self.registries.items() if sees(path)})
+    def within(self, is_visible: Callable[[str], bool]) -> SqlServers | None:
+        return _build_model({path: instances for path, instances in self.registries.items() if is_visible(path)})
 
     def membership(self) -> Membership:
         instances = (instance for registry in self.registries.values() for instance in registry)
         return Membership(frozenset(f"server {instance.address}" for instance in instances if not instance.engine))
 
 
-def _looks_like_root(names: Names, path: str) -> bool:
-    empty = names.known(path) and not names.of(path) and paths.last_name(path) in DEFAULTS
-    return empty or any(name.startswith(PREFIXES) for name in names.of(path))
+def _looks_like_root(child_names: ChildNames, path: str) -> bool:
+    is_empty_registry = (
+        child_names.was_listed(path)
+        and not child_names.get_children(path)
+        and paths.last_name(path) in DEFAULT_REGISTRY_NAMES
+    )
+    return is_empty_registry or any(name.startswith(INSTANCE_PREFIXES) for name in child_names.get_children(path))
 
 
 def _read_model(reading: Reading) -> SqlServers | None:
-    before = reading.before.registries if isinstance(reading.before, SqlServers) else {}
+    previous_registries = reading.before.registries if isinstance(reading.before, SqlServers) else {}
 
     registries = {}
     for znodes in reading.places:
@@ -60,18 +64,31 @@ def _read_model(reading: Reading) -> SqlServers | None:
 
         instances = tuple(_read_instances(znodes))
         # Engines end when they're idle, and leave an empty registry behind.
-        was_for_clients = znodes.root in before and not any(instance.engine for instance in before[znodes.root])
-        if instances or was_for_clients or paths.last_name(znodes.root) in DEFAULTS:
+        was_for_clients = znodes.root in previous_registries and not any(
+            instance.engine for instance in previous_registries[znodes.root]
+        )
+        if instances or was_for_clients or paths.last_name(znodes.root) in DEFAULT_REGISTRY_NAMES:
             registries[znodes.root] = instances
     return _build_model(registries)
 
 
 def _read_instances(znodes: Znodes) -> Iterator[SqlServer]:
     for name in znodes.names():
-        if name.startswith(PREFIXES):
-            fields = dict(part.partition("=")[::2] for part in name.split(";"))
-            address = fields[name.partition("=")[0]]
-            yield SqlServer(address, fields.get("version", ""), "refId" in fields, znodes.path(name))
+        if not name.startswith(INSTANCE_PREFIXES):
+            continue
+
+        fields = {}
+        for assignment in name.split(";"):
+            key, _, value = assignment.partition("=")
+            fields[key] = value
+
+        address_key = name.partition("=")[0]  # the first field
+        yield SqlServer(
+            address=fields[address_key],
+            version=fields.get("version", ""),
+            engine="refId" in fields,
+            path=znodes.path(name),
+        )
 
 
 def _build_model(registries: Mapping[str, tuple[SqlServer, ...]]) -> SqlServers | None:

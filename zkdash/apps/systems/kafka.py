@@ -16,16 +16,16 @@ from zkdash.apps.model import Fields, Membership, Model, NamedPart, Problem, Rea
 from zkdash.common.words import count, listed
 from zkdash.zookeeper.states import Severity
 
-TOPIC_PROBLEMS = 100
+MAX_TOPIC_PROBLEMS = 100
 """If more topics than this have the same problem, the rest are combined into one problem."""
 NO_LEADER = -1
-WRITTEN_MS = 120_000
+MAX_MIGRATION_SILENCE_MS = 120_000
 """During a migration, the KRaft controller updates /migration every second, even if nothing changes."""
-UNWRITTEN = (
+KRAFT_STOPPED_WRITING = (
     "The KRaft controller no longer writes here: either the migration is finished, or the KRaft controllers are down. "
     "Keep these znodes until you know which it is."
 )
-THROTTLES = ("leader.replication.throttled", "follower.replication.throttled")
+THROTTLE_PREFIXES = ("leader.replication.throttled", "follower.replication.throttled")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,28 +63,31 @@ class Partition:
     since: int = 0
 
     @property
-    def offline(self) -> bool:
+    def is_offline(self) -> bool:
         return self.leader == NO_LEADER
 
     @property
-    def added(self) -> int:
+    def new_replicas_in_sync(self) -> int:
         """The number of new replicas in a reassignment that are already in sync."""
         return len(set(self.adding) & set(self.isr))
 
     @property
-    def moving(self) -> bool:
+    def is_being_reassigned(self) -> bool:
         """Whether the partition is being reassigned and some new replicas aren't in sync yet."""
-        return self.added < len(set(self.adding))
+        return self.new_replicas_in_sync < len(set(self.adding))
 
     @property
-    def under_replicated(self) -> bool:
+    def is_under_replicated(self) -> bool:
         """Whether Kafka counts the partition as under-replicated. Replicas that are being added are ignored."""
         return self.leader is not None and len(self.isr) < len(set(self.replicas) - set(self.adding))
 
     @property
-    def preferred(self) -> bool:
+    def has_preferred_leader(self) -> bool:
         """Whether the preferred (first) replica leads. Also True without a known leader or during a reassignment."""
-        return self.leader in (None, NO_LEADER) or bool(self.adding) or self.leader == next(iter(self.replicas), None)
+        if self.leader in (None, NO_LEADER) or self.adding:
+            return True  # there's nothing to correct
+        preferred_replica = next(iter(self.replicas), None)
+        return self.leader == preferred_replica
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,48 +105,50 @@ class Topic:
     min_isr_is_strict: bool = False
 
     @property
-    def offline(self) -> tuple[int, ...]:
-        return tuple(partition.number for partition in self.partitions if partition.offline)
+    def offline_partitions(self) -> tuple[int, ...]:
+        return tuple(partition.number for partition in self.partitions if partition.is_offline)
 
     @property
-    def under_replicated(self) -> int:
-        return sum(partition.under_replicated for partition in self.partitions)
+    def under_replicated_count(self) -> int:
+        return sum(partition.is_under_replicated for partition in self.partitions)
 
     @property
-    def below_min_isr(self) -> int | None:
+    def below_min_isr_count(self) -> int | None:
         """The number of partitions that can't be written with acks=all; None if that is unknown."""
-        below = self._with_isr(lambda replicas, needed: replicas < needed)
-        return None if not below and self.may_refuse_writes else below
+        partition_count = self._count_partitions_by_isr(lambda in_sync, needed: in_sync < needed)
+        if not partition_count and self.too_few_replicas_count:
+            return None  # it depends on Kafka's version whether those partitions can be written
+        return partition_count
 
     @property
-    def may_refuse_writes(self) -> int:
+    def too_few_replicas_count(self) -> int:
         """The number of partitions with fewer replicas than min.insync.replicas, if Kafka's version is unknown."""
-        if self.min_isr is None or self.min_isr_is_strict:
+        if self.min_isr is None or self.min_isr_is_strict:  # strict ones are counted as below min ISR
             return 0
         return sum(len(partition.replicas) < self.min_isr for partition in self.partitions)
 
     @property
-    def at_min_isr(self) -> int | None:
+    def at_min_isr_count(self) -> int | None:
         """The number of partitions that can't be written with acks=all if one more replica fails."""
-        return self._with_isr(lambda replicas, needed: replicas == needed)
+        return self._count_partitions_by_isr(lambda in_sync, needed: in_sync == needed)
 
-    def _with_isr(self, fits: Callable[[int, int], bool]) -> int | None:
-        """Count the partitions for which `fits` accepts the replicas in sync and how many Kafka needs to write."""
+    def _count_partitions_by_isr(self, is_counted: Callable[[int, int], bool]) -> int | None:
+        """Count the partitions that `is_counted` accepts, given the replicas in sync and how many Kafka needs."""
         if self.min_isr is None:
             return None
-        number = 0
+        partition_count = 0
         for partition in self.partitions:
             needed = self.min_isr if self.min_isr_is_strict else min(self.min_isr, len(partition.replicas))
-            if partition.leader is not None and fits(len(partition.isr), needed):
-                number += 1
-        return number
+            if partition.leader is not None and is_counted(len(partition.isr), needed):
+                partition_count += 1
+        return partition_count
 
     @property
-    def moving(self) -> int:
-        return sum(partition.moving for partition in self.partitions)
+    def reassigning_count(self) -> int:
+        return sum(partition.is_being_reassigned for partition in self.partitions)
 
     @property
-    def unknown(self) -> int:
+    def unread_count(self) -> int:
         """The number of partitions whose state zkdash hasn't read."""
         return sum(partition.leader is None for partition in self.partitions)
 
@@ -177,7 +182,7 @@ class Kafka(Model):
     one_rack: tuple[str, ...] = ()
 
     @property
-    def kept(self) -> list[Topic]:
+    def topics_in_use(self) -> list[Topic]:
         """The topics that aren't being deleted."""
         return [topic for topic in self.topics if topic.name not in self.deleting]
 
@@ -188,14 +193,14 @@ class Kafka(Model):
         return [(topic, partition) for topic, partition in partitions if partition.adding or partition.removing]
 
     @property
-    def not_preferred(self) -> int:
+    def unpreferred_leader_count(self) -> int:
         """The number of partitions that aren't led by their preferred replica."""
-        return sum(not partition.preferred for topic in self.topics for partition in topic.partitions)
+        return sum(not partition.has_preferred_leader for topic in self.topics for partition in topic.partitions)
 
     @property
-    def may_refuse_writes(self) -> list[str]:
+    def topics_with_too_few_replicas(self) -> list[str]:
         """The topics that can't be written with acks=all if the cluster runs Kafka 3.4 to 3.6."""
-        return [topic.name for topic in self.kept if topic.may_refuse_writes]
+        return [topic.name for topic in self.topics_in_use if topic.too_few_replicas_count]
 
     def named_parts(self, root: str) -> Iterable[NamedPart]:
         for topic in self.topics:
@@ -225,18 +230,20 @@ class Kafka(Model):
 
 def _read_model(reading: Reading) -> Kafka:
     znodes = reading.root
-    controller, kraft = _read_controller(znodes, reading.at)
-    ids = {number: name for name in znodes.names("brokers/ids") if (number := parse_integer(name)) is not None}
+    controller, kraft_state = _read_controller(znodes, reading.at)
+    znode_name_by_id = {
+        number: name for name in znodes.names("brokers/ids") if (number := parse_integer(name)) is not None
+    }
 
     default_min_isr = znodes.json("config/brokers/<default>").fields("config").number("min.insync.replicas")
-    live = None if kraft else frozenset(ids)
+    live_ids = None if kraft_state else frozenset(znode_name_by_id)
     topics = [
-        _read_topic(znodes, name, live, default_min_isr, is_current=kraft != UNWRITTEN)
+        _read_topic(znodes, name, live_ids, default_min_isr, is_current=kraft_state != KRAFT_STOPPED_WRITING)
         for name in znodes.names("brokers/topics")
     ]
     if _is_before_3_4(znodes, reading.before):
         topics = [replace(topic, min_isr_is_strict=True) for topic in topics]
-    topics.sort(key=lambda topic: (not topic.offline, not topic.under_replicated, topic.name))
+    topics.sort(key=lambda topic: (not topic.offline_partitions, not topic.under_replicated_count, topic.name))
 
     kafka = Kafka(
         summary="",
@@ -244,16 +251,16 @@ def _read_model(reading: Reading) -> Kafka:
         brokers=(),
         topics=tuple(topics),
         deleting=znodes.names("admin/delete_topics"),
-        kraft=kraft,
+        kraft=kraft_state,
         permissions=tuple(_read_permissions(znodes)),
         quotas=tuple(_read_quotas(znodes)),
         changes=tuple(_read_config_changes(znodes)),
         scram_users=tuple(_read_settings(znodes, ("users",), "SCRAM-")),
-        throttles=tuple(_read_settings(znodes, ("brokers", "topics"), *THROTTLES)),
+        throttles=tuple(_read_settings(znodes, ("brokers", "topics"), *THROTTLE_PREFIXES)),
     )
 
     # The brokers follow from the topics, and the rest from both.
-    kafka = replace(kafka, brokers=tuple(_read_brokers(znodes, kafka, ids)))
+    kafka = replace(kafka, brokers=tuple(_read_brokers(znodes, kafka, znode_name_by_id)))
     return replace(
         kafka,
         summary=_summarize(kafka),
@@ -262,17 +269,19 @@ def _read_model(reading: Reading) -> Kafka:
     )
 
 
-def _read_controller(znodes: Znodes, at: int) -> tuple[int | None, str]:
+def _read_controller(znodes: Znodes, now: int) -> tuple[int | None, str]:
     """Return the controller's ID, and the state of the migration to KRaft ("" if a broker is the controller)."""
     controller = znodes.json("controller")
-    stat = znodes.stat("migration")
+    migration_stat = znodes.stat("migration")
     controller_id = controller.number("brokerid")
-    epoch = controller.number("kraftControllerEpoch")
+    kraft_epoch = controller.number("kraftControllerEpoch")
 
-    if epoch is None or epoch < 0:
+    if kraft_epoch is None or kraft_epoch < 0:
         return controller_id, ""
-    if _has_copied_metadata(znodes) and stat is not None and at - stat.mtime > WRITTEN_MS:
-        return controller_id, UNWRITTEN
+
+    has_stopped_writing = migration_stat is not None and now - migration_stat.mtime > MAX_MIGRATION_SILENCE_MS
+    if _has_copied_metadata(znodes) and has_stopped_writing:
+        return controller_id, KRAFT_STOPPED_WRITING
     return (
         controller_id,
         f"The KRaft controller {controller_id} has taken over. Until the migration is finished, it also writes here.",
@@ -292,9 +301,9 @@ def _has_copied_metadata(znodes: Znodes) -> bool:
 
 
 def _read_topic(
-    znodes: Znodes, name: str, live: frozenset[int] | None, default_min_isr: int | None, *, is_current: bool
+    znodes: Znodes, name: str, live_ids: frozenset[int] | None, default_min_isr: int | None, *, is_current: bool
 ) -> Topic:
-    """Read a topic. `live` are the registered brokers; None during a migration, when live brokers may be missing.
+    """Read a topic. `live_ids` are the registered brokers; None during a migration, when live brokers may be missing.
 
     Unless its state `is_current`, what ZooKeeper says about it is no longer true.
     """
@@ -325,60 +334,60 @@ def _read_topic(
             removing=removing.numbers(key),
             since=0 if stat is None else stat.mtime,
         )
-        partitions.append(partition if live is None else _compare_with_live_brokers(partition, live))
+        partitions.append(partition if live_ids is None else _correct_for_dead_brokers(partition, live_ids))
     partitions.sort(key=lambda partition: partition.number)
 
     min_isr = settings.number("min.insync.replicas")
     if min_isr is None:
         min_isr = default_min_isr
-    return Topic(name, tuple(partitions), min_isr, len(list(settings)))
+    return Topic(name=name, partitions=tuple(partitions), min_isr=min_isr, settings=len(list(settings)))
 
 
-def _compare_with_live_brokers(partition: Partition, live: frozenset[int]) -> Partition:
+def _correct_for_dead_brokers(partition: Partition, live_ids: frozenset[int]) -> Partition:
     """Compare a partition's state with the live brokers: one may have died before a controller has noticed."""
-    if partition.leader in live:
-        partition = replace(partition, isr=tuple(id for id in partition.isr if id in live))
+    if partition.leader in live_ids:
+        partition = replace(partition, isr=tuple(id for id in partition.isr if id in live_ids))
     elif partition.leader not in (None, NO_LEADER):
-        partition = replace(partition, leader=NO_LEADER, electing=not live.isdisjoint(partition.isr))
-    elif partition.leader is None and partition.replicas and live.isdisjoint(partition.replicas):
+        partition = replace(partition, leader=NO_LEADER, electing=not live_ids.isdisjoint(partition.isr))
+    elif partition.leader is None and partition.replicas and live_ids.isdisjoint(partition.replicas):
         partition = replace(partition, leader=NO_LEADER)
     if not partition.adding:
         return partition
-    if dead := sorted({*partition.adding} - live):
-        return replace(partition, stalled=f"waits for {_name_brokers(dead)}")
-    return replace(partition, stalled="there is no leader to copy from" if partition.offline else "")
+    if dead_ids := sorted({*partition.adding} - live_ids):
+        return replace(partition, stalled=f"waits for {_describe_brokers(dead_ids)}")
+    return replace(partition, stalled="there is no leader to copy from" if partition.is_offline else "")
 
 
-def _name_brokers(ids: Sequence[int]) -> str:
+def _describe_brokers(ids: Sequence[int]) -> str:
     """Return "broker 3" or "brokers 3 and 4"."""
     return f"{'broker' if len(ids) == 1 else 'brokers'} {listed(ids, 5)}"
 
 
-def _read_brokers(znodes: Znodes, kafka: Kafka, ids: Mapping[int, str]) -> Iterator[Broker]:
+def _read_brokers(znodes: Znodes, kafka: Kafka, znode_name_by_id: Mapping[int, str]) -> Iterator[Broker]:
     """Return the registered brokers, and those that are missing. During a migration, nobody knows which are."""
     leader_counts: Counter[int | None] = Counter()
     replica_ids: list[int] = []
     only_copies: dict[int, list[str]] = defaultdict(list)
-    for topic in kafka.kept:
+    for topic in kafka.topics_in_use:
         for partition in topic.partitions:
             leader_counts[partition.leader] += 1
             replica_ids += partition.replicas
-            if len(partition.isr) == 1 and not partition.offline:
+            if len(partition.isr) == 1 and not partition.is_offline:
                 only_copies[partition.isr[0]].append(topic.name)
     replica_counts = Counter(replica_ids)
 
-    all_ids = set(ids)
+    all_ids = set(znode_name_by_id)
     if not kafka.kraft:
         all_ids.update(replica_counts)
 
     for id in sorted(all_ids):
-        fields = znodes.json(f"brokers/ids/{ids.get(id, id)}")
+        fields = znodes.json(f"brokers/ids/{znode_name_by_id.get(id, id)}")
         endpoints = fields.texts("endpoints")
-        if not endpoints and id in ids:
+        if not endpoints and id in znode_name_by_id:
             endpoints = (f"{fields.text('host')}:{fields.text('port')}",)
         yield Broker(
             id=id,
-            live=id in ids,
+            live=id in znode_name_by_id,
             endpoints=endpoints,
             rack=fields.text("rack"),
             since=fields.number("timestamp"),
@@ -389,13 +398,14 @@ def _read_brokers(znodes: Znodes, kafka: Kafka, ids: Mapping[int, str]) -> Itera
 
 
 def _find_topics_in_one_rack(kafka: Kafka) -> Iterator[str]:
-    racks = {broker.id: broker.rack for broker in kafka.brokers if broker.rack}
-    if len(set(racks.values())) < 2:
+    rack_by_broker = {broker.id: broker.rack for broker in kafka.brokers if broker.rack}
+    if len(set(rack_by_broker.values())) < 2:
         return
 
-    for topic in kafka.kept:
+    for topic in kafka.topics_in_use:
         replica_sets = (partition.replicas for partition in topic.partitions if len(partition.replicas) > 1)
-        if any(len({racks.get(id, id) for id in replicas}) == 1 for replicas in replica_sets):
+        # A broker without a rack counts as a rack of its own.
+        if any(len({rack_by_broker.get(id, id) for id in replicas}) == 1 for replicas in replica_sets):
             yield topic.name
 
 
@@ -423,11 +433,13 @@ def _check_controller(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
 
 def _check_offline_partitions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
     offline_by_topic = {}
-    for topic in kafka.kept:
-        if partitions := [partition for partition in topic.partitions if partition.offline and not partition.electing]:
+    for topic in kafka.topics_in_use:
+        if partitions := [
+            partition for partition in topic.partitions if partition.is_offline and not partition.electing
+        ]:
             offline_by_topic[topic.name] = partitions
 
-    for name, partitions in list(offline_by_topic.items())[:TOPIC_PROBLEMS]:
+    for name, partitions in list(offline_by_topic.items())[:MAX_TOPIC_PROBLEMS]:
         noun = "partition" if len(partitions) == 1 else "partitions"
         numbers = listed([partition.number for partition in partitions], 5)
         text = f"Topic {name}: {noun} {numbers} can't be used, because none of the replicas leads."
@@ -435,10 +447,10 @@ def _check_offline_partitions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]
         yield Problem(
             Rule.UNAVAILABLE, text, name, Severity.CRITICAL, path=znodes.path(f"brokers/topics/{name}"), since=since
         )
-    if (more := len(offline_by_topic) - TOPIC_PROBLEMS) > 0:
-        yield Problem(Rule.UNAVAILABLE, f"{more:,} more topics have offline partitions.", "*", Severity.CRITICAL)
+    if (more_topics := len(offline_by_topic) - MAX_TOPIC_PROBLEMS) > 0:
+        yield Problem(Rule.UNAVAILABLE, f"{more_topics:,} more topics have offline partitions.", "*", Severity.CRITICAL)
 
-    if electing := sum(partition.electing for topic in kafka.kept for partition in topic.partitions):
+    if electing := sum(partition.electing for topic in kafka.topics_in_use for partition in topic.partitions):
         text = f"{count(electing, 'partition')} can't be used until the controller elects another leader."
         yield Problem(Rule.UNAVAILABLE, text, "election", Severity.CRITICAL, znodes.path("controller"), brief=True)
 
@@ -448,11 +460,11 @@ def _check_replication(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
         if not broker.live:
             text = f"Broker {broker.id} is missing: it has {count(broker.replicas, 'replica')}, but isn't registered."
             yield Problem(Rule.MEMBER_MISSING, text, f"broker {broker.id}", path=znodes.path("brokers/ids"))
-    if below := sum(topic.below_min_isr or 0 for topic in kafka.kept):
-        text = f"{count(below, 'partition')} can't be written with acks=all: too few replicas are in sync."
+    if unwritable := sum(topic.below_min_isr_count or 0 for topic in kafka.topics_in_use):
+        text = f"{count(unwritable, 'partition')} can't be written with acks=all: too few replicas are in sync."
         yield Problem(Rule.BEHIND, text, "min.insync.replicas")
-    if behind := sum(topic.under_replicated for topic in kafka.kept):
-        text = f"{count(behind, 'partition')} {'is' if behind == 1 else 'are'} under-replicated."
+    if under_replicated := sum(topic.under_replicated_count for topic in kafka.topics_in_use):
+        text = f"{count(under_replicated, 'partition')} {'is' if under_replicated == 1 else 'are'} under-replicated."
         yield Problem(Rule.BEHIND, text, "under-replicated")
 
 
@@ -474,7 +486,9 @@ def _check_deletions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
 
     if waiting_topics:
         verb = "returns" if len(missing_ids) == 1 else "return"
-        text = f"{count(waiting_topics, 'topic')} can't be deleted until {_name_brokers(sorted(missing_ids))} {verb}."
+        text = (
+            f"{count(waiting_topics, 'topic')} can't be deleted until {_describe_brokers(sorted(missing_ids))} {verb}."
+        )
         yield Problem(Rule.BEHIND, text, "deletion", path=znodes.path("admin/delete_topics"))
 
 
@@ -486,8 +500,8 @@ def _check_reassignments(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
         yield Problem(Rule.BEHIND, text, f"reassignment {reason}", path=znodes.path("brokers/topics"))
 
     # A rate has no effect without a list of replicas, nor the list without a rate.
-    texts = " ".join(setting.text for setting in kafka.throttles)
-    if "throttled.rate" in texts and "throttled.replicas" in texts and not kafka.reassignments:
+    throttle_texts = " ".join(setting.text for setting in kafka.throttles)
+    if "throttled.rate" in throttle_texts and "throttled.replicas" in throttle_texts and not kafka.reassignments:
         text = (
             "Replication is still throttled, though no partition is being reassigned, so a broker may never catch up "
             "after a restart. kafka-reassign-partitions.sh --verify, with the file of the last reassignment, removes "
@@ -497,12 +511,16 @@ def _check_reassignments(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
 
 
 def _summarize(kafka: Kafka) -> str:
-    topics = kafka.kept
-    if kafka.kraft == UNWRITTEN:
+    topics = kafka.topics_in_use
+    if kafka.kraft == KRAFT_STOPPED_WRITING:
         return f"{count(len(topics), 'topic')}, no longer written by the KRaft controller"
 
-    live = sum(broker.live for broker in kafka.brokers)
-    parts = [f"{live} of {len(kafka.brokers)} brokers" if live < len(kafka.brokers) else count(live, "broker")]
+    live_count = sum(broker.live for broker in kafka.brokers)
+    parts = [
+        f"{live_count} of {len(kafka.brokers)} brokers"
+        if live_count < len(kafka.brokers)
+        else count(live_count, "broker")
+    ]
     parts += _describe_partitions(kafka) or [count(len(topics), "topic")]
     if kafka.kraft:
         parts.append("migrating to KRaft")
@@ -513,46 +531,47 @@ def _summarize(kafka: Kafka) -> str:
 
 def _describe_partitions(kafka: Kafka) -> list[str]:
     """Return what is unusual about the partitions, the worst first."""
-    topics = kafka.kept
+    topics = kafka.topics_in_use
     parts = []
-    if offline := sum(len(topic.offline) for topic in topics):
+    if offline := sum(len(topic.offline_partitions) for topic in topics):
         parts.append(f"{count(offline, 'partition')} offline")
-    if behind := sum(topic.under_replicated for topic in topics):
-        parts.append(f"{behind:,} under-replicated")
-    if refusing := kafka.may_refuse_writes:
+    if under_replicated := sum(topic.under_replicated_count for topic in topics):
+        parts.append(f"{under_replicated:,} under-replicated")
+    if refusing := kafka.topics_with_too_few_replicas:
         parts.append(f"{count(len(refusing), 'topic')} may refuse acks=all")
-    if moving := sum(topic.moving for topic in topics):
-        parts.append(f"{moving:,} being reassigned")
-    if unknown := sum(topic.unknown for topic in topics):
-        parts.append(f"{count(unknown, 'partition')} not read")
+    if reassigning := sum(topic.reassigning_count for topic in topics):
+        parts.append(f"{reassigning:,} being reassigned")
+    if unread := sum(topic.unread_count for topic in topics):
+        parts.append(f"{count(unread, 'partition')} not read")
     return parts
 
 
-def _read_settings(znodes: Znodes, kinds: Iterable[str], *prefixes: str) -> Iterator[KafkaSetting]:
+def _read_settings(znodes: Znodes, entity_types: Iterable[str], *prefixes: str) -> Iterator[KafkaSetting]:
     """Return the settings whose names begin with one of the prefixes. Those of users are secrets, so without values."""
-    for kind in kinds:
-        for name in znodes.names(f"config/{kind}"):
-            path = f"config/{kind}/{name}"
+    for entity_type in entity_types:
+        for name in znodes.names(f"config/{entity_type}"):
+            path = f"config/{entity_type}/{name}"
             settings = znodes.json(path).fields("config")
             for key in sorted(key for key in settings if key.startswith(prefixes)):
-                value = "" if kind == "users" else f" = {settings.text(key)[:80]}"
-                yield KafkaSetting(f"{kind[:-1]} {unquote(name)}: {key}{value}", znodes.path(path))
+                value = "" if entity_type == "users" else f" = {settings.text(key)[:80]}"
+                yield KafkaSetting(f"{entity_type.removesuffix('s')} {unquote(name)}: {key}{value}", znodes.path(path))
 
 
 def _read_permissions(znodes: Znodes) -> Iterator[KafkaSetting]:
     """Describe each ACL in words: "alice may read topic orders"."""
-    extended = ((f"kafka-acl-extended/{name}", name) for name in znodes.names("kafka-acl-extended"))
-    for base, pattern in [("kafka-acl", ""), *extended]:
-        for kind in znodes.names(base):
-            for name in znodes.names(f"{base}/{kind}"):
-                path = f"{base}/{kind}/{name}"
-                resource = (
-                    f"{_split_camel_case(kind)} {name}"
-                    if not pattern
-                    else f"{_split_camel_case(kind)}s that begin with {name}"
-                )
-                for acl in znodes.json(path).objects("acls"):
-                    yield KafkaSetting(_describe_acl(acl, resource), znodes.path(path))
+    yield from _read_acls(znodes, "kafka-acl", names_are_prefixes=False)
+    for pattern_type in znodes.names("kafka-acl-extended"):
+        yield from _read_acls(znodes, f"kafka-acl-extended/{pattern_type}", names_are_prefixes=True)
+
+
+def _read_acls(znodes: Znodes, root: str, *, names_are_prefixes: bool) -> Iterator[KafkaSetting]:
+    for resource_type in znodes.names(root):
+        noun = _split_camel_case(resource_type)
+        for name in znodes.names(f"{root}/{resource_type}"):
+            path = f"{root}/{resource_type}/{name}"
+            resource = f"{noun}s that begin with {name}" if names_are_prefixes else f"{noun} {name}"
+            for acl in znodes.json(path).objects("acls"):
+                yield KafkaSetting(_describe_acl(acl, resource), znodes.path(path))
 
 
 def _describe_acl(acl: Fields, resource: str) -> str:
@@ -577,7 +596,7 @@ def _split_camel_case(name: str) -> str:
     return re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).lower()
 
 
-QUOTAS = {
+QUOTA_TEMPLATES = {
     "producer_byte_rate": "may produce {} bytes/s",
     "consumer_byte_rate": "may consume {} bytes/s",
     "request_percentage": "may use {} % of the time of request threads",
@@ -590,22 +609,22 @@ def _read_quotas(znodes: Znodes) -> Iterator[KafkaSetting]:
     for kind, noun in (("users", "user"), ("clients", "client"), ("ips", "address")):
         for name in znodes.names(f"config/{kind}"):
             path = f"config/{kind}/{name}"
-            yield from _read_entity_quotas(znodes, path, _name_entity(noun, name))
+            yield from _read_entity_quotas(znodes, path, _describe_entity(noun, name))
             for client in znodes.names(f"{path}/clients"):
                 yield from _read_entity_quotas(
                     znodes,
                     f"{path}/clients/{client}",
-                    f"{_name_entity(noun, name)} as {_name_entity('client', client)}",
+                    f"{_describe_entity(noun, name)} as {_describe_entity('client', client)}",
                 )
 
 
-def _name_entity(noun: str, name: str) -> str:
+def _describe_entity(noun: str, name: str) -> str:
     return f"any other {noun}" if name == "<default>" else f"{noun} {unquote(name)}"
 
 
 def _read_entity_quotas(znodes: Znodes, path: str, entity: str) -> Iterator[KafkaSetting]:
     settings = znodes.json(path).fields("config")
-    for key, template in QUOTAS.items():
+    for key, template in QUOTA_TEMPLATES.items():
         if key in settings:
             number = parse_integer(settings.text(key).removesuffix(".0"))
             limit = settings.text(key) if number is None else f"{number:,}"
@@ -614,12 +633,12 @@ def _read_entity_quotas(znodes: Znodes, path: str, entity: str) -> Iterator[Kafk
 
 def _read_config_changes(znodes: Znodes) -> Iterator[KafkaSetting]:
     """Return recent configuration changes, newest first. Kafka keeps them for about 15 minutes."""
-    seen = {""}
+    seen_entities = {""}  # so that changes without an entity are skipped
     for name in reversed(znodes.names("config/changes")):
         stat = znodes.stat(f"config/changes/{name}")
         entity = znodes.json(f"config/changes/{name}").text("entity_path")
-        if entity not in seen and stat is not None:
-            seen.add(entity)
+        if entity not in seen_entities and stat is not None:
+            seen_entities.add(entity)
             yield KafkaSetting(unquote(entity), znodes.path(f"config/{entity}"), stat.ctime)
 
 

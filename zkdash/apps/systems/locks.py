@@ -7,6 +7,7 @@ kazoo.recipe.lock of kazoo 2.
 from __future__ import annotations
 
 import enum
+import math
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -14,32 +15,32 @@ from dataclasses import dataclass, replace
 from graphlib import CycleError, TopologicalSorter
 from itertools import islice, pairwise, product
 
-from zkdash.apps.application import Names, application_type
+from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Model, NamedPart, Problem, Reading, Rule, TimedProblem, Znodes, parse_integer
 from zkdash.common.words import count
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
-ENTRY = re.compile(
+ENTRY_NAME = re.compile(
     r"(?P<recipe>__READ__|__WRIT__|-lock-|-latch-|-lease-|__r?lock__|(?<!\d))(?P<number>\d{10})\Z", re.ASCII
 )
-CURATOR = ("__READ__", "__WRIT__", "-lock-", "-latch-", "-lease-")
-SHARED = ("__READ__", "__rlock__")
-KAZOO_QUEUE = "-__lock__"
+CURATOR_MARKERS = ("__READ__", "__WRIT__", "-lock-", "-latch-", "-lease-")
+READER_MARKERS = ("__READ__", "__rlock__")
+KAZOO_QUEUE_SUFFIX = "-__lock__"
 """The suffix of the znode in which kazoo's clients wait for a semaphore."""
-PERSISTENT = re.compile(r"(?:queue-|entry-\d+-|qn-|log-|config_change_|change_)\d{10}\Z")
+TASK_ENTRY_NAME = re.compile(r"(?:queue-|entry-\d+-|qn-|log-|config_change_|change_)\d{10}\Z")
 """Entries of queues that contain tasks instead of waiting clients."""
-PARTICIPANTS = "/migration-coordinator/participants"
+PULSAR_PARTICIPANTS_PATH = "/migration-coordinator/participants"
 """Where clients of Pulsar's metadata register, also in a store that several Pulsar clusters share. They don't wait."""
-OTHERS_MAX = 100
+MAX_ENTRIES_OF_UNKNOWN_RECIPE = 100
 """If a queue of an unknown recipe has more entries than this, they are probably not waiting clients."""
-ENTRIES_MAX = 200
+MAX_ENTRIES = 200
 """The maximum number of entries to read from a queue, starting with the first."""
-ROLES_MAX = 1000
+MAX_REMEMBERED_ROLES = 1000
 """How many roles of earlier owners are remembered."""
-DATA_CHARS = 200
-CYCLES_MAX = 10
+MAX_DATA_CHARS = 200
+MAX_DEADLOCKS = 10
 
 
 class QueueKind(enum.StrEnum):
@@ -66,9 +67,9 @@ class Entry:
     since: int
 
     @property
-    def tail(self) -> str:
+    def recipe_marker(self) -> str:
         """The part of the znode name before the sequence number, which identifies the recipe."""
-        match = ENTRY.search(self.path)
+        match = ENTRY_NAME.search(self.path)
         return match["recipe"] if match else ""
 
 
@@ -109,9 +110,12 @@ class Locks(Model):
 
     queues: tuple[Queue, ...]
 
-    def within(self, sees: Callable[[str], bool]) -> Locks | None:
-        seen = [queue for queue in self.queues if sees(queue.path) and all(sees(entry.path) for entry in queue.entries)]
-        return _build_model(seen) if seen else None
+    def within(self, is_visible: Callable[[str], bool]) -> Locks | None:
+        visible_queues = []
+        for queue in self.queues:
+            if is_visible(queue.path) and all(is_visible(entry.path) for entry in queue.entries):
+                visible_queues.append(queue)
+        return _build_model(visible_queues) if visible_queues else None
 
     def named_parts(self, root: str) -> Iterable[NamedPart]:
         return (NamedPart(queue.kind, queue.path, queue.path) for queue in self.queues)
@@ -121,7 +125,7 @@ class Locks(Model):
             since = queue.held_since
             earliest = queue.held_earliest
             if queue.kind in (QueueKind.LOCK, QueueKind.READ_WRITE_LOCK) and since is not None and earliest is not None:
-                text = f"{_name_client(queue.holders[0])} has held {queue.path} for"
+                text = f"{_describe_client(queue.holders[0])} has held {queue.path} for"
                 yield TimedProblem(Rule.LOCK_HELD, text, since, earliest)
 
     def find_queue(self, path: str) -> Queue | None:
@@ -132,25 +136,33 @@ class Locks(Model):
         return None
 
 
-def _looks_like_root(names: Names, path: str) -> bool:
+def _looks_like_root(child_names: ChildNames, path: str) -> bool:
     """Return whether a znode looks like a queue of clients: it has entries, or belongs to a kazoo semaphore."""
-    if path.endswith(KAZOO_QUEUE) or f"{paths.last_name(path)}{KAZOO_QUEUE}" in names.of(paths.parent(path) or "/"):
+    siblings = child_names.get_children(paths.parent(path) or "/")
+    is_kazoo_semaphore = f"{paths.last_name(path)}{KAZOO_QUEUE_SUFFIX}" in siblings
+    if is_kazoo_semaphore or path.endswith(KAZOO_QUEUE_SUFFIX):
         return True
-    if path.endswith(PARTICIPANTS):
+    if path.endswith(PULSAR_PARTICIPANTS_PATH):
         return False
-    entries = [match for name in names.of(path) if (match := ENTRY.search(name)) and not PERSISTENT.search(name)]
-    return any(match["recipe"] for match in entries) or 0 < len(entries) <= OTHERS_MAX
+
+    recipe_markers = []
+    for name in child_names.get_children(path):
+        if (match := ENTRY_NAME.search(name)) and not TASK_ENTRY_NAME.search(name):
+            recipe_markers.append(match["recipe"])  # "" for an unknown recipe
+    return any(recipe_markers) or 0 < len(recipe_markers) <= MAX_ENTRIES_OF_UNKNOWN_RECIPE
 
 
 def _read_model(reading: Reading) -> Locks | None:
-    by_root = {znodes.root: znodes for znodes in reading.places}
-    before = {queue.path: queue for queue in reading.before.queues} if isinstance(reading.before, Locks) else {}
+    subtree_by_root = {znodes.root: znodes for znodes in reading.places}
+    previous_queues = (
+        {queue.path: queue for queue in reading.before.queues} if isinstance(reading.before, Locks) else {}
+    )
 
     queues = []
-    for znodes in by_root.values():
-        queue = _read_any_recipe(znodes, by_root)
+    for znodes in subtree_by_root.values():
+        queue = _read_any_recipe(znodes, subtree_by_root)
         if queue is not None and queue.entries:
-            queues.append(_add_hold_times(queue, znodes, before.get(queue.path), reading))
+            queues.append(_add_hold_times(queue, znodes, previous_queues.get(queue.path), reading))
     if not queues:
         return None
 
@@ -158,62 +170,65 @@ def _read_model(reading: Reading) -> Locks | None:
     if reading.before is None:
         return locks
     # A client that has lost its session is named afterwards.
-    earlier_roles = dict(list(reading.before.owner_roles.items())[-ROLES_MAX:])
+    earlier_roles = dict(list(reading.before.owner_roles.items())[-MAX_REMEMBERED_ROLES:])
     return replace(locks, owner_roles={**earlier_roles, **locks.owner_roles})
 
 
-def _read_any_recipe(znodes: Znodes, by_root: Mapping[str, Znodes]) -> Queue | None:
+def _read_any_recipe(znodes: Znodes, subtree_by_root: Mapping[str, Znodes]) -> Queue | None:
     """Read a queue or a semaphore. The latter has two znodes, and the one with its waiting clients returns None."""
     parent = paths.parent(znodes.root) or "/"
     name = paths.last_name(znodes.root)
 
-    if name == "locks" and paths.join(parent, "leases") in by_root:
-        return None
-    if f"{znodes.root}{KAZOO_QUEUE}" in by_root:
-        return _read_kazoo_semaphore(znodes, by_root[f"{znodes.root}{KAZOO_QUEUE}"])
-    if name.endswith(KAZOO_QUEUE):
-        return None
+    if name == "locks" and paths.join(parent, "leases") in subtree_by_root:
+        return None  # the waiting clients of a Curator semaphore, which are read with its leases
+    if f"{znodes.root}{KAZOO_QUEUE_SUFFIX}" in subtree_by_root:
+        return _read_kazoo_semaphore(znodes, subtree_by_root[f"{znodes.root}{KAZOO_QUEUE_SUFFIX}"])
+    if name.endswith(KAZOO_QUEUE_SUFFIX):
+        return None  # the same for kazoo
     if name == "leases" and any("-lease-" in lease for lease in znodes.names()):
-        return _read_curator_semaphore(znodes, by_root.get(paths.join(parent, "locks")))
+        return _read_curator_semaphore(znodes, subtree_by_root.get(paths.join(parent, "locks")))
     return _read_queue(znodes)
 
 
 def _read_queue(znodes: Znodes) -> Queue:
     entries = _read_entries(znodes)
-    recipes = {match["recipe"] for name in znodes.names() if (match := ENTRY.search(name))}
-    shared = bool(recipes & {"__READ__", "__WRIT__", "__rlock__"})
+    recipe_markers = {match["recipe"] for name in znodes.names() if (match := ENTRY_NAME.search(name))}
+    kind = _guess_kind(znodes.root, entries, recipe_markers)
+
+    # All readers at the front hold the lock, or else only the first entry.
     leading_readers = next((index for index, entry in enumerate(entries) if not entry.shared), len(entries))
-    kind = _guess_kind(znodes.root, entries, recipes, shared)
-    holder_count = (
-        0 if kind is QueueKind.QUEUE else max(1, leading_readers)
-    )  # all readers at the front, or only the first entry
-    ordered = tuple(replace(entry, holds=index < holder_count) for index, entry in enumerate(entries))
-    return Queue(znodes.root, kind, _name_library(recipes), ordered)
+    holder_count = 0 if kind is QueueKind.QUEUE else max(1, leading_readers)
+    marked_entries = tuple(replace(entry, holds=index < holder_count) for index, entry in enumerate(entries))
+    return Queue(path=znodes.root, kind=kind, recipe=_guess_library(recipe_markers), entries=marked_entries)
 
 
-def _guess_kind(path: str, entries: Iterable[Entry], recipes: set[str], shared: bool) -> QueueKind:
-    if shared:
+def _guess_kind(path: str, entries: Iterable[Entry], recipe_markers: set[str]) -> QueueKind:
+    if recipe_markers & {"__READ__", "__WRIT__", "__rlock__"}:
         return QueueKind.READ_WRITE_LOCK
     # A Curator LeaderSelector and a kazoo Election look like locks.
-    if "-latch-" in recipes or re.search(r"leader|elect|master", path, re.IGNORECASE):
+    if "-latch-" in recipe_markers or re.search(r"leader|elect|master", path, re.IGNORECASE):
         return QueueKind.ELECTION
-    is_lock = any(recipes) or any(re.search("lock|mutex", entry.path, re.IGNORECASE) for entry in entries)
+    is_lock = any(recipe_markers) or any(re.search("lock|mutex", entry.path, re.IGNORECASE) for entry in entries)
     return QueueKind.LOCK if is_lock else QueueKind.QUEUE
 
 
-def _name_library(recipes: set[str]) -> str:
-    if recipes & set(CURATOR):
+def _guess_library(recipe_markers: set[str]) -> str:
+    if recipe_markers & set(CURATOR_MARKERS):
         return "Curator"
-    return "kazoo" if recipes & {"__lock__", "__rlock__"} else ""
+    return "kazoo" if recipe_markers & {"__lock__", "__rlock__"} else ""
 
 
 def _read_curator_semaphore(leases: Znodes, locks: Znodes | None) -> Queue:
     """Read a Curator semaphore. A client stays in `locks` until it knows that its lease is within the limit."""
     waiting = _read_entries(locks) if locks is not None else []
-    holding = _read_entries(leases)
-    trying_session = waiting[0].session if waiting else None
-    unconfirmed_lease = next((lease for lease in reversed(holding) if lease.session == trying_session), None)
-    holders = [replace(lease, holds=True) for lease in holding if lease is not unconfirmed_lease]
+    lease_entries = _read_entries(leases)
+
+    # The first waiting client creates its lease before it knows whether that is within the limit.
+    first_waiting_session = waiting[0].session if waiting else None
+    unconfirmed_lease = next(
+        (lease for lease in reversed(lease_entries) if lease.session == first_waiting_session), None
+    )
+    holders = [replace(lease, holds=True) for lease in lease_entries if lease is not unconfirmed_lease]
     path = paths.parent(leases.root) or "/"
     return Queue(path, QueueKind.SEMAPHORE, "Curator", (*holders, *waiting))
 
@@ -231,16 +246,17 @@ def _read_entries(znodes: Znodes) -> list[Entry]:
         stat = znodes.stat(name)
         if stat is None or not stat.ephemeralOwner:
             continue
-        entry = ENTRY.search(name)
-        number = int(entry["number"]) if entry else None
-        shared = entry is not None and entry["recipe"] in SHARED
-        data = znodes.text(name)[:DATA_CHARS]
+
+        match = ENTRY_NAME.search(name)
+        number = int(match["number"]) if match else None
+        is_reader = match is not None and match["recipe"] in READER_MARKERS
+        data = znodes.text(name)[:MAX_DATA_CHARS]
         entries.append(
             Entry(
                 path=znodes.path(name),
                 number=number,
                 holds=False,
-                shared=shared,
+                shared=is_reader,
                 data=data,
                 session=hex_id(stat.ephemeralOwner),
                 since=stat.ctime,
@@ -249,47 +265,56 @@ def _read_entries(znodes: Znodes) -> list[Entry]:
     return sorted(entries, key=lambda entry: (entry.number is None, entry.number or 0, entry.path))
 
 
-def _add_hold_times(queue: Queue, znodes: Znodes, before: Queue | None, reading: Reading) -> Queue:
+def _add_hold_times(queue: Queue, znodes: Znodes, previous_queue: Queue | None, reading: Reading) -> Queue:
     """Set `held_since` to when the holder joined an empty queue, or else to when zkdash first saw it as the holder."""
     if not queue.holders:
         return queue
 
-    first = queue.holders[0]
+    first_holder = queue.holders[0]
     stat = znodes.stat()
     if stat is not None and stat.cversion == stat.numChildren:  # no child was ever removed
-        return replace(queue, held_since=first.since, held_earliest=first.since)
-    if before is None or before.held_since is None:
-        return replace(queue, held_since=reading.at, at_least=True, held_earliest=first.since)
-    if first.path not in {holder.path for holder in before.holders}:  # the holder has changed since the last read
-        earliest = max(first.since, reading.before_at)
+        return replace(queue, held_since=first_holder.since, held_earliest=first_holder.since)
+    if previous_queue is None or previous_queue.held_since is None:
+        return replace(queue, held_since=reading.at, at_least=True, held_earliest=first_holder.since)
+
+    has_holder_changed = all(holder.path != first_holder.path for holder in previous_queue.holders)
+    if has_holder_changed:
+        earliest = max(first_holder.since, reading.before_at)
         return replace(queue, held_since=reading.at, at_least=True, held_earliest=earliest)
-    return replace(queue, held_since=before.held_since, at_least=before.at_least, held_earliest=before.held_earliest)
+    return replace(
+        queue,
+        held_since=previous_queue.held_since,
+        at_least=previous_queue.at_least,
+        held_earliest=previous_queue.held_earliest,
+    )
 
 
 def _build_model(queues: Iterable[Queue]) -> Locks:
-    ordered = sorted(
-        queues, key=lambda queue: (queue.kind is QueueKind.ELECTION, queue.waiting_since or 1 << 62, queue.path)
+    sorted_queues = sorted(
+        queues, key=lambda queue: (queue.kind is QueueKind.ELECTION, queue.waiting_since or math.inf, queue.path)
     )
-    exclusive = [queue for queue in ordered if queue.kind in (QueueKind.LOCK, QueueKind.READ_WRITE_LOCK)]
-    cycles = list(islice(find_deadlocks(exclusive), CYCLES_MAX))
-    waits = [queue.waiting_since for queue in ordered if queue.kind is not QueueKind.ELECTION and queue.waiting_since]
+    locks = [queue for queue in sorted_queues if queue.kind in (QueueKind.LOCK, QueueKind.READ_WRITE_LOCK)]
+    cycles = list(islice(find_deadlocks(locks), MAX_DEADLOCKS))
+    wait_start_times = [
+        queue.waiting_since for queue in sorted_queues if queue.kind is not QueueKind.ELECTION and queue.waiting_since
+    ]
 
-    parts = _count_kinds(ordered)
+    parts = _describe_counts_by_kind(sorted_queues)
     if cycles:
         parts.insert(0, "possible deadlock")
-    if waits:
-        parts.append("longest wait")
+    if wait_start_times:
+        parts.append("longest wait")  # pages append the duration
 
     return Locks(
         summary=", ".join(parts),
         problems=tuple(_describe_deadlock(cycle) for cycle in cycles),
-        since=min(waits, default=None),
-        queues=tuple(ordered),
-        owner_roles=_name_owner_roles(ordered),
+        since=min(wait_start_times, default=None),
+        queues=tuple(sorted_queues),
+        owner_roles=_list_owner_roles(sorted_queues),
     )
 
 
-def _count_kinds(queues: Sequence[Queue]) -> list[str]:
+def _describe_counts_by_kind(queues: Sequence[Queue]) -> list[str]:
     kinds_by_noun = {
         "lock": (QueueKind.LOCK, QueueKind.READ_WRITE_LOCK),
         "semaphore": (QueueKind.SEMAPHORE,),
@@ -303,7 +328,7 @@ def _count_kinds(queues: Sequence[Queue]) -> list[str]:
     return parts
 
 
-def _name_owner_roles(queues: Iterable[Queue]) -> dict[str, str]:
+def _list_owner_roles(queues: Iterable[Queue]) -> dict[str, str]:
     roles = {}
     for queue in queues:
         if queue.kind in (QueueKind.ELECTION, QueueKind.QUEUE):
@@ -315,38 +340,39 @@ def _name_owner_roles(queues: Iterable[Queue]) -> dict[str, str]:
 
 def _describe_deadlock(cycle: Sequence[tuple[Entry, Queue]]) -> Problem:
     """Describe a deadlock. `cycle` contains each client with the queue that it's waiting in."""
-    waits = [f"{_name_client(entry)} waits for {queue.path}" for entry, queue in cycle]
+    waits = [f"{_describe_client(entry)} waits for {queue.path}" for entry, queue in cycle]
     text = f"Possible deadlock: {'; '.join(waits)}, and each holds what the one before waits for."
     subject = " ".join(sorted(queue.path for _, queue in cycle))
-    return Problem(Rule.DEADLOCK, text, subject, Severity.CRITICAL, cycle[0][1].path)
+    _, first_queue = cycle[0]
+    return Problem(Rule.DEADLOCK, text, subject, Severity.CRITICAL, first_queue.path)
 
 
-def _name_client(entry: Entry) -> str:
+def _describe_client(entry: Entry) -> str:
     return entry.data or f"session {entry.session}"
 
 
 def find_deadlocks(queues: Sequence[Queue]) -> Iterator[list[tuple[Entry, Queue]]]:
     """Find sessions that wait for each other in a cycle. Waiting for a thread of the same session doesn't count."""
-    waiting = {entry.session for queue in queues for entry in queue.waiting}
-    waits = {}
+    waiting_sessions = {entry.session for queue in queues for entry in queue.waiting}
+    wait_by_edge = {}
     for queue in queues:
-        waiting_holders = [holder for holder in queue.holders if holder.session in waiting]
+        waiting_holders = [holder for holder in queue.holders if holder.session in waiting_sessions]
         for entry, holder in product(queue.waiting, waiting_holders):
             if holder.session != entry.session:
-                waits[entry.session, holder.session] = (entry, queue)
+                wait_by_edge[entry.session, holder.session] = (entry, queue)
 
     while True:
-        needs: dict[str, set[str]] = defaultdict(set)
-        for session, holder_session in waits:
-            needs[session].add(holder_session)
+        holders_by_waiter: dict[str, set[str]] = defaultdict(set)
+        for session, holder_session in wait_by_edge:
+            holders_by_waiter[session].add(holder_session)
         try:
-            TopologicalSorter(needs).prepare()
+            TopologicalSorter(holders_by_waiter).prepare()
         except CycleError as error:
-            circle = list(pairwise(reversed(error.args[1])))
-            yield [waits[step] for step in circle]
-            del waits[circle[0]]
+            cycle_edges = list(pairwise(reversed(error.args[1])))
+            yield [wait_by_edge[edge] for edge in cycle_edges]
+            del wait_by_edge[cycle_edges[0]]  # break this cycle to find the next one
         else:
             return
 
 
-APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root, children_max=ENTRIES_MAX)
+APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root, children_max=MAX_ENTRIES)

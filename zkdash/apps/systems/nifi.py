@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from zkdash.apps.application import Names, application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.apps.application import ChildNames, application_type
+from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
-ROLES = {
+EFFECT_BY_MISSING_ROLE = {
     "Cluster Coordinator": "nodes can't join, and flows can't be changed",
     "Primary Node": "processors that run only on the primary node stand still",
 }
@@ -33,35 +33,42 @@ class NiFi(Model):
         return Membership(frozenset(f"node {name}" for name in self.nodes), roles)
 
 
-def _looks_like_root(names: Names, path: str) -> bool:
-    return "leaders" in names.of(path) and bool(ROLES.keys() & names.of(paths.join(path, "leaders")))
+def _looks_like_root(child_names: ChildNames, path: str) -> bool:
+    if "leaders" not in child_names.get_children(path):
+        return False
+    return any(role in EFFECT_BY_MISSING_ROLE for role in child_names.get_children(paths.join(path, "leaders")))
 
 
 def _read_model(reading: Reading) -> NiFi:
     znodes = reading.root
-    candidates = {role: _read_candidates(znodes, f"leaders/{role}") for role in ROLES}
-    leaders = {role: next(iter(nodes), "") for role, nodes in candidates.items()}
-    nodes = tuple(sorted({node for nodes in candidates.values() for node in nodes}))
-    missing = [role for role, leader in leaders.items() if not leader]
+    nodes: set[str] = set()
+    leader_by_role = {}
+    for role in EFFECT_BY_MISSING_ROLE:
+        candidates = _read_candidates(znodes, f"leaders/{role}")
+        nodes.update(candidates)
+        leader_by_role[role] = candidates[0] if candidates else ""
+
+    summary_parts = [count(len(nodes), "node")]
+    problems = []
+    for role, leader in leader_by_role.items():
+        if not leader:
+            summary_parts.append(f"no {role.lower()}")
+            text = f"There is no {role.lower()}: {EFFECT_BY_MISSING_ROLE[role]}."
+            path = znodes.path("leaders")
+            problems.append(Problem(Rule.UNAVAILABLE, text, role, Severity.CRITICAL, path, brief=bool(nodes)))
 
     return NiFi(
-        summary=", ".join([count(len(nodes), "node"), *(f"no {role.lower()}" for role in missing)]),
-        problems=tuple(
-            Problem(
-                Rule.UNAVAILABLE, f"There is no {role.lower()}: {ROLES[role]}.", role, Severity.CRITICAL,
-                znodes.path("leaders"), brief=bool(nodes),
-            )
-            for role in missing
-        ),
-        coordinator=leaders["Cluster Coordinator"],
-        primary=leaders["Primary Node"],
-        nodes=nodes,
-    )  # fmt: skip
+        summary=", ".join(summary_parts),
+        problems=tuple(problems),
+        coordinator=leader_by_role["Cluster Coordinator"],
+        primary=leader_by_role["Primary Node"],
+        nodes=tuple(sorted(nodes)),
+    )
 
 
 def _read_candidates(znodes: Znodes, path: str) -> list[str]:
     """Return the addresses in an election, of which the first one leads."""
-    return [znodes.text(f"{path}/{name}") for name in sorted(znodes.names(path), key=lambda name: name[-10:])]
+    return [znodes.text(f"{path}/{name}") for name in sort_by_sequence_number(znodes.names(path))]
 
 
 APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root)

@@ -14,7 +14,7 @@ from zkdash.common.words import count
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
 
-LAST_FAILOVERS = 10
+MAX_FAILOVERS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ def _read_model(reading: Reading) -> Patroni:
         missing=missing,
         paused=paused,
         sync_standby=standby,
-        failovers=tuple(_read_failovers(znodes))[:LAST_FAILOVERS],
+        failovers=tuple(_read_failovers(znodes))[:MAX_FAILOVERS],
     )
 
 
@@ -97,16 +97,16 @@ def _read_member(znodes: Znodes, name: str, primary_lsn: int | None) -> PatroniM
     fields = znodes.json(f"members/{name}")
     replayed_lsn = fields.number("replay_lsn") if "replay_lsn" in fields else fields.number("xlog_location")
     lag = None if primary_lsn is None or replayed_lsn is None else max(0, primary_lsn - replayed_lsn)
-    address = fields.text("conn_url").partition("://")[2].partition("/")[0]
+    user_and_address = fields.text("conn_url").partition("://")[2].partition("/")[0]
 
     return PatroniMember(
-        name,
-        fields.text("role"),
-        fields.text("state"),
-        address.rpartition("@")[2],
-        fields.text("version"),
-        fields.number("timeline"),
-        lag,
+        name=name,
+        role=fields.text("role"),
+        state=fields.text("state"),
+        address=user_and_address.rpartition("@")[2],
+        version=fields.text("version"),
+        timeline=fields.number("timeline"),
+        lag=lag,
     )
 
 
@@ -118,25 +118,29 @@ def _find_problems(
     for name in missing:
         text = f"{name} is missing. Its replication slot is still kept."
         yield Problem(Rule.MEMBER_MISSING, text, name, path=znodes.path("members"))
-    timeline = next((member.timeline for member in members if member.name == primary), None)
+    primary_timeline = next((member.timeline for member in members if member.name == primary), None)
     for member in members:
         path = znodes.path(f"members/{member.name}")
         if member.state not in ("running", "streaming", "in archive recovery", ""):
             yield Problem(Rule.BEHIND, f"{member.name} is {member.state}.", member.name, path=path)
-        elif timeline is not None and member.timeline is not None and member.timeline < timeline:
-            text = f"{member.name} is on timeline {member.timeline}, the primary on {timeline}."
+        elif primary_timeline is not None and member.timeline is not None and member.timeline < primary_timeline:
+            text = f"{member.name} is on timeline {member.timeline}, the primary on {primary_timeline}."
             yield Problem(Rule.BEHIND, text, member.name, path=path)
 
 
 def _read_failovers(znodes: Znodes) -> Iterator[Failover]:
     """Return the changes of the primary, newest first."""
+    # An entry has the timeline, its last LSN and the reason. Newer versions add the time and the new leader.
     for entry in reversed(znodes.array("history")):
-        if isinstance(entry, list) and len(entry) >= 3 and (timeline := parse_integer(str(entry[0]))) is not None:
+        if not isinstance(entry, list) or len(entry) < 3:
+            continue
+        timeline = parse_integer(str(entry[0]))
+        if timeline is not None:
             yield Failover(
-                timeline,
-                str(entry[2]),
-                parse_iso_time(str(entry[3])) if len(entry) > 3 else None,
-                str(entry[4]) if len(entry) > 4 else "",
+                timeline=timeline,
+                reason=str(entry[2]),
+                at=parse_iso_time(str(entry[3])) if len(entry) > 3 else None,
+                leader=str(entry[4]) if len(entry) > 4 else "",
             )
 
 

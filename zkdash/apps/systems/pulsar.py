@@ -9,19 +9,19 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 
-from zkdash.apps.application import Names, application_type
+from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.words import count
 from zkdash.zookeeper.states import Severity
 
-LEADERS = ("loadbalance/extension/leader", "loadbalance/leader")
+LEADER_PATHS = ("loadbalance/extension/leader", "loadbalance/leader")
 """The znodes of the leader with the extensible load manager, and with the others."""
-BESIDE_TOPICS = frozenset({"admin", "bookies", "loadbalance", "namespace"})
+TYPICAL_ROOT_CHILDREN = frozenset({"admin", "bookies", "loadbalance", "namespace"})
 """Pulsar has at least one of these beside `managed-ledgers`. The last two are containers, which ZooKeeper may delete
 when no broker runs.
 """
-MIGRATION = "pulsar/migration-coordinator/migration"
-MIGRATIONS = {
+MIGRATION_PATH = "pulsar/migration-coordinator/migration"
+TEXT_BY_MIGRATION_PHASE = {
     "PREPARATION": "is being prepared. Until it's finished, the brokers can't change metadata.",
     "COPYING": "is copying the metadata. Until it's finished, the brokers can't change metadata.",
     "COMPLETED": "is complete. The brokers no longer use these znodes.",
@@ -49,24 +49,28 @@ class Pulsar(Model):
         return Membership(frozenset(f"broker {name}" for name in self.brokers), {"leader": self.leader})
 
 
-def _looks_like_root(names: Names, path: str) -> bool:
-    return "managed-ledgers" in names.of(path) and not BESIDE_TOPICS.isdisjoint(names.of(path))
+def _looks_like_root(child_names: ChildNames, path: str) -> bool:
+    return "managed-ledgers" in child_names.get_children(path) and not TYPICAL_ROOT_CHILDREN.isdisjoint(
+        child_names.get_children(path)
+    )
 
 
 def _read_model(reading: Reading) -> Pulsar:
     znodes = reading.root
-    state = znodes.json(MIGRATION)
-    phase = state.text("phase")
-    target = state.text("targetUrl")
-    migration = f"The migration to {target} {MIGRATIONS[phase]}" if phase in MIGRATIONS else ""
+    migration_state = znodes.json(MIGRATION_PATH)
+    phase = migration_state.text("phase")
+    target = migration_state.text("targetUrl")
+    migration = (
+        f"The migration to {target} {TEXT_BY_MIGRATION_PHASE[phase]}" if phase in TEXT_BY_MIGRATION_PHASE else ""
+    )
 
     brokers = {name: znodes.json(f"loadbalance/brokers/{name}") for name in znodes.names("loadbalance/brokers")}
     # The extensible load manager doesn't record the owners in ZooKeeper.
     are_owners_recorded = not any("Extensible" in fields.text("loadManagerClassName") for fields in brokers.values())
-    have_owner = list(_check_bundle_owners(znodes))
+    is_owned_by_bundle = list(_check_bundle_owners(znodes))
 
-    urls = (znodes.json(path).text("serviceUrl") for path in LEADERS)
-    leader = next(filter(None, urls), "").partition("://")[2]
+    leader_urls = (znodes.json(path).text("serviceUrl") for path in LEADER_PATHS)
+    leader = next(filter(None, leader_urls), "").partition("://")[2]
     migrated = phase == "COMPLETED"
 
     problems = []
@@ -79,7 +83,7 @@ def _read_model(reading: Reading) -> Pulsar:
         text = "No broker leads, so load isn't balanced."
         problems.append(Problem(Rule.UNAVAILABLE, text, "leader", path=znodes.path("loadbalance"), brief=True))
     if phase == "FAILED":
-        problems.append(Problem(Rule.ATTENTION, migration, "migration", path=znodes.path(MIGRATION)))
+        problems.append(Problem(Rule.ATTENTION, migration, "migration", path=znodes.path(MIGRATION_PATH)))
 
     return Pulsar(
         summary=f"moved to {target}" if migrated else f"{count(len(brokers), 'broker')}, led by {leader or 'nobody'}",
@@ -88,8 +92,8 @@ def _read_model(reading: Reading) -> Pulsar:
             name: fields.text("brokerVersionString") or fields.text("brokerVersion") for name, fields in brokers.items()
         },
         leader=leader,
-        bundles=len(have_owner),
-        unowned=have_owner.count(False) if are_owners_recorded else None,
+        bundles=len(is_owned_by_bundle),
+        unowned=is_owned_by_bundle.count(False) if are_owners_recorded else None,
         migration=migration,
         migrated=migrated,
     )

@@ -9,18 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from zkdash.apps.application import application_type
 from zkdash.apps.model import Fields, Membership, Model, NamedPart, Problem, Reading, Rule, Znodes, parse_integer
 from zkdash.common.words import count
 from zkdash.zookeeper.states import Severity
 
-STUCK = 100
+MAX_WAITING_OPERATIONS = 100
 """If more operations than this are waiting, the overseer is stuck or overloaded."""
-PULL = "PULL"
+PULL_REPLICA_TYPE = "PULL"
 """The type of replicas that only copy the index, and never lead."""
-LETTERS = {"A": "active", "D": "down", "R": "recovering", "F": "recovery_failed"}
-QUEUES = ("overseer/queue", "overseer/queue-work", "overseer/collection-queue-work")
+STATE_BY_LETTER = {"A": "active", "D": "down", "R": "recovering", "F": "recovery_failed"}
+OVERSEER_QUEUES = ("overseer/queue", "overseer/queue-work", "overseer/collection-queue-work")
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,21 +45,22 @@ class Shard:
     state: str = "active"
 
     @property
-    def active(self) -> bool:
+    def is_active(self) -> bool:
         """Whether it has documents and gets requests."""
         return self.state == "active"
 
     @property
-    def writable(self) -> bool:
+    def is_writable(self) -> bool:
         return any(replica.leader for replica in self.replicas)
 
     @property
-    def electing(self) -> bool:
+    def is_electing(self) -> bool:
         """Whether it has no leader, but a replica that may become it."""
-        return not self.writable and any(replica.serves and replica.type != PULL for replica in self.replicas)
+        has_candidate = any(replica.serves and replica.type != PULL_REPLICA_TYPE for replica in self.replicas)
+        return has_candidate and not self.is_writable
 
     @property
-    def serving(self) -> int:
+    def serving_count(self) -> int:
         return sum(replica.serves for replica in self.replicas)
 
 
@@ -95,17 +97,23 @@ class Solr(Model):
 
 def _read_model(reading: Reading) -> Solr:
     znodes = reading.root
-    live = znodes.names("live_nodes")
-    collections = tuple(_read_collection(znodes, name, frozenset(live)) for name in znodes.names("collections"))
-    active = [(collection.name, shard) for collection in collections for shard in collection.shards if shard.active]
-    used = {replica.node for _, shard in active for replica in shard.replicas}
-    missing = tuple(sorted(used - {*live, ""}))
-    overseer = znodes.json("overseer_elect/leader").text("id").partition("-")[2].rpartition("-n_")[0]
-    waiting = sum(len(znodes.names(queue)) for queue in QUEUES)
-    unavailable = sum(not shard.serving for _, shard in active)
-    read_only = sum(shard.serving > 0 and not shard.writable for _, shard in active)
+    live_nodes = znodes.names("live_nodes")
+    collections = tuple(_read_collection(znodes, name, frozenset(live_nodes)) for name in znodes.names("collections"))
+    active_shards = [
+        (collection.name, shard) for collection in collections for shard in collection.shards if shard.is_active
+    ]
+    nodes_with_replicas = {replica.node for _, shard in active_shards for replica in shard.replicas}
+    missing = tuple(sorted(nodes_with_replicas - {*live_nodes, ""}))
 
-    parts = [f"{len(live)} of {len(live) + len(missing)} nodes" if missing else count(len(live), "node")]
+    overseer_id = znodes.json("overseer_elect/leader").text("id")  # SESSION-NODE-n_SEQUENCE
+    overseer = overseer_id.partition("-")[2].rpartition("-n_")[0]
+    waiting_operations = sum(len(znodes.names(queue)) for queue in OVERSEER_QUEUES)
+    unavailable = sum(not shard.serving_count for _, shard in active_shards)
+    read_only = sum(shard.serving_count > 0 and not shard.is_writable for _, shard in active_shards)
+
+    parts = [
+        f"{len(live_nodes)} of {len(live_nodes) + len(missing)} nodes" if missing else count(len(live_nodes), "node")
+    ]
     if unavailable:
         parts.append(f"{count(unavailable, 'shard')} unavailable")
     if read_only:
@@ -113,96 +121,115 @@ def _read_model(reading: Reading) -> Solr:
     if not unavailable and not read_only:
         parts.append(count(len(collections), "collection"))
 
-    problems = list(_find_problems(znodes, active, missing, live))
-    if waiting > STUCK:
-        text = f"{waiting:,} operations wait for the overseer."
+    problems = list(_find_problems(znodes, active_shards, missing, live_nodes))
+    if waiting_operations > MAX_WAITING_OPERATIONS:
+        text = f"{waiting_operations:,} operations wait for the overseer."
         problems.append(Problem(Rule.BEHIND, text, "overseer", path=znodes.path("overseer")))
 
     return Solr(
         summary=", ".join(parts),
         problems=tuple(problems),
-        nodes=live,
+        nodes=live_nodes,
         missing=missing,
         overseer=overseer,
-        waiting=waiting,
+        waiting=waiting_operations,
         collections=collections,
     )
 
 
-def _read_collection(znodes: Znodes, name: str, live: frozenset[str]) -> Collection:
+def _read_collection(znodes: Znodes, name: str, live_nodes: frozenset[str]) -> Collection:
     path = f"collections/{name}/state.json"
     state = znodes.json(path).fields(name)
-    separate_states = _parse_per_replica_states(znodes.names(path)) if state.flag("perReplicaState") else None
+    per_replica_states = _parse_per_replica_states(znodes.names(path)) if state.flag("perReplicaState") else None
     all_shards = state.fields("shards")
 
     shards = []
     for shard in all_shards:
         terms = znodes.json(f"collections/{name}/terms/{shard}")
         fields = all_shards.fields(shard)
-        replicas = tuple(_read_replicas(fields.fields("replicas"), terms, separate_states, live))
+        replicas = tuple(_read_replicas(fields.fields("replicas"), terms, per_replica_states, live_nodes))
         shards.append(Shard(shard, replicas, fields.text("state") or "active"))
     return Collection(name, tuple(shards))
 
 
-def _parse_per_replica_states(names: Iterable[str]) -> dict[str, tuple[str, bool]]:
+class _ReplicaState(NamedTuple):
+    state: str = ""
+    is_leader: bool = False
+
+
+def _parse_per_replica_states(names: Iterable[str]) -> dict[str, _ReplicaState]:
     """Parse replica states and whether they lead from znode names, REPLICA:VERSION:STATE or REPLICA:VERSION:STATE:L.
 
     The highest version of each replica counts.
     """
-    newest: dict[str, tuple[int, str, bool]] = {}
+    highest_versions: dict[str, int] = {}
+    states = {}
     for name in names:
         replica, _, rest = name.partition(":")
-        version, _, letters = rest.partition(":")
-        number = parse_integer(version)
-        if number is not None and (replica not in newest or number >= newest[replica][0]):
-            newest[replica] = number, LETTERS.get(letters[:1], ""), letters.endswith(":L")
-    return {replica: (state, leads) for replica, (_, state, leads) in newest.items()}
+        version_text, _, letters = rest.partition(":")
+        version = parse_integer(version_text)
+        if version is not None and version >= highest_versions.get(replica, version):
+            highest_versions[replica] = version
+            states[replica] = _ReplicaState(STATE_BY_LETTER.get(letters[:1], ""), is_leader=letters.endswith(":L"))
+    return states
 
 
 def _read_replicas(
-    replicas: Fields, terms: Fields, separate_states: dict[str, tuple[str, bool]] | None, live: frozenset[str]
+    replicas: Fields, terms: Fields, per_replica_states: dict[str, _ReplicaState] | None, live_nodes: frozenset[str]
 ) -> Iterator[ShardReplica]:
-    highest = max((terms.number(name) or 0 for name in terms), default=0)
+    highest_term = max((terms.number(name) or 0 for name in terms), default=0)
     for name in replicas:
         fields = replicas.fields(name)
         node = fields.text("node_name")
-        state, leads = (
-            (fields.text("state"), fields.flag("leader"))
-            if separate_states is None
-            else separate_states.get(name, ("", False))
-        )
+        if per_replica_states is None:
+            state, is_leader = _ReplicaState(fields.text("state"), fields.flag("leader"))
+        else:
+            state, is_leader = per_replica_states.get(name, _ReplicaState())
         term = terms.number(name) if name in terms else None
-        reason = ""
-        if node not in live:
-            reason = "its node is gone"
+
+        why_not_serving = ""
+        if node not in live_nodes:
+            why_not_serving = "its node is gone"
         elif state != "active":
-            reason = state.replace("_", " ") or "its state isn't known"
-        elif term is not None and term < highest:
-            reason = "it's out of date"
-        yield ShardReplica(name, node, fields.text("type"), leader=leads and not reason, serves=not reason, why=reason)
+            why_not_serving = state.replace("_", " ") or "its state isn't known"
+        elif term is not None and term < highest_term:
+            why_not_serving = "it's out of date"
+
+        serves = not why_not_serving
+        yield ShardReplica(
+            name=name,
+            node=node,
+            type=fields.text("type"),
+            leader=is_leader and serves,
+            serves=serves,
+            why=why_not_serving,
+        )
 
 
 def _find_problems(
-    znodes: Znodes, active: Iterable[tuple[str, Shard]], missing: Iterable[str], live: tuple[str, ...]
+    znodes: Znodes,
+    active_shards: Iterable[tuple[str, Shard]],
+    missing_nodes: Iterable[str],
+    live_nodes: tuple[str, ...],
 ) -> Iterator[Problem]:
-    if not live:
+    if not live_nodes:
         yield Problem(Rule.UNAVAILABLE, "No node is live.", "nodes", Severity.CRITICAL, znodes.path("live_nodes"))
-    for name, shard in active:
-        path = znodes.path(f"collections/{name}/state.json")
-        subject = f"{name}/{shard.name}"
-        if not shard.serving:
+    for collection, shard in active_shards:
+        path = znodes.path(f"collections/{collection}/state.json")
+        subject = f"{collection}/{shard.name}"
+        if not shard.serving_count:
             reason = "none of its replicas serves" if shard.replicas else "it has no replicas"
-            text = f"{name}: {shard.name} is unavailable, because {reason}."
+            text = f"{collection}: {shard.name} is unavailable, because {reason}."
             yield Problem(Rule.UNAVAILABLE, text, subject, Severity.CRITICAL, path)
             continue
-        if not shard.writable:
-            reason = "a leader is being elected" if shard.electing else "no leader can be elected"
-            text = f"{name}: {shard.name} can't be written, because {reason}."
-            yield Problem(Rule.UNAVAILABLE, text, subject, Severity.CRITICAL, path, brief=shard.electing)
-        if shard.serving < len(shard.replicas):
-            text = f"{name}: {shard.serving} of {len(shard.replicas)} replicas of {shard.name} serve."
+        if not shard.is_writable:
+            reason = "a leader is being elected" if shard.is_electing else "no leader can be elected"
+            text = f"{collection}: {shard.name} can't be written, because {reason}."
+            yield Problem(Rule.UNAVAILABLE, text, subject, Severity.CRITICAL, path, brief=shard.is_electing)
+        if shard.serving_count < len(shard.replicas):
+            text = f"{collection}: {shard.serving_count} of {len(shard.replicas)} replicas of {shard.name} serve."
             yield Problem(Rule.BEHIND, text, subject, path=path)
-    for node in missing:
+    for node in missing_nodes:
         yield Problem(Rule.MEMBER_MISSING, f"{node} is missing.", node, path=znodes.path("live_nodes"))
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Model, Problem, Reading, Rule, Znodes
+from zkdash.apps.model import Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
 from zkdash.common.words import count
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper.states import Severity
@@ -37,20 +37,19 @@ class Spark(Model):
 
 def _read_model(reading: Reading) -> Spark:
     znodes = reading.root
-    candidates = sorted(znodes.names("leader_election"), key=lambda name: name[-10:])
+    candidates = sort_by_sequence_number(znodes.names("leader_election"))
     masters = tuple(_read_master(znodes, f"leader_election/{name}") for name in candidates)
-    names = znodes.names("master_status")
-    workers, applications, drivers = (
-        tuple(name.removeprefix(kind) for name in names if name.startswith(kind))
-        for kind in ("worker_", "app_", "driver_")
-    )
+    workers = _read_ids(znodes, prefix="worker_")
+    applications = _read_ids(znodes, prefix="app_")
+    drivers = _read_ids(znodes, prefix="driver_")
+
     text = "No master is running: no application can be started."
-    problem = Problem(Rule.UNAVAILABLE, text, "master", Severity.CRITICAL, znodes.path("leader_election"))
+    no_master = Problem(Rule.UNAVAILABLE, text, "master", Severity.CRITICAL, znodes.path("leader_election"))
     parts = [count(len(masters), "master") if masters else "no master", count(len(workers), "worker")]
 
     return Spark(
         summary=", ".join([*parts, count(len(applications), "application")]),
-        problems=() if masters else (problem,),
+        problems=() if masters else (no_master,),
         masters=masters,
         workers=workers,
         applications=applications,
@@ -58,11 +57,15 @@ def _read_model(reading: Reading) -> Spark:
     )
 
 
+def _read_ids(znodes: Znodes, *, prefix: str) -> tuple[str, ...]:
+    return tuple(name.removeprefix(prefix) for name in znodes.names("master_status") if name.startswith(prefix))
+
+
 def _read_master(znodes: Znodes, path: str) -> Master:
     stat = znodes.stat(path)
     if stat is None:
-        return Master(znodes.path(path), "", None)
-    return Master(znodes.path(path), hex_id(stat.ephemeralOwner), stat.ctime)
+        return Master(znodes.path(path), session="", since=None)
+    return Master(znodes.path(path), session=hex_id(stat.ephemeralOwner), since=stat.ctime)
 
 
 APPLICATION = application_type(__file__, _read_model)

@@ -107,23 +107,25 @@ class ApplicationParameters(Fields):
 async def get_application(request: web.Request) -> ApplicationDetails:
     """Get the state of an application."""
     status, _ = await find_requested_application(request)
-    model = asdict(status.model) if status.model is not None else {}
+    model_fields = asdict(status.model) if status.model is not None else {}
     return ApplicationDetails(
         _to_json(status),
-        details={name: value for name, value in model.items() if name not in COMMON_FIELDS},
-        not_understood=[NotUnderstood.of(unclear) for unclear in status.unclear],
+        details={name: value for name, value in model_fields.items() if name not in COMMON_FIELDS},
+        not_understood=[NotUnderstood.of(znode) for znode in status.unclear],
     )
 
 
 def _to_json(status: ApplicationStatus) -> ApplicationJson:
     """Return an application for a list."""
     app_type = status.application.type
+    # A summary such as "longest wait 4 min" ends with a duration.
+    duration_began_at = None if status.model is None else status.model.since
     return ApplicationJson.of(
         status,
         app=app_type.name,
         title=app_type.title,
         summary=status.summary_at(now_ms()),
         path=status.application.root,
-        since=None if status.model is None else status.model.since,
+        since=duration_began_at,
         complete=not status.incomplete,
     )

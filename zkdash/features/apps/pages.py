@@ -34,7 +34,7 @@ from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections
 
 MAX_AGE_S = 5.0
 """The maximum age of the data when a page is opened. Older data is read again."""
-MAX_AGE_IN_UPDATES_S = 60.0
+LIVE_UPDATE_MAX_AGE_S = 60.0
 EXAMPLE_CONDITIONS = (
     "missing",
     "exists",
@@ -67,6 +67,9 @@ async def show_application(request: web.Request) -> web.Response:
     cluster = require_cluster(request)
     status, path = await find_requested_application(request)
     app_type = status.application.type
+    path_of_part = "" if path == status.application.root else path  # such as a single lock
+    connections_by_session = await _fetch_connections(request.app[HOLDERS], cluster) if app_type.names_clients else {}
+
     return render(
         request,
         "apps/page.html",
@@ -74,9 +77,9 @@ async def show_application(request: web.Request) -> web.Response:
         title=app_type.title,
         application=status,
         model=status.model,
-        path=path if path != status.application.root else "",
+        path=path_of_part,
         url=build_application_url,
-        clients=await _fetch_connections(request.app[HOLDERS], cluster) if app_type.names_clients else {},
+        clients=connections_by_session,
     )
 
 
@@ -97,7 +100,7 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
     if path == "/" and len(candidates) == 1:
         return candidates[0], candidates[0].application.root
     for status in candidates:
-        if app_type.together or status.application.root == path:
+        if app_type.is_one_per_cluster or status.application.root == path:
             return status, path
 
     if applications.trouble:
@@ -107,7 +110,7 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
 
 
 async def _read_applications(request: web.Request, cluster: ClusterReader) -> ClusterApplications:
-    max_age_s = MAX_AGE_IN_UPDATES_S if is_update() else MAX_AGE_S
+    max_age_s = LIVE_UPDATE_MAX_AGE_S if is_update() else MAX_AGE_S
     return await request.app[ZKDASH].apps.refresh_if_older(cluster.name, max_age_s)
 
 
@@ -116,13 +119,16 @@ async def _fetch_connections(holders: Holders, cluster: ClusterReader) -> Mappin
     if not cluster.may_see_clients():
         return {}
 
-    reported: list[ClientConnection] = []
-    for answer in await holders.everywhere(cluster, await holders.members(cluster), Command.CONS):
-        if isinstance(answer, CommandAnswer):
-            reported += await asyncio.to_thread(parse_connections, answer)
+    servers = await holders.members(cluster)
+    answers = await holders.everywhere(cluster, servers, Command.CONS)
 
-    reported.sort(key=lambda connection: connection.since or 0)  # so that a session's newest connection remains
-    return {hex_id(connection.session): connection for connection in reported}
+    connections: list[ClientConnection] = []
+    for answer in answers:
+        if isinstance(answer, CommandAnswer):
+            connections += await asyncio.to_thread(parse_connections, answer)
+
+    connections.sort(key=lambda connection: connection.since or 0)  # so that a session's newest connection remains
+    return {hex_id(connection.session): connection for connection in connections}
 
 
 async def follow_application(request: web.Request) -> AsyncGenerator[None, None]:
@@ -130,7 +136,7 @@ async def follow_application(request: web.Request) -> AsyncGenerator[None, None]
     status, path = await find_requested_application(request)
     cluster = request.match_info["name"]
     app_type = status.application.type
-    root = "/" if app_type.together else path
+    root = "/" if app_type.is_one_per_cluster else path
 
     service = request.app[ZKDASH].apps
     await service.follow(cluster, app_type.name, root)
@@ -149,7 +155,7 @@ async def preview_rule(request: web.Request) -> web.Response:
 
     errors: dict[str, str] = {}
     rule = _parse_rule(cluster.name, form_values, errors) if form_values["when"] else None
-    readings = None if rule is None else await _evaluate_now(cluster, rule)
+    evaluations = None if rule is None else await _evaluate_now(cluster, rule)
 
     return render(
         request,
@@ -158,8 +164,8 @@ async def preview_rule(request: web.Request) -> web.Response:
         cluster=cluster,
         form={"typed": form_values, "problems": errors},
         examples=EXAMPLE_CONDITIONS,
-        readings=readings,
-        config_section="" if rule is None else _write_config_section(cluster.name, form_values),
+        evaluations=evaluations,
+        config_section="" if rule is None else _format_config_section(cluster.name, form_values),
     )
 
 
@@ -180,12 +186,13 @@ def _parse_rule(cluster: str, form_values: dict[str, str], errors: dict[str, str
 async def _evaluate_now(cluster: ClusterReader, rule: ZnodeRuleConfig) -> dict[str, Evaluation]:
     """Return the rule's current result for each matching znode, those that would trigger an alert first."""
     snapshot = await ApplicationReader(to_application(rule)).read(cluster.bulk())
-    readings = evaluate_znode_rule(rule, snapshot, now_ms())
-    firing_first = sorted(readings, key=lambda path: not readings[path].is_true)
-    return {path: readings[path] for path in firing_first}
+    evaluations = evaluate_znode_rule(rule, snapshot, now_ms())
+    firing_first = sorted(evaluations, key=lambda path: not evaluations[path].is_true)
+    return {path: evaluations[path] for path in firing_first}
 
 
-def _write_config_section(cluster: str, form_values: dict[str, str]) -> str:
+def _format_config_section(cluster: str, form_values: dict[str, str]) -> str:
     path = form_values["path"]
-    name = next((part for part in reversed(path.split("/")) if part.isalnum()), "znodes")
-    return f"[rule:{name}]\npath = {write_item(path)}\nwhen = {form_values['when']}\nclusters = {cluster}\n"
+    plain_names = [name for name in path.split("/") if name.isalnum()]
+    rule_name = plain_names[-1] if plain_names else "znodes"
+    return f"[rule:{rule_name}]\npath = {write_item(path)}\nwhen = {form_values['when']}\nclusters = {cluster}\n"

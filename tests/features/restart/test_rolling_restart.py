@@ -9,7 +9,7 @@ import pytest
 
 from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole, choose_first_sample_of_process
 from zkdash.ensemble.verdict import EnsembleStatus, assess_ensemble
-from zkdash.features.restart.advice import SETTLED_MS, RestartAdvice, advise, has_settled
+from zkdash.features.restart.advice import SETTLING_TIME_MS, RestartAdvice, advise, has_settled
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 
 NOW = 1_750_000_000_000
@@ -185,6 +185,6 @@ def test_rolling_restart_is_done_when_all_servers_have_restarted(size: int) -> N
 def test_a_restart_has_settled_some_minutes_after_the_last_server_has_restarted() -> None:
     restarted = {1: NOW - 1000, 2: NOW - 3000, 3: NOW - 2000}
     assert not has_settled(status_of(L, F, F, restarted=restarted), BEGAN, NOW)
-    assert has_settled(status_of(L, F, F, restarted=restarted), BEGAN, NOW + SETTLED_MS)
-    assert not has_settled(status_of(L, F, DOWN, restarted=restarted), BEGAN, NOW + SETTLED_MS)
-    assert not has_settled(status_of(L, F, F, restarted={2: NOW - 1000}), BEGAN, NOW + SETTLED_MS)
+    assert has_settled(status_of(L, F, F, restarted=restarted), BEGAN, NOW + SETTLING_TIME_MS)
+    assert not has_settled(status_of(L, F, DOWN, restarted=restarted), BEGAN, NOW + SETTLING_TIME_MS)
+    assert not has_settled(status_of(L, F, F, restarted={2: NOW - 1000}), BEGAN, NOW + SETTLING_TIME_MS)

@@ -19,25 +19,25 @@ SERVER_CHECKS: web.AppKey[ServerChecks] = web.AppKey("server checks")
 
 
 async def read_server_checks(request: web.Request, cluster: ClusterReader) -> Sequence[CheckResult]:
-    return request.app[SERVER_CHECKS].check(cluster.name)
+    return request.app[SERVER_CHECKS].update_results(cluster.name)
 
 
 async def read_all_checks(request: web.Request, cluster: ClusterReader) -> list[CheckResult]:
     """Return the results of all features."""
     results: list[CheckResult] = []
-    for read in request.app[CHECKS]:
-        results += await read(request, cluster)
+    for read_checks_of_feature in request.app[CHECKS]:
+        results += await read_checks_of_feature(request, cluster)
     return results
 
 
 def suggest_whitelist(results: Iterable[CheckResult]) -> str:
     """Return the one change of the whitelist that adds all checks that it can add; "" if there are none."""
-    missing: list[str] = []
+    missing_commands: list[str] = []
     for result in results:
-        missing += result.missing_words
-    if not missing:
+        missing_commands += result.missing_words
+    if not missing_commands:
         return ""
-    return advise_on_whitelist(missing, allowed=set(REGULAR_WORDS).difference(missing))
+    return advise_on_whitelist(missing_commands, allowed=set(REGULAR_WORDS).difference(missing_commands))
 
 
 async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:

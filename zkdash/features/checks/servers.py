@@ -11,15 +11,15 @@ from zkdash.ensemble.samples import can_show_restarts
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.zookeeper.admin import ADMIN_SERVER, Command, FailureReason, find_refusing
 
-STATES = CheckResult(check="server-states", title="States of the servers", outcome=Outcome.FINE)
-METRICS = CheckResult(check="metrics", title="Metrics and their rules", outcome=Outcome.FINE)
-RESTARTS = CheckResult(check="restarts", title="Restarts between two probes", outcome=Outcome.FINE)
-SETTINGS = CheckResult(check="settings", title="Settings of the servers", outcome=Outcome.FINE)
-DIGESTS = CheckResult(check="digests", title="Digests and the last snapshot", outcome=Outcome.FINE)
-NEED_SERVING_SERVERS = (METRICS, RESTARTS, SETTINGS, DIGESTS)
-ONLY_IN_MNTR = "watch_count"
+STATES_CHECK = CheckResult(check="server-states", title="States of the servers", outcome=Outcome.FINE)
+METRICS_CHECK = CheckResult(check="metrics", title="Metrics and their rules", outcome=Outcome.FINE)
+RESTARTS_CHECK = CheckResult(check="restarts", title="Restarts between two probes", outcome=Outcome.FINE)
+SETTINGS_CHECK = CheckResult(check="settings", title="Settings of the servers", outcome=Outcome.FINE)
+DIGESTS_CHECK = CheckResult(check="digests", title="Digests and the last snapshot", outcome=Outcome.FINE)
+CHECKS_NEEDING_SERVING_SERVERS = (METRICS_CHECK, RESTARTS_CHECK, SETTINGS_CHECK, DIGESTS_CHECK)
+MNTR_MARKER_METRIC = "watch_count"
 """A metric that all versions report, but not in their answer to `srvr`."""
-ENABLE_ADMIN_SERVER = (
+ADMIN_SERVER_REMEDY = (
     "If AdminServer is already on, set the option admin in zkdash's configuration to its address. "
     f"Otherwise, set {ADMIN_SERVER}, and let only trusted machines reach its port."
 )
@@ -29,96 +29,109 @@ def check_servers(status: EnsembleStatus) -> list[CheckResult]:
     """Return whether zkdash can read each kind of information. Rules judge the values."""
     if status.verdict.health is Health.NOT_PROBED:
         remedy = "Set probe = yes in zkdash's configuration."
-        return [check.not_checked("probes are off", remedy=remedy) for check in (STATES, *NEED_SERVING_SERVERS)]
+        return [
+            check.not_checked("probes are off", remedy=remedy)
+            for check in (STATES_CHECK, *CHECKS_NEEDING_SERVING_SERVERS)
+        ]
 
-    balanced = {server.name for server in status.servers if server.balanced}
-    serving = [name for name, sample in status.full.items() if sample.ok and name not in balanced]
-    if not serving:
-        return [_check_states(status), *_explain_missing_servers(balanced)]
+    load_balanced_addresses = {server.name for server in status.servers if server.balanced}
+    serving_servers = [
+        name for name, sample in status.full.items() if sample.ok and name not in load_balanced_addresses
+    ]
+    if not serving_servers:
+        return [_check_states(status), *_explain_missing_servers(load_balanced_addresses)]
 
     return [
         _check_states(status),
-        _check_metrics(status, serving),
-        _check_restarts(status, serving),
-        _check_settings(status, serving),
-        _check_digests(status, serving),
+        _check_metrics(status, serving_servers),
+        _check_restarts(status, serving_servers),
+        _check_settings(status, serving_servers),
+        _check_digests(status, serving_servers),
     ]
 
 
-def _explain_missing_servers(balanced: Collection[str]) -> list[CheckResult]:
-    if balanced:
+def _explain_missing_servers(load_balanced_addresses: Collection[str]) -> list[CheckResult]:
+    if load_balanced_addresses:
         reason = "several servers answer at one address, as behind a load balancer"
         remedy = "List each server's own address in zkdash's configuration."
     else:
         reason = "no server reports its data"
         remedy = ""
-    return [check.not_checked(reason, remedy=remedy) for check in NEED_SERVING_SERVERS]
+    return [check.not_checked(reason, remedy=remedy) for check in CHECKS_NEEDING_SERVING_SERVERS]
 
 
 def _check_states(status: EnsembleStatus) -> CheckResult:
     if not status.samples:
-        return STATES.not_checked("no server has been probed yet")
+        return STATES_CHECK.not_checked("no server has been probed yet")
 
     verdict = status.verdict
-    unseen = [*verdict.unreachable, *verdict.unknown, *(name for name, _reason in status.unnamed)]
-    if unseen:
-        return STATES.not_checked(f"zkdash gets no state from {listed(unseen)}")
+    without_state = [*verdict.unreachable, *verdict.unknown, *(name for name, _reason in status.unnamed)]
+    if without_state:
+        return STATES_CHECK.not_checked(f"zkdash gets no state from {listed(without_state)}")
     if verdict.nameless:
-        return STATES.not_checked("the ensemble has servers whose addresses zkdash doesn't know")
+        return STATES_CHECK.not_checked("the ensemble has servers whose addresses zkdash doesn't know")
     if verdict.down or verdict.out_of_quorum:
-        return replace(STATES, outcome=Outcome.FINDING, reason="not all servers are serving")
-    return STATES
+        return replace(STATES_CHECK, outcome=Outcome.FINDING, reason="not all servers are serving")
+    return STATES_CHECK
 
 
-def _check_metrics(status: EnsembleStatus, serving: Collection[str]) -> CheckResult:
-    missing = [name for name in serving if ONLY_IN_MNTR not in status.full[name].metrics]
-    if not missing:
-        return METRICS
+def _check_metrics(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
+    without_metrics = [name for name in serving_servers if MNTR_MARKER_METRIC not in status.full[name].metrics]
+    if not without_metrics:
+        return METRICS_CHECK  # fine
 
-    refusing = find_refusing(status.refusals, Command.MNTR, missing)
+    refusing = find_refusing(status.refusals, Command.MNTR, without_metrics)
     if refusing:
-        return METRICS.needs_word("mntr", refusing)
-    return METRICS.not_checked(f"zkdash got no answer to mntr from {listed(missing)}")
+        return METRICS_CHECK.needs_word("mntr", refusing)
+    return METRICS_CHECK.not_checked(f"zkdash got no answer to mntr from {listed(without_metrics)}")
 
 
-def _check_restarts(status: EnsembleStatus, serving: Collection[str]) -> CheckResult:
-    missing = [name for name in serving if not can_show_restarts(status.full[name])]
-    if not missing:
-        return RESTARTS
+def _check_restarts(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
+    without_uptime = [name for name in serving_servers if not can_show_restarts(status.full[name])]
+    if not without_uptime:
+        return RESTARTS_CHECK  # fine
 
-    if old := [name for name in missing if status.full[name].version.startswith(("3.4.", "3.5."))]:
-        return RESTARTS.not_checked(f"zkdash gets no uptime from {listed(old)}: only version 3.6 and later report it")
-    if refusing := find_refusing(status.refusals, Command.MNTR, missing):
-        return RESTARTS.needs_word("mntr", refusing)
-    return RESTARTS.not_checked(f"zkdash can't see since when the process runs on {listed(missing)}")
+    if too_old := [name for name in without_uptime if status.full[name].version.startswith(("3.4.", "3.5."))]:
+        return RESTARTS_CHECK.not_checked(
+            f"zkdash gets no uptime from {listed(too_old)}: only version 3.6 and later report it"
+        )
+    if refusing := find_refusing(status.refusals, Command.MNTR, without_uptime):
+        return RESTARTS_CHECK.needs_word("mntr", refusing)
+    return RESTARTS_CHECK.not_checked(f"zkdash can't see since when the process runs on {listed(without_uptime)}")
 
 
-def _check_settings(status: EnsembleStatus, serving: Collection[str]) -> CheckResult:
-    missing = [name for name in serving if name not in status.facts or not status.facts[name].settings]
-    if not missing:
-        return SETTINGS
+def _check_settings(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
+    without_settings = [name for name in serving_servers if name not in status.facts or not status.facts[name].settings]
+    if not without_settings:
+        return SETTINGS_CHECK  # fine
 
-    refusing = [name for name in missing if name in status.facts and status.facts[name].refuses_conf]
+    refusing = [name for name in without_settings if name in status.facts and status.facts[name].refuses_conf]
     if refusing:
-        return SETTINGS.needs_word("conf", refusing)
-    return SETTINGS.not_checked(f"zkdash has no settings from {listed(missing)}")
+        return SETTINGS_CHECK.needs_word("conf", refusing)
+    return SETTINGS_CHECK.not_checked(f"zkdash has no settings from {listed(without_settings)}")
 
 
-def _check_digests(status: EnsembleStatus, serving: Collection[str]) -> CheckResult:
-    missing = [name for name in serving if name not in status.facts or not status.facts[name].read_at]
-    if not missing:
-        return DIGESTS
+def _check_digests(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
+    # Digests come with the configuration that zkdash reads from AdminServer.
+    without_digests = [name for name in serving_servers if name not in status.facts or not status.facts[name].read_at]
+    if not without_digests:
+        return DIGESTS_CHECK  # fine
 
-    version = status.full[missing[0]].version
-    if version and (version.startswith("3.4.") or not version.startswith("3.")):
-        return DIGESTS.not_checked(f"only AdminServer has them, and version {version} has none")
+    version = status.full[without_digests[0]].version
+    if version and not _has_admin_server(version):
+        return DIGESTS_CHECK.not_checked(f"only AdminServer has them, and version {version} has none")
 
-    reason = f"only AdminServer has them, and zkdash can't use that of {listed(missing)}"
-    if failures := _describe_admin_failures(status, missing[0]):
+    reason = f"only AdminServer has them, and zkdash can't use that of {listed(without_digests)}"
+    if failures := _describe_admin_failures(status, without_digests[0]):
         reason = f"{reason}: {failures}"
-    elif any(server.admin for server in status.servers if server.name in missing):
-        return DIGESTS.not_checked(f"the AdminServer of {listed(missing)} hasn't sent them yet")
-    return DIGESTS.not_checked(reason, remedy=ENABLE_ADMIN_SERVER)
+    elif any(server.admin for server in status.servers if server.name in without_digests):
+        return DIGESTS_CHECK.not_checked(f"the AdminServer of {listed(without_digests)} hasn't sent them yet")
+    return DIGESTS_CHECK.not_checked(reason, remedy=ADMIN_SERVER_REMEDY)
+
+
+def _has_admin_server(version: str) -> bool:
+    """ZooKeeper has one since 3.5. Versions of ClickHouse Keeper begin with the year."""
+    return version.startswith("3.") and not version.startswith("3.4.")
 
 
 def _describe_admin_failures(status: EnsembleStatus, server: str) -> str:

@@ -20,21 +20,23 @@ class ServerChecks(Service):
     def __init__(self, bus: Bus, ensemble: EnsembleService) -> None:
         self._bus = bus
         self._ensemble = ensemble
-        self._results: dict[str, tuple[CheckResult, ...]] = {}
+        self._results_by_cluster: dict[str, tuple[CheckResult, ...]] = {}
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_sampled)
+        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_servers_sampled)
 
-    def _on_sampled(self, _message: str, clusters: Collection[str], samples: Collection[Sample]) -> None:
+    def _on_servers_sampled(self, _message: str, clusters: Collection[str], samples: Collection[Sample]) -> None:
         if any(sample.full for sample in samples):
             for cluster in clusters:
-                self.check(cluster)
+                self.update_results(cluster)
 
-    def check(self, cluster: str) -> tuple[CheckResult, ...]:
+    def update_results(self, cluster: str) -> tuple[CheckResult, ...]:
         """Return the results for the latest probes."""
         status = self._ensemble.latest(cluster)
         if status is None:
             return ()
 
-        self._results[cluster] = carry_over_since(check_servers(status), self._results.get(cluster, ()), now_ms())
-        return self._results[cluster]
+        self._results_by_cluster[cluster] = carry_over_since(
+            check_servers(status), self._results_by_cluster.get(cluster, ()), now_ms()
+        )
+        return self._results_by_cluster[cluster]

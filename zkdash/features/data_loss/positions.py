@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
 
-EPOCH = 1 << 32
+ZXIDS_PER_EPOCH = 1 << 32
 """A zxid is its epoch times this, plus the number of transactions in that epoch."""
-UP_TO_DATE = (ServerRole.LEADER, ServerRole.STANDALONE)
-FOLLOWING = (ServerRole.FOLLOWER, ServerRole.OBSERVER)
+LEADING_ROLES = (ServerRole.LEADER, ServerRole.STANDALONE)
+FOLLOWING_ROLES = (ServerRole.FOLLOWER, ServerRole.OBSERVER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class Position:
     """A server's last transaction, and its number of znodes (None if unknown)."""
 
     zxid: int
-    znodes: int | None = None
+    znode_count: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,24 +38,26 @@ Positions = Mapping[str, Position]
 """Positions by server."""
 
 
-def find_loss(reached: Positions, status: EnsembleStatus) -> DataLoss | None:
-    """Return the loss if no serving server has a transaction that one of them had `reached`."""
+def find_loss(furthest_positions: Positions, status: EnsembleStatus) -> DataLoss | None:
+    """Return the loss if no serving server has a transaction that one of them had before."""
     current = read_positions(status)
-    newest = max((position.zxid for position in current.values()), default=0)
+    newest_zxid = max((position.zxid for position in current.values()), default=0)
 
     for server, position in current.items():
-        before = reached.get(server)
-        if before is not None and before.zxid > newest and _is_transaction(before.zxid):
+        before = furthest_positions.get(server)
+        if before is not None and before.zxid > newest_zxid and _is_real_transaction(before.zxid):
             return DataLoss(server, before, position)
     return None
 
 
-def advance_positions(reached: Positions, status: EnsembleStatus) -> Positions:
+def advance_positions(previous_positions: Positions, status: EnsembleStatus) -> Positions:
     """Return the furthest position that each of the ensemble's servers has reached."""
-    furthest = {server.name: reached[server.name] for server in status.servers if server.name in reached}
+    furthest = {
+        server.name: previous_positions[server.name] for server in status.servers if server.name in previous_positions
+    }
     for server, position in read_positions(status).items():
         is_further = server not in furthest or position.zxid >= furthest[server].zxid
-        if is_further and _is_transaction(position.zxid):
+        if is_further and _is_real_transaction(position.zxid):
             furthest[server] = position
     return furthest
 
@@ -77,9 +79,10 @@ def _has_caught_up(sample: Sample) -> bool:
     if not sample.ok:
         return False
     is_zookeeper = sample.version.startswith("3.")  # a follower of ClickHouse Keeper may still be catching up
-    return sample.role in UP_TO_DATE or (sample.role in FOLLOWING and is_zookeeper)
+    return sample.role in LEADING_ROLES or (sample.role in FOLLOWING_ROLES and is_zookeeper)
 
 
-def _is_transaction(zxid: int) -> bool:
+def _is_real_transaction(zxid: int) -> bool:
     """Return False for the start of an epoch, which a new leader reports but never writes to its log."""
-    return zxid % EPOCH != 0
+    counter = zxid % ZXIDS_PER_EPOCH
+    return counter != 0  # a new leader reports the counter 0, which is no transaction

@@ -5,7 +5,7 @@ from __future__ import annotations
 from sqlalchemy import func, select
 
 from zkdash.common.spans import MINUTE_MS
-from zkdash.features.data_loss.positions import FOLLOWING, UP_TO_DATE, Position
+from zkdash.features.data_loss.positions import FOLLOWING_ROLES, LEADING_ROLES, Position
 from zkdash.store.queries import fetch
 from zkdash.store.schema import Connection, probed_servers, samples
 
@@ -16,7 +16,7 @@ async def read_last_positions(connection: Connection) -> dict[str, dict[str, Pos
     Servers that had stopped serving before the others are left out: theirs may be from before a known loss.
     """
     earlier = samples.alias("earlier").c
-    roles = [role.value for role in (*UP_TO_DATE, *FOLLOWING)]
+    roles = [role.value for role in (*LEADING_ROLES, *FOLLOWING_ROLES)]
     last_served = select(func.max(earlier.at)).where(
         earlier.server_id == probed_servers.c.id, earlier.zxid.is_not(None), earlier.role.in_(roles)
     )

@@ -25,8 +25,8 @@ class LossStatus:
 
 def _evaluate_data_lost(status: LossStatus, _settings: RuleConfig) -> Evaluations:
     if status.is_acknowledged:
-        saw = "somebody has acknowledged the loss, and zkdash doesn't check whether the data is back"
-        return {"": Evaluation(False, Severity.CRITICAL, saw)}
+        summary = "somebody has acknowledged the loss, and zkdash doesn't check whether the data is back"
+        return {"": Evaluation(False, Severity.CRITICAL, summary)}
     if status.loss is None:
         return {"": UNKNOWN}  # an earlier process may have seen one
     return {"": Evaluation(True, Severity.CRITICAL, _describe_loss(status.loss), advice=ADVICE)}
@@ -36,8 +36,8 @@ def _describe_loss(loss: DataLoss) -> str:
     before = loss.before
     after = loss.after
     text = f"the last transaction of {loss.server} went back from {before.zxid:#x} to {after.zxid:#x}"
-    if before.znodes is not None and after.znodes is not None and before.znodes != after.znodes:
-        text += f", and its number of znodes from {before.znodes:,} to {after.znodes:,}"
+    if before.znode_count is not None and after.znode_count is not None and before.znode_count != after.znode_count:
+        text += f", and its number of znodes from {before.znode_count:,} to {after.znode_count:,}"
     return f"{text}, so the later changes are gone"
 
 

@@ -43,19 +43,19 @@ class DataLossService(Service):
         self._ensemble = ensemble
         self._alerts = alerts
         self._on_loss = on_loss
-        self._stored: dict[str, Positions] = {}
+        self._positions_before_start: dict[str, Positions] = {}
         """The positions from before zkdash started, until a cluster's first round of probes."""
-        self._reached: dict[str, Positions] = {}
-        self._statuses: dict[str, LossStatus] = {}
+        self._furthest_positions: dict[str, Positions] = {}
+        self._loss_statuses: dict[str, LossStatus] = {}
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_sampled)
-        yield INCIDENT_CHANGED.subscriber(self._bus, self._on_incident)
-        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_servers_sampled)
+        yield INCIDENT_CHANGED.subscriber(self._bus, self._on_incident_changed)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
 
     async def start(self) -> None:
         try:
-            self._stored = dict(await self._store.read(queries.read_last_positions))
+            self._positions_before_start = dict(await self._store.read(queries.read_last_positions))
         except StoreUnavailable as error:
             L.warning("Data that was lost while zkdash was stopped won't be noticed.", struct_data={"why": str(error)})
         await super().start()
@@ -66,23 +66,23 @@ class DataLossService(Service):
             # The acknowledgement may be older than this process.
             if group.first.rule == DATA_LOST.name and group.first.acknowledged_at is not None:
                 return LossStatus(is_acknowledged=True)
-        return self._statuses.get(cluster, LossStatus())
+        return self._loss_statuses.get(cluster, LossStatus())
 
-    def _on_sampled(self, _message: str, clusters: Sequence[str], _samples: Collection[Sample]) -> None:
-        cluster = clusters[0]
+    def _on_servers_sampled(self, _message: str, clusters: Sequence[str], _samples: Collection[Sample]) -> None:
+        cluster = clusters[0]  # they share their servers
         status = self._ensemble.latest(cluster)
         if status is None or not status.servers:
             return
 
-        reached = self._stored.pop(cluster, None) or self._reached.get(cluster, {})
-        loss = find_loss(reached, status)
+        furthest = self._positions_before_start.pop(cluster, None) or self._furthest_positions.get(cluster, {})
+        loss = find_loss(furthest, status)
         if loss is not None:
-            reached = {}
-            self._statuses |= dict.fromkeys(clusters, LossStatus(loss))
+            furthest = {}  # begin anew, so that the loss is reported once
+            self._loss_statuses |= dict.fromkeys(clusters, LossStatus(loss))
             self._on_loss()
-        self._reached[cluster] = advance_positions(reached, status)
+        self._furthest_positions[cluster] = advance_positions(furthest, status)
 
-    def _on_incident(self, _message: str, incident: Incident) -> None:
+    def _on_incident_changed(self, _message: str, incident: Incident) -> None:
         """Follow the incident, which another replica may have opened and resolved."""
         if incident.rule != DATA_LOST.name:
             return
@@ -90,11 +90,13 @@ class DataLossService(Service):
         is_over = incident.acknowledged_at is not None or not incident.is_open
         for cluster in self._clusters.together(incident.cluster):
             if is_over:
-                self._statuses[cluster] = LossStatus(is_acknowledged=True)
-            elif cluster in self._statuses:
-                self._statuses[cluster] = LossStatus(self._statuses[cluster].loss)
+                self._loss_statuses[cluster] = LossStatus(is_acknowledged=True)
+            elif cluster in self._loss_statuses:
+                self._loss_statuses[cluster] = LossStatus(self._loss_statuses[cluster].loss)
 
-    def _on_clusters(self, _message: str) -> None:
+    def _on_clusters_changed(self, _message: str) -> None:
         watched = set(self._clusters.names())
-        self._reached = {cluster: reached for cluster, reached in self._reached.items() if cluster in watched}
-        self._statuses = {cluster: status for cluster, status in self._statuses.items() if cluster in watched}
+        self._furthest_positions = {
+            cluster: positions for cluster, positions in self._furthest_positions.items() if cluster in watched
+        }
+        self._loss_statuses = {cluster: status for cluster, status in self._loss_statuses.items() if cluster in watched}

@@ -23,7 +23,7 @@ RULES = (
 """The rules that are expected to fire during a rolling restart. A lost quorum or cluster isn't expected."""
 
 MAX_RESTART_DURATION_MS = RECENT_RESTARTS_MS
-SETTLED_MS = 6 * 60_000
+SETTLING_TIME_MS = 6 * 60_000
 """How long after the last restart all of these rules have resolved: `restarted` and `election` take 5 minutes."""
 
 
@@ -48,21 +48,21 @@ class RestartAdvice:
     steps: tuple[RestartStep, ...] = ()
 
 
-def advise(status: EnsembleStatus, since: int, blocker: str = "") -> RestartAdvice:
-    """Recommend the next step of a rolling restart that began at `since` (UTC ms).
+def advise(status: EnsembleStatus, began_at: int, blocker: str = "") -> RestartAdvice:
+    """Recommend the next step of a rolling restart that began at `began_at` (UTC ms).
 
     A server may restart once all servers serve, are in sync, and have said whether they've restarted. The leader is
     last. `blocker` is why a restarted server may not get back in. After the first restart, its own state shows that.
     """
-    steps = _list_steps(status, since)
+    steps = _list_steps(status, began_at)
     remaining = [step for step in steps if step.restarted_at is None]
     if steps and not remaining and _are_all_serving(status):
         return RestartAdvice("All servers have restarted and serve.", done=True, steps=steps)
 
     reason_to_wait = (
-        _check_quorum(status.verdict, has_servers=bool(steps))
-        or _check_servers(status.verdict)
-        or _check_uptimes(status, remaining)
+        _advise_on_quorum(status.verdict, has_servers=bool(steps))
+        or _advise_on_servers(status.verdict)
+        or _advise_on_uptimes(status, remaining)
     )
     if reason_to_wait:
         return RestartAdvice(reason_to_wait, steps=steps)
@@ -78,47 +78,48 @@ def advise(status: EnsembleStatus, since: int, blocker: str = "") -> RestartAdvi
     return RestartAdvice(sentence, next=step.server, steps=steps)
 
 
-def has_settled(status: EnsembleStatus, since: int, now: int) -> bool:
-    """Return whether a rolling restart that began at `since` (UTC ms) is done and its effects are over."""
-    advice = advise(status, since)
-    return advice.done and all(now - (step.restarted_at or now) >= SETTLED_MS for step in advice.steps)
+def has_settled(status: EnsembleStatus, began_at: int, now: int) -> bool:
+    """Return whether a rolling restart that began at `began_at` (UTC ms) is done and its effects are over."""
+    advice = advise(status, began_at)
+    return advice.done and all(now - (step.restarted_at or now) >= SETTLING_TIME_MS for step in advice.steps)
 
 
-def _list_steps(status: EnsembleStatus, since: int) -> tuple[RestartStep, ...]:
+def _list_steps(status: EnsembleStatus, began_at: int) -> tuple[RestartStep, ...]:
     servers = [server.name for server in status.servers if server.name not in status.verdict.foreign]
     servers.sort(key=lambda server: server == status.verdict.leader)
-    return tuple(_to_step(status, server, since) for server in servers)
+    return tuple(_to_step(status, server, began_at) for server in servers)
 
 
-def _to_step(status: EnsembleStatus, server: str, since: int) -> RestartStep:
-    sample = status.first.get(server, status.full.get(server))
-    last_start = status.restarts.get(server, 0)
+def _to_step(status: EnsembleStatus, server: str, began_at: int) -> RestartStep:
+    oldest_sample = status.first.get(server, status.full.get(server))
+    last_started_at = status.restarts.get(server, 0)
 
     serving_since = 0
-    if sample is not None and sample.uptime_ms is not None:
-        serving_since = sample.at - sample.uptime_ms
-        if _has_served_since_start(sample):
-            last_start = max(last_start, serving_since)
+    if oldest_sample is not None and oldest_sample.uptime_ms is not None:
+        serving_since = oldest_sample.at - oldest_sample.uptime_ms
+        if _has_served_nonstop_since_start(oldest_sample):
+            last_started_at = max(last_started_at, serving_since)
 
-    has_restarted = last_start >= since
-    has_not_restarted = _has_reported_uptime(status, server) and serving_since < since
+    has_restarted = last_started_at >= began_at
+    has_not_restarted = _has_reported_uptime(status, server) and serving_since < began_at
     return RestartStep(
         server=server,
         is_leader=server == status.verdict.leader,
-        restarted_at=last_start if has_restarted else None,
+        restarted_at=last_started_at if has_restarted else None,
         is_known=has_restarted or has_not_restarted,
     )
 
 
-def _has_served_since_start(sample: Sample) -> bool:
+def _has_served_nonstop_since_start(sample: Sample) -> bool:
     """Return whether a server's uptime began with its process, and not with a later election.
 
     This also detects restarts that happened while zkdash wasn't running.
     """
-    return sample.role is ServerRole.STANDALONE or sample.metrics.get("looking_count") == 1
+    election_count = sample.metrics.get("looking_count")
+    return sample.role is ServerRole.STANDALONE or election_count == 1  # only the election at its start
 
 
-def _check_quorum(verdict: Verdict, *, has_servers: bool) -> str:
+def _advise_on_quorum(verdict: Verdict, *, has_servers: bool) -> str:
     """Return what to do if the ensemble isn't known to work, otherwise ""."""
     if verdict.down and verdict.health in (Health.UNKNOWN, Health.NO_QUORUM, Health.NO_WRITES):
         if len(verdict.down) == 1:
@@ -138,7 +139,7 @@ def _check_quorum(verdict: Verdict, *, has_servers: bool) -> str:
     return ""
 
 
-def _check_servers(verdict: Verdict) -> str:
+def _advise_on_servers(verdict: Verdict) -> str:
     """Return what to do if a server isn't known to serve the right data, otherwise ""."""
     not_serving = (*verdict.down, *verdict.silent, *verdict.looking, *verdict.out_of_quorum)
     if not_serving:
@@ -161,9 +162,9 @@ def _check_servers(verdict: Verdict) -> str:
     return ""
 
 
-def _check_uptimes(status: EnsembleStatus, remaining: list[RestartStep]) -> str:
+def _advise_on_uptimes(status: EnsembleStatus, remaining_steps: list[RestartStep]) -> str:
     """Return what to do if a server hasn't said since when it runs, otherwise ""."""
-    without_uptime = [step.server for step in remaining if not _has_reported_uptime(status, step.server)]
+    without_uptime = [step.server for step in remaining_steps if not _has_reported_uptime(status, step.server)]
 
     not_probed_yet = [server for server in without_uptime if not _was_probed_since_outage(status, server)]
     if not_probed_yet:
@@ -197,12 +198,14 @@ def _are_all_serving(status: EnsembleStatus) -> bool:
 def _was_probed_since_outage(status: EnsembleStatus, server: str) -> bool:
     """Return whether a full probe has succeeded since the server was last unavailable."""
     sample = status.full.get(server)
-    return sample is not None and sample.ok and sample.at > status.away.get(server, 0)
+    last_unavailable_at = status.away.get(server, 0)
+    return sample is not None and sample.ok and sample.at > last_unavailable_at
 
 
 def _has_reported_uptime(status: EnsembleStatus, server: str) -> bool:
     """Return whether the server has reported its uptime since it was last unavailable."""
     sample = status.full.get(server)
-    if sample is None or server in status.away:
+    may_have_restarted_since = server in status.away
+    if sample is None or may_have_restarted_since:
         return False
     return sample.uptime_ms is not None or server in status.restarts

@@ -28,29 +28,29 @@ class RestartSilences(Service):
         self._bus = bus
         self._ensemble = ensemble
         self._alerts = alerts
-        self._ending: dict[int, asyncio.Task[None]] = {}
+        self._ending_tasks: dict[int, asyncio.Task[None]] = {}
         """The tasks that end silences, by the id of the silence."""
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_samples)
+        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_servers_sampled)
 
     async def stop(self) -> None:
         await super().stop()
-        await asyncio.gather(*self._ending.values())
+        await asyncio.gather(*self._ending_tasks.values())
 
-    def _on_samples(self, _message: str, clusters: Iterable[str], *_: object) -> None:
+    def _on_servers_sampled(self, _message: str, clusters: Iterable[str], *_: object) -> None:
         for cluster in clusters:
             for silence in self._alerts.current(cluster).partial_silences:
-                if silence.id in self._ending or not is_for_restart(silence, cluster):
+                if silence.id in self._ending_tasks or not is_for_restart(silence, cluster):
                     continue
                 status = self._ensemble.latest(cluster)
                 if status is not None and has_settled(status, silence.starts_at, now_ms()):
-                    self._ending[silence.id] = asyncio.create_task(self._end_silence(silence))
+                    self._ending_tasks[silence.id] = asyncio.create_task(self._end_silence(silence))
 
     async def _end_silence(self, silence: Silence) -> None:
         try:
-            await self._alerts.end_silence(silence.id, "zkdash")
+            await self._alerts.end_silence(silence.id, by="zkdash")
         except (LookupError, StoreUnavailable):
             pass  # somebody else has ended it, or the next round tries again
         finally:
-            del self._ending[silence.id]
+            del self._ending_tasks[silence.id]

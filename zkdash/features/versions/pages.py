@@ -45,19 +45,19 @@ async def show_versions(request: web.Request) -> web.Response:
     """GET /versions"""
     Query(request, ())
     releases = request.app[RELEASES]
-    versions_by_cluster = [_get_versions(request, cluster) for cluster in visible_to(request).clusters]
+    cluster_versions = [_collect_versions(request, cluster) for cluster in visible_to(request).clusters]
 
     running_releases: set[ReleaseStatus] = set()
-    for versions in versions_by_cluster:
+    for versions in cluster_versions:
         running_releases.update(versions.servers_by_release)
 
     return render(
         request,
         "versions/page.html",
-        versions_by_cluster=versions_by_cluster,
+        cluster_versions=cluster_versions,
         running_releases=sorted(running_releases, key=lambda release: release.version),
         as_of=releases.as_of,
-        need_newer_java=[branch for branch in releases.branches.values() if branch.java is not None],
+        branches_needing_newer_java=[branch for branch in releases.branches.values() if branch.java is not None],
     )
 
 
@@ -66,7 +66,7 @@ def find_old_versions(request: web.Request) -> FleetVersions:
     clusters_by_release: dict[ReleaseStatus, list[ClusterReader]] = {}
     unknown = []
     for cluster in visible_to(request).clusters:
-        versions = _get_versions(request, cluster)
+        versions = _collect_versions(request, cluster)
         if not versions.are_all_known:
             unknown.append(cluster.name)
         for release in versions.servers_by_release:
@@ -79,10 +79,10 @@ def find_old_versions(request: web.Request) -> FleetVersions:
 
 def find_vulnerable_releases(request: web.Request, cluster: ClusterReader) -> list[ReleaseStatus]:
     """Return the versions that a cluster runs and that have published vulnerabilities."""
-    return [release for release in _get_versions(request, cluster).servers_by_release if release.vulnerabilities]
+    return [release for release in _collect_versions(request, cluster).servers_by_release if release.vulnerabilities]
 
 
-def _get_versions(request: web.Request, cluster: ClusterReader) -> ClusterVersions:
+def _collect_versions(request: web.Request, cluster: ClusterReader) -> ClusterVersions:
     status = request.app[ZKDASH].ensemble.latest(cluster.name) or EnsembleStatus(cluster.name)
 
     servers_by_version: dict[str, list[str]] = {}

@@ -10,9 +10,10 @@ from typing import Any
 
 from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample, compute_counter_increase
-from zkdash.features.sessions.known import EXPIRED, SESSION_RETENTION_MS
+from zkdash.features.sessions.known import SESSION_RETENTION_MS
 from zkdash.features.sessions.verdict import Finding, LossKind
 from zkdash.store.rows import to_storable_text
+from zkdash.zookeeper.admin.sessions import EXPIRED
 
 EPHEMERALS_METRIC = "ephemerals_count"
 MAX_EXACT_FLOAT = 1 << 53

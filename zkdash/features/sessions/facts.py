@@ -153,6 +153,7 @@ class LossEvidence:
 
         The times of `alias` are those of the same server.
         """
+        # The answers of a leader are also recorded under a second name, `alias`.
         times = sorted([*self.answers.get(server, ()), *self.answers.get(alias, ())])
         last_before_index = bisect_right(times, since) - 1
         first_after_index = bisect_left(times, until)
@@ -166,6 +167,7 @@ class LossEvidence:
     @cached_property
     def _states_after_changes(self) -> list[tuple[int, list[frozenset[ServerState]]]]:
         """The states of all servers after each change."""
+        # For the time of each change: the states of each server.
         times = [change.at for change in self.state_changes]
         return [(at, list(find_states_during(self.state_changes, at, at).values())) for at in times]
 
@@ -281,10 +283,10 @@ class LossEvidence:
         """Return whether any session of the same address appeared around a loss. It may be another client's."""
         same_address = self.sessions_by_address[session.address]
         next_index = bisect_right(same_address, _get_last_connected_at(session), key=lambda other: other.began_at)
-        return (
-            next_index < len(same_address)
-            and same_address[next_index].began_at <= session.expired_at + RECONNECT_WINDOW_MS
-        )
+        if next_index == len(same_address):
+            return False
+        next_session = same_address[next_index]
+        return next_session.began_at <= session.expired_at + RECONNECT_WINDOW_MS
 
     def find_return_time(self, session: Session) -> int | None:
         """Return when the client of a lost session opened a new one; None if it didn't, or that isn't known."""

@@ -20,7 +20,6 @@ from zkdash.common.spans import DAY_MS
 from zkdash.features.sessions.session import Session, is_brief_use
 from zkdash.zookeeper.admin import Command, CommandAnswer
 from zkdash.zookeeper.admin.answers import parse_all_ephemerals
-from zkdash.zookeeper.admin.sessions import EXPIRED as EXPIRED
 from zkdash.zookeeper.admin.sessions import (
     is_complete_list,
     parse_connected_sessions,
@@ -153,7 +152,7 @@ class SessionTracker:
                 continue
 
             session = self._get_or_add_session(transaction.session)
-            if transaction.timeout is not None:
+            if transaction.timeout is not None:  # it opens the session; any other one ends it
                 session.opened_at = at
                 session.timeout_ms = transaction.timeout
             elif not session.is_confirmed:  # a client may close it twice: the first one counts
@@ -489,11 +488,13 @@ class SessionTracker:
         previous_dump = self._last_dump
         previous_expiries = self._expiries
         if previous_dump is not None:
-            if previous_dump.server != dump.server or self._leader_outage is not None:
-                self._leader_resumed_at = self.needs_counter_after = dump.at
-                previous_expiries = self._rebase_after_election(previous_dump, due_at_by_id)
+            may_have_had_election = previous_dump.server != dump.server or self._leader_outage is not None
+            if may_have_had_election:
+                self._leader_resumed_at = dump.at
+                self.needs_counter_after = dump.at
+                previous_expiries = self._adopt_times_of_new_leader(previous_dump, due_at_by_id)
             elif dump.way is not previous_dump.way:  # AdminServer and four-letter words show other clocks
-                previous_expiries = self._rebase_expiries(due_at_by_id)
+                previous_expiries = self._adopt_times_of_other_clock(due_at_by_id)
 
         previous_at = 0 if previous_dump is None else previous_dump.at
         expiries = {}
@@ -505,15 +506,15 @@ class SessionTracker:
             expiries[id] = expiry
         self._expiries = expiries
 
-    def _rebase_expiries(self, due_at_by_id: Mapping[int, int]) -> dict[int, Expiry]:
+    def _adopt_times_of_other_clock(self, due_at_by_id: Mapping[int, int]) -> dict[int, Expiry]:
         """Return the last expiries with the times of another clock, so that none of them counts as moved."""
         return {id: expiry._replace(due_at=due_at_by_id.get(id, 0)) for id, expiry in self._expiries.items()}
 
-    def _rebase_after_election(
+    def _adopt_times_of_new_leader(
         self, previous_dump: CommandAnswer, due_at_by_id: Mapping[int, int]
     ) -> dict[int, Expiry]:
         # A new leader starts the time of every session again, so only a connection shows that its client is alive.
-        expiries = self._rebase_expiries(due_at_by_id)
+        expiries = self._adopt_times_of_other_clock(due_at_by_id)
         connections_closed_at = max(previous_dump.at, self._leaderless_at)
 
         for id, session in list(self.by_id.items()):
@@ -545,7 +546,8 @@ class SessionTracker:
         is_connected = session.last_listed_at is not None and session.disconnected_at is None
         if is_connected or session.opened_after is None:
             return False
-        used_ms = expiry.unchanged_since - session.opened_after
+        last_ping_at = expiry.unchanged_since
+        used_ms = last_ping_at - session.opened_after
         return is_brief_use(used_ms, session.timeout_ms, self.tick_ms)
 
     def _note_last_ping(self, session: Session) -> None:
@@ -578,4 +580,4 @@ class SessionTracker:
                 del self.by_id[id]
 
     def _get_or_add_session(self, id: int) -> Session:
-        return self.by_id.get(id) or self.by_id.setdefault(id, Session(id))
+        return self.by_id.get(id) or self.by_id.setdefault(id, Session(id))  # another thread may add it meanwhile

@@ -33,7 +33,9 @@ async def show_losses(request: web.Request) -> web.Response:
     losses = await read_losses(request, cluster, PAGE_SIZE + 1, before=before)
     next_before = losses[PAGE_SIZE - 1].id if len(losses) > PAGE_SIZE else None
     page = losses[:PAGE_SIZE]
-    return await _render(request, "sessions/index.html", cluster, page, before=before, next_before=next_before)
+    return await _render_losses_page(
+        request, "sessions/index.html", cluster, page, before=before, next_before=next_before
+    )
 
 
 async def show_client(request: web.Request) -> web.Response:
@@ -55,7 +57,7 @@ async def show_client(request: web.Request) -> web.Response:
     if connected is not None:
         ephemeral_paths += all_clients.list_ephemeral_paths(connected.sessions)
 
-    return await _render(
+    return await _render_losses_page(
         request,
         "sessions/client.html",
         cluster,
@@ -68,12 +70,13 @@ async def show_client(request: web.Request) -> web.Response:
     )
 
 
-async def _render(
+async def _render_losses_page(
     request: web.Request, template: str, cluster: ClusterReader, losses: list[Loss], address: str = "", **content: Any
 ) -> web.Response:
     """Render a page with `losses`, the latest first. It also says what zkdash can't see, or didn't in the last day."""
     now = now_ms()
-    periods = (await visible_to(request).events.lanes([cluster.name], now - DAY_MS, now))[cluster.name]
+    periods_by_cluster = await visible_to(request).events.lanes([cluster.name], now - DAY_MS, now)
+    periods = periods_by_cluster[cluster.name]
     # The first period is left out: it may be the time before zkdash's first start.
     unwatched_periods = [period for period in reversed(periods[1:]) if period.state is None]
 
@@ -84,7 +87,7 @@ async def _render(
         if result.outcome is Outcome.NOT_CHECKED
     ]
     checked_since = visibility.checked_since
-    if address and checked_since is not None:
+    if address and checked_since is not None:  # the page of one client also needs the addresses
         checked_since = None if skipped_checks else max(checked_since, visibility.addresses_check.since or 0)
 
     return render(

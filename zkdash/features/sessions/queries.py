@@ -124,6 +124,7 @@ def _build_row_size_expression(connection: Connection) -> sa.ColumnElement[int]:
 
 def _compute_fair_share_bytes(sizes: Collection[int], max_bytes: int) -> int:
     """Return how many bytes each cluster may keep, if those that need less leave the rest to the others."""
+    # From the smallest up, each cluster that fits into an equal share leaves the rest to the larger ones.
     free_bytes = max_bytes
     for index, size in enumerate(sorted(sizes)):
         share_bytes = free_bytes // (len(sizes) - index)

@@ -116,8 +116,8 @@ class Revision:
 
     def count_reopened_sessions(self) -> Counter[int]:
         """Return how many sessions of each stored loss have turned out to be open."""
-        return Counter(
-            self._old_loss_id_by_session[id]
-            for id, session in self._remembered_sessions.items()
-            if session.ended_at is None
-        )
+        reopened_by_loss_id: Counter[int] = Counter()
+        for session_id, session in self._remembered_sessions.items():
+            if session.ended_at is None:
+                reopened_by_loss_id[self._old_loss_id_by_session[session_id]] += 1
+        return reopened_by_loss_id

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -26,7 +27,7 @@ from zkdash.features.sessions import queries
 from zkdash.features.sessions.counter import Expiries, ExpiryCounter, merge_into_loss_row, reports_expired_sessions
 from zkdash.features.sessions.coverage import Coverage, SessionVisibility
 from zkdash.features.sessions.facts import RECONNECT_WINDOW_MS, LossEvidence
-from zkdash.features.sessions.known import EXPIRED, SESSION_RETENTION_MS, SessionTracker
+from zkdash.features.sessions.known import SESSION_RETENTION_MS, SessionTracker
 from zkdash.features.sessions.losses import MAX_STORED_SESSIONS, ExplainedLoss, explain_as_rows
 from zkdash.features.sessions.revision import LossRowsById, Revision
 from zkdash.features.sessions.rules import RULES, ClientCount, ClientCounts
@@ -40,6 +41,7 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.timeline.events import SESSIONS_SUBJECT
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, CommandTarget, FailureReason
 from zkdash.zookeeper.admin.commands import MAX_PARSED_ON_LOOP_BYTES, ask
+from zkdash.zookeeper.admin.sessions import EXPIRED
 from zkdash.zookeeper.members import find_members
 from zkdash.zookeeper.observer import SESSIONS_HEARD
 from zkdash.zookeeper.protocol import UNSIGNED_64
@@ -73,6 +75,7 @@ MAX_ANNOUNCEMENT_DELAY_MS = 60_000
 """If sessions keep ending, it's announced so much later."""
 EXPLANATION_DELAYS_MS = (0, 3_000, ANNOUNCE_AFTER_QUIET_MS + 1000, 15_000, 30_000, RECONNECT_WINDOW_MS + 5000)
 """When losses are explained after the last one. Later, more is known: whether clients came back, or servers failed."""
+LAST_EXPLANATION_DELAY_MS = EXPLANATION_DELAYS_MS[-1]
 RULE_WINDOW_MS = 300_000
 TICKS_PER_EVALUATION = 5
 REST_FACTOR = 50.0
@@ -214,7 +217,7 @@ def _plan_requests(
         if not coverage.may_send(server, command, now):
             continue
         is_balanced = server in samples and samples[server].role is ServerRole.LOAD_BALANCER
-        repetitions = REQUESTS_PER_LOAD_BALANCER if is_balanced else 1
+        repetitions = REQUESTS_PER_LOAD_BALANCER if is_balanced else 1  # another server answers each time
         requests += [(answering_targets[server], command)] * repetitions
     return requests
 
@@ -271,7 +274,8 @@ def _describe_recent_losses(*, identified_count: int, total_count: int, stored_l
 def _waits_for_announcement(row: dict[str, Any]) -> bool:
     kind: str = row["kind"]
     announced_kind: str = row["announced"]
-    return kind != announced_kind and kind != LossKind.NOT_CLOSED
+    is_harmless = kind == LossKind.NOT_CLOSED
+    return not is_harmless and kind != announced_kind
 
 
 def _drop_finished_losses(stored_losses: LossRowsById, obsolete_ids: Collection[int], now: int) -> None:
@@ -519,10 +523,11 @@ class SessionService(Service):
     ) -> None:
         """Let the leader's counter decide whether sessions have expired, if the lists leave that open."""
         tracker = followed.tracker
-        tracker.count_expired(leader.name, full_sample.metrics.get(EXPIRED, float("nan")), full_sample.at)
+        expired_total = full_sample.metrics.get(EXPIRED, math.nan)  # NaN decides nothing
+        tracker.count_expired(leader.name, expired_total, full_sample.at)
 
         may_have_counter = EXPIRED in full_sample.metrics or not full_sample.ok
-        if tracker.needs_counter_after and may_have_counter:  # the last probe was too early
+        if tracker.needs_counter_after and may_have_counter:  # it needs a newer value than the last probe's
             answer = await ask(leader, Command.MNTR)
             if isinstance(answer, CommandAnswer):
                 tracker.add_answers([answer], asked_at)
@@ -577,6 +582,7 @@ class SessionService(Service):
                 followed.stored_losses = await self._read_stored_losses(followed)
             facts = await self._gather_facts(followed, now)
             explained, took_s = await asyncio.to_thread(_explain_and_measure, cluster, facts)
+            # Explaining may only take a small share of the CPU time.
             followed.rests_until = time.monotonic() + min(REST_FACTOR * took_s, MAX_REST_S, followed.poll_interval_s)
 
             await self._store_losses(followed, followed.stored_losses, explained)
@@ -649,12 +655,12 @@ class SessionService(Service):
 
         async with self._store.begin_recording() as connection:
             for row, session_ids in explained:
-                age_ms = now - row["last"]
-                is_too_old = age_ms > EXPLANATION_DELAYS_MS[-1] + MAX_ANNOUNCEMENT_DELAY_MS
+                age_ms = now - row["last"]  # since its last session expired
+                is_too_old = age_ms > LAST_EXPLANATION_DELAY_MS + MAX_ANNOUNCEMENT_DELAY_MS
                 if revision.keep_if_settled(session_ids, is_too_old=is_too_old):
-                    continue  # what proved the reason may be forgotten
+                    continue  # zkdash may have forgotten the evidence by now, so the stored cause stays
 
-                await revision.store_loss(connection, row, session_ids, is_final=age_ms >= EXPLANATION_DELAYS_MS[-1])
+                await revision.store_loss(connection, row, session_ids, is_final=age_ms >= LAST_EXPLANATION_DELAY_MS)
                 if row["kind"] != LossKind.NOT_CLOSED and age_ms < RULE_WINDOW_MS:
                     followed.loss_noticed_at_by_session |= dict.fromkeys(revision.find_new_sessions(session_ids), now)
 

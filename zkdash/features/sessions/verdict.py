@@ -114,7 +114,15 @@ def explain_losses(facts: LossEvidence) -> list[LossVerdict]:
         if unexplained := [session for session in sessions if session not in explained]:
             verdicts.append(_build_verdict(cause, unexplained, facts))
     if harmless:
-        verdicts.append(LossVerdict(LossKind.NOT_CLOSED, "", NOT_CLOSED_SENTENCE, (), tuple(harmless)))
+        verdicts.append(
+            LossVerdict(
+                kind=LossKind.NOT_CLOSED,
+                subject="",
+                sentence=NOT_CLOSED_SENTENCE,
+                evidence=(),
+                sessions=tuple(harmless),
+            )
+        )
     return verdicts
 
 
@@ -236,16 +244,17 @@ def _had_left_before_election(session: Session, facts: LossEvidence, old_leader:
 
 def _was_expired_by_deposed_leader(former_leader: str, session: Session, facts: LossEvidence) -> bool:
     """Return whether a leader that had been frozen told the client that its session had expired."""
-    expired_at = session.expired_at
-    for pause in facts.find_failures(former_leader, session.silent_since - facts.expiry_tolerance_ms, expired_at):
-        if pause.state is not ServerState.SILENT or pause.restarted:
+    tolerance_ms = facts.expiry_tolerance_ms
+    for failure in facts.find_failures(former_leader, session.silent_since - tolerance_ms, session.expired_at):
+        was_frozen = failure.state is ServerState.SILENT and not failure.restarted
+        if not was_frozen:
             continue
-        # When it woke up, it told the client that the session had expired, so the client opened a new one.
-        others = (
-            other for other in facts.sessions_by_address[session.address] if other.opened_after and other is not session
-        )
-        if any(pause.end - facts.expiry_tolerance_ms <= other.began_at < expired_at for other in others):
-            return True
+
+        # A client that is told so opens a new session after the leader wakes up, before the old one really expires.
+        for other in facts.sessions_by_address[session.address]:
+            is_new_session = other is not session and bool(other.opened_after)
+            if is_new_session and failure.end - tolerance_ms <= other.began_at < session.expired_at:
+                return True
     return False
 
 
@@ -503,7 +512,9 @@ def _explain_crash_loop(address: str, lost: Sequence[Session], facts: LossEviden
     else:  # the servers may have listed only some of them
         sentence = f"A client on {address} keeps opening new sessions and doesn't close them"
     evidence = f"{len(lost):,} of its sessions expired. It crashes or gives up soon after each start."
-    return LossVerdict(LossKind.CLIENT, address, sentence, evidence=(evidence,), sessions=tuple(lost))
+    return LossVerdict(
+        kind=LossKind.CLIENT, subject=address, sentence=sentence, evidence=(evidence,), sessions=tuple(lost)
+    )
 
 
 def _was_used_briefly(session: Session, facts: LossEvidence) -> bool:
@@ -534,7 +545,9 @@ def _explain_client_pauses(address: str, lost: Sequence[Session], facts: LossEvi
         f"client was silent for up to {longest_silence_ms / 1000:.1f} s"
     )
     evidence = f"It lost {count(len(sessions), 'session')}, and was back soon each time."
-    verdict = LossVerdict(LossKind.TIMEOUT, address, sentence, evidence=(evidence,), sessions=sessions)
+    verdict = LossVerdict(
+        kind=LossKind.TIMEOUT, subject=address, sentence=sentence, evidence=(evidence,), sessions=sessions
+    )
     if _had_max_session_timeout(sessions, facts):
         return replace(verdict, evidence=(evidence, MAX_TIMEOUT_EVIDENCE), finding=Finding.LONGEST_TIMEOUT)
     return verdict
@@ -571,7 +584,7 @@ _STATE_PHRASES = {
 
 def _build_verdict(cause: Cause, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict:
     clients = _describe_lost_clients(lost)
-    draft = LossVerdict(cause.kind, cause.subject, clients, (), tuple(lost))
+    draft = LossVerdict(kind=cause.kind, subject=cause.subject, sentence=clients, evidence=(), sessions=tuple(lost))
     match cause.kind:
         case LossKind.SERVER:
             return _explain_server_loss(draft, facts)
@@ -649,7 +662,7 @@ def _explain_election_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdi
 def _describe_replaced(lost: Sequence[Session], facts: LossEvidence) -> str:
     """Say that clients opened new sessions instead of resuming theirs; "" unless most of them did."""
     replaced_count = sum(map(facts.was_replaced, lost))
-    if 2 * replaced_count <= len(lost):
+    if replaced_count <= len(lost) / 2:
         return ""
     if len(lost) == 1:
         return "It opened a new session instead of resuming the old one."

@@ -53,8 +53,14 @@ class Activity:
     def rate(self, counter: str) -> float:
         return self.rates.get(counter, 0.0)
 
+    @property
+    def writes_per_s(self) -> float:
+        """The writes of this server's own clients."""
+        return self.rate("cnt_updatelatency")  # the count of ZooKeeper's summary of write latencies
+
     def compare_with_unusual_rate(self, counter: str, current_rate: float, min_rate: float) -> float:
         """Return how clearly a rate is higher than this one: at least 1 if it is. Below `min_rate`, none matters."""
+        # This activity is the usual one.
         if counter not in self.rates:
             return 0.0
         unusual_rate = UNUSUAL_LOAD_FACTOR * max(self.rates[counter], 1.0)

@@ -21,6 +21,9 @@ class SlownessJson(Fields, of=Slowness):
     advice: What to check next.
     """
 
+    cause: str
+    felt: bool
+
 
 class Causes(Fields):
     """Why a cluster is slow.
@@ -40,8 +43,10 @@ async def explain_slowness(request: web.Request) -> Causes:
     service = request.app[SLOWNESS]
     reader = visible_to(request).reader
     causes = [
-        SlownessJson.of(cause, text=describe_cause(cause, cluster, reader))
-        for cause in service.get_causes(cluster.name)
+        SlownessJson.of(
+            slowness, cause=slowness.cause, felt=slowness.felt, text=describe_cause(slowness, cluster, reader)
+        )
+        for slowness in service.get_causes(cluster.name)
     ]
-    missing = [result for result in service.get_checks(cluster.name) if result.outcome is Outcome.NOT_CHECKED]
-    return Causes(causes=causes, not_checked=[f"{result.title}: {result.reason}." for result in missing])
+    skipped_checks = [result for result in service.get_checks(cluster.name) if result.outcome is Outcome.NOT_CHECKED]
+    return Causes(causes=causes, not_checked=[f"{result.title}: {result.reason}." for result in skipped_checks])

@@ -48,7 +48,7 @@ class RequestRates:
     def from_activity(cls, activity: Activity) -> RequestRates:
         """Servers count opening and closing a session as writes, or as reads if it's a local session."""
         new_sessions = max(0.0, activity.rate(CONNECTS_METRIC) - activity.rate(RESUMES_METRIC))
-        updates = activity.rate("cnt_updatelatency")
+        updates = activity.writes_per_s
 
         # Each session takes two requests. They count as updates, but as reads if sessions are local.
         session_updates = min(updates, 2 * new_sessions)
@@ -96,10 +96,10 @@ def weigh_loads(current: Activities, usual: Activities) -> Iterator[Slowness]:
         usual_activity = usual.get(server, Activity())
         expected = _add_rates(usual_activity, usual_of_deserted_servers)
         load = _ServerLoad(
-            server,
-            activity,
-            usual_activity,
-            expected,
+            server=server,
+            current=activity,
+            usual=usual_activity,
+            expected=expected,
             other_servers_writes_per_s=sum(writes_by_server.values()) - writes_by_server[server],
         )
         yield _weigh_throttling(load)
@@ -119,7 +119,11 @@ def _weigh_throttling(load: _ServerLoad) -> Slowness:
     text = f"{load.server} makes all clients wait, because it takes only a few requests at a time"
     weight = load.current.rate("request_throttle_wait_count") / MANY_THROTTLED_REQUESTS_PER_S
     return Slowness(
-        "throttling", (load.server,), f"{text}; {{client}} sends the most", weight, client=load.dominant_client
+        cause="throttling",
+        servers=(load.server,),
+        text=f"{text}; {{client}} sends the most",
+        weight=weight,
+        client=load.dominant_client,
     )
 
 
@@ -184,7 +188,7 @@ def _describe_many_sessions(load: _ServerLoad, requests: RequestRates, weight: f
         f"clients open {requests.new_sessions:,.0f} sessions per second on {load.server}, "
         f"which usually gets {count(round(load.usual.rate(RECEIVED_METRIC)), 'request')} per second"
     )
-    return Slowness("sessions", (load.server,), text, weight, affects_all_servers=True)
+    return Slowness(cause="sessions", servers=(load.server,), text=text, weight=weight, affects_all_servers=True)
 
 
 def _weigh_replies(load: _ServerLoad) -> Slowness:
@@ -198,7 +202,13 @@ def _weigh_replies(load: _ServerLoad) -> Slowness:
     bytes_by_path = {path: path_load.read_bytes for path, path_load in load.current.load_by_path.items()}
     path = _find_majority(bytes_by_path, total=bytes_per_s)
     return Slowness(
-        "replies", (load.server,), text, weight, client=load.dominant_client, path=path, below=" below {path}"
+        cause="replies",
+        servers=(load.server,),
+        text=text,
+        weight=weight,
+        client=load.dominant_client,
+        path=path,
+        below=" below {path}",
     )
 
 
@@ -211,19 +221,25 @@ def _weigh_watches(load: _ServerLoad) -> Slowness:
     )
 
     # The history knows only one kind of watches. The others matter if most requests follow from them.
-    data_watch_counter = f"sum_{WATCH_METRICS[0]}"
+    data_watch_counter = "sum_node_changed_watch_count"
     weight_by_history = load.expected.compare_with_unusual_rate(
         data_watch_counter, load.current.rate(data_watch_counter), MANY_NOTIFICATIONS_PER_S
     )
+    share_of_requests = notifications_per_s / max(load.requests_per_s, 1)
     weight_by_requests = min(
-        2 * notifications_per_s / max(load.requests_per_s, 1),
+        2 * share_of_requests,  # at least 1 if it's half of them
         load.expected.compare_with_unusual_rate(RECEIVED_METRIC, load.requests_per_s, MIN_BUSY_REQUESTS_PER_S),
     )
 
     reads_by_path = {path: path_load.reads for path, path_load in load.current.load_by_path.items()}
     path = _find_majority(reads_by_path, total=notifications_per_s)
     return Slowness(
-        "watches", (load.server,), text, max(weight_by_history, weight_by_requests), path=path, below=" below {path}"
+        cause="watches",
+        servers=(load.server,),
+        text=text,
+        weight=max(weight_by_history, weight_by_requests),
+        path=path,
+        below=" below {path}",
     )
 
 
@@ -252,7 +268,15 @@ def find_large_writes(current: Activities, usual: Activities) -> Iterator[Slowne
     )
     felt = any(_writes_slowly(activity, usual.get(server, IDLE_ACTIVITY)) for server, activity in current.items())
     weight = load.written_bytes / MANY_BYTES_PER_S
-    yield Slowness("large-writes", tuple(current), text, weight, felt=felt, path=path, below=" below {path}")
+    yield Slowness(
+        cause="large-writes",
+        servers=tuple(current),
+        text=text,
+        weight=weight,
+        felt=felt,
+        path=path,
+        below=" below {path}",
+    )
 
 
 def _has_large_writes(load: PathLoad) -> bool:
@@ -284,5 +308,8 @@ def find_reconnects(samples_by_server: Mapping[str, Sequence[Sample]]) -> Slowne
         f"sessions are resumed {resumes_per_minute:,.0f} times per minute"
     )
     return Slowness(
-        "reconnects", tuple(resumes_by_server), text, weight=resumes_per_minute / MANY_RECONNECTS_PER_MINUTE
+        cause="reconnects",
+        servers=tuple(resumes_by_server),
+        text=text,
+        weight=resumes_per_minute / MANY_RECONNECTS_PER_MINUTE,
     )

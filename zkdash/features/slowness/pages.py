@@ -50,5 +50,6 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
 
 def describe_cause(cause: Slowness, cluster: ClusterReader, reader: Reader) -> str:
     """Return a cause with the names that the reader may see."""
-    sentence = Sentence(cause.to_phrases(with_path=cluster.config.path == "/"), cluster.name)
+    has_no_chroot = cluster.config.path == "/"  # otherwise, the servers' paths aren't the cluster's
+    sentence = Sentence(cause.to_phrases(with_path=has_no_chroot), cluster.name)
     return f"{as_sentence(reader.redact_sentence(sentence))}."

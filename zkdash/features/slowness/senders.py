@@ -108,7 +108,7 @@ def _identify_sender(address: str, rate_by_session: Mapping[int, float]) -> Send
     total = sum(rate_by_session.values())
     session = max(rate_by_session, key=lambda session: rate_by_session[session])
     has_dominant_session = len(rate_by_session) > 1 and rate_by_session[session] > DOMINANT_SHARE * total
-    if address in LOCAL_PROXIES or has_dominant_session:
+    if address in LOCAL_PROXIES or has_dominant_session:  # the address alone doesn't say which client it is
         return Sender(_describe_session(address, session), rate_by_session[session], session)
     return Sender(address, total)
 

@@ -31,6 +31,8 @@ SLOW_QUANTILE = 0.88
 SLOW_QUANTILE_WITH_EVIDENCE = 0.91
 MIN_DELAY_MS = 10
 """Messages between servers that are delayed by less show no pause."""
+UNKNOWN_DELAY_MS = math.inf
+"""Infinite, so that any other evidence is the weaker one, and decides."""
 MIN_LINK_DELAY_MS = 15
 CPU_THROTTLE_MS = 110
 """Linux stops a container that has used up its CPU time for less than 100 ms at a time."""
@@ -57,42 +59,49 @@ def find_pauses(current: Activities, usual: Activities, pausing_servers: Collect
 def _check_pauses(server: str, current: Activities, usual: Activities, *, was_pausing: bool) -> Slowness | None:
     activity = current[server]
     others = [other for name, other in current.items() if name != server]
+    if _do_most_answer_late(others):
+        return None  # zkdash or its network is slow
 
-    lateness_of_others_ms = [other.probe_quantile_ms(SLOW_QUANTILE) - other.fastest_probe_ms for other in others]
-    if median(lateness_of_others_ms) > LATE_ANSWER_MS:
-        return None  # all answer late, so zkdash or its network is slow
-
-    # The clients of a paused server write nothing meanwhile, so only writes through the others can be delayed.
-    has_few_writes = sum(other.rate("cnt_updatelatency") for other in others) < MIN_WRITES_PER_S
-    delay_ms = _measure_peer_delay_ms(server, current, usual)
-    if has_few_writes and delay_ms < MIN_DELAY_MS:
-        delay_ms = math.inf  # unknown: so few writes may have missed the pauses
-    is_delay_known = not math.isinf(delay_ms)
+    # A pause should also delay the messages between this server and the others.
+    # Its own clients write nothing meanwhile, so only writes through the others can show that.
+    has_few_writes = sum(other.writes_per_s for other in others) < MIN_WRITES_PER_S
+    peer_delay_ms = _measure_peer_delay_ms(server, current, usual)
+    if has_few_writes and peer_delay_ms < MIN_DELAY_MS:
+        peer_delay_ms = UNKNOWN_DELAY_MS  # so few writes may have missed the pauses
+    is_delay_known = peer_delay_ms != UNKNOWN_DELAY_MS
     if not is_delay_known and len(activity.probe_durations_ms) < MIN_PROBES_WITHOUT_EVIDENCE:
         return None
 
-    slowest_of_others_ms = median(other.probe_quantile_ms(SLOW_QUANTILE) for other in others)
-    expected_ms = max(slowest_of_others_ms, activity.fastest_probe_ms, 1.0)
+    # Compare its slow answers to probes with those of the others. If they have waited too, fewer are enough.
+    slow_answer_of_others_ms = median(other.probe_quantile_ms(SLOW_QUANTILE) for other in others)
+    expected_ms = max(slow_answer_of_others_ms, activity.fastest_probe_ms, 1.0)
     limit_ms = max(LATE_ANSWER_MS, 3 * expected_ms)
-    # Two late answers are enough if the other servers have waited as well. Few probes meet short pauses.
-    late_ms = activity.probe_quantile_ms(SLOW_QUANTILE_WITH_EVIDENCE if is_delay_known else SLOW_QUANTILE)
-    weight = min(late_ms / limit_ms, delay_ms / MIN_DELAY_MS)
+    slow_answer_ms = activity.probe_quantile_ms(SLOW_QUANTILE_WITH_EVIDENCE if is_delay_known else SLOW_QUANTILE)
+    weight = min(slow_answer_ms / limit_ms, peer_delay_ms / MIN_DELAY_MS)
 
     is_suspected = (has_few_writes or was_pausing) and activity.slowest_probe_ms > limit_ms
     if weight < 1 and not is_suspected:
         return None
-    cause, text = _describe_pauses(server, activity, expected_ms, is_delay_known=is_delay_known)
-    return Slowness(cause, (server,), text, weight, affects_all_servers=server == find_leader(current))
+
+    kind, text = _describe_pauses(server, activity, expected_ms, is_delay_known=is_delay_known)
+    is_leader = server == find_leader(current)
+    return Slowness(cause=kind, servers=(server,), text=text, weight=weight, affects_all_servers=is_leader)
+
+
+def _do_most_answer_late(activities: Sequence[Activity]) -> bool:
+    lateness_ms = [activity.probe_quantile_ms(SLOW_QUANTILE) - activity.fastest_probe_ms for activity in activities]
+    return median(lateness_ms) > LATE_ANSWER_MS
 
 
 def _measure_peer_delay_ms(server: str, current: Activities, usual: Activities) -> float:
-    """Return by how much messages between a server and the others are delayed; infinite if unknown."""
+    """Return by how much messages between a server and the others are delayed, or UNKNOWN_DELAY_MS."""
     if server != find_leader(current):
         return _measure_added_proposal_delay_ms(server, current, usual)
 
-    writing_followers = [other for name, other in current.items() if name != server and other.rate("cnt_updatelatency")]
+    writing_followers = [other for name, other in current.items() if name != server and other.writes_per_s]
     return max(
-        (_estimate_one_way_delay_ms(follower, current[server]) for follower in writing_followers), default=math.inf
+        (_estimate_one_way_delay_ms(follower, current[server]) for follower in writing_followers),
+        default=UNKNOWN_DELAY_MS,
     )
 
 
@@ -127,24 +136,32 @@ def find_slow_disks(current: Activities, usual: Activities, paused_servers: Coll
         return
 
     slow_servers = tuple(weights)
-    felt, effect = _assess_waiting(current, slow_servers, paused_servers)
+    do_clients_wait, effect = _assess_waiting(current, slow_servers, paused_servers)
     text = f"{_describe_disks(current, slow_servers)}; {effect}"
-    yield Slowness("disk", slow_servers, text, max(weights.values()), felt=felt, affects_all_servers=felt)
+    yield Slowness(
+        cause="disk",
+        servers=slow_servers,
+        text=text,
+        weight=max(weights.values()),
+        felt=do_clients_wait,
+        affects_all_servers=do_clients_wait,
+    )
 
 
 def _describe_disks(current: Activities, slow_servers: Sequence[str]) -> str:
-    disks = (
-        f"the disk of {slow_servers[0]} needs"
-        if len(slow_servers) == 1
-        else f"the disks of {listed(slow_servers)} need"
-    )
+    if len(slow_servers) == 1:
+        disks_need = f"the disk of {slow_servers[0]} needs"
+    else:
+        disks_need = f"the disks of {listed(slow_servers)} need"
+
     mean_ms = max(current[server].mean("fsynctime") for server in slow_servers)
     longest_ms = max(current[server].longest_sync_ms for server in slow_servers)
     if longest_ms < MIN_STALL_MS:
-        return f"{disks} {mean_ms:.0f} ms for each write"
+        return f"{disks_need} {mean_ms:.0f} ms for each write"
     # A few stalls have the same average as many slow writes.
     return (
-        f"{disks} {mean_ms:.0f} ms on average, and the longest write since the start took {format_duration(longest_ms)}"
+        f"{disks_need} {mean_ms:.0f} ms on average, "
+        f"and the longest write since the start took {format_duration(longest_ms)}"
     )
 
 
@@ -156,8 +173,8 @@ def _assess_waiting(
     if not leader:
         return False, "it isn't known whether clients wait for it"
 
-    wait_ms = current[leader].mean("quorum_ack_latency" if len(current) > 1 else "fsynctime")
-    if wait_ms <= 0.8 * min(current[server].mean("fsynctime") for server in slow_servers):
+    write_wait_ms = current[leader].mean("quorum_ack_latency" if len(current) > 1 else "fsynctime")
+    if write_wait_ms <= 0.8 * min(current[server].mean("fsynctime") for server in slow_servers):
         return False, "no client waits for it, because a majority is faster"
 
     voters = {server for server, activity in current.items() if activity.role is not ServerRole.OBSERVER}
@@ -165,7 +182,7 @@ def _assess_waiting(
     if len(healthy_voters) > len(voters) / 2:
         # Under load, writes take as long without waiting for a slow disk.
         return False, "it isn't known whether clients wait for it"
-    return True, f"every write waits for it ({wait_ms:.0f} ms)"
+    return True, f"every write waits for it ({write_wait_ms:.0f} ms)"
 
 
 def find_slow_links(current: Activities, usual: Activities, excluded_servers: Collection[str]) -> Iterator[Slowness]:
@@ -177,7 +194,7 @@ def find_slow_links(current: Activities, usual: Activities, excluded_servers: Co
         return
 
     for server, activity in current.items():
-        if server == leader or server not in comparable or activity.rate("cnt_updatelatency") < MIN_SYNCS_PER_S:
+        if server == leader or server not in comparable or activity.writes_per_s < MIN_SYNCS_PER_S:
             continue
 
         # The delay is measured in two ways, and the smaller one counts.
@@ -190,17 +207,17 @@ def find_slow_links(current: Activities, usual: Activities, excluded_servers: Co
             f"the network between {leader} and {server} delays messages by {delay_ms:.0f} ms, "
             f"so writes through {server} take longer"
         )
-        yield Slowness("network", (server,), text, weight=delay_ms / limit_ms)
+        yield Slowness(cause="network", servers=(server,), text=text, weight=delay_ms / limit_ms)
 
 
 def _measure_added_proposal_delay_ms(follower: str, current: Activities, usual: Activities) -> float:
-    """Return how much longer than usual (ms) messages from the leader take, by the clocks of both; infinite if unknown.
+    """Return how much longer than usual (ms) the leader's messages take by the clocks of both, or UNKNOWN_DELAY_MS.
 
     It's wrong if one of the clocks has been set. If the leader's is ahead, the follower counts nothing.
     """
     usual_activity = usual.get(follower, IDLE_ACTIVITY)
     if not current[follower].rate("cnt_proposal_latency") or not usual_activity.rate("cnt_proposal_latency"):
-        return math.inf
+        return UNKNOWN_DELAY_MS
     return current[follower].mean("proposal_latency") - usual_activity.mean("proposal_latency")
 
 

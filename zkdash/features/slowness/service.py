@@ -153,6 +153,7 @@ class SlownessService(Service):
         yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
 
     async def stop(self) -> None:
+        # The base class cancels these.
         self._tasks = [
             observations.explaining_task
             for observations in self._observations.values()
@@ -275,12 +276,14 @@ class SlownessService(Service):
         containers = map(self._clusters.get, self._clusters.together(cluster))
         has_no_chroot = all(container is not None and container.config.path == "/" for container in containers)
 
+        all_servers = list(observations.full_samples)
+
         # The causes are sorted, so the first one for each subject is the clearest.
         explanations: dict[str, tuple[Text, str]] = {}
         for cause in observations.causes:
             subjects = [""] if cause.felt else []  # "" is the cluster as a whole
             if cause.cause != "reconnects":  # they don't slow a server down
-                subjects += observations.full_samples if cause.affects_all_servers else cause.servers
+                subjects += all_servers if cause.affects_all_servers else cause.servers
             for subject in subjects:
                 explanations.setdefault(subject, (cause.to_phrases(with_path=has_no_chroot), cause.advice))
         return explanations
@@ -323,9 +326,8 @@ class SlownessService(Service):
 
         # A single client may be behind them, so explain them again with the busiest one of each server.
         find_busiest = partial(self._find_senders, cluster, {server for server, _ in client_loads})
-        senders = await self._senders_cache.get(
-            (cluster, observations.unusual_since, client_loads), find_busiest, CLIENT_COUNT_TTL_S
-        )
+        cache_key = (cluster, observations.unusual_since, client_loads)
+        senders = await self._senders_cache.get(cache_key, find_busiest, CLIENT_COUNT_TTL_S)
         for server, sender in senders.busiest.items():
             if server in current:
                 current[server] = replace(current[server], rate_by_client={sender.name: sender.requests_per_s})

@@ -28,7 +28,13 @@ class Stall:
         return f"{text}, and clients had to wait" if self.felt else text
 
     def to_cause(self) -> Slowness:
-        return Slowness("stalls", (self.server,), self.describe(), self.longest_ms / MIN_STALL_MS, felt=self.felt)
+        return Slowness(
+            cause="stalls",
+            servers=(self.server,),
+            text=self.describe(),
+            weight=self.longest_ms / MIN_STALL_MS,
+            felt=self.felt,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +83,7 @@ class StallWatch:
             return
 
         before = self._last_sync_times
-        after = _SyncTimes(sample.at, total_ms, sample.metrics.get(LONGEST_SYNC_METRIC))
+        after = _SyncTimes(at=sample.at, total_ms=total_ms, longest_ms=sample.metrics.get(LONGEST_SYNC_METRIC))
         self._last_sync_times = after
         if before is None:
             return
@@ -89,4 +95,4 @@ class StallWatch:
         stall_began_after = max(before.at - longest_ms, self.last_stall.at if self.last_stall else 0)
         if longest_ms >= MIN_STALL_MS and (is_new_maximum or self.requests_stuck_at > stall_began_after):
             felt = any_server_stuck_at > stall_began_after or sample.role is ServerRole.STANDALONE
-            self.last_stall = Stall(sample.server, sample.at, longest_ms, felt)
+            self.last_stall = Stall(server=sample.server, at=sample.at, longest_ms=longest_ms, felt=felt)

@@ -73,7 +73,7 @@ def compute_baseline_of_hour(week: Series, now: int) -> dict[str, Activity]:
 
     rates_by_server = defaultdict[str, dict[str, float]](dict)
     for (server, metric), points in week.series.items():
-        # Sums and counts only make sense as averages. Otherwise, a short job would hardly show in one.
+        # A sum is divided by its count later, so both are averages. Other metrics use the maximum, to show short jobs.
         statistic_index = AVERAGE_INDEX if metric.startswith(("sum_", "cnt_")) else MAXIMUM_INDEX
         daily_peaks = []
         for indexes in indexes_by_day.values():
@@ -116,6 +116,7 @@ def _find_index_of_rise(points: Sequence[Bucket | None], current_rate: float) ->
     """Return the index after the last value that was below a third of the present one; None if there is none."""
     for index in reversed(range(len(points))):
         point = points[index]
-        if point is not None and point[AVERAGE_INDEX] < current_rate / 3:
+        was_much_lower = point is not None and point[AVERAGE_INDEX] < current_rate / 3
+        if was_much_lower:
             return index + 1
     return None

@@ -16,16 +16,22 @@ def setup(app: App) -> None:
         clusters=app.clusters,
         ensemble=app.ensemble,
         history=app.history,
-        on_stall=app.server_rules.forget_quiet_clusters,
+        on_stall=app.server_rules.forget_quiet_clusters,  # so that the rules are evaluated at once
     )
     app.services.add(service)
 
     def find_stalls(probes: Probes) -> LastStalls:
         stalls = service.get_last_stalls(probes.status.cluster)
-        return LastStalls({server: stalls.get(server) for server in probes.servers}, probes.now, probes.watched_ms)
+        return LastStalls(
+            by_server={server: stalls.get(server) for server in probes.servers},
+            now=probes.now,
+            watched_ms=probes.watched_ms,
+        )
 
     app.server_rules.add(DISK_STALL, find_stalls)
     app.server_rules.add(SLOW, lambda probes: service.get_main_explanations(probes.status.cluster))
+
+    # Incidents of these rules get the cause as their explanation.
     app.server_rules.explain(EXPLAINED, service.get_main_explanations)
     app.server_rules.explain(["fsync"], service.explain_disks)
 

@@ -239,14 +239,16 @@ class Application:
         return self.type.name, self.root
 
 
-def keep_lasting_applications(current: Iterable[Application], earlier: Iterable[Application]) -> list[Application]:
+def keep_applications_without_members(
+    current: Iterable[Application], earlier: Iterable[Application]
+) -> list[Application]:
     """Add the earlier applications of `lasting` types, and their earlier subtrees, to those that are recognised now.
 
     ZooKeeper deletes the containers of an election when nobody takes part in it any more.
     """
     by_key = {application.key: application for application in current}
     for old in earlier:
-        if old.type.lasting:
+        if old.type.lasting:  # it's still there when all its members have failed
             new = by_key.get(old.key, old)
             subtree_by_path = {subtree.path: subtree for subtree in (*old.places, *new.places)}
             by_key[old.key] = replace(new, places=tuple(subtree_by_path[path] for path in sorted(subtree_by_path)))
@@ -322,7 +324,7 @@ class ApplicationStatus:
         If it's outdated, it ends with "as of" and the time of the data.
         """
         text = self.summary
-        if self.model is not None and self.model.since is not None:
+        if self.model is not None and self.model.since is not None:  # it ends with a duration: "longest wait 4 min"
             until = self.at if self.outdated else now
             text += f" {format_duration(max(0, until - self.model.since))}"
         if self.outdated:

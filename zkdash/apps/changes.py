@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from zkdash.apps.application import ApplicationStatus
-from zkdash.apps.model import Membership, Model, Problem, Rule
+from zkdash.apps.model import MAX_LISTED_NAMES, Membership, Model, Problem, Rule
 from zkdash.common.words import count, listed
 
 FAILURE_RULES = (Rule.UNAVAILABLE, Rule.MEMBER_MISSING)
 """The rules whose new problems are in the timeline at once."""
-MAX_LISTED_MEMBERS = 5
 
 
 def describe_changes(previous: ApplicationStatus, current: ApplicationStatus) -> list[str]:
@@ -46,13 +45,13 @@ def _find_recreated_names(previous: ApplicationStatus, current: ApplicationStatu
 def _describe_members(before: Membership, after: Membership, recreated_names: set[str]) -> list[str]:
     texts = []
     if departed := before.members - after.members:
-        texts.append(f"{listed(sorted(departed), MAX_LISTED_MEMBERS)} left")
+        texts.append(f"{listed(sorted(departed), MAX_LISTED_NAMES)} left")
     if joined := after.members - before.members:
-        texts.append(f"{listed(sorted(joined), MAX_LISTED_MEMBERS)} joined")
+        texts.append(f"{listed(sorted(joined), MAX_LISTED_NAMES)} joined")
 
     still_present = before.members & after.members
     if returned := {member for member in still_present if _extract_id(member) in recreated_names}:
-        texts.append(f"{listed(sorted(returned), MAX_LISTED_MEMBERS)} left and joined again")
+        texts.append(f"{listed(sorted(returned), MAX_LISTED_NAMES)} left and joined again")
     return texts
 
 

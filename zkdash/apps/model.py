@@ -24,6 +24,8 @@ MAX_NOTES = 20
 """The maximum number of notes about data that zkdash can't parse."""
 MAX_DIGITS = 18
 SEQUENCE_DIGITS = 10
+MAX_LISTED_NAMES = 5
+"""How many members or parts one sentence names."""
 MAX_FIELD_NAME_CHARS = 60
 _TYPE_NAMES = {dict: "an object", list: "a list", str: "a text", int: "a number", float: "a number", bool: "yes or no"}
 
@@ -383,7 +385,7 @@ class Reading:
     @property
     def root(self) -> Znodes:
         """The znodes of an application with a single root, that is, one whose type isn't `together`."""
-        return self.places[0]
+        return self.places[0]  # most applications have only one subtree
 
     @property
     def unclear(self) -> tuple[Unclear, ...]:

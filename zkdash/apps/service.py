@@ -13,7 +13,7 @@ from zkdash.apps.application import (
     ApplicationStatus,
     ClusterApplications,
     application_types,
-    keep_lasting_applications,
+    keep_applications_without_members,
     sort_worst_first,
 )
 from zkdash.apps.model import Snapshot
@@ -112,7 +112,7 @@ class ApplicationService(Service):
         return (self._schedule_reads,)
 
     async def stop(self) -> None:
-        self._tasks = [*self._tasks, *self._running_reads.values()]
+        self._tasks = [*self._tasks, *self._running_reads.values()]  # the base class cancels these
         await super().stop()
         for watcher in self._watchers.values():
             watcher.stop()
@@ -250,7 +250,7 @@ class ApplicationService(Service):
         search = await find_applications(reads, types.values(), configured, too_wide=state.too_wide_paths)
 
         earlier = [status.application for status in state.known.statuses]
-        applications = keep_lasting_applications(search.applications, earlier)
+        applications = keep_applications_without_members(search.applications, earlier)
         statuses = [await self._read_unless_followed(container, application, reads) for application in applications]
         state.set_member_watches(container, _choose_paths_to_watch(filter(None, statuses)))
 
@@ -294,7 +294,7 @@ class ApplicationService(Service):
             return None
 
         if watcher.is_current and not status.outdated:  # nothing has changed since it was read
-            return replace(status, at=max(status.at, cluster_answered_at))
+            return replace(status, at=max(status.at, cluster_answered_at))  # so it was still true then
         return status
 
     # Following

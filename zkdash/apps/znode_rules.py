@@ -139,9 +139,9 @@ class _WatchedRule:
     snapshot: Snapshot | None = None
 
 
-def to_subject(rule: str, path: str) -> str:
+def to_subject(rule_name: str, path: str) -> str:
     """Return the subject of a section's incidents: its name, and the znode unless that must not be named."""
-    return f"{rule} {path}".rstrip()
+    return f"{rule_name} {path}".rstrip()  # the subject of an incident; the path may be empty
 
 
 def _extract_rule_name(key: RuleKey) -> str:

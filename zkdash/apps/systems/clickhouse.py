@@ -10,7 +10,17 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from zkdash.apps.application import ChildNames, application_type
-from zkdash.apps.model import Membership, Model, NamedPart, Problem, Reading, Rule, Znodes, parse_integer
+from zkdash.apps.model import (
+    MAX_LISTED_NAMES,
+    Membership,
+    Model,
+    NamedPart,
+    Problem,
+    Reading,
+    Rule,
+    Znodes,
+    parse_integer,
+)
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
@@ -240,7 +250,7 @@ def _find_stuck_statements(
         is_slow = bool(statement.waiting) and now - statement.at > STUCK_AFTER_MS
         if is_slow or any(_strip_domain(host) in down_hosts for host in statement.waiting):
             hosts = [f"{host} (down)" if _strip_domain(host) in down_hosts else host for host in statement.waiting]
-            text = f"An ON CLUSTER statement hasn't run on {listed(hosts, 5)}: {statement.text[:80]}"
+            text = f"An ON CLUSTER statement hasn't run on {listed(hosts, MAX_LISTED_NAMES)}: {statement.text[:80]}"
             yield Problem(Rule.BEHIND, text, paths.last_name(statement.path), path=statement.path)
 
 
@@ -264,7 +274,7 @@ def _report_dead_servers(tables: Iterable[ReplicatedTable], dead_servers: Iterab
 
 def _find_problems(table: ReplicatedTable, dead_servers: Collection[str]) -> Iterator[Problem]:
     if table.dropped and table.replicas:
-        names = listed([replica.name for replica in table.replicas], 5)
+        names = listed([replica.name for replica in table.replicas], MAX_LISTED_NAMES)
         text = (
             f"{table.path} may have been dropped: a replica was removed while the others ({names}) were down. "
             "If the table is still in use, it's unavailable until one of them returns."

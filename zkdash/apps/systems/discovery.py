@@ -72,7 +72,9 @@ def _read_instances(znodes: Znodes, service: str) -> tuple[RegisteredInstance, .
             port = fields.text("port") or fields.text("sslPort")
             since = fields.number("registrationTimeUTC")
             address = f"{fields.text('address')}:{port}"
-            instances.append(RegisteredInstance(fields.text("id") or name, address, znodes.path(path), since))
+            instances.append(
+                RegisteredInstance(id=fields.text("id") or name, address=address, path=znodes.path(path), since=since)
+            )
     return tuple(instances)
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from zkdash.apps.application import ChildNames, application_type
-from zkdash.apps.model import Model, Problem, Reading, Rule, Znodes
+from zkdash.apps.model import MAX_LISTED_NAMES, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
 
@@ -86,7 +86,12 @@ def _read_model(reading: Reading) -> Dubbo | None:
         consumers = tuple(_read_endpoints(znodes, f"{name}/consumers"))
         if providers or consumers:
             interfaces.append(
-                Interface(unquote(name), providers, consumers, _read_applications(znodes, name, providers))
+                Interface(
+                    name=unquote(name),
+                    providers=providers,
+                    consumers=consumers,
+                    applications=_read_applications(znodes, name, providers),
+                )
             )
     interfaces.sort(key=lambda interface: (interface.serves_all_consumers, interface.name))
 
@@ -114,7 +119,7 @@ def _read_applications(znodes: Znodes, interface: str, providers: tuple[Endpoint
 def _report_unserved_consumers(interface: Interface) -> Problem:
     unserved = interface.unserved_consumers
     if interface.providers:
-        requested = listed(sorted({_describe_group_and_version(consumer) for consumer in unserved}), 5)
+        requested = listed(sorted({_describe_group_and_version(consumer) for consumer in unserved}), MAX_LISTED_NAMES)
         reason = f"no provider has {requested}"
     elif interface.applications:
         reason = f"{INSTANCES_PATH} has no instance of {listed(interface.applications)}"

@@ -86,8 +86,8 @@ def _parse_address(server_name: ProtobufMessage) -> str:
 def _parse_server_name(name: str, *, draining: bool = False) -> HBaseServer:
     """Parse a server from the name of its znode, HOST,PORT,START."""
     host, _, rest = name.partition(",")
-    port, _, start = rest.partition(",")
-    return HBaseServer(f"{host}:{port}" if port else host, parse_integer(start), draining)
+    port, _, started_at = rest.partition(",")
+    return HBaseServer(address=f"{host}:{port}" if port else host, since=parse_integer(started_at), draining=draining)
 
 
 def _read_table(znodes: Znodes, name: str) -> HBaseTable:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.apps.model import MAX_LISTED_NAMES, Membership, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
@@ -81,7 +81,9 @@ def _read_resource(znodes: Znodes, name: str) -> Resource:
             in_error.append(partition)
         if replicas is not None and sum(state not in NOT_SERVING_STATES for state in states) < replicas:
             under_replicated.append(partition)
-    return Resource(name, len(partitions), replicas, tuple(under_replicated), tuple(in_error))
+    return Resource(
+        name=name, partitions=len(partitions), replicas=replicas, short=tuple(under_replicated), errors=tuple(in_error)
+    )
 
 
 def _find_problems(znodes: Znodes, missing: tuple[str, ...], resources: tuple[Resource, ...]) -> Iterator[Problem]:
@@ -94,7 +96,7 @@ def _find_problems(znodes: Znodes, missing: tuple[str, ...], resources: tuple[Re
         path = znodes.path(f"EXTERNALVIEW/{resource.name}")
         if resource.errors:
             verb = "is" if len(resource.errors) == 1 else "are"
-            text = f"{resource.name}: {listed(resource.errors, 5)} {verb} in state ERROR."
+            text = f"{resource.name}: {listed(resource.errors, MAX_LISTED_NAMES)} {verb} in state ERROR."
             yield Problem(Rule.ATTENTION, text, resource.name, path=path)
         if resource.short:
             partitions = count(len(resource.short), "partition")

@@ -12,7 +12,18 @@ from dataclasses import dataclass, replace
 from urllib.parse import unquote
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Fields, Membership, Model, NamedPart, Problem, Reading, Rule, Znodes, parse_integer
+from zkdash.apps.model import (
+    MAX_LISTED_NAMES,
+    Fields,
+    Membership,
+    Model,
+    NamedPart,
+    Problem,
+    Reading,
+    Rule,
+    Znodes,
+    parse_integer,
+)
 from zkdash.common.words import count, listed
 from zkdash.zookeeper.states import Severity
 
@@ -138,6 +149,7 @@ class Topic:
             return None
         partition_count = 0
         for partition in self.partitions:
+            # Since Kafka 3.7, a partition never needs more replicas in sync than it has.
             needed = self.min_isr if self.min_isr_is_strict else min(self.min_isr, len(partition.replicas))
             if partition.leader is not None and is_counted(len(partition.isr), needed):
                 partition_count += 1
@@ -224,7 +236,7 @@ class Kafka(Model):
     def cautions(self) -> Iterator[str]:
         for broker in self.brokers:
             if names := broker.only_copies:
-                topics = f"{'topic' if len(names) == 1 else 'topics'} {listed(names, 5)}"
+                topics = f"{'topic' if len(names) == 1 else 'topics'} {listed(names, MAX_LISTED_NAMES)}"
                 yield f"While broker {broker.id} restarts, {topics} can't be used: no other replica is in sync."
 
 
@@ -241,7 +253,7 @@ def _read_model(reading: Reading) -> Kafka:
         _read_topic(znodes, name, live_ids, default_min_isr, is_current=kraft_state != KRAFT_STOPPED_WRITING)
         for name in znodes.names("brokers/topics")
     ]
-    if _is_before_3_4(znodes, reading.before):
+    if _is_older_than_kafka_3_4(znodes, reading.before):
         topics = [replace(topic, min_isr_is_strict=True) for topic in topics]
     topics.sort(key=lambda topic: (not topic.offline_partitions, not topic.under_replicated_count, topic.name))
 
@@ -280,7 +292,7 @@ def _read_controller(znodes: Znodes, now: int) -> tuple[int | None, str]:
         return controller_id, ""
 
     has_stopped_writing = migration_stat is not None and now - migration_stat.mtime > MAX_MIGRATION_SILENCE_MS
-    if _has_copied_metadata(znodes) and has_stopped_writing:
+    if _was_metadata_copied_to_kraft(znodes) and has_stopped_writing:
         return controller_id, KRAFT_STOPPED_WRITING
     return (
         controller_id,
@@ -288,16 +300,18 @@ def _read_controller(znodes: Znodes, now: int) -> tuple[int | None, str]:
     )
 
 
-def _is_before_3_4(znodes: Znodes, before: Model | None) -> bool:
+def _is_older_than_kafka_3_4(znodes: Znodes, previous_model: Model | None) -> bool:
     """Return whether the controller registers as it did before 3.4. All later versions write the same to ZooKeeper."""
-    if not znodes.has("controller") and isinstance(before, Kafka):
-        return any(topic.min_isr_is_strict for topic in before.topics)
-    return znodes.json("controller").number("version") == 1
+    if not znodes.has("controller") and isinstance(previous_model, Kafka):
+        # Without a controller, keep the last answer.
+        return any(topic.min_isr_is_strict for topic in previous_model.topics)
+    return znodes.json("controller").number("version") == 1  # the version of its format, which is 2 since 3.4
 
 
-def _has_copied_metadata(znodes: Znodes) -> bool:
+def _was_metadata_copied_to_kraft(znodes: Znodes) -> bool:
     """Return whether a migration has copied the metadata to KRaft."""
-    return (znodes.json("migration").number("kraft_metadata_offset") or 0) > 0
+    kraft_offset = znodes.json("migration").number("kraft_metadata_offset")
+    return kraft_offset is not None and kraft_offset > 0
 
 
 def _read_topic(
@@ -360,25 +374,25 @@ def _correct_for_dead_brokers(partition: Partition, live_ids: frozenset[int]) ->
 
 def _describe_brokers(ids: Sequence[int]) -> str:
     """Return "broker 3" or "brokers 3 and 4"."""
-    return f"{'broker' if len(ids) == 1 else 'brokers'} {listed(ids, 5)}"
+    return f"{'broker' if len(ids) == 1 else 'brokers'} {listed(ids, MAX_LISTED_NAMES)}"
 
 
 def _read_brokers(znodes: Znodes, kafka: Kafka, znode_name_by_id: Mapping[int, str]) -> Iterator[Broker]:
     """Return the registered brokers, and those that are missing. During a migration, nobody knows which are."""
     leader_counts: Counter[int | None] = Counter()
     replica_ids: list[int] = []
-    only_copies: dict[int, list[str]] = defaultdict(list)
+    sole_replica_topics: dict[int, list[str]] = defaultdict(list)
     for topic in kafka.topics_in_use:
         for partition in topic.partitions:
             leader_counts[partition.leader] += 1
             replica_ids += partition.replicas
             if len(partition.isr) == 1 and not partition.is_offline:
-                only_copies[partition.isr[0]].append(topic.name)
+                sole_replica_topics[partition.isr[0]].append(topic.name)
     replica_counts = Counter(replica_ids)
 
     all_ids = set(znode_name_by_id)
     if not kafka.kraft:
-        all_ids.update(replica_counts)
+        all_ids.update(replica_counts)  # those that have replicas but aren't registered are missing
 
     for id in sorted(all_ids):
         fields = znodes.json(f"brokers/ids/{znode_name_by_id.get(id, id)}")
@@ -393,7 +407,7 @@ def _read_brokers(znodes: Znodes, kafka: Kafka, znode_name_by_id: Mapping[int, s
             since=fields.number("timestamp"),
             leads=leader_counts[id],
             replicas=replica_counts[id],
-            only_copies=tuple(dict.fromkeys(only_copies[id])),
+            only_copies=tuple(dict.fromkeys(sole_replica_topics[id])),
         )
 
 
@@ -421,7 +435,7 @@ def _check_controller(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
     if kafka.controller is None and not znodes.has("controller"):
         text = "There is no controller: nobody elects leaders, and topics can't be changed."
         yield Problem(Rule.UNAVAILABLE, text, "controller", Severity.CRITICAL, znodes.path(), brief=True)
-    if kafka.controller is not None and not kafka.kraft and _has_copied_metadata(znodes):
+    if kafka.controller is not None and not kafka.kraft and _was_metadata_copied_to_kraft(znodes):
         path = znodes.path("migration")
         text = (
             f"Broker {kafka.controller} is the controller, but {path} says that the metadata was copied "
@@ -441,7 +455,7 @@ def _check_offline_partitions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]
 
     for name, partitions in list(offline_by_topic.items())[:MAX_TOPIC_PROBLEMS]:
         noun = "partition" if len(partitions) == 1 else "partitions"
-        numbers = listed([partition.number for partition in partitions], 5)
+        numbers = listed([partition.number for partition in partitions], MAX_LISTED_NAMES)
         text = f"Topic {name}: {noun} {numbers} can't be used, because none of the replicas leads."
         since = min(partition.since for partition in partitions)
         yield Problem(
@@ -611,11 +625,8 @@ def _read_quotas(znodes: Znodes) -> Iterator[KafkaSetting]:
             path = f"config/{kind}/{name}"
             yield from _read_entity_quotas(znodes, path, _describe_entity(noun, name))
             for client in znodes.names(f"{path}/clients"):
-                yield from _read_entity_quotas(
-                    znodes,
-                    f"{path}/clients/{client}",
-                    f"{_describe_entity(noun, name)} as {_describe_entity('client', client)}",
-                )
+                entity = f"{_describe_entity(noun, name)} as {_describe_entity('client', client)}"
+                yield from _read_entity_quotas(znodes, f"{path}/clients/{client}", entity)
 
 
 def _describe_entity(noun: str, name: str) -> str:

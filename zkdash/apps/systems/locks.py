@@ -126,7 +126,7 @@ class Locks(Model):
             earliest = queue.held_earliest
             if queue.kind in (QueueKind.LOCK, QueueKind.READ_WRITE_LOCK) and since is not None and earliest is not None:
                 text = f"{_describe_client(queue.holders[0])} has held {queue.path} for"
-                yield TimedProblem(Rule.LOCK_HELD, text, since, earliest)
+                yield TimedProblem(rule=Rule.LOCK_HELD, text=text, since=since, earliest=earliest)
 
     def find_queue(self, path: str) -> Queue | None:
         """Return the queue at `path`, or the queue of the entry at `path`; None if there is none."""
@@ -230,13 +230,19 @@ def _read_curator_semaphore(leases: Znodes, locks: Znodes | None) -> Queue:
     )
     holders = [replace(lease, holds=True) for lease in lease_entries if lease is not unconfirmed_lease]
     path = paths.parent(leases.root) or "/"
-    return Queue(path, QueueKind.SEMAPHORE, "Curator", (*holders, *waiting))
+    return Queue(path=path, kind=QueueKind.SEMAPHORE, recipe="Curator", entries=(*holders, *waiting))
 
 
 def _read_kazoo_semaphore(znodes: Znodes, queue: Znodes) -> Queue:
     holders = sorted((replace(entry, holds=True) for entry in _read_entries(znodes)), key=lambda entry: entry.since)
     limit = parse_integer(znodes.text().strip())
-    return Queue(znodes.root, QueueKind.SEMAPHORE, "kazoo", (*holders, *_read_entries(queue)), limit)
+    return Queue(
+        path=znodes.root,
+        kind=QueueKind.SEMAPHORE,
+        recipe="kazoo",
+        entries=(*holders, *_read_entries(queue)),
+        limit=limit,
+    )
 
 
 def _read_entries(znodes: Znodes) -> list[Entry]:

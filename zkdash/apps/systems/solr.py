@@ -7,7 +7,7 @@ Sources: ZkStateReader, Slice, Replica and PerReplicaStates of Solr 9.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -99,42 +99,43 @@ def _read_model(reading: Reading) -> Solr:
     znodes = reading.root
     live_nodes = znodes.names("live_nodes")
     collections = tuple(_read_collection(znodes, name, frozenset(live_nodes)) for name in znodes.names("collections"))
-    active_shards = [
-        (collection.name, shard) for collection in collections for shard in collection.shards if shard.is_active
-    ]
+
+    active_shards = []
+    for collection in collections:
+        active_shards += [(collection.name, shard) for shard in collection.shards if shard.is_active]
     nodes_with_replicas = {replica.node for _, shard in active_shards for replica in shard.replicas}
-    missing = tuple(sorted(nodes_with_replicas - {*live_nodes, ""}))
+    missing_nodes = tuple(sorted(nodes_with_replicas - {*live_nodes, ""}))
 
     overseer_id = znodes.json("overseer_elect/leader").text("id")  # SESSION-NODE-n_SEQUENCE
     overseer = overseer_id.partition("-")[2].rpartition("-n_")[0]
     waiting_operations = sum(len(znodes.names(queue)) for queue in OVERSEER_QUEUES)
-    unavailable = sum(not shard.serving_count for _, shard in active_shards)
-    read_only = sum(shard.serving_count > 0 and not shard.is_writable for _, shard in active_shards)
 
-    parts = [
-        f"{len(live_nodes)} of {len(live_nodes) + len(missing)} nodes" if missing else count(len(live_nodes), "node")
-    ]
-    if unavailable:
-        parts.append(f"{count(unavailable, 'shard')} unavailable")
-    if read_only:
-        parts.append(f"{count(read_only, 'shard')} without a leader")
-    if not unavailable and not read_only:
-        parts.append(count(len(collections), "collection"))
-
-    problems = list(_find_problems(znodes, active_shards, missing, live_nodes))
+    problems = list(_find_problems(znodes, active_shards, missing_nodes, live_nodes))
     if waiting_operations > MAX_WAITING_OPERATIONS:
         text = f"{waiting_operations:,} operations wait for the overseer."
         problems.append(Problem(Rule.BEHIND, text, "overseer", path=znodes.path("overseer")))
 
+    all_nodes = len(live_nodes) + len(missing_nodes)
+    nodes_summary = f"{len(live_nodes)} of {all_nodes} nodes" if missing_nodes else count(all_nodes, "node")
+    shard_faults = _describe_shard_faults([shard for _, shard in active_shards])
     return Solr(
-        summary=", ".join(parts),
+        summary=f"{nodes_summary}, {shard_faults or count(len(collections), 'collection')}",
         problems=tuple(problems),
         nodes=live_nodes,
-        missing=missing,
+        missing=missing_nodes,
         overseer=overseer,
         waiting=waiting_operations,
         collections=collections,
     )
+
+
+def _describe_shard_faults(shards: Sequence[Shard]) -> str:
+    parts = []
+    if unavailable := sum(not shard.serving_count for shard in shards):
+        parts.append(f"{count(unavailable, 'shard')} unavailable")
+    if read_only := sum(shard.serving_count > 0 and not shard.is_writable for shard in shards):
+        parts.append(f"{count(read_only, 'shard')} without a leader")
+    return ", ".join(parts)
 
 
 def _read_collection(znodes: Znodes, name: str, live_nodes: frozenset[str]) -> Collection:

@@ -98,7 +98,7 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
     applications = visible_applications(await _read_applications(request, cluster), cluster)
     candidates = [status for status in applications.statuses if status.application.type is app_type]
     if path == "/" and len(candidates) == 1:
-        return candidates[0], candidates[0].application.root
+        return candidates[0], candidates[0].application.root  # the path may be omitted if there's only one
     for status in candidates:
         if app_type.is_one_per_cluster or status.application.root == path:
             return status, path
@@ -110,17 +110,18 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
 
 
 async def _read_applications(request: web.Request, cluster: ClusterReader) -> ClusterApplications:
+    # The live updates of an open page accept older data than a page that is being opened.
     max_age_s = LIVE_UPDATE_MAX_AGE_S if is_update() else MAX_AGE_S
     return await request.app[ZKDASH].apps.refresh_if_older(cluster.name, max_age_s)
 
 
-async def _fetch_connections(holders: Holders, cluster: ClusterReader) -> Mapping[str, ClientConnection]:
+async def _fetch_connections(server_queries: Holders, cluster: ClusterReader) -> Mapping[str, ClientConnection]:
     """Return the client connections that a cluster's servers report, by session. Responses are cached for 5 s."""
     if not cluster.may_see_clients():
         return {}
 
-    servers = await holders.members(cluster)
-    answers = await holders.everywhere(cluster, servers, Command.CONS)
+    servers = await server_queries.members(cluster)
+    answers = await server_queries.everywhere(cluster, servers, Command.CONS)
 
     connections: list[ClientConnection] = []
     for answer in answers:
@@ -185,7 +186,8 @@ def _parse_rule(cluster: str, form_values: dict[str, str], errors: dict[str, str
 
 async def _evaluate_now(cluster: ClusterReader, rule: ZnodeRuleConfig) -> dict[str, Evaluation]:
     """Return the rule's current result for each matching znode, those that would trigger an alert first."""
-    snapshot = await ApplicationReader(to_application(rule)).read(cluster.bulk())
+    reader = ApplicationReader(to_application(rule))  # a rule's znodes are read like an application's
+    snapshot = await reader.read(cluster.bulk())
     evaluations = evaluate_znode_rule(rule, snapshot, now_ms())
     firing_first = sorted(evaluations, key=lambda path: not evaluations[path].is_true)
     return {path: evaluations[path] for path in firing_first}

@@ -46,8 +46,8 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
     return fragment(
         "checks/_section.html",
         checked=list_checked(results),
-        counted_at=find_oldest_count(results),
-        gaps=group_by_reason(results),
-        advice=suggest_whitelist(results),
+        znodes_counted_at=find_oldest_count(results),
+        skipped_checks=group_by_reason(results),
+        whitelist_advice=suggest_whitelist(results),
         is_standalone=status is not None and bool(status.verdict.standalone),
     )

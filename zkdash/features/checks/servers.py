@@ -130,7 +130,7 @@ def _check_digests(status: EnsembleStatus, serving_servers: Collection[str]) -> 
 
 
 def _has_admin_server(version: str) -> bool:
-    """ZooKeeper has one since 3.5. Versions of ClickHouse Keeper begin with the year."""
+    # ZooKeeper has one since 3.5. ClickHouse Keeper, whose versions begin with the year, has none.
     return version.startswith("3.") and not version.startswith("3.4.")
 
 

@@ -36,7 +36,7 @@ class ServerChecks(Service):
         if status is None:
             return ()
 
-        self._results_by_cluster[cluster] = carry_over_since(
-            check_servers(status), self._results_by_cluster.get(cluster, ()), now_ms()
-        )
-        return self._results_by_cluster[cluster]
+        previous_results = self._results_by_cluster.get(cluster, ())
+        results = carry_over_since(check_servers(status), previous_results, now_ms())
+        self._results_by_cluster[cluster] = results
+        return results

@@ -14,7 +14,7 @@ def setup(app: App) -> None:
         clusters=app.clusters,
         ensemble=app.ensemble,
         alerts=app.alerts,
-        on_loss=app.server_rules.forget_quiet_clusters,
+        on_loss=app.server_rules.forget_quiet_clusters,  # so that the rule is evaluated at once
     )
     app.services.add(service)
     app.server_rules.add(DATA_LOST, lambda probes: service.get_status(probes.status.cluster))

@@ -403,8 +403,9 @@ def _check_crowded_parents(crowded_parents: Iterable[CrowdedParent], now: int) -
 def _check_sequence_numbers(parent: CrowdedParent, now: int) -> Iterator[Forecast]:
     """Locks put a UUID before the number, so their names never collide. No client then finds a lower number."""
     used_numbers = parent.next_number
-    age_ms = parent.newest_at - parent.created_at  # the numbers are as old as the count, and its newest child was young
-    is_in_use = parent.newest_at > now - age_ms / 10
+    # The numbers were used between the parent's creation and that of its newest child.
+    age_ms = parent.newest_at - parent.created_at
+    is_in_use = now - parent.newest_at < age_ms / 10
     if not parent.numbered or not is_in_use or used_numbers <= LAST_SEQUENCE / 2:
         return
 
@@ -448,7 +449,7 @@ def _check_list_size(parent: CrowdedParent) -> Iterator[Forecast]:
 
 def _check_large_znodes(bytes_by_path: Mapping[str, int]) -> Iterator[Forecast]:
     for path, data_bytes in bytes_by_path.items():
-        if is_too_large(data_bytes):
+        if is_too_large_for_clients(data_bytes):
             answer_bytes = data_bytes + REPLY_BYTES
             yield Forecast(
                 check="znode",
@@ -459,7 +460,7 @@ def _check_large_znodes(bytes_by_path: Mapping[str, int]) -> Iterator[Forecast]:
             )
 
 
-def is_too_large(data_bytes: int) -> bool:
+def is_too_large_for_clients(data_bytes: int) -> bool:
     """Return whether Java clients refuse a znode's data. Even by default, servers accept slightly more than that."""
     return data_bytes + REPLY_BYTES > MAX_BUFFER
 

@@ -85,19 +85,23 @@ def fingerprint_sources(status: EnsembleStatus) -> Hashable:
 
 def check_coverage(evidence: Evidence) -> list[CheckResult]:
     """Return each check that applies to a cluster: fine if it could be made. `with_findings` adds what it found."""
-    results = [*_check_absent_servers(evidence.status), *_check_disks(evidence), _check_heaps(evidence)]
+    results = [
+        *_report_absent_servers(evidence.status),
+        *_assess_disk_coverage(evidence),
+        _assess_heap_coverage(evidence),
+    ]
     if evidence.uses_tls:
-        results.append(_check_client_certificates(evidence.status))
+        results.append(_assess_client_certificate_coverage(evidence.status))
     if not evidence.status.verdict.standalone:
         results += [
-            _check_election(evidence),
-            _check_peer_certificates(evidence),
-            _check_rejoin(evidence),
-            _check_metric(OPEN_FILES_CHECK, evidence.status, "max_file_descriptor_count"),
-            _check_hosts(evidence.status),
-            _check_versions(evidence.status),
+            _assess_election_coverage(evidence),
+            _assess_peer_certificate_coverage(evidence),
+            _assess_rejoin_coverage(evidence),
+            _assess_metric_coverage(OPEN_FILES_CHECK, evidence.status, "max_file_descriptor_count"),
+            _assess_host_coverage(evidence.status),
+            _assess_version_coverage(evidence.status),
         ]
-    return results + [_check_znodes(check, evidence) for check in ZNODE_CHECKS]
+    return results + [_assess_znode_coverage(check, evidence) for check in ZNODE_CHECKS]
 
 
 def with_findings(results: Iterable[CheckResult], forecasts: Iterable[Forecast]) -> list[CheckResult]:
@@ -123,7 +127,7 @@ def _get_config(status: EnsembleStatus, server: str) -> ServerConfig:
     return status.facts.get(server, ServerConfig())
 
 
-def _check_absent_servers(status: EnsembleStatus) -> Iterator[CheckResult]:
+def _report_absent_servers(status: EnsembleStatus) -> Iterator[CheckResult]:
     """Yield a result for servers without data. The other checks cover only the rest."""
     serving = get_serving_samples(status)
     without_data = [server for server in status.servers if server.name not in serving and not server.other_ensemble]
@@ -137,7 +141,7 @@ def _check_absent_servers(status: EnsembleStatus) -> Iterator[CheckResult]:
         yield UNREACHABLE_SERVERS_CHECK.not_checked(f"there is no data from {listed(unreachable)}")
 
 
-def _check_metric(check: CheckResult, status: EnsembleStatus, metric: str) -> CheckResult:
+def _assess_metric_coverage(check: CheckResult, status: EnsembleStatus, metric: str) -> CheckResult:
     """Return whether all servers report a metric of `mntr`."""
     missing = [server for server, sample in get_serving_samples(status).items() if metric not in sample.metrics]
     if not missing:
@@ -160,7 +164,7 @@ def _has_week_of_history(evidence: Evidence, metric: str) -> bool:
     return all(evidence.history.has_a_week(server, metric) for server in get_serving_samples(evidence.status))
 
 
-def _check_disks(evidence: Evidence) -> list[CheckResult]:
+def _assess_disk_coverage(evidence: Evidence) -> list[CheckResult]:
     checks = (DISK_CHECK, DISK_GROWTH_CHECK)
     if not evidence.disk_limit_bytes:
         remedy = "Set its limit to what fits on the disk."
@@ -174,31 +178,32 @@ def _check_disks(evidence: Evidence) -> list[CheckResult]:
     return [DISK_CHECK, DISK_GROWTH_CHECK]
 
 
-def _check_heaps(evidence: Evidence) -> CheckResult:
+def _assess_heap_coverage(evidence: Evidence) -> CheckResult:
     if any("heap_max" not in sample.metrics for sample in get_serving_samples(evidence.status).values()):
         return HEAP_CHECK.not_checked("only servers with Prometheus as their metricsProvider report its size")
     if not _has_week_of_history(evidence, DATA_SIZE_METRIC):
         return HEAP_CHECK.not_checked(NEEDS_A_WEEK)
-    return HEAP_CHECK  # it can be made
+    return HEAP_CHECK  # zkdash has all that this check needs
 
 
-def _check_client_certificates(status: EnsembleStatus) -> CheckResult:
+def _assess_client_certificate_coverage(status: EnsembleStatus) -> CheckResult:
     samples = get_serving_samples(status)
     if missing := [server for server, sample in samples.items() if "certificate_days" not in sample.metrics]:
         return CLIENT_CERTIFICATES_CHECK.not_checked(f"zkdash has no verified certificate of {listed(missing)}")
-    return CLIENT_CERTIFICATES_CHECK  # it can be made
+    return CLIENT_CERTIFICATES_CHECK  # zkdash has all that this check needs
 
 
-def _check_election(evidence: Evidence) -> CheckResult:
+def _assess_election_coverage(evidence: Evidence) -> CheckResult:
     """A day of history is enough, because the check looks 30 times as far ahead as it can look back."""
     servers = get_serving_samples(evidence.status)
-    hours = max((len(evidence.history.get_averages(server, "zxid")) for server in servers), default=0)
-    if hours < HOURS_PER_DAY:
+    # The next election is forecast from the rate of transactions.
+    hours_of_history = max((len(evidence.history.get_averages(server, "zxid")) for server in servers), default=0)
+    if hours_of_history < HOURS_PER_DAY:
         return ELECTION_CHECK.not_checked("zkdash needs a day of history")
-    return ELECTION_CHECK  # it can be made
+    return ELECTION_CHECK  # zkdash has all that this check needs
 
 
-def _check_peer_certificates(evidence: Evidence) -> CheckResult:
+def _assess_peer_certificate_coverage(evidence: Evidence) -> CheckResult:
     status = evidence.status
     servers = get_serving_samples(status)
     if missing := [server for server in servers if _get_config(status, server).election_port is None]:
@@ -209,24 +214,24 @@ def _check_peer_certificates(evidence: Evidence) -> CheckResult:
         return PEER_CERTIFICATES_CHECK.not_checked("zkdash only asks for them on request", remedy=remedy)
     if evidence.peer_certificate_status is PeerCertificateStatus.NO_ANSWER:
         return PEER_CERTIFICATES_CHECK.not_checked("an election port didn't answer zkdash")
-    return PEER_CERTIFICATES_CHECK  # it can be made
+    return PEER_CERTIFICATES_CHECK  # zkdash has all that this check needs
 
 
-def _check_rejoin(evidence: Evidence) -> CheckResult:
+def _assess_rejoin_coverage(evidence: Evidence) -> CheckResult:
     status = evidence.status
     servers = get_serving_samples(status)
     if missing := [server for server in servers if "init_limit" not in (_get_config(status, server).settings or {})]:
         return _explain_missing_conf(REJOIN_CHECK, status, missing, "initLimit")
 
     if without_snapshot_time := [server for server in servers if not evidence.history.estimate_snapshot_ms(server)]:
-        result = _check_metric(REJOIN_CHECK, status, "cnt_snapshottime")
+        result = _assess_metric_coverage(REJOIN_CHECK, status, "cnt_snapshottime")
         if result.outcome is Outcome.NOT_CHECKED:
             return result
         return REJOIN_CHECK.not_checked(f"zkdash has seen too few snapshots of {listed(without_snapshot_time)}")
-    return REJOIN_CHECK  # it can be made
+    return REJOIN_CHECK  # zkdash has all that this check needs
 
 
-def _check_hosts(status: EnsembleStatus) -> CheckResult:
+def _assess_host_coverage(status: EnsembleStatus) -> CheckResult:
     servers = get_serving_samples(status)
     if any(not _get_config(status, server).voters for server in servers):
         return SHARED_HOSTS_CHECK.not_checked("zkdash needs AdminServer to learn the servers' hosts")
@@ -235,19 +240,19 @@ def _check_hosts(status: EnsembleStatus) -> CheckResult:
     voting_servers = set(servers).difference(status.verdict.observers)
     if not voting_servers <= servers_with_known_host:
         return SHARED_HOSTS_CHECK.not_checked("addresses such as 127.0.0.1 and 0.0.0.0 say nothing about hosts")
-    return SHARED_HOSTS_CHECK  # it can be made
+    return SHARED_HOSTS_CHECK  # zkdash has all that this check needs
 
 
-def _check_versions(status: EnsembleStatus) -> CheckResult:
+def _assess_version_coverage(status: EnsembleStatus) -> CheckResult:
     samples = get_serving_samples(status).values()
     if not all(sample.version.startswith("3.") for sample in samples):
         return VERSION_CHECK.not_checked("zkdash only knows the releases of Apache ZooKeeper")
     if len(samples) < 2:
         return VERSION_CHECK.not_checked("only one server reports its version")
-    return VERSION_CHECK  # it can be made
+    return VERSION_CHECK  # zkdash has all that this check needs
 
 
-def _check_znodes(check: CheckResult, evidence: Evidence) -> CheckResult:
+def _assess_znode_coverage(check: CheckResult, evidence: Evidence) -> CheckResult:
     last_count = evidence.last_znode_count
     if last_count is None:
         return check.not_checked("nobody has counted all znodes since zkdash started", remedy=COUNT_ZNODES_REMEDY)

@@ -31,34 +31,34 @@ def predict_failure(
     status: EnsembleStatus, servers: Collection[str], clients: ConnectedClients | None = None
 ) -> FailureImpact:
     """Return what happens if these servers fail now. `clients` is None if they aren't known."""
-    failed = set(servers)
-    not_down_yet = failed - set(status.verdict.down)
+    failed_servers = set(servers)
+    not_down_yet = failed_servers - set(status.verdict.down)
 
     connections: int | None
     if clients is not None and not_down_yet <= set(clients.heard):
-        connections = _count_listed_connections(clients, failed)
+        connections = _count_listed_connections(clients, failed_servers)
         may_include_own = False
     else:
         connections = _count_reported_connections(status, not_down_yet)
         may_include_own = True
 
     return FailureImpact(
-        quorum_survives=_does_quorum_survive(status.verdict, failed),
+        quorum_survives=_does_quorum_survive(status.verdict, failed_servers),
         lost_connections=connections,
         may_include_own=may_include_own,
-        free_slots=_count_free_file_descriptors(status, failed),
-        refused_by_address=_count_connections_over_limit(status, failed, clients),
+        free_slots=_count_free_file_descriptors(status, failed_servers),
+        refused_by_address=_count_connections_over_limit(status, failed_servers, clients),
     )
 
 
-def _does_quorum_survive(verdict: Verdict, failed: set[str]) -> bool | None:
+def _does_quorum_survive(verdict: Verdict, failed_servers: set[str]) -> bool | None:
     if verdict.standalone:
-        return not failed.issuperset(verdict.standalone)
+        return not failed_servers.issuperset(verdict.standalone)
     if verdict.may_fail is None:
         return None
 
     possible_voters = {verdict.leader, *verdict.followers} | _find_unobserved_servers(verdict)
-    if len(failed & possible_voters) <= verdict.may_fail:
+    if len(failed_servers & possible_voters) <= verdict.may_fail:
         return True
     if verdict.at_least:
         return None  # may_fail is only a lower bound
@@ -69,7 +69,7 @@ def _find_unobserved_servers(verdict: Verdict) -> set[str]:
     """Return the servers that may be serving without zkdash seeing it. "" stands for those without a name."""
     servers = {*verdict.closing, *verdict.unreachable, *verdict.unknown}
     if verdict.nameless:
-        servers.add("")
+        servers.add("")  # stands for those whose names aren't known
     return servers
 
 
@@ -90,9 +90,10 @@ def _count_reported_connections(status: EnsembleStatus, servers: set[str]) -> in
     return round(total)
 
 
-def _count_free_file_descriptors(status: EnsembleStatus, failed: set[str]) -> int | None:
-    remaining = [sample for server, sample in get_serving_samples(status).items() if server not in failed]
-    if not remaining or _find_unobserved_servers(status.verdict) - failed:
+def _count_free_file_descriptors(status: EnsembleStatus, failed_servers: set[str]) -> int | None:
+    remaining = [sample for server, sample in get_serving_samples(status).items() if server not in failed_servers]
+    unobserved_remaining = _find_unobserved_servers(status.verdict) - failed_servers
+    if not remaining or unobserved_remaining:
         return None
 
     free = 0.0
@@ -106,7 +107,7 @@ def _count_free_file_descriptors(status: EnsembleStatus, failed: set[str]) -> in
 
 
 def _count_connections_over_limit(
-    status: EnsembleStatus, failed: set[str], clients: ConnectedClients | None
+    status: EnsembleStatus, failed_servers: set[str], clients: ConnectedClients | None
 ) -> dict[str, int] | None:
     if clients is None or _find_unobserved_servers(status.verdict):
         return None
@@ -114,7 +115,7 @@ def _count_connections_over_limit(
     if any(server not in clients.heard or server not in clients.limits for server in servers):
         return None
 
-    limits = [clients.limits[server] for server in servers if server not in failed]
+    limits = [clients.limits[server] for server in servers if server not in failed_servers]
     if not limits or 0 in limits:  # 0 means no limit
         return {}
     excess_by_address = {client.address: len(client.sessions) - sum(limits) for client in clients.clients}

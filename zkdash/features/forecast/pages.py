@@ -93,10 +93,10 @@ async def show_all_risks(request: web.Request) -> web.Response:
     )
 
 
-def _find_clusters_by_skipped_check(checks: Mapping[str, Sequence[CheckResult]]) -> dict[str, list[str]]:
+def _find_clusters_by_skipped_check(results_by_cluster: Mapping[str, Sequence[CheckResult]]) -> dict[str, list[str]]:
     """Return the clusters in which a check couldn't be made, by its title."""
     skipped: dict[str, list[str]] = {}
-    for cluster, results in checks.items():
+    for cluster, results in results_by_cluster.items():
         for result in results:
             if result.outcome is Outcome.NOT_CHECKED:
                 skipped.setdefault(result.title, []).append(cluster)
@@ -113,9 +113,11 @@ def _group_skipped_checks(
     return [SkippedChecks(titles, [clusters[name] for name in names]) for names, titles in titles_by_names.items()]
 
 
-def _list_checked_everywhere(checks: Mapping[str, Sequence[CheckResult]], skipped: Collection[str]) -> list[str]:
-    titles = dict.fromkeys(list_checked(chain.from_iterable(checks.values())))
-    return [title for title in titles if title not in skipped]
+def _list_checked_everywhere(
+    results_by_cluster: Mapping[str, Sequence[CheckResult]], skipped_titles: Collection[str]
+) -> list[str]:
+    titles = dict.fromkeys(list_checked(chain.from_iterable(results_by_cluster.values())))
+    return [title for title in titles if title not in skipped_titles]
 
 
 async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:

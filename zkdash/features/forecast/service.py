@@ -20,7 +20,7 @@ from zkdash.config import Config
 from zkdash.ensemble.notifications import may_send_names
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.features.forecast.checks import Forecast, compute_forecasts, find_restart_blocker, is_too_large
+from zkdash.features.forecast.checks import Forecast, compute_forecasts, find_restart_blocker, is_too_large_for_clients
 from zkdash.features.forecast.coverage import (
     ALL_FORECASTS_CHECK,
     Evidence,
@@ -161,7 +161,9 @@ class ForecastService(Service):
         state.crowded_parents = (*uncounted_parents, *counted_parents)
 
         state.large_znode_sizes = {path: size for path, size in state.large_znode_sizes.items() if not is_counted(path)}
-        state.large_znode_sizes |= {path: size for path, size in subtree.largest.items() if is_too_large(size)}
+        state.large_znode_sizes |= {
+            path: size for path, size in subtree.largest.items() if is_too_large_for_clients(size)
+        }
 
         if subtree.is_whole:
             state.last_znode_count = ZnodeCount(now_ms(), subtree.unread)
@@ -219,7 +221,12 @@ class ForecastService(Service):
     def get_outlook(self, cluster: str, now: int) -> Outlook:
         """Return the evidence for the rule breaks-soon."""
         state = self._states[cluster]
-        return Outlook(state.sendable_forecasts, now, state.checks, state.last_date_by_check)
+        return Outlook(
+            forecasts=state.sendable_forecasts,
+            now=now,
+            checks=state.checks,
+            last_date_by_check=state.last_date_by_check,
+        )
 
     def find_unchecked(self, clusters: Iterable[str]) -> list[str]:
         """Return the clusters that haven't been checked since zkdash started. `get_forecasts` checks some each time."""

@@ -94,6 +94,7 @@ def _to_step(status: EnsembleStatus, server: str, began_at: int) -> RestartStep:
     oldest_sample = status.first.get(server, status.full.get(server))
     last_started_at = status.restarts.get(server, 0)
 
+    # The uptime also begins anew after an election, so it doesn't always show a restart.
     serving_since = 0
     if oldest_sample is not None and oldest_sample.uptime_ms is not None:
         serving_since = oldest_sample.at - oldest_sample.uptime_ms

@@ -18,7 +18,8 @@ from zkdash.store.errors import StoreUnavailable
 
 def is_for_restart(silence: Silence, cluster: str) -> bool:
     clusters = silence.matchers.clusters
-    return silence.is_active(now_ms()) and cluster in clusters and silence.matchers == Matchers(clusters, RULES)
+    silences_restart_rules = silence.matchers == Matchers(clusters=clusters, rules=RULES)
+    return silences_restart_rules and cluster in clusters and silence.is_active(now_ms())
 
 
 class RestartSilences(Service):

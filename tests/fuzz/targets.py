@@ -21,7 +21,7 @@ from zkdash.features.sessions.known import SessionTracker
 from zkdash.znodes.formats.registry import body, detect
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import rules_of
-from zkdash.znodes.patterns import MAX_CHARS
+from zkdash.znodes.patterns import MAX_PATTERN_CHARS
 from zkdash.zookeeper import InvalidPath, InvalidReply, paths
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
 from zkdash.zookeeper.admin.answers import (
@@ -151,7 +151,7 @@ def path(data: bytes) -> None:
         path = paths.from_url(data.decode("latin-1"))
         assert paths.from_url(paths.to_url(path)) == path
     with contextlib.suppress(InvalidPath, UnicodeDecodeError):
-        path = paths.from_text(data.decode()[:MAX_CHARS])
+        path = paths.from_text(data.decode()[:MAX_PATTERN_CHARS])
         assert paths.from_url(paths.to_url(path)) == path
 
 

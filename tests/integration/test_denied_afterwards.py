@@ -105,7 +105,7 @@ async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> A
     extend_timeouts(monkeypatch)
     monkeypatch.setattr(viewer, "MIN_REJECTION_TIME_S", 0.0)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
-    monkeypatch.setattr("zkdash.znodes.usage.MANY_CHILDREN", CROWDED)
+    monkeypatch.setattr("zkdash.znodes.usage.MIN_CROWDED_CHILDREN", CROWDED)
     monkeypatch.setattr("zkdash.features.forecast.checks.MAX_BUFFER", 10)
     tree.make("/public/notice", b"hello")
     tree.make(f"{HIDDEN}/zqchild", b"zqdata")

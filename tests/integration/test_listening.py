@@ -235,7 +235,7 @@ def test_address_of_a_client_that_leaves_soon_is_recorded(observe: Callable[...,
             time.sleep(brief_s() / 3)  # like a script that writes once
         address = here.until_last()[-1]["client"]
         if address is None:  # a busy machine was slower than the client
-            time.sleep(2 * listening.TOGETHER_S)  # so that zkdash records the next change at once
+            time.sleep(2 * listening.BATCH_WINDOW_S)  # so that zkdash records the next change at once
             return False
         assert address.startswith("127.0.0.1:")
         return True
@@ -397,7 +397,7 @@ def test_transactions_that_the_leader_has_forgotten_leave_a_gap(
 async def test_dropped_changes_are_found_by_reading_again(
     quorum: Ensemble, client: KazooClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(listening, "MOST_WAITING_BYTES", 10_000)
+    monkeypatch.setattr(listening, "MAX_QUEUED_BYTES", 10_000)
     path = f"/{uuid.uuid4().hex[:12]}"
     client.create(path, b"")
     store = Store(sqlite_store(tmp_path))
@@ -409,10 +409,10 @@ async def test_dropped_changes_are_found_by_reading_again(
         container,
         store=store,
         writers=Writers(container),
-        rules=lambda: MaskingRules(MaskingConfig()),
+        get_masking_rules=lambda: MaskingRules(MaskingConfig()),
         now=now_ms,
         last_alive=None,
-        recorded=lambda: None,
+        on_recorded=lambda: None,
     )
     task = asyncio.create_task(recorder.run())
 

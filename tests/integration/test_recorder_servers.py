@@ -40,10 +40,10 @@ async def recording(tmp_path: Path, tree: Tree) -> AsyncIterator[SubtreeRecorder
             "/",
             store=site.platform.store,
             writers=Mock(find=AsyncMock(return_value={}), clients=AsyncMock(return_value={})),
-            rules=lambda: MaskingRules(MaskingConfig()),
+            get_masking_rules=lambda: MaskingRules(MaskingConfig()),
             now=now_ms,
             last_alive=None,
-            recorded=Mock(),
+            on_recorded=Mock(),
         )
         task = asyncio.create_task(recorder.run())
         try:
@@ -57,7 +57,7 @@ async def test_recording_begins_when_a_slow_server_has_reported_its_version(
 ) -> None:
     monkeypatch.setattr(features, "UNKNOWN_FOR_S", 0.0)
     monkeypatch.setattr(watches, "WATCH_KIND_CHECK_INTERVAL_S", 0.05)
-    monkeypatch.setattr(subtree, "RETRY_S", 0.05)
+    monkeypatch.setattr(subtree, "RETRY_DELAY_S", 0.05)
     monkeypatch.setattr(features, "WORDS", ())
     monkeypatch.setattr(features, "_try", AsyncMock(side_effect=TimeoutError))
 

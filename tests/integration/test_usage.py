@@ -55,7 +55,7 @@ def test_usage_of_a_missing_znode_is_reported(shared_dash: ZkDashProcess, tree: 
 async def test_count_of_a_limited_visitor_keeps_forecasts_about_what_they_cannot_see(
     tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("zkdash.znodes.usage.MANY_CHILDREN", 4)
+    monkeypatch.setattr("zkdash.znodes.usage.MIN_CROWDED_CHILDREN", 4)
     monkeypatch.setattr("zkdash.features.forecast.checks.MAX_BUFFER", 10)
     for parent in ("/hidden/queue", "/partly/queue", "/public/queue"):
         for number in range(4):

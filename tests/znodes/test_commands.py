@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 from tests.conftest import Tree
-from zkdash.znodes.commands import CONTROLS, commands, search_commands
+from zkdash.znodes.commands import CONTROL_CHARACTERS, commands, search_commands
 from zkdash.znodes.search import Search, parse_search
 
 
@@ -29,7 +29,7 @@ def test_no_shell_command_contains_keystrokes() -> None:
         found = [*commands("zk1:2181", path, 7), *search_commands(Search(name=path), ["zk1"])]
         found += search_commands(Search(name="a", root=path), ["zk1"])
         assert [one.does for one in found] == ["Read it with Python", *["Search with Python"] * 2]
-        assert not any(CONTROLS.search(one.text.replace("\n", "")) for one in found)
+        assert not any(CONTROL_CHARACTERS.search(one.text.replace("\n", "")) for one in found)
 
 
 def test_commands_that_change_data_check_its_version() -> None:

@@ -18,7 +18,7 @@ from kazoo.security import ACL, make_acl, make_digest_acl
 from tests.support.site import running_site
 from zkdash.features.znodes.api import EXPORTS, MAX_EXPORTS
 from zkdash.znodes.export import ExportFormat, ExportOptions, export
-from zkdash.znodes.walk import AHEAD_BYTES, BATCH_BYTES, TreeWalk
+from zkdash.znodes.walk import AHEAD_BYTES, MAX_BATCH_BYTES, TreeWalk
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.states import State
 
@@ -190,7 +190,7 @@ async def test_large_znodes_are_read_ahead_by_bytes() -> None:
     paths = []
     async for batch in TreeWalk(reads, "/", data=True).batches():
         size = sum(len(node.value or b"") for node in batch)
-        assert size <= BATCH_BYTES + 1_000_000
+        assert size <= MAX_BATCH_BYTES + 1_000_000
         held -= size
         paths += [node.path for node in batch]
     assert paths == sorted(values)

@@ -65,7 +65,7 @@ async def test_the_next_page_comes_from_the_list_that_the_first_one_read() -> No
 async def test_recent_stat_is_not_read_again() -> None:
     cluster, reader = Cluster(MANY + 1), ChildrenReader()
     await reader.page(cluster, "/a")
-    await reader.page(cluster, "/a", "n000199", known=cluster.its_stat())
+    await reader.page(cluster, "/a", "n000199", known_stat=cluster.its_stat())
     await reader.names(cluster, "/a", cluster.its_stat())
     assert (cluster.lists, cluster.stats) == (1, 0)
 
@@ -75,7 +75,7 @@ async def test_recent_stat_reveals_an_outdated_list() -> None:
     await reader.page(cluster, "/a")
     cluster.names.append("a")
     cluster.version = 2
-    page, _ = await reader.page(cluster, "/a", known=cluster.its_stat())
+    page, _ = await reader.page(cluster, "/a", known_stat=cluster.its_stat())
     assert (page.names[0], cluster.lists) == ("a", 2)
 
 

@@ -14,7 +14,7 @@ from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.znodes import holders
 from zkdash.znodes.holders import (
-    MAX_OTHERS,
+    MAX_OTHER_EPHEMERALS,
     GapGroup,
     Holders,
     MissingAnswer,
@@ -66,7 +66,7 @@ def test_ephemerals_outside_the_cluster_path_are_only_counted() -> None:
 
 def test_many_others_are_counted_and_the_first_of_them_shown() -> None:
     holding = build_holder_report("/a", "/", "", SESSION, [], [dump(*(f"/n{number:04}" for number in range(999)))], ())
-    assert (holding.others_total, len(holding.others), holding.others[-1]) == (999, MAX_OTHERS, "/n0199")
+    assert (holding.others_total, len(holding.others), holding.others[-1]) == (999, MAX_OTHER_EPHEMERALS, "/n0199")
 
 
 def test_without_a_dump_the_others_are_unknown_and_not_none() -> None:
@@ -150,7 +150,7 @@ def reader_of_three() -> ClusterReader:
 
 async def test_concurrent_viewers_share_one_query(monkeypatch: pytest.MonkeyPatch) -> None:
     servers, reader = Servers(monkeypatch), reader_of_three()
-    asking = Holders(keep_s=0.05)
+    asking = Holders(ttl_s=0.05)
     viewers = [asyncio.create_task(asking.holding(reader, "/a")) for _ in range(10)]
     await until(lambda: len(servers.asked) == 4)
     viewers[0].cancel()
@@ -158,7 +158,7 @@ async def test_concurrent_viewers_share_one_query(monkeypatch: pytest.MonkeyPatc
     told = await asyncio.gather(*viewers[1:])
     assert len({one.seats for one in told}) == 1
     assert sorted(command.name for _, command in servers.asked) == ["CONS", "CONS", "CONS", "DUMP"]
-    await until(lambda: not asking._kept)
+    await until(lambda: not asking._cache)
     await asking.holding(reader, "/a")
     assert len(servers.asked) == 8
     await asking.stop()

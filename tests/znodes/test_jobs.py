@@ -45,13 +45,13 @@ async def test_equal_requests_share_a_job() -> None:
 async def test_unwatched_job_stops_and_resumes_with_a_viewer() -> None:
     jobs = Jobs(grace_s=0.02)
     job = jobs.open("a", Endless)
-    jobs.join("a", job)
+    jobs.join(job)
     await until(lambda: job.count > 10)
     jobs.leave("a", job)
     await until(lambda: job.phase is Phase.STOPPED)
     stood = job.count
     assert jobs.open("a", Endless) is job
-    jobs.join("a", job)
+    jobs.join(job)
     await until(lambda: job.count > stood)
     assert job.phase is Phase.RUNNING
     await jobs.stop()
@@ -62,7 +62,7 @@ async def test_leaving_viewer_does_not_stop_a_shared_crawl() -> None:
     jobs = Jobs(grace_s=60)
     job = jobs.open("a", Endless)
     for _ in range(2):
-        jobs.join("a", job)
+        jobs.join(job)
     jobs.stop_for_me("a")
     jobs.leave("a", job)
     assert job.phase is Phase.RUNNING
@@ -88,7 +88,7 @@ async def test_finished_job_is_kept_and_can_be_repeated() -> None:
 
 
 async def test_results_without_viewers_are_removed() -> None:
-    jobs = Jobs(grace_s=0.01, keep_s=0.01)
+    jobs = Jobs(grace_s=0.01, result_ttl_s=0.01)
     job = jobs.open("a", lambda: Endless(1))
     await until(lambda: not len(jobs))
     await until(lambda: job.closed)
@@ -105,9 +105,9 @@ async def test_internal_error_ends_a_job_and_refers_to_the_log() -> None:
 async def test_viewer_arriving_while_a_job_stops_resumes_it() -> None:
     jobs = Jobs(grace_s=0)
     job = jobs.open("a", Endless)
-    jobs.join("a", job)
+    jobs.join(job)
     await until(lambda: job.count > 10)
-    ending = asyncio.create_task(job.stop(unseen=True))
+    ending = asyncio.create_task(job.stop(for_lack_of_viewers=True))
     await asyncio.sleep(0)  # it is cancelled, but hasn't ended yet
     assert jobs.open("a", Endless) is job
     await ending

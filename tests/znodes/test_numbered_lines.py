@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from zkdash.znodes.data_view import PAGE_BYTES, PAGE_LINES, TextPage, TextPosition, fold, sheet
+from zkdash.znodes.data_view import PAGE_BYTES, PAGE_LINES, TextPage, TextPosition, fold_case, sheet
 from zkdash.znodes.formats import Dump, Lines
 
 MIB = 1024 * 1024
@@ -106,7 +106,7 @@ def test_invisible_characters_are_marked_within_matches() -> None:
 
 
 def test_case_is_folded_without_moving_a_character() -> None:
-    assert fold("İSTANBUL ΣΑΣ ẞ") == "istanbul σασ ß"
+    assert fold_case("İSTANBUL ΣΑΣ ẞ") == "istanbul σασ ß"
 
 
 def test_bytes_are_shown_in_rows_with_their_offset() -> None:

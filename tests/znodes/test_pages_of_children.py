@@ -66,7 +66,7 @@ def test_cached_list_is_valid_until_the_znode_changes() -> None:
 
 def test_cached_list_expires() -> None:
     now = 0.0
-    cache = ListingCache(keep_s=60, clock=lambda: now)
+    cache = ListingCache(ttl_s=60, clock=lambda: now)
     cache.put("a", V1, TWENTY)
     now = 59.9
     assert "a" in cache

@@ -30,7 +30,7 @@ from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, c
     ],
 )
 def test_names_match_by_text_glob_and_expression(text: str, how: MatchMode, case: bool, name: str, fits: bool) -> None:
-    assert compile_name_matcher(text, how, case=case)(name) is fits
+    assert compile_name_matcher(text, how, case_sensitive=case)(name) is fits
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from zkdash.znodes.data_view import CURRENT, TextPosition, show
+from zkdash.znodes.data_view import CURRENT_MATCH_STYLE, TextPosition, show
 from zkdash.znodes.diff import describe_changed_lines
 from zkdash.znodes.syntax import COMMENT, CONSTANT, KEY, MAX_CHARS, TEXT, add_colours
 
@@ -35,7 +35,7 @@ async def test_formats_have_colours(data: bytes, expected: dict[str, str]) -> No
 
 
 async def test_match_keeps_its_own_look() -> None:
-    assert (await looks_of(b'{"abc": 1}', find="b"))["b"] == CURRENT
+    assert (await looks_of(b'{"abc": 1}', find="b"))["b"] == CURRENT_MATCH_STYLE
 
 
 async def test_plain_text_and_long_pages_have_no_colours() -> None:

@@ -35,14 +35,14 @@ from zkdash.zookeeper.bulk_reads import StatsOfPaths
 
 MAX_SORTED = 1_000_000
 """The maximum number of children that can be sorted by anything but name, which requires reading every child."""
-IN_A_THREAD = 20_000
+MIN_NAMES_FOR_THREAD = 20_000
 STATS_S = 0.5
 """How long a page waits for stats of its children, which are optional."""
 MAX_LEVELS = 20
 """How many levels above a znode are shown in its tree."""
 MAX_ROWS = 2000
 """The maximum number of rows on all these levels. If there are more, the highest levels are left out."""
-START_CHARS = 60
+MAX_PREVIEW_CHARS = 60
 """How many characters of the data are shown in a list."""
 MANY = 2000
 """With more children than this, the first page is selected before all of them are sorted."""
@@ -50,7 +50,7 @@ MANY = 2000
 
 @dataclass(frozen=True, slots=True)
 class ChildrenPage:
-    """A page of children with a summary of each. `trouble` says why it differs from the request.
+    """A page of children with a summary of each. `problem` says why it differs from the request.
 
     `sorted_at` is the time (UTC ms) when the stats for sorting were read. While sorting is in progress, `progress` is
     set and the page is sorted by name.
@@ -79,72 +79,83 @@ class ChildrenLister(Service):
         await self._sorter.stop()
 
     async def list(
-        self, cluster: ClusterReader, path: str, choice: ChildrenQuery, known: ZnodeStat | None = None
+        self, cluster: ClusterReader, path: str, query: ChildrenQuery, known_stat: ZnodeStat | None = None
     ) -> ChildrenPage:
-        """Return a page of the children of `path` with a summary of each. Raises the same as `page`."""
-        listed = await self.page(cluster, path, choice, known=known)
-        return replace(listed, looks=await summarise_children(cluster, path, listed.page.names))
+        """Return a page of the children of `path` with a summary of each. Raises the same as `read_page`."""
+        listing = await self.page(cluster, path, query, known_stat=known_stat)
+        return replace(listing, looks=await summarise_children(cluster, path, listing.page.names))
 
     async def page(
         self,
         cluster: ClusterReader,
         path: str,
-        choice: ChildrenQuery,
+        query: ChildrenQuery,
         limit: int = PAGE_SIZE,
-        known: ZnodeStat | None = None,
+        known_stat: ZnodeStat | None = None,
     ) -> ChildrenPage:
-        """Return a page with names only. `known` is the stat of `path`, if it has just been read.
+        """Return a page with names only. `known_stat` is the stat of `path`, if it has just been read.
 
         Raises NoNodeError, NoAuthError, ClusterUnavailable.
         """
-        if choice.sort is Sort.NAME and not choice.filter:
-            page, _ = await self.reader.page(cluster, path, choice.after, limit, known=known)
+        if query.sort is Sort.NAME and not query.filter:
+            page, _ = await self.reader.page(cluster, path, query.after, limit, known_stat=known_stat)
             return ChildrenPage(page)
-        names, stat = await self.reader.names(cluster, path, known)
+
+        names, stat = await self.reader.names(cluster, path, known_stat)
         try:
-            wanted = await _filter_names(names, choice)
+            matching_names = await _filter_names(names, query)
         except BadPattern as error:
-            listed = ChildrenPage(find_page_at((), 0), trouble=str(error))
+            listing = ChildrenPage(find_page_at((), skip=0), trouble=str(error))
         else:
-            listed = await self._sort_children(cluster, path, choice, wanted, _to_version(stat), limit)
-        return replace(listed, page=replace(listed.page, total=len(names)))
+            listing = await self._sort_children(
+                cluster, path, query, names=matching_names, version=_to_version(stat), limit=limit
+            )
+        return replace(listing, page=replace(listing.page, total=len(names)))
 
     async def _sort_children(
         self,
         cluster: ClusterReader,
         path: str,
-        choice: ChildrenQuery,
+        query: ChildrenQuery,
+        *,
         names: tuple[str, ...],
         version: Version,
         limit: int,
     ) -> ChildrenPage:
-        sort = choice.sort
-        if not sort.needs_stats:
-            if sort.down:
-                return ChildrenPage(find_page_at(names[::-1], choice.skip, limit))
-            return ChildrenPage(find_page_after(names, choice.after, limit))
+        """Return the requested page of `names`, which are sorted by name. They stay so if they can't be sorted now."""
+        sort = query.sort
+        if sort is Sort.NAME:
+            return ChildrenPage(find_page_after(names, query.after, limit))
+        if sort is Sort.NAME_DOWN:
+            return ChildrenPage(find_page_at(names[::-1], query.skip, limit))
+
+        page_by_name = find_page_at(names, query.skip, limit)
         if len(names) > MAX_SORTED:
-            trouble = (
+            problem = (
                 f"Sorted by name. Sorting by {sort.column} would require reading all {len(names):,} children, and "
                 f"zkdash reads at most {MAX_SORTED:,} for that. Filter them first."
             )
-            return ChildrenPage(find_page_at(names, choice.skip, limit), trouble=trouble)
-        key = (cluster.key, path, choice.filter, choice.match, sort)
+            return ChildrenPage(page_by_name, trouble=problem)
+
+        cache_key = (cluster.key, path, query.filter, query.match, sort)
         try:
-            in_order = await self._sorter.get(key, version, Sorting(cluster, path, names, sort))
+            result = await self._sorter.get(
+                cache_key, version, Sorting(cluster=cluster, path=path, names=names, sort=sort)
+            )
         except ClusterUnavailable as error:
-            return ChildrenPage(find_page_at(names, choice.skip, limit), trouble=f"Not sorted: {error}.")
-        if isinstance(in_order, SortingProgress):
-            return ChildrenPage(find_page_at(names, choice.skip, limit), progress=in_order)
-        return ChildrenPage(find_page_at(in_order.names, choice.skip, limit), sorted_at=in_order.at)
+            return ChildrenPage(page_by_name, trouble=f"Not sorted: {error}.")
+
+        if isinstance(result, SortingProgress):
+            return ChildrenPage(page_by_name, progress=result)
+        return ChildrenPage(find_page_at(result.names, query.skip, limit), sorted_at=result.at)
 
 
-async def _filter_names(names: tuple[str, ...], choice: ChildrenQuery) -> tuple[str, ...]:
+async def _filter_names(names: tuple[str, ...], query: ChildrenQuery) -> tuple[str, ...]:
     """Return the names that match the filter. Raises BadPattern."""
-    if not choice.filter:
+    if not query.filter:
         return names
-    is_match = matcher(choice)
-    if len(names) < IN_A_THREAD:
+    is_match = matcher(query)
+    if len(names) < MIN_NAMES_FOR_THREAD:
         return tuple(filter(is_match, names))
     return await asyncio.to_thread(lambda: tuple(filter(is_match, names)))
 
@@ -154,25 +165,28 @@ async def summarise_children(cluster: ClusterReader, path: str, names: Sequence[
 
     If the server is too slow, the summaries are based on the names alone.
     """
-    children = {name: paths.join(path, name) for name in names}
-    read = await _read_stats(cluster, list(children.values()))
+    path_by_name = {name: paths.join(path, name) for name in names}
+    details = await _read_stats(cluster, list(path_by_name.values()))
 
     summaries = {}
-    for name, child in children.items():
-        start = preview_value(read.values[child]) if child in read.values else ""
-        summaries[name] = look(name, read.stats.get(child), summarise_url(name) or start)
+    for name, child_path in path_by_name.items():
+        preview = preview_value(details.values[child_path]) if child_path in details.values else ""
+        summaries[name] = look(name, details.stats.get(child_path), summarise_url(name) or preview)
     return summaries
 
 
 def preview_value(value: bytes | None) -> str:
     """Return the beginning of a value on one line; "" if it isn't text."""
+    value = value or b""
+    max_bytes = 4 * MAX_PREVIEW_CHARS  # a character has up to four bytes
     try:
-        text, _ = codecs.utf_8_decode((value or b"")[: 4 * START_CHARS], "strict", False)  # may end within a character
+        text, _ = codecs.utf_8_decode(value[:max_bytes], "strict", False)  # it may end within a character
     except UnicodeDecodeError:
         return ""
+
     text = " ".join(text.split())
-    if len(text) > START_CHARS or len(value or b"") > 4 * START_CHARS:
-        text = f"{text[: START_CHARS - 1]}…"
+    if len(text) > MAX_PREVIEW_CHARS or len(value) > max_bytes:
+        text = f"{text[: MAX_PREVIEW_CHARS - 1]}…"
     return text if text.isprintable() else ""
 
 
@@ -186,25 +200,30 @@ def summarise_url(name: str) -> str:
         application = dict(parse_qsl(url.query)).get("application", "")
     except ValueError:
         return ""
-    return " at ".join(filter(None, (application, url.netloc)))[:START_CHARS]
+    return " at ".join(filter(None, (application, url.netloc)))[:MAX_PREVIEW_CHARS]
 
 
-async def add_summaries(cluster: ClusterReader, branches: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
+async def add_summaries(cluster: ClusterReader, levels: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
     """Return the levels of a tree with a summary of each row. All stats are read at once."""
-    rows = [(branch, [paths.join(branch.path, name) for name in branch.page.names]) for branch in branches]
-    read = await _read_stats(cluster, [path for _, row_paths in rows for path in row_paths])
+    paths_of_levels = [[paths.join(level.path, name) for name in level.page.names] for level in levels]
+    details = await _read_stats(cluster, list(itertools.chain.from_iterable(paths_of_levels)))
 
     def summarise(path: str) -> ZnodeSummary:
-        return replace(look(paths.last_name(path), read.stats.get(path)), is_refused=path in read.refused)
+        summary = look(paths.last_name(path), details.stats.get(path))
+        return replace(summary, is_refused=path in details.refused)
 
-    return tuple(replace(branch, looks={path: summarise(path) for path in row_paths}) for branch, row_paths in rows)
+    summarised_levels = []
+    for level, child_paths in zip(levels, paths_of_levels, strict=True):
+        summaries = {path: summarise(path) for path in child_paths}
+        summarised_levels.append(replace(level, looks=summaries))
+    return tuple(summarised_levels)
 
 
-async def _read_stats(cluster: ClusterReader, of: Sequence[str]) -> StatsOfPaths:
+async def _read_stats(cluster: ClusterReader, znode_paths: Sequence[str]) -> StatsOfPaths:
     """Return the stats of the readable znodes; none if they take too long, because lists work without them."""
     try:
         async with asyncio.timeout(STATS_S):
-            return await cluster.stats(of)
+            return await cluster.stats(znode_paths)
     except (TimeoutError, ClusterUnavailable, InvalidPath):
         return StatsOfPaths()
 
@@ -213,7 +232,7 @@ async def _read_stats(cluster: ClusterReader, of: Sequence[str]) -> StatsOfPaths
 class TreeLevel:
     """An expanded znode of the tree with a page of its children; `readable` is False without read permission.
 
-    `looks` has the children's summaries by path.
+    `summaries` has the children's summaries by path.
     """
 
     path: str
@@ -234,15 +253,17 @@ class ChildrenReader:
         self._unsorted: dict[Hashable, Unsorted] = {}
 
     async def names(
-        self, cluster: ClusterReader, path: str, known: ZnodeStat | None = None
+        self, cluster: ClusterReader, path: str, known_stat: ZnodeStat | None = None
     ) -> tuple[tuple[str, ...], ZnodeStat]:
         """Return all children of a znode, sorted by name, and its stat. Raises NoNodeError, NoAuthError,
         ClusterUnavailable.
 
-        `known` is its stat, if it has just been read. Checking the cache then needs no request.
+        `known_stat` is its stat, if it has just been read. Checking the cache then needs no request.
         """
-        names, stat = await self._read_children(cluster, path, known)
-        return await names.in_order() if isinstance(names, Unsorted) else names, stat
+        names, stat = await self._read_children(cluster, path, known_stat)
+        if isinstance(names, Unsorted):
+            names = await names.in_order()
+        return names, stat
 
     async def page(
         self,
@@ -251,14 +272,14 @@ class ChildrenReader:
         after: str = "",
         limit: int = PAGE_SIZE,
         prefix: str = "",
-        known: ZnodeStat | None = None,
+        known_stat: ZnodeStat | None = None,
     ) -> tuple[Page, ZnodeStat]:
-        """Return a page of a znode's children like `page_of`, and its stat.
+        """Return a page of a znode's children like `find_page_after`, and its stat.
 
-        See `names` for `known` and the exceptions. With very many children, the first page doesn't wait until all of
-        them are sorted.
+        See `read_names` for `known_stat` and the exceptions. With very many children, the first page doesn't wait until
+        all of them are sorted.
         """
-        children, stat = await self._read_children(cluster, path, known)
+        children, stat = await self._read_children(cluster, path, known_stat)
         if isinstance(children, Unsorted):
             if not (after or prefix):
                 return await children.first(limit), stat
@@ -270,12 +291,12 @@ class ChildrenReader:
         await asyncio.gather(*(unsorted.stop() for unsorted in self._unsorted.values()))
 
     async def _read_children(
-        self, cluster: ClusterReader, path: str, known: ZnodeStat | None = None
+        self, cluster: ClusterReader, path: str, known_stat: ZnodeStat | None = None
     ) -> tuple[tuple[str, ...] | Unsorted, ZnodeStat]:
         """Return the sorted names, from the cache if it's still valid. With very many, sorting may be in progress."""
         key = (cluster.key, path)
         if key in self.cache or key in self._unsorted:
-            stat = known or await cluster.stat(path)
+            stat = known_stat or await cluster.stat(path)
             if stat is None:
                 raise NoNodeError
             unsorted = self._unsorted.get(key)
@@ -286,8 +307,8 @@ class ChildrenReader:
 
         names, stat = await cluster.children(path)
         if len(names) > MANY:
-            if (before := self._unsorted.pop(key, None)) is not None:
-                before.let_go()
+            if (outdated := self._unsorted.pop(key, None)) is not None:
+                outdated.let_go()
             self._unsorted[key] = Unsorted(names, _to_version(stat), partial(self._cache_sorted, key))
             return self._unsorted[key], stat
 
@@ -305,42 +326,45 @@ class ChildrenReader:
         """Return the levels of a tree that is expanded down to `path`, from the top.
 
         The page of each level contains the znode of the next one. The first level is the root, or a lower one to stay
-        within MAX_LEVELS and MAX_ROWS. Raises the same as `names`.
+        within MAX_LEVELS and MAX_ROWS. Raises the same as `read_names`.
         """
         lineage = (*paths.ancestors(path), path)[-MAX_LEVELS - 1 :]
-        above = (self._read_level(cluster, up, paths.last_name(down)) for up, down in itertools.pairwise(lineage))
-        return _select_lowest_levels(await asyncio.gather(*above, self._read_last_level(cluster, path, after)))
+        ancestor_reads = [
+            self._read_level(cluster, parent, paths.last_name(child)) for parent, child in itertools.pairwise(lineage)
+        ]
+        levels = await asyncio.gather(*ancestor_reads, self._read_last_level(cluster, path, after))
+        return _select_lowest_levels(levels)
 
     async def _read_last_level(self, cluster: ClusterReader, path: str, after: str) -> TreeLevel:
         page, _ = await self.page(cluster, path, after)
         return TreeLevel(path, page)
 
-    async def _read_level(self, cluster: ClusterReader, path: str, child: str) -> TreeLevel:
+    async def _read_level(self, cluster: ClusterReader, path: str, child_name: str) -> TreeLevel:
         try:
             names, _ = await self.names(cluster, path)
         except NoAuthError:
-            return TreeLevel(path, find_page_after((child,)), readable=False)
-        return TreeLevel(path, find_page_around(names, child))
+            return TreeLevel(path, find_page_after((child_name,)), readable=False)
+        return TreeLevel(path, find_page_around(names, child_name))
 
     async def find_existing_ancestor(self, cluster: ClusterReader, path: str) -> str:
         """Return the lowest existing ancestor of a missing znode, with about log2(depth) requests."""
-        above = paths.ancestors(path)
-        existing = 0
-        missing = len(above)
-        while missing - existing > 1:
-            middle = (existing + missing) // 2
-            if await cluster.stat(above[middle]) is None:
-                missing = middle
+        ancestors = paths.ancestors(path)
+        existing_index = 0
+        missing_index = len(ancestors)
+        while missing_index - existing_index > 1:
+            middle = (existing_index + missing_index) // 2
+            if await cluster.stat(ancestors[middle]) is None:
+                missing_index = middle
             else:
-                existing = middle
-        return above[existing] if above else "/"
+                existing_index = middle
+        return ancestors[existing_index] if ancestors else "/"
 
 
-def _select_lowest_levels(branches: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
+def _select_lowest_levels(levels: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
     """Return the level of the znode itself, and as many above it as MAX_ROWS allows."""
-    row_totals = itertools.accumulate(len(branch.page.names) for branch in reversed(branches))
+    row_totals = itertools.accumulate(len(level.page.names) for level in reversed(levels))
     fitting_levels = sum(total <= MAX_ROWS for total in row_totals)
-    return tuple(branches[-max(1, fitting_levels) :])
+    return tuple(levels[-max(1, fitting_levels) :])
 
 
 def _to_version(stat: ZnodeStat) -> Version:

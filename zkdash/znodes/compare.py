@@ -67,22 +67,28 @@ class CompareSide(ReadSubtree):
 
     @property
     def progress(self) -> CrawlProgress:
-        return CrawlProgress(self.seen, self.denied + self.too_large, self.gone, self.total, self.elapsed_s)
+        return CrawlProgress(
+            znodes=self.seen,
+            failed=self.denied + self.too_large,
+            gone=self.gone,
+            total=self.total,
+            elapsed_s=self.elapsed_s,
+        )
 
-    def count(self, before: CompareSide) -> None:
-        """Set the counts to those of earlier walks (`before`) plus those of the current one."""
+    def count(self, earlier: CompareSide) -> None:
+        """Set the counts to those of earlier walks (`earlier`) plus those of the current one."""
         if self.walk is None:
             return
-        self.seen = before.seen + self.walk.seen
-        self.denied = before.denied + self.walk.denied
-        self.too_large = before.too_large + self.walk.too_large
-        self.gone = before.gone + self.walk.gone
+        self.seen = earlier.seen + self.walk.seen
+        self.denied = earlier.denied + self.walk.denied
+        self.too_large = earlier.too_large + self.walk.too_large
+        self.gone = earlier.gone + self.walk.gone
 
-    def absolute(self, relative: str) -> str:
+    def absolute(self, relative_path: str) -> str:
         """Convert a path relative to the root to a path in the cluster."""
         if self.root == "/":
-            return relative
-        return self.root if relative == "/" else self.root + relative
+            return relative_path
+        return self.root if relative_path == "/" else self.root + relative_path
 
 
 @dataclass(slots=True)
@@ -101,23 +107,23 @@ Pair = tuple[str, WalkedZnode | None, WalkedZnode | None]
 
 
 async def merge(
-    lefts: AsyncIterator[WalkedZnode], rights: AsyncIterator[WalkedZnode], left: CompareSide, right: CompareSide
+    left_walk: AsyncIterator[WalkedZnode], right_walk: AsyncIterator[WalkedZnode], left: CompareSide, right: CompareSide
 ) -> AsyncIterator[Pair]:
     """Merge two walks by path. Yields (relative path, left znode, right znode), with None for a missing znode."""
-    left_znode, right_znode = await asyncio.gather(anext(lefts, None), anext(rights, None))
+    left_znode, right_znode = await asyncio.gather(anext(left_walk, None), anext(right_walk, None))
     while left_znode is not None or right_znode is not None:
         left_path = None if left_znode is None else to_relative_path(left_znode.path, left.root)
         right_path = None if right_znode is None else to_relative_path(right_znode.path, right.root)
 
         if left_path is not None and _comes_first(left_path, right_path):
             yield left_path, left_znode, None
-            left_znode = await anext(lefts, None)
+            left_znode = await anext(left_walk, None)
         elif right_path is not None and _comes_first(right_path, left_path):
             yield right_path, None, right_znode
-            right_znode = await anext(rights, None)
+            right_znode = await anext(right_walk, None)
         else:
             yield left_path or right_path or "/", left_znode, right_znode
-            left_znode, right_znode = await asyncio.gather(anext(lefts, None), anext(rights, None))
+            left_znode, right_znode = await asyncio.gather(anext(left_walk, None), anext(right_walk, None))
 
 
 def _comes_first(path: str, other: str | None) -> bool:
@@ -154,17 +160,22 @@ class CompareJob(Job):
         super().__init__()
         self._subtrees = (left, right)
         self._rules = rules
-        self._ignored = [compile_name_matcher(pattern, MatchMode.GLOB, case=True) for pattern in rules.paths]
+        self._ignored_path_matchers = [
+            compile_name_matcher(pattern, MatchMode.GLOB, case_sensitive=True) for pattern in rules.paths
+        ]
         self._clear_results()
 
     def _clear_results(self) -> None:
-        self.left, self.right = (CompareSide(*side) for side in self._subtrees)
+        self._reset_sides()
         self.counts = Counts()
         self.records = ResultFile()
         self._last_path = ""
-        self._group: dict[str, Any] | None = None
+        self._one_sided_record: dict[str, Any] | None = None
         self._skipped_subtree = ""
         self._disconnected = False
+
+    def _reset_sides(self) -> None:
+        self.left, self.right = (CompareSide(cluster, root) for cluster, root in self._subtrees)
 
     @property
     def parts(self) -> tuple[CompareSide, CompareSide]:
@@ -186,8 +197,9 @@ class CompareJob(Job):
         began = time.monotonic()
         earlier_s = self.left.elapsed_s
         try:
-            lefts, rights = (self._walk_side(side) for side in self.parts)
-            async for path, left, right in merge(lefts, rights, self.left, self.right):
+            left_walk = self._walk_side(self.left)
+            right_walk = self._walk_side(self.right)
+            async for path, left, right in merge(left_walk, right_walk, self.left, self.right):
                 await self._compare_znodes(path, left, right)
                 self._last_path = path
                 self.left.elapsed_s = self.right.elapsed_s = earlier_s + time.monotonic() - began
@@ -197,12 +209,12 @@ class CompareJob(Job):
             self.trouble = describe_failure(error)
             self._disconnected = isinstance(error, ClusterUnavailable)
             if not self._last_path:
-                self.left, self.right = (
-                    CompareSide(*subtree, trouble=side.trouble)
-                    for subtree, side in zip(self._subtrees, self.parts, strict=True)
-                )
+                # Nothing has been compared, so the next run starts over. Only the errors are kept.
+                errors = self.left.trouble, self.right.trouble
+                self._reset_sides()
+                self.left.trouble, self.right.trouble = errors
         finally:
-            self._end_group()
+            self._flush_one_sided_record()
             for side in self.parts:
                 if not side.phase.ended:
                     side.phase = self.phase if self.phase.ended else Phase.STOPPED
@@ -210,27 +222,28 @@ class CompareJob(Job):
 
     async def _walk_side(self, side: CompareSide) -> AsyncIterator[WalkedZnode]:
         reads = side.cluster.bulk()
-        after = side.absolute(self._last_path) if self._last_path else ""
-        before = replace(side)
-        side.phase, side.trouble = Phase.RUNNING, ""
+        resume_after = side.absolute(self._last_path) if self._last_path else ""
+        earlier = replace(side)
+        side.phase = Phase.RUNNING
+        side.trouble = ""
         side.waits = side.cluster.is_crawled
         self.increase()
         try:
             if side.total is None:
                 side.total = await reads.count_subtree(side.root)
-            side.walk = TreeWalk(reads, side.root, data=True, acls=self._rules.acl, after=after)
+            side.walk = TreeWalk(reads, side.root, data=True, acls=self._rules.acl, after=resume_after)
             async for batch in side.walk.batches():
                 side.waits = False
-                side.count(before)
+                side.count(earlier)
                 self.increase()
-                for node in batch:
-                    yield node
+                for znode in batch:
+                    yield znode
                 await asyncio.sleep(0)
-            side.count(before)  # includes znodes that were deleted after the last batch
+            side.count(earlier)  # includes znodes that were deleted after the last batch
             side.phase = Phase.DONE
         except Exception as error:
-            if isinstance(error, NoNodeError) and after:
-                return
+            if isinstance(error, NoNodeError) and resume_after:
+                return  # the subtree was deleted while the comparison was interrupted
             side.phase = Phase.FAILED
             side.trouble = f"{side.root} doesn't exist." if isinstance(error, NoNodeError) else describe_failure(error)
             raise
@@ -255,28 +268,28 @@ class CompareJob(Job):
             self.counts.same += 1
 
     def _is_ignored(self, path: str, left: WalkedZnode | None, right: WalkedZnode | None) -> bool:
-        if any(matches(path) for matches in self._ignored):
+        if any(matches(path) for matches in self._ignored_path_matchers):
             return True
         if self._rules.ephemerals:
             return False
-        stats = [node.stat for node in (left, right) if node is not None]
-        return any(stat is not None and is_ephemeral(stat.ephemeralOwner) for stat in stats)
+        stats = [znode.stat for znode in (left, right) if znode is not None]
+        return any(znode_stat is not None and is_ephemeral(znode_stat.ephemeralOwner) for znode_stat in stats)
 
-    def _add_one_sided(self, path: str, what: DifferenceKind) -> None:
-        self.counts.added += what is DifferenceKind.ADDED
-        self.counts.removed += what is DifferenceKind.REMOVED
-        group = self._group
-        if group is not None and group["what"] == what and is_within(path, group["path"]):
-            group["below"] += 1
+    def _add_one_sided(self, path: str, kind: DifferenceKind) -> None:
+        self.counts.added += kind is DifferenceKind.ADDED
+        self.counts.removed += kind is DifferenceKind.REMOVED
+        record = self._one_sided_record
+        if record is not None and record["what"] == kind and is_within(path, record["path"]):
+            record["below"] += 1  # only the top of an added or removed subtree is listed
             return
-        self._end_group()
-        self._group = {"path": path, "what": what, "below": 0}
+        self._flush_one_sided_record()
+        self._one_sided_record = {"path": path, "what": kind, "below": 0}
 
     def _add_unreadable(self, path: str, left: WalkedZnode, right: WalkedZnode) -> None:
         self.counts.unreadable += 1
-        sides = [name for name, node in (("left", left), ("right", right)) if node.trouble]
-        why = left.trouble or right.trouble
-        self._add_record({"path": path, "what": DifferenceKind.UNREADABLE, "sides": sides, "why": why})
+        sides = [name for name, znode in (("left", left), ("right", right)) if znode.trouble]
+        reason = left.trouble or right.trouble
+        self._add_record({"path": path, "what": DifferenceKind.UNREADABLE, "sides": sides, "why": reason})
         if DENIED in (left.trouble, right.trouble):
             self._skipped_subtree = path  # its subtree is unknown on at least one side
 
@@ -325,10 +338,10 @@ class CompareJob(Job):
         return all(znode.stat is not None and not znode.stat.numChildren for znode in (left, right))
 
     def _add_record(self, record: dict[str, Any]) -> None:
-        self._end_group()
+        self._flush_one_sided_record()
         self.records.add(record)
 
-    def _end_group(self) -> None:
-        if self._group is not None:
-            self.records.add(self._group)
-            self._group = None
+    def _flush_one_sided_record(self) -> None:
+        if self._one_sided_record is not None:
+            self.records.add(self._one_sided_record)
+            self._one_sided_record = None

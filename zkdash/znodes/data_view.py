@@ -8,6 +8,7 @@ import enum
 import re
 from bisect import bisect_right
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Literal, NamedTuple
@@ -37,8 +38,11 @@ MAX_STYLED_PIECES = 5_000
 """The maximum number of styled pieces on a page. Beyond that, invisible characters are still shown, but not styled."""
 HEX_SEARCH = re.compile(r"0x((?:[0-9a-f]{2}\s*)+)", re.IGNORECASE)
 OFFSET_CHARS = 8
-UNMARKED, MARKED, HIT, CURRENT = "", "unseen", "found", "found found--current"
-QUICK_BYTES = 16 * 1024
+UNMARKED = ""
+INVISIBLE_STYLE = "unseen"
+MATCH_STYLE = "found"
+CURRENT_MATCH_STYLE = "found found--current"
+MAX_QUICK_BYTES = 16 * 1024
 """Plain ASCII of less than this size is prepared at once, and all other data in a process with limits."""
 UNDECODED = "Decoding it takes too much time or memory, so it's shown as stored."
 NOT_DECODED_NOW = "zkdash couldn't decode it just now, so it's shown as stored. Reload the page to try again."
@@ -137,40 +141,55 @@ class _Highlight(NamedTuple):
     style: str
 
 
+class _Hits:
+    """The matches of a search in a text, without overlaps, and which of them is selected."""
+
+    def __init__(self, text: str, needle: str, position: TextPosition) -> None:
+        matches = islice(re.finditer(re.escape(needle), text), MAX_HITS + 1) if position.find else ()
+        starts = [match.start() for match in matches]
+
+        self.starts = starts[:MAX_HITS]
+        self._has_more = len(starts) > MAX_HITS
+        self._typed_text = position.find
+        self._current_number = min(max(position.hit, 1), len(self.starts))
+        self.current_start = self.starts[self._current_number - 1] if self.starts else None
+
+    def summarise(self, line_number_at: Callable[[int], int]) -> TextMatches | None:
+        """Return what a page says about the search; None if nothing was searched for."""
+        if not self._typed_text:
+            return None
+        return TextMatches(
+            text=self._typed_text,
+            total=len(self.starts),
+            more=self._has_more,
+            current=self._current_number,
+            anchor="" if self.current_start is None else f"L{line_number_at(self.current_start)}",
+        )
+
+
 def sheet(body: Lines | Dump, position: TextPosition = TextPosition()) -> TextPage:
     """Return the page that contains the position."""
-    return _find_text_page(body.text, position) if isinstance(body, Lines) else _find_dump_page(body, position)
+    if isinstance(body, Lines):
+        return _find_text_page(body.text, position)
+    return _find_dump_page(body, position)
 
 
 def _find_text_page(text: str, position: TextPosition) -> TextPage:
-    hits, has_more_hits = _find_hits(fold(text), fold(position.find)) if position.find else ([], False)
-    hit_number = min(max(position.hit, 1), len(hits))
-    current_hit = hits[hit_number - 1] if hits else None
+    def line_number_at(offset: int) -> int:
+        return text.count("\n", 0, offset) + 1
 
-    offset = position.offset
-    if current_hit is not None and not (position.offset or position.line):
-        offset = current_hit
-    elif position.line > 1:
-        from_line_on = text.split("\n", position.line - 1)[-1]
-        offset = len(text) - len(from_line_on)
+    searched_text = fold_case(text) if position.find else ""
+    hits = _Hits(searched_text, fold_case(position.find), position)
 
     page_starts = _find_page_starts(text)
-    page_index = bisect_right(page_starts, offset) - 1
+    page_index = bisect_right(page_starts, _choose_text_offset(text, position, hits)) - 1
     start = page_starts[page_index]
     end = page_starts[page_index + 1] if page_index + 1 < len(page_starts) else len(text)
 
-    highlights = []
-    for hit in hits:
-        hit_end = hit + len(position.find)
-        if hit_end > start and hit < end:
-            style = CURRENT if hit == current_hit and hit >= start else HIT
-            highlights.append(_Highlight(hit - start, hit_end - start, style))
-
-    first_line = text.count("\n", 0, start) + 1
+    first_line = line_number_at(start)
+    highlights = _find_highlights(hits, hit_length=len(position.find), page_start=start, page_end=end)
     begins_a_line = start == 0 or text[start - 1] == "\n"
     lines = _to_lines(text[start:end], highlights, first_line=first_line, begins_a_line=begins_a_line)
-    hit_line = None if current_hit is None else text.count("\n", 0, current_hit) + 1
-    anchor = "" if hit_line is None else f"L{hit_line}"
     return TextPage(
         lines=lines,
         unit="line",
@@ -179,61 +198,79 @@ def _find_text_page(text: str, position: TextPosition) -> TextPage:
         total=text.count("\n") + (not text.endswith("\n")),
         previous=page_starts[page_index - 1] if page_index else None,
         next=end if end < len(text) else None,
-        matches=TextMatches(position.find, len(hits), has_more_hits, hit_number, anchor) if position.find else None,
+        matches=hits.summarise(line_number_at),
     )
 
 
-def fold(text: str) -> str:
+def _choose_text_offset(text: str, position: TextPosition, hits: _Hits) -> int:
+    """Return the offset of a character that must be on the page."""
+    if position.line > 1:
+        from_line_on = text.split("\n", position.line - 1)[-1]
+        return len(text) - len(from_line_on)
+    if hits.current_start is not None and not position.offset and not position.line:
+        return hits.current_start
+    return position.offset
+
+
+def _find_highlights(hits: _Hits, *, hit_length: int, page_start: int, page_end: int) -> list[_Highlight]:
+    highlights = []
+    for hit_start in hits.starts:
+        hit_end = hit_start + hit_length
+        if hit_end > page_start and hit_start < page_end:
+            is_current = hit_start == hits.current_start and hit_start >= page_start
+            style = CURRENT_MATCH_STYLE if is_current else MATCH_STYLE
+            highlights.append(_Highlight(hit_start - page_start, hit_end - page_start, style))
+    return highlights
+
+
+def fold_case(text: str) -> str:
     """Return the text in lower case, or unchanged if that would shift any positions."""
     lower = text.replace("\u0130", "i").lower().replace("\u03c2", "\u03c3")
     return lower if len(lower) == len(text) else text
 
 
-def _find_hits(text: str, needle: str) -> tuple[list[int], bool]:
-    """Return the starts of at most MAX_HITS matches without overlaps, and whether there are more."""
-    hits = [match.start() for match in islice(re.finditer(re.escape(needle), text), MAX_HITS + 1)]
-    return hits[:MAX_HITS], len(hits) > MAX_HITS
-
-
 def _find_page_starts(text: str) -> list[int]:
     starts = [0]
-    at = 0
-    while at < len(text):
-        piece = text[at : at + PAGE_CHARS]
-        parts = piece.split("\n", PAGE_LINES)
-        if len(parts) > PAGE_LINES:
-            at += len(piece) - len(parts[-1])
-        elif at + PAGE_CHARS >= len(text):
-            break
-        else:
-            cut = piece.rfind("\n") + 1
-            at += cut if cut > PAGE_CHARS // 2 else PAGE_CHARS
-        if at < len(text):
-            starts.append(at)
+    while (end := _find_page_end(text, starts[-1])) < len(text):
+        starts.append(end)
     return starts
 
 
+def _find_page_end(text: str, start: int) -> int:
+    """Return where a page ends: after PAGE_LINES lines or PAGE_CHARS characters, at the end of a line if possible."""
+    longest_page = text[start : start + PAGE_CHARS]
+    lines = longest_page.split("\n", PAGE_LINES)
+    if len(lines) > PAGE_LINES:
+        surplus = lines[-1]
+        return start + len(longest_page) - len(surplus)
+    if start + PAGE_CHARS >= len(text):
+        return len(text)
+
+    last_line_start = longest_page.rfind("\n") + 1
+    return start + (last_line_start if last_line_start > PAGE_CHARS // 2 else PAGE_CHARS)
+
+
 def _to_lines(text: str, highlights: list[_Highlight], *, first_line: int, begins_a_line: bool) -> tuple[TextLine, ...]:
-    texts = text.split("\n")
-    if len(texts) > 1 and not texts[-1]:
-        texts.pop()
+    line_texts = text.split("\n")
+    if len(line_texts) > 1 and not line_texts[-1]:
+        line_texts.pop()
 
     has_invisible = bool(INVISIBLE_CHARACTERS.search(text))
     style_budget = MAX_STYLED_PIECES
-    pending = deque(highlights)
+    remaining_highlights = deque(highlights)
     lines = []
     start = 0
-    for number, line in enumerate(texts, first_line):
+    for number, line in enumerate(line_texts, first_line):
         end = start + len(line)
-        in_line = []
-        while pending and pending[0].start < end:
-            highlight = pending.popleft()
-            in_line.append(
+        line_highlights = []
+        while remaining_highlights and remaining_highlights[0].start < end:
+            highlight = remaining_highlights.popleft()
+            line_highlights.append(
                 _Highlight(max(highlight.start, start) - start, min(highlight.end, end) - start, highlight.style)
             )
 
-        if has_invisible or in_line:
-            spans = _to_spans(line, in_line, style_budget)
+        if has_invisible or line_highlights:
+            spans = _to_spans(line, line_highlights, style_budget)
             style_budget = max(0, style_budget - len(spans))
         else:
             spans = (Span(line),)
@@ -253,7 +290,7 @@ def _to_spans(line: str, highlights: list[_Highlight], style_budget: int) -> tup
         styled_pieces, styled_chars = split_at_invisible(
             line[offset : highlight.start], max(style_budget - len(spans), 0)
         )
-        spans += [Span(piece.text, MARKED if piece.marked else UNMARKED) for piece in styled_pieces]
+        spans += [Span(piece.text, INVISIBLE_STYLE if piece.marked else UNMARKED) for piece in styled_pieces]
 
         if unstyled := line[offset + styled_chars : highlight.start]:
             spans.append(Span(_make_visible(unstyled)))
@@ -264,60 +301,81 @@ def _to_spans(line: str, highlights: list[_Highlight], style_budget: int) -> tup
 
 
 def _make_visible(text: str) -> str:
-    return text.translate(_Visible()) if INVISIBLE_CHARACTERS.search(text) else text
+    return text.translate(_VisibleCharacterTable()) if INVISIBLE_CHARACTERS.search(text) else text
 
 
-class _Visible(dict[int, str]):
+class _VisibleCharacterTable(dict[int, str]):
     """A table for `str.translate` that makes characters visible, computed on demand."""
 
     def __missing__(self, code: int) -> str:
-        shown = self[code] = split_at_invisible(chr(code))[0][0].text
-        return shown
+        pieces, _ = split_at_invisible(chr(code))
+        self[code] = pieces[0].text
+        return self[code]
 
 
 def _find_dump_page(dump: Dump, position: TextPosition) -> TextPage:
-    data = dump.data
-    match = HEX_SEARCH.fullmatch(position.find.strip())
-    needle = bytes.fromhex(match[1]) if match else position.find.encode(errors="replace").lower()
-    latin = (data if match else data.lower()).decode("latin-1") if position.find else ""
-    hits, more = _find_hits(latin, needle.decode("latin-1")) if position.find else ([], False)
-    number = min(max(position.hit, 1), len(hits))
+    size = len(dump.data)
+    searched_text, needle = _prepare_byte_search(dump.data, position.find)
+    hits = _Hits(searched_text, needle, position)
 
     if position.line > 1:
         offset = (position.line - 1) * ROW_BYTES
-    elif hits and not position.offset:
-        offset = hits[number - 1]
+    elif hits.current_start is not None and not position.offset:
+        offset = hits.current_start
     else:
         offset = position.offset
-    start = min(offset, max(len(data) - 1, 0)) // PAGE_BYTES * PAGE_BYTES
-    end = min(start + PAGE_BYTES, len(data))
+    start = min(offset, max(size - 1, 0)) // PAGE_BYTES * PAGE_BYTES
+    end = min(start + PAGE_BYTES, size)
 
-    style_by_row: dict[int, str] = {}
-    for count, hit in enumerate(hits, 1):
-        for row in range(hit // ROW_BYTES, (hit + len(needle) - 1) // ROW_BYTES + 1):
-            style_by_row[row] = CURRENT if count == number else style_by_row.get(row, HIT)
-
-    anchor = f"L{hits[number - 1] // ROW_BYTES + 1}" if hits else ""
+    style_by_row = _find_row_styles(hits, hit_length=len(needle))
     lines = []
     for row, text in enumerate(dump.rows(start, end), start // ROW_BYTES):
-        spans = (Span(text[OFFSET_CHARS + 2 :], style_by_row.get(row, UNMARKED)),)
-        lines.append(TextLine(f"L{row + 1}", text[:OFFSET_CHARS], spans))
+        span = Span(text[OFFSET_CHARS + 2 :], style_by_row.get(row, UNMARKED))
+        lines.append(TextLine(anchor=f"L{row + 1}", label=text[:OFFSET_CHARS], spans=(span,)))
+
     return TextPage(
         lines=tuple(lines),
         unit="byte",
         first=start + 1,
         last=end,
-        total=len(data),
+        total=size,
         previous=start - PAGE_BYTES if start else None,
-        next=end if end < len(data) else None,
-        matches=TextMatches(position.find, len(hits), more, number, anchor) if position.find else None,
+        next=end if end < size else None,
+        matches=hits.summarise(line_number_at=lambda offset: offset // ROW_BYTES + 1),
     )
+
+
+def _prepare_byte_search(data: bytes, typed_text: str) -> tuple[str, str]:
+    """Return the data and what to find in it, both with one character for each byte.
+
+    "0x0a1b" finds exactly these bytes. Any other text is found regardless of case.
+    """
+    if not typed_text:
+        return "", ""
+    if hex_digits := HEX_SEARCH.fullmatch(typed_text.strip()):
+        return data.decode("latin-1"), bytes.fromhex(hex_digits[1]).decode("latin-1")
+    return data.lower().decode("latin-1"), typed_text.encode(errors="replace").lower().decode("latin-1")
+
+
+def _find_row_styles(hits: _Hits, hit_length: int) -> dict[int, str]:
+    """Return the style of each row of a hex dump that contains a part of a match."""
+    style_by_row = {}
+    for hit_start in hits.starts:
+        last_row = (hit_start + hit_length - 1) // ROW_BYTES
+        for row in range(hit_start // ROW_BYTES, last_row + 1):
+            if hit_start == hits.current_start:
+                style_by_row[row] = CURRENT_MATCH_STYLE
+            else:
+                style_by_row.setdefault(row, MATCH_STYLE)
+    return style_by_row
 
 
 @dataclass(frozen=True, slots=True)
 class DataView:
-    """Data as shown on a page. `kind` describes its format, `opened` are its layers of compression, and `readings` its
-    available views. The body is `facts` or `sheet`, both None without data.
+    """Data as shown on a page.
+
+    `kind` describes its format, `layers` are its layers of compression, and `representations` its
+    available views. The body is `facts` or `page`, both None without data.
     """
 
     kind: str
@@ -335,57 +393,62 @@ class DataView:
         """The charsets that can be chosen, with descriptions; empty if the text is the same in all of them."""
         if not self.has_charset:
             return ()
-        return (("auto", "Automatic"), *((value, words) for value, (_, words) in CHARSETS.items()))
+        choices = [(name, description) for name, (_codec, description) in CHARSETS.items()]
+        return (("auto", "Automatic"), *choices)
 
 
 async def show_async(data: bytes | None, view: str | None, position: TextPosition, charset: str = "") -> DataView:
-    """Like `show`, but in a process with limits if it may take long. Data that exceeds them is shown as a
+    """Like `build_data_view`, but in a process with limits if it may take long. Data that exceeds them is shown as a
     hex dump.
     """
     if data is None or _is_quick(data):
         return show(data, view, position, charset)
 
     try:
-        shown, content = await run_limited_async(_decoded, data, view, charset)
+        data_view, content = await run_limited_async(_decoded, data, view, charset)
     except Failed as error:
-        only = Representation(HEX.view, HEX.title, HEX.noun, Guess(Confidence.CERTAIN))
-        shown = DataView(HEX.noun, len(data), readings=(only,), view=HEX.view)
+        hex_only = Representation(view=HEX.view, title=HEX.title, noun=HEX.noun, guess=Guess(Confidence.CERTAIN))
+        data_view = DataView(kind=HEX.noun, size=len(data), readings=(hex_only,), view=HEX.view)
         content = Dump(data, NOT_DECODED_NOW if isinstance(error, Unavailable) else UNDECODED)
-    return await asyncio.to_thread(_add_body, position, shown, content)
+    return await asyncio.to_thread(_add_body, position, data_view, content)
 
 
 def _is_quick(data: bytes) -> bool:
-    return len(data) < QUICK_BYTES and data.isascii() and is_plain(data)
+    return len(data) < MAX_QUICK_BYTES and data.isascii() and is_plain(data)
 
 
 def show(data: bytes | None, view: str | None, position: TextPosition, charset: str = "") -> DataView:
     """Render the part of the data at `position` in the requested view, or in the best one if that isn't available."""
+    if data is None:
+        return DataView(kind="no value", size=0)
     if not data:
-        return DataView("no value" if data is None else "empty value", 0)
-    return _add_body(position, *_decoded(data, view, charset))
+        return DataView(kind="empty value", size=0)
+
+    data_view, content = _decoded(data, view, charset)
+    return _add_body(position, data_view, content)
 
 
-def _add_body(position: TextPosition, shown: DataView, content: Body) -> DataView:
-    note = " ".join(filter(None, (shown.note, content.note)))
+def _add_body(position: TextPosition, data_view: DataView, content: Body) -> DataView:
+    note = " ".join(filter(None, (data_view.note, content.note)))
     if isinstance(content, Facts):
-        return replace(shown, note=note, facts=content)
-    return replace(shown, note=note, sheet=sheet(content, position))
+        return replace(data_view, note=note, facts=content)
+    return replace(data_view, note=note, sheet=sheet(content, position))
 
 
 def _decoded(data: bytes, view: str | None, charset: str) -> tuple[DataView, Body]:
     """Return the data in a view, still without a page of it."""
     detected = detect(data, charset)
-    chosen = _choose_view(detected, view)
-    shown = DataView(
+    chosen_view = _choose_view(detected, view)
+    data_view = DataView(
         kind=detected.chain,
         size=len(data),
         opened=detected.opened,
         readings=detected.readings,
         has_charset=depends_on_charset(detected.content.data),
-        view=chosen,
+        view=chosen_view,
         note=detected.note,
     )
-    return shown, body(detected, chosen)
+    return data_view, body(detected, chosen_view)
 
 
 def as_text(data: bytes, view: str | None, charset: str = "") -> str:
@@ -412,14 +475,15 @@ def _as_text(data: bytes, view: str | None, charset: str) -> str:
 def opened(data: bytes) -> bytes:
     """Return the data, decompressed (within the limits) if it's compressed. This blocks."""
     try:
-        return run_limited(open_packings, data)[1]
+        _, content, _ = run_limited(open_packings, data)
     except Failed:
         return data
+    return content
 
 
 def _choose_view(detected: DetectedData, view: str | None) -> str:
     """Return the requested view, or the best one if it's unavailable. "text" matches any view with unchanged text."""
-    for reading in detected.readings:
-        if reading.view == view or (view == "text" and reading.guess.verbatim):
-            return reading.view
+    for representation in detected.readings:
+        if representation.view == view or (view == "text" and representation.guess.verbatim):
+            return representation.view
     return detected.best.view

@@ -20,7 +20,7 @@ MAX_BYTES = 256 * 1024
 MAX_LINES = 4000
 MAX_DIFF_LINES = 200
 UNIFIED_CONTEXT_LINES = 3
-LONG_LINE = 500
+MAX_UNIFIED_LINE_CHARS = 500
 HEX_ROW_BYTES = 16
 HEX_ROWS = 4
 MAX_CHANGED_LINES = 300
@@ -40,28 +40,39 @@ class Diff:
     note: str = ""
 
 
-def diff(left: bytes | None, right: bytes | None, ignore: Collection[str] = ()) -> Diff | None:
-    """Return the diff of two values, or None if they are equal. `ignore` lists JSON fields by name or path (a.b)."""
+def diff(left: bytes | None, right: bytes | None, ignored_fields: Collection[str] = ()) -> Diff | None:
+    """Return the diff of two values, or None if they are equal. JSON fields are ignored by name or path (a.b)."""
     if left == right:
         return None
-    if left is None or right is None:
-        return Diff("value", note="It had no data before." if left is None else "It has no data any more.")
+    if left is None:
+        return Diff("value", note="It had no data before.")
+    if right is None:
+        return Diff("value", note="It has no data any more.")
     if max(len(left), len(right)) > MAX_BYTES:
         return Diff("large", note=f"Too large to compare line by line. {_describe_first_difference(left, right)}")
 
-    before, after = _to_readable(left), _to_readable(right)
-    if ignore and before.json and after.json:
-        without = [_drop_ignored(json.loads(side.json), frozenset(ignore)) for side in (before, after)]
-        if without[0] == without[1]:
-            return None
-        return _diff_lines("JSON", *(json.dumps(side, indent=2, ensure_ascii=False) for side in without))
-
+    before = _to_readable(left)
+    after = _to_readable(right)
+    if ignored_fields and before.json and after.json:
+        return _diff_json(before.json, after.json, frozenset(ignored_fields))
     if before.text is None or after.text is None:
         return _diff_bytes(left, right)
     if before.text == after.text:
         return Diff(after.kind, note="Only the formatting or compression is different.")
+
     kind = after.kind if before.kind == after.kind else f"{before.kind}, {after.kind}"
     return _diff_lines(kind, before.text, after.text)
+
+
+def _diff_json(left: str, right: str, ignored_fields: frozenset[str]) -> Diff | None:
+    left_document = _drop_ignored_fields(json.loads(left), ignored_fields)
+    right_document = _drop_ignored_fields(json.loads(right), ignored_fields)
+    if left_document == right_document:
+        return None
+
+    left_text = json.dumps(left_document, indent=2, ensure_ascii=False)
+    right_text = json.dumps(right_document, indent=2, ensure_ascii=False)
+    return _diff_lines("JSON", left_text, right_text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,22 +87,23 @@ class _Readable:
 def _to_readable(value: bytes) -> _Readable:
     detected = detect(value)
     plain = detected.content.plain
-    packings = "".join(f"{packing.name}: " for packing in detected.opened)
+    compression_prefix = "".join(f"{layer.name}: " for layer in detected.opened)
     if plain is not None and is_json(plain):
-        return _Readable(f"{packings}JSON", text=pretty(plain) or plain, json=plain)
+        return _Readable(f"{compression_prefix}JSON", text=pretty(plain) or plain, json=plain)
     if plain is not None:
-        return _Readable(f"{packings}text", text=plain)
+        return _Readable(f"{compression_prefix}text", text=plain)
 
     if detected.readings:
         best = detected.readings[0]
         decoded = body(detected, best.view)
         if isinstance(decoded, Lines):
-            return _Readable(packings + best.noun, text=decoded.text)
+            return _Readable(compression_prefix + best.noun, text=decoded.text)
     return _Readable("", text=None)
 
 
 def _diff_lines(kind: str, left: str, right: str) -> Diff:
-    before, after = left.splitlines(), right.splitlines()
+    before = left.splitlines()
+    after = right.splitlines()
     if before == after:
         return Diff(kind, note="Only the line endings are different.")
     if max(len(before), len(after)) > MAX_LINES:
@@ -102,13 +114,13 @@ def _diff_lines(kind: str, left: str, right: str) -> Diff:
     for line in itertools.islice(unified, 2, None):  # without the two lines for file names
         if len(lines) == MAX_DIFF_LINES:
             return Diff(kind, tuple(lines), "Showing the first differences.")
-        lines.append(line if len(line) <= LONG_LINE else line[:LONG_LINE] + "…")
+        lines.append(line if len(line) <= MAX_UNIFIED_LINE_CHARS else line[:MAX_UNIFIED_LINE_CHARS] + "…")
     return Diff(kind, tuple(lines))
 
 
 def _diff_bytes(left: bytes, right: bytes) -> Diff:
-    at = _count_equal_bytes(left, right)
-    start = max(0, at // HEX_ROW_BYTES * HEX_ROW_BYTES - HEX_ROW_BYTES)
+    first_difference = _count_equal_bytes(left, right)
+    start = max(0, first_difference // HEX_ROW_BYTES * HEX_ROW_BYTES - HEX_ROW_BYTES)
     end = start + HEX_ROWS * HEX_ROW_BYTES
     before, after = (_format_hex_rows(value, start, end) for value in (left, right))
     lines = difflib.unified_diff(before, after, lineterm="", n=1)
@@ -117,8 +129,8 @@ def _diff_bytes(left: bytes, right: bytes) -> Diff:
 
 def _format_hex_rows(value: bytes, start: int, end: int) -> list[str]:
     return [
-        f"{at:08x}  {value[at : at + HEX_ROW_BYTES].hex(' ')}"
-        for at in range(start, min(end, len(value)), HEX_ROW_BYTES)
+        f"{offset:08x}  {value[offset : offset + HEX_ROW_BYTES].hex(' ')}"
+        for offset in range(start, min(end, len(value)), HEX_ROW_BYTES)
     ]
 
 
@@ -128,20 +140,21 @@ def _describe_first_difference(left: bytes, right: bytes) -> str:
 
 def _count_equal_bytes(left: bytes, right: bytes) -> int:
     """Return the length of the common prefix in bytes."""
-    ends = range(1, min(len(left), len(right)) + 1)
-    return bisect_left(ends, True, key=lambda end: left[:end] != right[:end])
+    # A binary search for the shortest prefix that differs is much faster than a loop over the bytes.
+    prefix_lengths = range(1, min(len(left), len(right)) + 1)
+    return bisect_left(prefix_lengths, True, key=lambda length: left[:length] != right[:length])
 
 
-def _drop_ignored(value: Any, ignore: frozenset[str], prefix: str = "") -> Any:
+def _drop_ignored_fields(value: Any, ignored_fields: frozenset[str], prefix: str = "") -> Any:
     """Return a parsed JSON value without the ignored fields."""
     if isinstance(value, dict):
         return {
-            key: _drop_ignored(item, ignore, f"{prefix}{key}.")
+            key: _drop_ignored_fields(item, ignored_fields, f"{prefix}{key}.")
             for key, item in value.items()
-            if key not in ignore and prefix + key not in ignore
+            if key not in ignored_fields and prefix + key not in ignored_fields
         }
     if isinstance(value, list):
-        return [_drop_ignored(item, ignore, prefix) for item in value]
+        return [_drop_ignored_fields(item, ignored_fields, prefix) for item in value]
     return value
 
 
@@ -163,32 +176,35 @@ class Difference:
 
 def difference(before: str, after: str) -> Difference:
     """Return the line changes from `before` to `after`."""
-    old, new = before.splitlines(), after.splitlines()
-    head, tail = _count_equal_ends(old, new)
-    old_changes_end = len(old) - tail
-    new_changes_end = len(new) - tail
+    old_lines = before.splitlines()
+    new_lines = after.splitlines()
+    equal_at_start, equal_at_end = _count_equal_ends(old_lines, new_lines)
+    old_changes_end = len(old_lines) - equal_at_end
+    new_changes_end = len(new_lines) - equal_at_end
 
-    start = max(0, head - CONTEXT_LINES)
-    limit = head + MAX_CHANGED_LINES
-    left = old[start : min(old_changes_end + CONTEXT_LINES, limit)]
-    right = new[start : min(new_changes_end + CONTEXT_LINES, limit)]
+    start = max(0, equal_at_start - CONTEXT_LINES)
+    limit = equal_at_start + MAX_CHANGED_LINES
+    old_window = old_lines[start : min(old_changes_end + CONTEXT_LINES, limit)]
+    new_window = new_lines[start : min(new_changes_end + CONTEXT_LINES, limit)]
 
     lines = []
-    for group in difflib.SequenceMatcher(None, left, right, autojunk=False).get_grouped_opcodes(CONTEXT_LINES):
+    for group in difflib.SequenceMatcher(None, old_window, new_window, autojunk=False).get_grouped_opcodes(
+        CONTEXT_LINES
+    ):
         for tag, old_start, old_end, new_start, new_end in group:
             if tag == "equal":
-                lines += [DiffLine(" ", line[:MAX_LINE_CHARS]) for line in left[old_start:old_end]]
+                lines += [DiffLine(" ", line[:MAX_LINE_CHARS]) for line in old_window[old_start:old_end]]
             else:
-                lines += [DiffLine("-", line[:MAX_LINE_CHARS]) for line in left[old_start:old_end]]
-                lines += [DiffLine("+", line[:MAX_LINE_CHARS]) for line in right[new_start:new_end]]
+                lines += [DiffLine("-", line[:MAX_LINE_CHARS]) for line in old_window[old_start:old_end]]
+                lines += [DiffLine("+", line[:MAX_LINE_CHARS]) for line in new_window[new_start:new_end]]
     return Difference(tuple(lines), more=max(old_changes_end, new_changes_end) > limit)
 
 
 def _count_equal_ends(left: list[str], right: list[str]) -> tuple[int, int]:
     """Return the numbers of equal items at the beginning and at the end. No item counts twice."""
-    head = _count_equal_start(left, right)
-    tail = _count_equal_start(left[head:][::-1], right[head:][::-1])
-    return head, tail
+    equal_at_start = _count_equal_start(left, right)
+    equal_at_end = _count_equal_start(left[equal_at_start:][::-1], right[equal_at_start:][::-1])
+    return equal_at_start, equal_at_end
 
 
 def _count_equal_start(left: list[str], right: list[str]) -> int:
@@ -202,26 +218,33 @@ def _count_equal_start(left: list[str], right: list[str]) -> int:
 def describe_changed_lines(before: str, after: str) -> dict[int, str]:
     """Return what has happened to each changed line of `after`, such as "was 30", by its number from 1.
 
-    Like `difference`, it compares at most MAX_CHANGED_LINES lines.
+    Like `compare_texts`, it compares at most MAX_CHANGED_LINES lines.
     """
-    old, new = _split_lines(before), _split_lines(after)
-    head, tail = _count_equal_ends(old, new)
-    left, right = old[head : len(old) - tail], new[head : len(new) - tail]
-    matcher = difflib.SequenceMatcher(None, left[:MAX_CHANGED_LINES], right[:MAX_CHANGED_LINES], autojunk=False)
-    steps = matcher.get_opcodes()
-    if max(len(left), len(right)) > MAX_CHANGED_LINES:
-        steps.pop()  # it may only come from where the lines were cut off
+    old_lines = _split_lines(before)
+    new_lines = _split_lines(after)
+    equal_at_start, equal_at_end = _count_equal_ends(old_lines, new_lines)
+    old_middle, new_middle = (
+        old_lines[equal_at_start : len(old_lines) - equal_at_end],
+        new_lines[equal_at_start : len(new_lines) - equal_at_end],
+    )
+    matcher = difflib.SequenceMatcher(
+        None, old_middle[:MAX_CHANGED_LINES], new_middle[:MAX_CHANGED_LINES], autojunk=False
+    )
+    opcodes = matcher.get_opcodes()
+    if max(len(old_middle), len(new_middle)) > MAX_CHANGED_LINES:
+        opcodes.pop()  # it may only come from where the lines were cut off
 
     notes: dict[int, str] = {}
-    for tag, old_start, old_end, new_start, new_end in steps:
-        removed, added = left[old_start:old_end], right[new_start:new_end]
-        first = head + new_start + 1
-        if tag == "delete" and first > 1:
-            notes[first - 1] = f"{count(len(removed), 'line')} removed below"
+    for tag, old_start, old_end, new_start, new_end in opcodes:
+        removed = old_middle[old_start:old_end]
+        added = new_middle[new_start:new_end]
+        line_number = equal_at_start + new_start + 1
+        if tag == "delete" and line_number > 1:
+            notes[line_number - 1] = f"{count(len(removed), 'line')} removed below"
         elif tag == "delete":
-            notes[first] = f"{count(len(removed), 'line')} removed above"
+            notes[line_number] = f"{count(len(removed), 'line')} removed above"
         elif tag != "equal":
-            notes.update(enumerate(_describe_block(removed, added), first))
+            notes.update(enumerate(_describe_block(removed, added), line_number))
     return notes
 
 
@@ -239,9 +262,10 @@ def _describe_block(removed: list[str], added: list[str]) -> list[str]:
     return notes
 
 
-def _find_replaced_part(old: str, new: str) -> str:
+def _find_replaced_part(old_line: str, new_line: str) -> str:
     """Return the words of a line that its new version doesn't have, or all of it if something was only added."""
-    old_words, new_words = WORD.findall(old[:MAX_LINE_CHARS]), WORD.findall(new[:MAX_LINE_CHARS])
-    head, tail = _count_equal_ends(old_words, new_words)
-    part = "".join(old_words[head : len(old_words) - tail]).strip() or old.strip() or "empty"
+    old_words = WORD.findall(old_line[:MAX_LINE_CHARS])
+    new_words = WORD.findall(new_line[:MAX_LINE_CHARS])
+    equal_at_start, equal_at_end = _count_equal_ends(old_words, new_words)
+    part = "".join(old_words[equal_at_start : len(old_words) - equal_at_end]).strip() or old_line.strip() or "empty"
     return part if len(part) <= MAX_NOTE_CHARS else f"{part[:MAX_NOTE_CHARS]}…"

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import enum
 import io
+import re
 import time
 import zipfile
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
@@ -27,8 +28,10 @@ from zkdash.znodes.walk import TreeWalk, WalkedZnode
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.bulk_reads import BulkReads
 
-IN_FILE_NAMES = " !#$&'()+,-=@[]^_`{}~.;"
-EARLIEST = (1980, 1, 1, 0, 0, 0)
+SAFE_IN_FILE_NAMES = " !#$&'()+,-=@[]^_`{}~.;"
+EARLIEST_ZIP_DATE = (1980, 1, 1, 0, 0, 0)
+ZipDate = tuple[int, int, int, int, int, int]
+INDEX_LINES_PER_WRITE = 1000
 MAX_ZIPPED = 200_000
 """The maximum number of znodes in a zip file, because its index stays in memory until the end."""
 
@@ -42,11 +45,11 @@ async def export(
     """
     writer = WRITERS[options.format](options)
     walk = walk or TreeWalk(reads, options.path, data=True, acls=options.acl)
-    begun = False
+    has_written_header = False
     try:
         async for batch in _read_batches(reads, walk, wait_s):
-            if not begun:
-                begun = True
+            if not has_written_header:
+                has_written_header = True
                 yield writer.begin()
             yield await asyncio.to_thread(writer.nodes, batch)
         missing = {"denied": walk.denied, "too_large": walk.too_large, "gone": walk.gone}
@@ -56,14 +59,18 @@ async def export(
 
 
 async def export_known(
-    znodes: Sequence[WalkedZnode], options: ExportOptions, children_of: Sequence[str] = ()
+    znodes: Sequence[WalkedZnode], options: ExportOptions, incomplete_parents: Sequence[str] = ()
 ) -> AsyncGenerator[bytes, None]:
-    """Yield the file for znodes that have already been read, in pieces. Some children of `children_of` are missing."""
+    """Yield the file for znodes that have already been read, in pieces.
+
+    Some children of `incomplete_parents` are missing.
+    """
     writer = WRITERS[options.format](options)
     try:
         yield writer.begin()
         yield await asyncio.to_thread(writer.nodes, znodes)
-        yield await asyncio.to_thread(writer.end, {"children_of": list(children_of)} if children_of else {})
+        missing = {"children_of": list(incomplete_parents)} if incomplete_parents else {}
+        yield await asyncio.to_thread(writer.end, missing)
     finally:
         writer.close()
 
@@ -85,16 +92,17 @@ class JsonWriter:
 
     def __init__(self, options: ExportOptions) -> None:
         self._options = options
-        self._first = True
+        self._is_first_batch = True
 
     def begin(self) -> bytes:
-        head = orjson.dumps({"cluster": self._options.cluster, "path": self._options.path})
-        return head[:-1] + b',"znodes":[\n'
+        header = orjson.dumps({"cluster": self._options.cluster, "path": self._options.path})
+        return header.removesuffix(b"}") + b',"znodes":[\n'
 
     def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
-        lines = b",\n".join([orjson.dumps(znode_to_record(node, self._options)) for node in batch])
-        lines, self._first = (lines if self._first else b",\n" + lines), False
-        return lines
+        lines = b",\n".join([orjson.dumps(znode_to_record(znode, self._options)) for znode in batch])
+        separator = b"" if self._is_first_batch else b",\n"
+        self._is_first_batch = False
+        return separator + lines
 
     def end(self, missing: Mapping[str, object]) -> bytes:
         return b'\n],"missing":' + orjson.dumps(missing) + b"}\n"
@@ -117,13 +125,14 @@ class YamlWriter:
             """Writes YAML with readable multi-line strings."""
 
         Dumper.add_representer(str, _represent_text)
-        self._options, self._write = options, partial(yaml.dump, Dumper=Dumper)
+        self._options = options
+        self._dump_yaml = partial(yaml.dump, Dumper=Dumper)
 
     def begin(self) -> bytes:
         return self._dump({"cluster": self._options.cluster, "path": self._options.path}) + b"znodes:\n"
 
     def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
-        return self._dump([znode_to_record(node, self._options) for node in batch]) if batch else b""
+        return self._dump([znode_to_record(znode, self._options) for znode in batch]) if batch else b""
 
     def end(self, missing: Mapping[str, object]) -> bytes:
         return self._dump({"missing": missing})
@@ -132,7 +141,7 @@ class YamlWriter:
         """Do nothing."""
 
     def _dump(self, value: object) -> bytes:
-        text: str = self._write(value, allow_unicode=True, sort_keys=False, width=1_000_000)
+        text: str = self._dump_yaml(value, allow_unicode=True, sort_keys=False, width=1_000_000)
         return text.encode(errors="surrogatepass")
 
 
@@ -141,7 +150,7 @@ class ZipWriter:
 
     def __init__(self, options: ExportOptions) -> None:
         self._options = options
-        self._sink = _Sink()
+        self._sink = _ByteSink()
         self._zip = zipfile.ZipFile(self._sink, "w", zipfile.ZIP_DEFLATED)
         self._index = ResultFile()
 
@@ -149,23 +158,28 @@ class ZipWriter:
         return b""
 
     def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
-        for node in batch:
-            about = znode_to_record(node, self._options)
-            if node.value:
-                name = file_name(node)
-                info = zipfile.ZipInfo(name, _to_zip_date(node))
-                info.compress_type = zipfile.ZIP_DEFLATED
-                info.external_attr = 0o600 << 16
-                self._zip.writestr(info, node.value)
-                kept = {key: value for key, value in about.items() if key in ("acl", "stat", "masked")}
-                about = {"path": node.path, "file": name} | kept
-            self._index.add(about)
+        for znode in batch:
+            record = znode_to_record(znode, self._options)
+            if not znode.value:
+                self._index.add(record)
+                continue
+
+            name = file_name(znode)
+            self._write_file(name, znode.value, _to_zip_date(znode))
+            metadata = {key: value for key, value in record.items() if key in ("acl", "stat", "masked")}
+            self._index.add({"path": znode.path, "file": name} | metadata)
         return self._sink.take()
 
+    def _write_file(self, name: str, content: bytes, date: ZipDate) -> None:
+        info = zipfile.ZipInfo(name, date)
+        info.compress_type = zipfile.ZIP_DEFLATED
+        info.external_attr = 0o600 << 16  # the file's permissions
+        self._zip.writestr(info, content)
+
     def end(self, missing: Mapping[str, object]) -> bytes:
-        with self._zip.open(zipfile.ZipInfo("znodes.jsonl", EARLIEST), "w", force_zip64=True) as file:
-            for start in range(0, len(self._index), 1000):
-                file.write(self._index.lines(start, 1000))
+        with self._zip.open(zipfile.ZipInfo("znodes.jsonl", EARLIEST_ZIP_DATE), "w", force_zip64=True) as file:
+            for start in range(0, len(self._index), INDEX_LINES_PER_WRITE):
+                file.write(self._index.lines(start, INDEX_LINES_PER_WRITE))
             file.write(orjson.dumps({"missing": missing}, option=orjson.OPT_APPEND_NEWLINE))
         self._zip.close()
         return self._sink.take()
@@ -174,42 +188,49 @@ class ZipWriter:
         self._index.close()
 
 
-class _Sink(io.RawIOBase):
+class _ByteSink(io.RawIOBase):
     """An output stream for zipfile that doesn't support seeking."""
 
     def __init__(self) -> None:
-        self._parts: list[bytes] = []
+        self._chunks: list[bytes] = []
 
     def writable(self) -> bool:
         return True
 
     def write(self, data: Any) -> int:
-        self._parts.append(bytes(data))
+        self._chunks.append(bytes(data))
         return len(data)
 
     def take(self) -> bytes:
-        parts, self._parts = self._parts, []
-        return b"".join(parts)
+        """Return what has been written since the last call."""
+        content = b"".join(self._chunks)
+        self._chunks = []
+        return content
 
 
-def file_name(node: WalkedZnode) -> str:
+def file_name(znode: WalkedZnode) -> str:
     """Return the name in a zip file: the path, in which characters that some systems don't allow are %-encoded. If the
     znode has children, `/%data` is appended.
     """
-    names = [_escape_name(name) for name in node.path.split("/") if name]
-    if node.path == "/" or (node.stat is not None and node.stat.numChildren):
+    names = [_escape_name(name) for name in znode.path.split("/") if name]
+    if znode.path == "/" or (znode.stat is not None and znode.stat.numChildren):
         names.append("%data")
     return "/".join(names)
 
 
 def _escape_name(name: str) -> str:
-    quoted = quote(name, safe=IN_FILE_NAMES)
-    return quoted if quoted[-1] not in ". " else f"{quoted[:-1]}%{ord(quoted[-1]):02X}"
+    quoted = quote(name, safe=SAFE_IN_FILE_NAMES)
+    if quoted.endswith((".", " ")):  # Windows would drop it
+        return f"{quoted[:-1]}%{ord(quoted[-1]):02X}"
+    return quoted
 
 
-def _to_zip_date(node: WalkedZnode) -> tuple[int, int, int, int, int, int]:
-    at = time.gmtime(max(0, node.stat.mtime // 1000)) if node.stat is not None else None
-    return at[:6] if at is not None and 1980 <= at.tm_year < 2108 else EARLIEST
+def _to_zip_date(znode: WalkedZnode) -> ZipDate:
+    if znode.stat is None:
+        return EARLIEST_ZIP_DATE
+    modified = time.gmtime(max(0, znode.stat.mtime // 1000))
+    is_representable = 1980 <= modified.tm_year < 2108
+    return modified[:6] if is_representable else EARLIEST_ZIP_DATE
 
 
 class ExportFormat(enum.StrEnum):
@@ -241,23 +262,23 @@ class ExportOptions:
     @property
     def file_name(self) -> str:
         """A name for the file, in plain ASCII."""
-        name = "".join(c if (c.isalnum() and c.isascii()) or c in "-_." else "_" for c in self.cluster + self.path)
+        name = re.sub(r"[^A-Za-z0-9._-]", "_", self.cluster + self.path)
         return f"{name.strip('_')[:80]}.{self.format}"
 
 
-def znode_to_record(node: WalkedZnode, options: ExportOptions) -> dict[str, Any]:
+def znode_to_record(znode: WalkedZnode, options: ExportOptions) -> dict[str, Any]:
     """Return the exported record of a znode, without password hashes in ACLs."""
-    fields: dict[str, Any] = {"path": node.path}
-    if node.trouble:
-        return fields | {"trouble": node.trouble}
-    fields["data"], encoding = for_json(node.value)
+    record: dict[str, Any] = {"path": znode.path}
+    if znode.trouble:
+        return record | {"trouble": znode.trouble}
+    record["data"], encoding = for_json(znode.value)
     if encoding == "base64":
-        fields["encoding"] = encoding
-    if hidden := masked_by(node.value):
-        fields["masked"] = len(hidden)
-    if options.acl and node.acls is not None:
-        entries = stat.describe_acl(node.acls)
-        fields["acl"] = [{"scheme": entry.scheme, "id": entry.id, "may": list(entry.may)} for entry in entries]
-    if options.stat and node.stat is not None:
-        fields["stat"] = node.stat._asdict() | {"ephemeralOwner": hex_id(node.stat.ephemeralOwner)}
-    return fields
+        record["encoding"] = encoding
+    if masking_rules := masked_by(znode.value):
+        record["masked"] = len(masking_rules)
+    if options.acl and znode.acls is not None:
+        entries = stat.describe_acl(znode.acls)
+        record["acl"] = [{"scheme": entry.scheme, "id": entry.id, "may": list(entry.may)} for entry in entries]
+    if options.stat and znode.stat is not None:
+        record["stat"] = znode.stat._asdict() | {"ephemeralOwner": hex_id(znode.stat.ephemeralOwner)}
+    return record

@@ -35,25 +35,25 @@ from zkdash.zookeeper.admin.answers import ClientConnection
 from zkdash.zookeeper.admin.commands import ask
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
-KEEP_S = 5.0
+ANSWER_TTL_S = 5.0
 """How long answers are cached."""
-MAX_OTHERS = 200
+MAX_OTHER_EPHEMERALS = 200
 MAX_WATCHERS = 500
 
 
 class Holders(Service):
-    """Queries the servers, and caches their answers for KEEP_S."""
+    """Queries the servers, and caches their answers for ANSWER_TTL_S."""
 
-    def __init__(self, keep_s: float = KEEP_S) -> None:
-        self._keep_s = keep_s
-        self._kept = TimedCache[Any]()
+    def __init__(self, ttl_s: float = ANSWER_TTL_S) -> None:
+        self._ttl_s = ttl_s
+        self._cache = TimedCache[Any]()
 
     async def start(self) -> None:
         """Do nothing, because servers are only queried on request."""
 
     async def stop(self) -> None:
         """Cancel all requests."""
-        await self._kept.stop()
+        await self._cache.stop()
 
     async def holding(self, cluster: ClusterReader, path: str) -> HolderReport:
         """Return the session that owns a znode. Raises NoNodeError, InvalidPath and ClusterUnavailable."""
@@ -66,71 +66,89 @@ class Holders(Service):
 
         session = stat.ephemeralOwner & UNSIGNED_64
         members = await self.members(cluster)
-        connections, dump = await asyncio.gather(
+        connections, dumps = await asyncio.gather(
             self.everywhere(cluster, members, Command.CONS), self.dump(cluster, members.targets)
         )
-        gaps = find_missing_answers(members, [*connections, *dump])
+        missing_answers = find_missing_answers(members, [*connections, *dumps])
         return await asyncio.to_thread(
             build_holder_report,
-            path,
-            cluster.config.path,
-            kind,
-            session,
-            _select_answers(connections),
-            _select_answers(dump),
-            gaps,
+            path=path,
+            chroot=cluster.config.path,
+            kind=kind,
+            session=session,
+            connections=_select_answers(connections),
+            dumps=_select_answers(dumps),
+            missing_answers=missing_answers,
         )
 
     async def watching(self, cluster: ClusterReader, path: str) -> WatcherReport:
         """Return the sessions that watch a path, even a missing one. Raises InvalidPath and ClusterUnavailable."""
-        there = await cluster.stat(path) is not None
+        exists = await cluster.stat(path) is not None
         members = await self.members(cluster)
-        watches, cons = await asyncio.gather(
+        watches, connections = await asyncio.gather(
             self.everywhere(cluster, members, Command.WCHP), self.everywhere(cluster, members, Command.CONS)
         )
-        gaps = find_missing_answers(members, [*watches, *cons])
-        real = paths.server_path(cluster.config.path, path)
+        missing_answers = find_missing_answers(members, [*watches, *connections])
+        server_path = paths.server_path(cluster.config.path, path)
         return await asyncio.to_thread(
-            build_watcher_report, path, real, there, _select_answers(watches), _select_answers(cons), gaps
+            build_watcher_report,
+            path=path,
+            server_path=server_path,
+            exists=exists,
+            watches=_select_answers(watches),
+            connections=_select_answers(connections),
+            missing_answers=missing_answers,
         )
 
     async def members(self, cluster: ClusterReader) -> Members:
         """Return the servers to query."""
-        return cast(Members, await self._kept.get(cluster.config, cluster.members, self._keep_s))
+        return cast(Members, await self._cache.get(cluster.config, cluster.members, self._ttl_s))
 
     async def everywhere(
         self, cluster: ClusterReader, members: Members, command: Command
     ) -> list[CommandAnswer | CommandFailure]:
         """Query all servers at once. If a server answers at any address, failures at its IPv6 addresses are ignored."""
         replies = await asyncio.gather(*(self._ask(cluster, target, command) for target in members.targets))
-        asked = list(zip(members.targets, replies, strict=True))
-        reached = {(target.host, target.port) for target, reply in asked if isinstance(reply, CommandAnswer)}
-        return [
-            reply
-            for target, reply in asked
-            if isinstance(reply, CommandAnswer) or not (_is_v6(target) and (target.host, target.port) in reached)
-        ]
+        targets_and_replies = list(zip(members.targets, replies, strict=True))
+        answering_servers = {
+            (target.host, target.port) for target, reply in targets_and_replies if isinstance(reply, CommandAnswer)
+        }
+
+        relevant_replies = []
+        for target, reply in targets_and_replies:
+            is_spare_address = _is_ipv6_address_of_name(target) and (target.host, target.port) in answering_servers
+            if isinstance(reply, CommandAnswer) or not is_spare_address:
+                relevant_replies.append(reply)
+        return relevant_replies
 
     async def dump(
         self, cluster: ClusterReader, targets: tuple[CommandTarget, ...]
     ) -> list[CommandAnswer | CommandFailure]:
         """List all ephemeral znodes. One server is enough: all return the same list, and the command is expensive.
 
-        The server that zkdash is connected to is queried first, the others only if it doesn't answer.
+        The server that zkdash is connected to is queried first, the others only if it doesn't answer. Returns one
+        answer, or all failures.
         """
+        if not targets:
+            return []
+
         connected = [target for target in targets if server_name(target.host, target.port) == cluster.status.server]
-        own = (connected or list(targets))[:1]
-        replies = [await self._ask(cluster, target, Command.DUMP) for target in own]
-        if not any(isinstance(reply, CommandAnswer) for reply in replies):
-            rest = [target for target in targets if target not in own]
-            replies += await asyncio.gather(*(self._ask(cluster, target, Command.DUMP) for target in rest))
-        return next(([reply] for reply in replies if isinstance(reply, CommandAnswer)), replies)
+        preferred = connected[0] if connected else targets[0]
+        first_reply = await self._ask(cluster, preferred, Command.DUMP)
+        if isinstance(first_reply, CommandAnswer):
+            return [first_reply]
+
+        others = [target for target in targets if target != preferred]
+        other_replies = await asyncio.gather(*(self._ask(cluster, target, Command.DUMP) for target in others))
+        if other_answers := _select_answers(other_replies):
+            return [other_answers[0]]
+        return [first_reply, *other_replies]
 
     async def _ask(
         self, cluster: ClusterReader, target: CommandTarget, command: Command
     ) -> CommandAnswer | CommandFailure:
         key = cluster.config, target, command
-        answer: CommandAnswer | CommandFailure = await self._kept.get(key, lambda: ask(target, command), self._keep_s)
+        answer: CommandAnswer | CommandFailure = await self._cache.get(key, lambda: ask(target, command), self._ttl_s)
         return answer
 
 
@@ -147,7 +165,7 @@ def _select_answers(replies: Iterable[CommandAnswer | CommandFailure]) -> list[C
     return [reply for reply in replies if isinstance(reply, CommandAnswer)]
 
 
-def _is_v6(target: CommandTarget) -> bool:
+def _is_ipv6_address_of_name(target: CommandTarget) -> bool:
     return ":" in target.ip and ":" not in target.host
 
 
@@ -161,8 +179,10 @@ class MissingAnswer:
     settings: tuple[str, ...] = ()
 
     @classmethod
-    def from_failure(cls, refusal: CommandFailure) -> MissingAnswer:
-        return cls(refusal.server, refusal.command.title, refusal.reason, refusal.settings)
+    def from_failure(cls, failure: CommandFailure) -> MissingAnswer:
+        return cls(
+            server=failure.server, command=failure.command.title, reason=failure.reason, settings=failure.settings
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,12 +218,13 @@ class ServersReport:
     @property
     def missing(self) -> tuple[GapGroup, ...]:
         """The missing answers, grouped by server and reason."""
-        commands_of: dict[tuple[str, str], list[str]] = {}
-        for gap in self.gaps:
-            commands_of.setdefault((gap.server, gap.reason), []).append(gap.command)
+        commands_by_cause: dict[tuple[str, str], list[str]] = {}
+        for missing in self.gaps:
+            commands = commands_by_cause.setdefault((missing.server, missing.reason), [])
+            if missing.command and missing.command not in commands:
+                commands.append(missing.command)
         return tuple(
-            GapGroup(server, tuple(dict.fromkeys(filter(None, commands))), reason)
-            for (server, reason), commands in commands_of.items()
+            GapGroup(server, tuple(commands), reason) for (server, reason), commands in commands_by_cause.items()
         )
 
     @property
@@ -251,65 +272,71 @@ class WatcherReport(ServersReport):
 
 def build_holder_report(
     path: str,
-    base: str,
+    chroot: str,
     kind: str,
     session: int,
     connections: Sequence[CommandAnswer],
     dumps: Sequence[CommandAnswer],
-    gaps: tuple[MissingAnswer, ...],
+    missing_answers: tuple[MissingAnswer, ...],
 ) -> HolderReport:
-    """Return the owner of the ephemeral znode `path`, which is relative to the cluster's path `base`."""
-    seats = [
-        SessionConnection(answer.server, connection)
-        for answer in connections
-        for connection in answers.parse_connections(answer, session)
-    ]
-    seats.sort(key=lambda seat: seat.connection.since or 0, reverse=True)
+    """Return the owner of the ephemeral znode `path`, which is relative to the cluster's path `chroot`."""
+    session_connections = []
+    for answer in connections:
+        for connection in answers.parse_connections(answer, session):
+            session_connections.append(SessionConnection(answer.server, connection))
+    session_connections.sort(key=lambda found: found.connection.since or 0, reverse=True)
 
-    owned = {name for answer in dumps for name in answers.parse_session_ephemerals(answer, session)}
-    inside = {name for name in (to_relative_path(name, base) for name in owned) if name is not None}
-    others = inside - {path}
+    server_paths: set[str] = set()
+    for answer in dumps:
+        server_paths.update(answers.parse_session_ephemerals(answer, session))
+    relative_paths = [to_relative_path(server_path, chroot) for server_path in server_paths]
+    paths_in_chroot = {relative_path for relative_path in relative_paths if relative_path is not None}
+    other_paths = paths_in_chroot - {path}
+
     return HolderReport(
         path=path,
         kind=kind,
         session=session,
-        seats=tuple(seats),
-        others=tuple(heapq.nsmallest(MAX_OTHERS, others)),
-        others_total=len(others) if dumps else None,
-        outside=len(owned) - len(inside) if dumps else None,
+        seats=tuple(session_connections),
+        others=tuple(heapq.nsmallest(MAX_OTHER_EPHEMERALS, other_paths)),
+        others_total=len(other_paths) if dumps else None,
+        outside=len(server_paths) - len(paths_in_chroot) if dumps else None,
         heard=tuple(answer.server for answer in connections),
         one_port=any(answer.way is Transport.WORD for answer in connections),
-        gaps=gaps,
+        gaps=missing_answers,
         at=_find_oldest_time([*connections, *dumps]),
     )
 
 
 def build_watcher_report(
     path: str,
-    real: str,
-    there: bool,
+    server_path: str,
+    exists: bool,
     watches: Sequence[CommandAnswer],
     connections: Sequence[CommandAnswer],
-    gaps: tuple[MissingAnswer, ...],
+    missing_answers: tuple[MissingAnswer, ...],
 ) -> WatcherReport:
-    """Return the sessions that watch the znode `path`, whose full path on the server is `real`."""
-    clients = {
-        (answer.server, connection.session): connection
-        for answer in connections
-        for connection in answers.parse_connections(answer)
-    }
-    watching = sorted(
-        {(answer.server, session) for answer in watches for session in answers.parse_watchers(answer, real)}
-    )
+    """Return the sessions that watch the znode `path`, whose full path is `server_path`."""
+    connection_by_server_and_session = {}
+    for answer in connections:
+        for connection in answers.parse_connections(answer):
+            connection_by_server_and_session[answer.server, connection.session] = connection
+
+    servers_and_sessions: set[tuple[str, int]] = set()
+    for answer in watches:
+        servers_and_sessions.update((answer.server, session) for session in answers.parse_watchers(answer, server_path))
+
+    watchers = [
+        Watcher(session, server, connection_by_server_and_session.get((server, session)))
+        for server, session in sorted(servers_and_sessions)[:MAX_WATCHERS]
+    ]
     return WatcherReport(
         path=path,
-        there=there,
-        watchers=tuple(
-            Watcher(session, server, clients.get((server, session))) for server, session in watching[:MAX_WATCHERS]
-        ),
-        total=len(watching),
+        there=exists,
+        watchers=tuple(watchers),
+        total=len(servers_and_sessions),
         heard=tuple(answer.server for answer in watches),
-        gaps=gaps,
+        gaps=missing_answers,
         at=_find_oldest_time(watches),
     )
 

@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from array import array
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import orjson
 from kazoo.exceptions import NoAuthError, NoNodeError
@@ -28,11 +28,11 @@ from zkdash.zookeeper.states import State
 L = get_logger(__name__)
 GRACE_S = 15.0
 """How long a job continues without viewers, for example during a reload or reconnect."""
-KEEP_S = 300.0
-KEEP_JOBS = 20
+RESULT_TTL_S = 300.0
+MAX_KEPT_JOBS = 20
 """How long results are kept without viewers, and how many jobs are kept."""
-NOTHING = CrawlProgress(0, 0, 0, None, 0.0)
-KEPT_BYTES = 1 << 20
+NO_PROGRESS = CrawlProgress(znodes=0, failed=0, gone=0, total=None, elapsed_s=0.0)
+MAX_RESULTS_IN_MEMORY_BYTES = 1 << 20
 """Results larger than this move from memory to a file."""
 
 
@@ -100,11 +100,12 @@ class Job(Version, ABC):
         self.ended_at = None
         self._task = asyncio.get_running_loop().create_task(self._run())
 
-    async def stop(self, *, unseen: bool = False) -> None:
-        """Stop the job. `unseen` means that it has no viewers; it continues when somebody opens it again."""
+    async def stop(self, *, for_lack_of_viewers: bool = False) -> None:
+        """Stop the job. If that's for lack of viewers, it continues when somebody opens it again."""
         if self._task is None:
             return
-        self.unseen, self._restart_after_stop = unseen, False
+        self.unseen = for_lack_of_viewers
+        self._restart_after_stop = False
         self._task.cancel()
         await asyncio.wait([self._task])
 
@@ -114,7 +115,8 @@ class Job(Version, ABC):
         except asyncio.CancelledError:
             self.phase = Phase.STOPPED
         except Exception as error:
-            self.phase, self.trouble = Phase.FAILED, describe_failure(error)
+            self.phase = Phase.FAILED
+            self.trouble = describe_failure(error)
         finally:
             if not self.phase.ended:
                 self.phase = Phase.DONE
@@ -137,11 +139,11 @@ J = TypeVar("J", bound=Job)
 class Jobs:
     """The registry of background jobs, by key."""
 
-    def __init__(self, grace_s: float = GRACE_S, keep_s: float = KEEP_S) -> None:
+    def __init__(self, grace_s: float = GRACE_S, result_ttl_s: float = RESULT_TTL_S) -> None:
         self._grace_s = grace_s
-        self._keep_s = keep_s
+        self._result_ttl_s = result_ttl_s
         self._jobs: dict[Hashable, Job] = {}
-        self._ending: set[asyncio.Task[None]] = set()
+        self._cleanup_tasks: set[asyncio.Task[None]] = set()
 
     def __len__(self) -> int:
         return len(self._jobs)
@@ -150,22 +152,20 @@ class Jobs:
         """Return the job for `key`, or None. Its results may be outdated."""
         return self._jobs.get(key)
 
-    def open(self, key: Hashable, make: Callable[[], J]) -> J:
+    def open(self, key: Hashable, create_job: Callable[[], J]) -> J:
         """Return the job for `key`, and start it if necessary. It stops after a short time without viewers."""
         job = self._jobs.get(key)
         if job is None:
-            job = self._jobs[key] = make()
+            job = self._jobs[key] = create_job()
             job.start()
-            idle = [name for name, each in self._jobs.items() if not each.viewers and each.phase.ended]
-            for name in idle[: max(0, len(self._jobs) - KEEP_JOBS)]:
-                self._forget(name)
+            self._forget_excess_jobs()
         elif job.unseen or job.can_recover:
             job.start()
         if not job.viewers:
-            self._wait(key, job)
+            self._start_grace_timer(key, job)
         return job  # type: ignore[return-value]  # each key belongs to one type of job
 
-    def join(self, key: Hashable, job: Job) -> None:
+    def join(self, job: Job) -> None:
         """Add a viewer."""
         job.viewers += 1
         self._cancel_timer(job)
@@ -176,14 +176,14 @@ class Jobs:
         if job.viewers:
             return
         if job.stop_when_left:
-            add_task(self._ending, job.stop())
-        self._wait(key, job)
+            add_task(self._cleanup_tasks, job.stop())
+        self._start_grace_timer(key, job)
 
     @contextlib.contextmanager
-    def viewing(self, key: Hashable, make: Callable[[], J]) -> Iterator[J]:
+    def viewing(self, key: Hashable, create_job: Callable[[], J]) -> Iterator[J]:
         """Open the job for `key`, and count as one of its viewers until the `with` block ends."""
-        job = self.open(key, make)
-        self.join(key, job)
+        job = self.open(key, create_job)
+        self.join(job)
         try:
             yield job
         finally:
@@ -196,14 +196,15 @@ class Jobs:
             return
         job.stop_when_left = True
         if not job.viewers:
-            add_task(self._ending, job.stop())
+            add_task(self._cleanup_tasks, job.stop())
 
     def again(self, key: Hashable) -> None:
         """Restart a finished job for all its viewers."""
         job = self._jobs.get(key)
         if job is not None and job.phase.ended:
             job.reset()
-            job.phase, job.began_at = Phase.WAITING, now_ms()
+            job.phase = Phase.WAITING
+            job.began_at = now_ms()
             job.start()
 
     def wake(self) -> None:
@@ -215,32 +216,39 @@ class Jobs:
         """Stop all jobs."""
         for key in list(self._jobs):
             self._forget(key)
-        await asyncio.gather(*self._ending, return_exceptions=True)
+        await asyncio.gather(*self._cleanup_tasks, return_exceptions=True)
 
-    def _wait(self, key: Hashable, job: Job) -> None:
+    def _forget_excess_jobs(self) -> None:
+        """Forget the oldest jobs that have ended and have no viewers, as far as there are too many."""
+        idle_keys = [key for key, job in self._jobs.items() if not job.viewers and job.phase.ended]
+        excess = max(0, len(self._jobs) - MAX_KEPT_JOBS)
+        for key in idle_keys[:excess]:
+            self._forget(key)
+
+    def _start_grace_timer(self, key: Hashable, job: Job) -> None:
         self._cancel_timer(job)
-        job.timer = asyncio.get_running_loop().call_later(self._grace_s, self._on_unseen, key, job)
+        job.timer = asyncio.get_running_loop().call_later(self._grace_s, self._stop_unviewed, key, job)
 
     def _cancel_timer(self, job: Job) -> None:
         if job.timer is not None:
             job.timer.cancel()
             job.timer = None
 
-    def _on_unseen(self, key: Hashable, job: Job) -> None:
-        add_task(self._ending, job.stop(unseen=True))
-        job.timer = asyncio.get_running_loop().call_later(self._keep_s, self._on_old, key, job)
+    def _stop_unviewed(self, key: Hashable, job: Job) -> None:
+        add_task(self._cleanup_tasks, job.stop(for_lack_of_viewers=True))
+        job.timer = asyncio.get_running_loop().call_later(self._result_ttl_s, self._forget_if_unviewed, key, job)
 
-    def _on_old(self, key: Hashable, job: Job) -> None:
+    def _forget_if_unviewed(self, key: Hashable, job: Job) -> None:
         if self._jobs.get(key) is job and not job.viewers:
             self._forget(key)
 
     def _forget(self, key: Hashable) -> None:
         job = self._jobs.pop(key)
         self._cancel_timer(job)
-        add_task(self._ending, _close(job))
+        add_task(self._cleanup_tasks, _stop_and_close(job))
 
 
-async def _close(job: Job) -> None:
+async def _stop_and_close(job: Job) -> None:
     await job.stop()
     job.close()
 
@@ -260,7 +268,10 @@ def describe_failure(error: BaseException) -> str:
 
 @dataclass(slots=True)
 class ReadSubtree:
-    """The subtree of a cluster that a job reads. `waits` means that another crawl of the cluster has to end first."""
+    """The subtree of a cluster that a job reads.
+
+    `waits` means that another crawl of the cluster has to end first.
+    """
 
     cluster: ClusterReader
     root: str
@@ -275,48 +286,59 @@ class ReadSubtree:
         return self.cluster.name
 
 
+class CompressedCandidate(NamedTuple):
+    """A znode that matches a search if its decompressed data does. `hit` is its record so far."""
+
+    hit: dict[str, Any]
+    value: bytes
+    stat: ZnodeStat
+
+
 @dataclass(slots=True)
 class Part(ReadSubtree):
-    """A crawl of one cluster that can be continued. `rest` is what remains to be read, and `packed` what has been read
-    but not decompressed yet. `unopened` counts values that weren't decompressed: beyond OPENED_BYTES, or it failed.
-    """
+    """A crawl of one cluster that can be continued."""
 
     disconnected: bool = False
     at: str = ""
+    """The path of the last znode that was read."""
     hits: int = 0
     unopened: int = 0
+    """The number of values that weren't decompressed: the search had reached its limit, or it failed."""
     rest: Frontier | None = None
-    packed: list[tuple[dict[str, Any], bytes, ZnodeStat]] = field(default_factory=list)
-    before: CrawlProgress = NOTHING
-    now: CrawlProgress = NOTHING
+    """What remains to be read."""
+    packed: list[CompressedCandidate] = field(default_factory=list)
+    """What has been read, but not decompressed yet."""
+    before: CrawlProgress = NO_PROGRESS
+    now: CrawlProgress = NO_PROGRESS
 
     @property
     def progress(self) -> CrawlProgress:
         """The progress, including earlier runs. `total` is the one that was counted first."""
-        past, now = self.before, self.now
-        total = past.total if past.total is not None else now.total
+        earlier = self.before
+        current = self.now
         return CrawlProgress(
-            past.znodes + now.znodes,
-            past.failed + now.failed,
-            past.gone + now.gone,
-            total,
-            past.elapsed_s + now.elapsed_s,
+            znodes=earlier.znodes + current.znodes,
+            failed=earlier.failed + current.failed,
+            gone=earlier.gone + current.gone,
+            total=earlier.total if earlier.total is not None else current.total,
+            elapsed_s=earlier.elapsed_s + current.elapsed_s,
         )
 
 
 class CrawlJob(Job):
-    """A job that crawls one or several clusters. `take` receives each batch."""
+    """A job that crawls one or several clusters. `process_batch` receives each batch."""
 
     def __init__(self, clusters: tuple[ClusterReader, ...], root: str, *, data: bool) -> None:
         super().__init__()
         self.root = root
-        self._data = data
+        self._needs_data = data
         self.parts = tuple(Part(cluster, root) for cluster in clusters)
 
     @property
     def can_recover(self) -> bool:
-        states = (part.cluster.status.state for part in self.parts if part.disconnected)
-        return self.phase is Phase.FAILED and State.CONNECTED in states
+        if self.phase is not Phase.FAILED:
+            return False
+        return any(part.disconnected and part.cluster.status.state is State.CONNECTED for part in self.parts)
 
     def reset(self) -> None:
         self.parts = tuple(Part(part.cluster, part.root) for part in self.parts)
@@ -329,20 +351,20 @@ class CrawlJob(Job):
         """Finish processing a batch that was interrupted when the job stopped."""
 
     async def work(self) -> None:
-        open_parts = [part for part in self.parts if part.phase is not Phase.DONE]
+        unfinished_parts = [part for part in self.parts if part.phase is not Phase.DONE]
         try:
-            await asyncio.gather(*(self._crawl_part(part) for part in open_parts))
+            await asyncio.gather(*(self._crawl_part(part) for part in unfinished_parts))
         finally:
-            for part in open_parts:
+            for part in unfinished_parts:
                 if not part.phase.ended:
                     part.phase = Phase.STOPPED
-        failed = [part for part in self.parts if part.phase is Phase.FAILED]
-        self.phase = Phase.FAILED if failed else Phase.DONE
-        self.trouble = "; ".join(f"{part.name}: {part.trouble}" for part in failed)
+        failed_parts = [part for part in self.parts if part.phase is Phase.FAILED]
+        self.phase = Phase.FAILED if failed_parts else Phase.DONE
+        self.trouble = "; ".join(f"{part.name}: {part.trouble}" for part in failed_parts)
 
     async def _crawl_part(self, part: Part) -> None:
         part.before = part.progress
-        part.now = NOTHING
+        part.now = NO_PROGRESS
         part.trouble = ""
         part.disconnected = False
         part.waits = part.cluster.is_crawled
@@ -352,8 +374,10 @@ class CrawlJob(Job):
         try:
             await self.catch_up(part)
             if part.rest is None:
-                part.rest = part.cluster.frontier(self.root, data=self._data)
-            async with contextlib.aclosing(part.cluster.crawl(self.root, data=self._data, resume=part.rest)) as batches:
+                part.rest = part.cluster.frontier(self.root, data=self._needs_data)
+            async with contextlib.aclosing(
+                part.cluster.crawl(self.root, data=self._needs_data, resume=part.rest)
+            ) as batches:
                 async for batch in batches:
                     await self._on_batch(part, batch)
             part.phase = Phase.DONE
@@ -363,27 +387,32 @@ class CrawlJob(Job):
             part.trouble = f"{stop.reason}."
             part.disconnected = stop.disconnected
         except Exception as error:
-            part.phase, part.trouble = Phase.FAILED, describe_failure(error)
+            part.phase = Phase.FAILED
+            part.trouble = describe_failure(error)
             part.disconnected = isinstance(error, ClusterUnavailable)
             if not part.progress.znodes:
                 # Start over next time. The counts would reveal whether the znode is hidden or missing.
                 part.rest = None
-                part.before = NOTHING
-                part.now = NOTHING
+                part.before = NO_PROGRESS
+                part.now = NO_PROGRESS
         part.waits = False
         self.increase()
 
+    def _raise_if_root_is_unreadable(self, first_batch: Batch) -> None:
+        if first_batch.progress.gone:
+            raise NoNodeError
+        if first_batch.failed:
+            failed_path, error = first_batch.failed[0]
+            if failed_path == self.root and isinstance(error, NoAuthError):
+                raise NoAuthError
+
     async def _on_batch(self, part: Part, batch: Batch) -> None:
-        part.waits, part.phase = False, Phase.RUNNING
-        is_first = part.now is NOTHING and part.before == NOTHING
+        part.waits = False
+        part.phase = Phase.RUNNING
+        is_first_batch = part.now is NO_PROGRESS and part.before == NO_PROGRESS
         part.now = batch.progress
-        if is_first and not batch.paths:
-            if batch.progress.gone:
-                raise NoNodeError
-            if batch.failed:
-                failed_path, failure = batch.failed[0]
-                if failed_path == self.root and isinstance(failure, NoAuthError):
-                    raise NoAuthError
+        if is_first_batch and not batch.paths:
+            self._raise_if_root_is_unreadable(batch)
 
         denied = sum(isinstance(error, NoAuthError) for _, error in batch.failed)
         part.denied += denied
@@ -398,31 +427,32 @@ class ResultFile:
     """JSON records in the order in which they were added, in a file that only this process can open."""
 
     def __init__(self) -> None:
-        self._file = tempfile.SpooledTemporaryFile(max_size=KEPT_BYTES)  # noqa: SIM115 - closed by close()
-        self._starts = array("Q", [0])
-        self._at_end = True
+        self._file = tempfile.SpooledTemporaryFile(max_size=MAX_RESULTS_IN_MEMORY_BYTES)  # noqa: SIM115 - closed by close()
+        self._line_offsets = array("Q", [0])
+        self._is_at_end = True
 
     def __len__(self) -> int:
-        return len(self._starts) - 1
+        return len(self._line_offsets) - 1
 
     def add(self, record: Mapping[str, Any]) -> None:
         """Add a record."""
         line = orjson.dumps(record, option=orjson.OPT_APPEND_NEWLINE)
-        if not self._at_end:  # only if necessary, because seeking flushes the buffer
-            self._file.seek(self._starts[-1])
-            self._at_end = True
+        if not self._is_at_end:  # only if necessary, because seeking flushes the buffer
+            self._file.seek(self._line_offsets[-1])
+            self._is_at_end = True
         self._file.write(line)
-        self._starts.append(self._starts[-1] + len(line))
+        self._line_offsets.append(self._line_offsets[-1] + len(line))
 
     def lines(self, start: int, count: int) -> bytes:
         """Return up to `count` records from position `start` on, as lines of JSON."""
-        first, last = min(start, len(self)), min(start + count, len(self))
-        self._at_end = False
-        self._file.seek(self._starts[first])
-        return self._file.read(self._starts[last] - self._starts[first])
+        start_offset = self._line_offsets[min(start, len(self))]
+        end_offset = self._line_offsets[min(start + count, len(self))]
+        self._is_at_end = False
+        self._file.seek(start_offset)
+        return self._file.read(end_offset - start_offset)
 
     def records(self, start: int, count: int) -> list[dict[str, Any]]:
-        """Return the same records as `lines`, parsed."""
+        """Return the same records as `read_lines`, parsed."""
         return [orjson.loads(line) for line in self.lines(start, count).splitlines()]
 
     def close(self) -> None:

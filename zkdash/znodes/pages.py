@@ -87,15 +87,23 @@ class ChildrenQuery:
     skip: int = 0
 
 
-def matcher(choice: ChildrenQuery) -> Callable[[str], bool]:
+def matcher(query: ChildrenQuery) -> Callable[[str], bool]:
     """Return a function that tests whether a name matches the filter. Raises patterns.BadPattern.
 
     Only prefixes are case-sensitive. The other modes also match the URL encoded in a name, because pages show that URL.
     """
-    if choice.match is Match.PREFIX:
-        return lambda name: name.startswith(choice.filter)
-    fits = patterns.compile_name_matcher(choice.filter, patterns.MatchMode(choice.match))
-    return lambda name: fits(name) or ("%" in name and bool(url := decoded_url(name)) and fits(url))
+    if query.match is Match.PREFIX:
+        return lambda name: name.startswith(query.filter)
+
+    matches = patterns.compile_name_matcher(query.filter, patterns.MatchMode(query.match))
+
+    def matches_name_or_url(name: str) -> bool:
+        if matches(name):
+            return True
+        url = decoded_url(name) if "%" in name else ""
+        return bool(url) and matches(url)
+
+    return matches_name_or_url
 
 
 def find_page_at(names: Sequence[str], skip: int, limit: int = PAGE_SIZE) -> Page:
@@ -103,13 +111,13 @@ def find_page_at(names: Sequence[str], skip: int, limit: int = PAGE_SIZE) -> Pag
 
     `next` and `previous` only indicate whether there are more pages.
     """
-    shown = tuple(names[skip : skip + limit])
+    page_names = tuple(names[skip : skip + limit])
     return Page(
-        names=shown,
+        names=page_names,
         start=skip,
         matching=len(names),
         total=len(names),
-        next=shown[-1] if shown and skip + limit < len(names) else None,
+        next=page_names[-1] if page_names and skip + limit < len(names) else None,
         previous="" if skip else None,
     )
 
@@ -152,31 +160,38 @@ def find_page_after(names: Sequence[str], after: str = "", limit: int = PAGE_SIZ
 
     The child `after` may have been deleted.
     """
-    low = bisect_left(names, prefix)
-    high = bisect_right(names, prefix + LAST_CODE_POINT, low) if prefix else len(names)
-    begin = max(low, bisect_right(names, after, low, high)) if after else low
-    end = min(begin + limit, high)
-    shown = tuple(names[begin:end])
-    if len(shown) == high - low:
-        shown = sort_by_sequence(shown)
-    previous = None
-    if begin > low:
-        before = begin - limit
-        previous = names[before - 1] if before > low else ""
+    matches_start = bisect_left(names, prefix)
+    matches_end = bisect_right(names, prefix + LAST_CODE_POINT, matches_start) if prefix else len(names)
+    match_count = matches_end - matches_start
+
+    page_start = bisect_right(names, after, matches_start, matches_end) if after else matches_start
+    page_end = min(page_start + limit, matches_end)
+    page_names = tuple(names[page_start:page_end])
+    if len(page_names) == match_count:
+        page_names = sort_by_sequence(page_names)
+
+    if page_start == matches_start:
+        previous_after = None
+    elif page_start - limit <= matches_start:
+        previous_after = ""  # the previous page is the first
+    else:
+        previous_after = names[page_start - limit - 1]
+
     return Page(
-        names=shown,
-        start=begin - low,
-        matching=high - low,
+        names=page_names,
+        start=page_start - matches_start,
+        matching=match_count,
         total=len(names),
-        next=shown[-1] if shown and end < high else None,
-        previous=previous,
+        next=page_names[-1] if page_names and page_end < matches_end else None,
+        previous=previous_after,
     )
 
 
 def find_page_around(names: Sequence[str], name: str, limit: int = PAGE_SIZE) -> Page:
     """Return the page that contains `name`, or would contain it if it existed."""
-    begin = bisect_left(names, name) // limit * limit
-    return find_page_after(names, names[begin - 1] if begin else "", limit)
+    page_start = bisect_left(names, name) // limit * limit
+    after = names[page_start - 1] if page_start else ""
+    return find_page_after(names, after, limit)
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,56 +203,60 @@ class Version:
 
 
 @dataclass(slots=True)
-class _Kept:
+class _CachedListing:
     version: Version
     names: tuple[str, ...]
-    until: float
+    expires_at: float
 
 
 @dataclass(slots=True)
 class ListingCache:
     """A cache of sorted names of children, limited in age (seconds) and number of names."""
 
-    keep_s: float = 60.0
+    ttl_s: float = 60.0
     max_names: int = 1_500_000
     clock: Callable[[], float] = monotonic
-    _kept: OrderedDict[Hashable, _Kept] = field(default_factory=OrderedDict)
-    _size: int = 0
+    _listings: OrderedDict[Hashable, _CachedListing] = field(default_factory=OrderedDict)
+    _name_count: int = 0
 
     def get(self, key: Hashable, version: Version) -> tuple[str, ...] | None:
         """Return the names cached for `key`, if the version still matches; else None."""
-        self._drop_old()
-        kept = self._kept.get(key)
-        if kept is None or kept.version != version:
+        self._drop_expired()
+        listing = self._listings.get(key)
+        if listing is None or listing.version != version:
             return None
-        return kept.names
+        return listing.names
 
     def __contains__(self, key: Hashable) -> bool:
         """Return whether there is an entry for `key`, which may be outdated."""
-        self._drop_old()
-        return key in self._kept
+        self._drop_expired()
+        return key in self._listings
 
     def put(self, key: Hashable, version: Version, names: tuple[str, ...]) -> None:
         """Cache `names` (sorted). The oldest entries are removed if there are too many."""
         self._drop(key)
-        self._drop_old()
+        self._drop_expired()
         if len(names) > self.max_names:
             return
-        self._kept[key] = _Kept(version, names, self.clock() + self.keep_s)
-        self._size += len(names)
-        while self._size > self.max_names:
-            self._drop(next(iter(self._kept)))
+        self._listings[key] = _CachedListing(version, names, self.clock() + self.ttl_s)
+        self._name_count += len(names)
+        while self._name_count > self.max_names:
+            oldest_key = next(iter(self._listings))
+            self._drop(oldest_key)
 
     def __len__(self) -> int:
         """Return the number of cached names."""
-        return self._size
+        return self._name_count
 
-    def _drop_old(self) -> None:
+    def _drop_expired(self) -> None:
         now = self.clock()
-        while self._kept and next(iter(self._kept.values())).until <= now:
-            self._drop(next(iter(self._kept)))
+        while self._listings:
+            oldest_key, oldest = next(iter(self._listings.items()))
+            if oldest.expires_at > now:
+                return
+            self._drop(oldest_key)
 
     def _drop(self, key: Hashable) -> None:
-        kept = self._kept.pop(key, None)
-        if kept is not None:
-            self._size -= len(kept.names)
+        listing = self._listings.pop(key, None)
+        if listing is not None:
+            self._name_count -= len(listing.names)

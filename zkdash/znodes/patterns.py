@@ -15,7 +15,7 @@ import re2
 
 from zkdash.common.globs import glob_to_regex
 
-MAX_CHARS = 1000
+MAX_PATTERN_CHARS = 1000
 MAX_MEMORY_BYTES = 4 * 1024 * 1024
 AMOUNT = re.compile(r"\s*(\d{1,12}(?:\.\d{1,3})?)\s*([a-zA-Z]*)\s*")
 UNITS_MS = {
@@ -36,18 +36,18 @@ class BadPattern(ValueError):
     """An invalid expression. The message explains the error to its author."""
 
 
-def compile_name_matcher(text: str, how: MatchMode, *, case: bool = False) -> Callable[[str], bool]:
+def compile_name_matcher(text: str, mode: MatchMode, *, case_sensitive: bool = False) -> Callable[[str], bool]:
     """Return a function that tests whether a name contains `text`, matches the glob, or matches the expression.
 
     A glob must match the whole name and supports * ? [a-z] [!a-z]. Raises BadPattern.
     """
     _check_length(text)
-    if how is MatchMode.TEXT:
-        if case:
+    if mode is MatchMode.TEXT:
+        if case_sensitive:
             return lambda name: text in name
         folded = text.casefold()
         return lambda name: folded in name.casefold()
-    pattern = _compile(_glob_to_anchored_regex(text) if how is MatchMode.GLOB else text, case=case)
+    pattern = _compile(_glob_to_anchored_regex(text) if mode is MatchMode.GLOB else text, case_sensitive=case_sensitive)
     search = pattern.search
 
     def matches(name: str) -> bool:
@@ -59,34 +59,39 @@ def compile_name_matcher(text: str, how: MatchMode, *, case: bool = False) -> Ca
     return matches
 
 
-def compile_data_finder(text: str, how: MatchMode, *, case: bool = False) -> Callable[[bytes], tuple[int, int] | None]:
+def compile_data_finder(
+    text: str, mode: MatchMode, *, case_sensitive: bool = False
+) -> Callable[[bytes], tuple[int, int] | None]:
     """Return a function that finds the first match in a value: (start, end) in bytes, or None. Raises BadPattern.
 
     Expressions match characters in UTF-8, and bytes in other data.
     """
     _check_length(text)
-    if how is MatchMode.GLOB:
+    if mode is MatchMode.GLOB:
         raise BadPattern("Patterns with * and ? only work for names. Search data by text or by regular expression.")
-    if how is MatchMode.TEXT and case:
+    if mode is MatchMode.TEXT and case_sensitive:
         needle = text.encode()
 
         def find(value: bytes) -> tuple[int, int] | None:
-            at = value.find(needle)
-            return None if at < 0 else (at, at + len(needle))
+            start = value.find(needle)
+            return None if start < 0 else (start, start + len(needle))
 
         return find
-    source = re2.escape(text) if how is MatchMode.TEXT else text
-    search_text = _compile(source, case=case).search
-    search_bytes = _compile(source.encode(), case=case).search
+    source = re2.escape(text) if mode is MatchMode.TEXT else text
+    search_text = _compile(source, case_sensitive=case_sensitive).search
+    search_bytes = _compile(source.encode(), case_sensitive=case_sensitive).search
 
     def search(value: bytes) -> tuple[int, int] | None:
         if not value.isascii():
             with contextlib.suppress(UnicodeDecodeError):
                 decoded = value.decode()
                 match = search_text(decoded)
-                return match and (len(decoded[: match.start()].encode()), len(decoded[: match.end()].encode()))
+                if match is None:
+                    return None
+                return len(decoded[: match.start()].encode()), len(decoded[: match.end()].encode())
+
         match = search_bytes(value)
-        return match and (match.start(), match.end())
+        return None if match is None else (match.start(), match.end())
 
     return search
 
@@ -97,13 +102,13 @@ def _glob_to_anchored_regex(text: str) -> str:
 
 
 def _check_length(text: str) -> None:
-    if len(text) > MAX_CHARS:
-        raise BadPattern(f"It has {len(text):,} characters; at most {MAX_CHARS:,} are allowed.")
+    if len(text) > MAX_PATTERN_CHARS:
+        raise BadPattern(f"It has {len(text):,} characters; at most {MAX_PATTERN_CHARS:,} are allowed.")
 
 
-def _compile(source: str | bytes, *, case: bool) -> Any:  # re2 has no types
+def _compile(source: str | bytes, *, case_sensitive: bool) -> Any:  # re2 has no types
     try:
-        return compile_re2(source, max_mem=MAX_MEMORY_BYTES, case_sensitive=case)
+        return compile_re2(source, max_mem=MAX_MEMORY_BYTES, case_sensitive=case_sensitive)
     except re2.error as error:
         raise BadPattern(_describe_error(error)) from None
     except UnicodeEncodeError:
@@ -123,17 +128,19 @@ def compile_re2(source: str | bytes, **options: object) -> Any:  # re2 has no ty
 
 def _describe_error(error: Exception) -> str:
     reason = error.args[0] if error.args else ""
-    text = reason.decode(errors="replace") if isinstance(reason, bytes) else f"{reason}"
-    kind, _, what = text.partition(": ")
-    if kind == "invalid perl operator" and what.startswith(("(?=", "(?!", "(?<")):
-        return f"Lookahead and lookbehind ({what}…) aren't supported."
-    if kind == "invalid escape sequence" and what[1:2].isdigit():
-        return f"Backreferences ({what}) aren't supported."
+    message = reason.decode(errors="replace") if isinstance(reason, bytes) else f"{reason}"
+    kind, _, fragment = message.partition(": ")
+    if kind == "invalid perl operator" and fragment.startswith(("(?=", "(?!", "(?<")):
+        return f"Lookahead and lookbehind ({fragment}…) aren't supported."
+    if kind == "invalid escape sequence" and fragment[1:2].isdigit():
+        return f"Backreferences ({fragment}) aren't supported."
     if kind == "invalid repetition size":
-        return f"A part can't be repeated that often ({what}): at most 1,000 times, counts within counts multiplied."
+        return (
+            f"A part can't be repeated that often ({fragment}): at most 1,000 times, counts within counts multiplied."
+        )
     if kind.startswith("pattern too large"):
         return "The regular expression is too large."
-    return f"Not a regular expression: {text}."
+    return f"Not a regular expression: {message}."
 
 
 def duration_ms(text: str) -> int:
@@ -146,9 +153,9 @@ def size_bytes(text: str) -> int:
     return _parse_amount(text, UNITS_BYTES, "a number of bytes, optionally followed by k or M, such as 10k")
 
 
-def _parse_amount(text: str, units: dict[str, int], allowed: str) -> int:
+def _parse_amount(text: str, factor_by_unit: dict[str, int], allowed_forms: str) -> int:
     match = AMOUNT.fullmatch(text)
-    unit = units.get(match[2].lower()) if match else None
-    if match is None or unit is None:
-        raise ValueError(allowed)
-    return round(float(match[1]) * unit)
+    factor = factor_by_unit.get(match[2].lower()) if match else None
+    if match is None or factor is None:
+        raise ValueError(allowed_forms)
+    return round(float(match[1]) * factor)

@@ -9,7 +9,7 @@ from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 
-ROOT = "/zookeeper/quota"
+QUOTA_ROOT = "/zookeeper/quota"
 FIELD = re.compile(r"(\w+)=(-?\d{1,19})(?!\d)", re.ASCII)
 ROUNDED_BYTES = 1024
 """If secrets are masked, the used bytes are shown in whole KiB, because exact numbers reveal a secret's length."""
@@ -47,19 +47,19 @@ class Quota:
     limits: tuple[Limit, ...]
 
 
-def parse_quota(path: str, limits: bytes, stats: bytes) -> Quota | None:
+def parse_quota(path: str, limits_value: bytes, stats_value: bytes) -> Quota | None:
     """Parse the two znodes of a quota. Returns None if it has no limits."""
-    allowed = _parse_fields(limits)
-    used = _parse_fields(stats)
+    allowed = _parse_fields(limits_value)
+    used = _parse_fields(stats_value)
 
-    found = []
-    for what, counter, hard_limit in (("znodes", "count", "countHardLimit"), ("bytes", "bytes", "byteHardLimit")):
+    limits = []
+    for unit, counter, hard_limit in (("znodes", "count", "countHardLimit"), ("bytes", "bytes", "byteHardLimit")):
         if used.get(counter, -1) < 0:
             continue
         for name in (counter, hard_limit):  # the soft limit has the counter's name
             if allowed.get(name, -1) >= 0:
-                found.append(Limit(what=what, used=used[counter], allowed=allowed[name], hard=name == hard_limit))
-    return Quota(path, tuple(found)) if found else None
+                limits.append(Limit(what=unit, used=used[counter], allowed=allowed[name], hard=name == hard_limit))
+    return Quota(path, tuple(limits)) if limits else None
 
 
 async def read_quotas(cluster: ClusterReader, path: str) -> tuple[Quota, ...] | None:
@@ -74,14 +74,14 @@ async def read_quotas(cluster: ClusterReader, path: str) -> tuple[Quota, ...] | 
     subtrees = [subtree for subtree in (*paths.ancestors(path), path) if cluster.may_see_all(subtree)]
     quota_paths = []
     for subtree in subtrees:
-        folder = ROOT if subtree == "/" else ROOT + subtree
+        folder = QUOTA_ROOT if subtree == "/" else QUOTA_ROOT + subtree
         quota_paths += [f"{folder}/zookeeper_limits", f"{folder}/zookeeper_stats"]
     answers = await BulkReads(cluster._cluster).data(quota_paths)
     values = [b"" if isinstance(answer, Exception) else answer[0] or b"" for answer in answers]
 
     quotas = []
-    for subtree, limits, stats in zip(subtrees, values[::2], values[1::2], strict=True):
-        quota = parse_quota(subtree, limits, stats)
+    for subtree, limits_value, stats_value in zip(subtrees, values[::2], values[1::2], strict=True):
+        quota = parse_quota(subtree, limits_value, stats_value)
         if quota is not None:
             quotas.append(_round_if_masked(cluster, quota))
     return tuple(quotas)

@@ -9,8 +9,8 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncGenerator, Hashable, Iterable, Sequence
 from dataclasses import replace
-from functools import cached_property, partial
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from functools import cached_property
+from typing import TYPE_CHECKING, Protocol, TypeAlias, TypeVar
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
@@ -38,10 +38,11 @@ if TYPE_CHECKING:
 UNSEEN = ZnodeStat(0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0)
 """The stat of a znode if only its name is visible. It reports one child, so that callers list the children."""
 NOT_YOURS = "access denied"
-IN_A_THREAD_BYTES = 16 * 1024
-ON_THE_LOOP_BYTES = 512 * 1024
+MIN_BYTES_FOR_THREAD = 16 * 1024
+MAX_CHECKED_ON_LOOP_BYTES = 512 * 1024
 """Checking this much data for possible secrets takes well below a millisecond."""
 T = TypeVar("T")
+DataAnswer: TypeAlias = tuple[bytes | None, ZnodeStat] | Exception
 
 
 class ZnodeFilter(Protocol):
@@ -123,18 +124,18 @@ class ClusterReader:
         return self._permissions.sees_whole("/")
 
     @cached_property
-    def _masks(self) -> bool:
+    def _is_masking(self) -> bool:
         is_on = self._masking is not None and self._masking.enabled
         return is_on and not (self._sees_all and self._permissions.unmasks("/"))
 
     @cached_property
     def _rules(self) -> MaskingRules | None:
         """The compiled rules; None if nothing is masked. Compiling takes long, so it's only done to read data."""
-        return rules_of(self._masking) if self._masking is not None and self._masks else None
+        return rules_of(self._masking) if self._masking is not None and self._is_masking else None
 
     @cached_property
     def _is_unlimited(self) -> bool:
-        return self._sees_all and not self._masks
+        return self._sees_all and not self._is_masking
 
     @property
     def key(self) -> Hashable:
@@ -147,31 +148,31 @@ class ClusterReader:
 
     def may_unmask(self, path: str) -> bool:
         """Return whether a znode's secrets are masked, but can be shown on request."""
-        return self._masks and self._permissions.could_unmask(path)
+        return self._is_masking and self._permissions.could_unmask(path)
 
     def masks(self, path: str) -> bool:
         """Return whether secrets in a znode are masked."""
-        return self._masks and not self._permissions.unmasks(path)
+        return self._is_masking and not self._permissions.unmasks(path)
 
     # Reading one znode
 
     async def data(self, path: str) -> tuple[bytes | None, ZnodeStat]:
         """Return a znode's value with its secrets masked, and its stat; (None, UNSEEN) if only its name is visible."""
-        await self._check(path)
+        await self._require_listed(path)
         if not self.may_see(path):
             if await self._cluster.stat(path) is None:
                 raise NoNodeError
             return None, UNSEEN
-        stored, stat = await self._cluster.data(path)
-        value = await self.mask(path, stored)
-        return value, await self._counted(path, with_masked_size(stat, value))
+        stored_value, stat = await self._cluster.data(path)
+        masked_value = await self.mask(path, stored_value)
+        return masked_value, await self._with_visible_child_count(path, with_masked_size(stat, masked_value))
 
     async def children(self, path: str) -> tuple[list[str], ZnodeStat]:
         """Return the names of a znode's visible children, unordered, and its stat."""
-        await self._check(path)
+        await self._require_listed(path)
         names, stat = await self._cluster.children(path)
-        names = self._listed(path, names)
-        return names, self._without_size(stat._replace(numChildren=len(names)))
+        names = self._select_listed_names(path, names)
+        return names, self._hide_size(stat._replace(numChildren=len(names)))
 
     async def stat(self, path: str) -> ZnodeStat | None:
         """Return a znode's stat, or None if it doesn't exist.
@@ -184,15 +185,15 @@ class ClusterReader:
             return None
         if not self.may_see(path):
             return UNSEEN._replace(pzxid=stat.pzxid, cversion=stat.cversion, czxid=stat.czxid, mzxid=stat.czxid)
-        return await self._counted(path, self._without_size(stat))
+        return await self._with_visible_child_count(path, self._hide_size(stat))
 
     async def acl(self, path: str) -> tuple[list[ACL], ZnodeStat]:
         """Return a znode's ACL and stat; no ACL if only its name is visible."""
-        await self._check(path)
+        await self._require_listed(path)
         if not self.may_see(path):
             return [], UNSEEN
         acls, stat = await self._cluster.acl(path)
-        return acls, self._without_size(stat)
+        return acls, self._hide_size(stat)
 
     def watch(self, path: str) -> Subscription:
         """Subscribe to changes of a znode. They only say that it must be read again. Raises InvalidPath."""
@@ -211,17 +212,24 @@ class ClusterReader:
 
     def bulk(self, *, beside_crawls: bool = False) -> BulkReads:
         """Return an object that reads many znodes at once. Unless it may read `beside_crawls`, it waits for them."""
-        reads = BulkReads if self._is_unlimited else partial(VisibleBulkReads, self)
-        return reads(self._cluster, beside_crawls=beside_crawls)
+        if self._is_unlimited:
+            return BulkReads(self._cluster, beside_crawls=beside_crawls)
+        return VisibleBulkReads(self, self._cluster, beside_crawls=beside_crawls)
 
-    async def stats(self, of: Sequence[str]) -> StatsOfPaths:
+    async def stats(self, znode_paths: Sequence[str]) -> StatsOfPaths:
         """Like `read_stats`, without hidden znodes, and with secrets masked."""
-        read = await read_stats(self._cluster, of if self._sees_all else list(filter(self.may_see, of)))
-        values = dict(zip(read.values, await self.mask_all(read.values.items()), strict=True))
-        stats = dict(read.stats) | {path: with_masked_size(read.stats[path], value) for path, value in values.items()}
-        counts = await self._visible_children(stats)
-        stats |= {path: stats[path]._replace(numChildren=count) for path, count in counts.items()}
-        return StatsOfPaths(stats, values, read.refused)
+        visible_paths = znode_paths if self._sees_all else [path for path in znode_paths if self.may_see(path)]
+        unmasked = await read_stats(self._cluster, visible_paths)
+
+        masked_values = dict(zip(unmasked.values, await self.mask_all(unmasked.values.items()), strict=True))
+        stats = dict(unmasked.stats)
+        for path, value in masked_values.items():
+            stats[path] = with_masked_size(stats[path], value)
+
+        child_counts = await self._count_visible_children(stats)
+        for path, child_count in child_counts.items():
+            stats[path] = stats[path]._replace(numChildren=child_count)
+        return StatsOfPaths(stats, masked_values, unmasked.refused)
 
     def frontier(self, root: str, *, data: bool) -> Frontier:
         """Return the initial frontier for crawling a subtree. Raises ClusterUnavailable and InvalidPath."""
@@ -230,42 +238,51 @@ class ClusterReader:
 
     async def crawl(self, root: str, *, data: bool, resume: Frontier) -> AsyncGenerator[Batch, None]:
         """Like `zkdash.zookeeper.crawl.crawl`, but skips hidden znodes and masks secrets."""
-        whole = self.may_see_all(root)
+        sees_whole_subtree = self.may_see_all(root)
         try:
             async with contextlib.aclosing(crawl(self._cluster, root, data=data, resume=resume)) as batches:
                 async for batch in batches:
                     if not self.may_list(root):  # only now, so that a hidden znode takes as long as a missing one
                         raise NoNodeError
-                    yield await self._masked(batch if whole else await self._visible(batch))
+                    visible_batch = batch if sees_whole_subtree else await self._drop_hidden_znodes(batch)
+                    yield await self._mask_batch(visible_batch)
         except CrawlStopped as stop:
-            progress = stop.progress if whole else replace(stop.progress, total=None)
+            progress = stop.progress if sees_whole_subtree else replace(stop.progress, total=None)
             raise CrawlStopped(stop.reason, progress, stop.rest, disconnected=stop.disconnected) from None
 
-    async def _masked(self, batch: Batch) -> Batch:
-        if not batch.data or not self._masks:
+    async def _mask_batch(self, batch: Batch) -> Batch:
+        if not batch.data or not self._is_masking:
             return batch
-        values = await self.mask_all(zip(batch.paths, batch.data, strict=True))
-        if all(value is stored for value, stored in zip(values, batch.data, strict=True)):
-            return batch
-        return replace(batch, data=values, stats=list(map(with_masked_size, batch.stats, values)))
 
-    async def _visible(self, batch: Batch) -> Batch:
+        masked_values = await self.mask_all(zip(batch.paths, batch.data, strict=True))
+        is_unchanged = all(masked is stored for masked, stored in zip(masked_values, batch.data, strict=True))
+        if is_unchanged:
+            return batch
+        return replace(batch, data=masked_values, stats=list(map(with_masked_size, batch.stats, masked_values)))
+
+    async def _drop_hidden_znodes(self, batch: Batch) -> Batch:
         """Return the batch without hidden znodes, which aren't counted either."""
-        rows = [row for row, path in enumerate(batch.paths) if self.may_see(path)]
-        counts = dict.fromkeys(filter(self.hides_a_child, batch.paths), 0)
+        visible_counts = {path: 0 for path in batch.paths if self.hides_a_child(path)}
         with contextlib.suppress(ClusterUnavailable):  # the crawl stops by itself, and continues after this batch
-            counts = await self._visible_children(counts)
-        children = [counts.get(batch.paths[row], batch.children[row]) for row in rows]
-        return replace(
-            batch,
-            paths=[batch.paths[row] for row in rows],
-            children=children,
-            data=[batch.data[row] for row in rows] if batch.data else (),
-            stats=[batch.stats[row]._replace(numChildren=count) for row, count in zip(rows, children, strict=True)]
-            if batch.stats
-            else (),
-            progress=replace(batch.progress, total=None),
-        )
+            visible_counts = await self._count_visible_children(visible_counts)
+
+        visible_paths = []
+        child_counts = []
+        values = []
+        stats = []
+        for index, path in enumerate(batch.paths):
+            if not self.may_see(path):
+                continue
+            child_count = visible_counts.get(path, batch.children[index])
+            visible_paths.append(path)
+            child_counts.append(child_count)
+            if batch.data:
+                values.append(batch.data[index])
+            if batch.stats:
+                stats.append(batch.stats[index]._replace(numChildren=child_count))
+
+        progress = replace(batch.progress, total=None)  # the total includes hidden znodes
+        return replace(batch, paths=visible_paths, children=child_counts, data=values, stats=stats, progress=progress)
 
     async def members(self) -> Members:
         """Return the servers, to ask them for clients and sessions. Raises NoAuthError if those aren't visible."""
@@ -279,64 +296,76 @@ class ClusterReader:
         """Return a value with its secrets masked. Runs on a separate thread if it may take long."""
         if value is None or self._rules is None or not self.masks(path):
             return value
-        if len(value) < IN_A_THREAD_BYTES and not self._rules.may_have_secrets(value):
+        if len(value) < MIN_BYTES_FOR_THREAD and not self._rules.may_have_secrets(value):
             return mask(value, path, self._rules)
         return await VALUES.mask(value, path, self._rules)
 
-    async def mask_all(self, values: Iterable[tuple[str, bytes | None]]) -> list[bytes | None]:
-        """Return the values of many znodes, given as (path, value), with their secrets masked."""
-        rows, rules = list(values), self._rules
-        stored = [value for _, value in rows]
+    async def mask_all(self, paths_and_values: Iterable[tuple[str, bytes | None]]) -> list[bytes | None]:
+        """Return the values of many znodes with their secrets masked."""
+        rows = list(paths_and_values)
+        values = [value for _, value in rows]
+        rules = self._rules
         if rules is None:
-            return stored
-        if sum(len(value or b"") for value in stored) < ON_THE_LOOP_BYTES:
+            return values
+
+        if sum(len(value or b"") for value in values) < MAX_CHECKED_ON_LOOP_BYTES:
             may_be_secret = rules.may_any_have_secrets(rows)
         else:
             may_be_secret = await on_masking_thread(rules.may_any_have_secrets, rows)
         if not may_be_secret:
-            return stored
+            return values
 
-        by_index = await on_masking_thread(self._select_rows_to_mask, rows)
-        masked_values = await VALUES.mask_all(list(by_index.values()), rules)
-        for index, masked in zip(by_index, masked_values, strict=True):
-            stored[index] = masked
-        return stored
+        rows_by_index = await on_masking_thread(self._select_rows_to_mask, rows)
+        masked_values = await VALUES.mask_all(list(rows_by_index.values()), rules)
+        for index, masked_value in zip(rows_by_index, masked_values, strict=True):
+            values[index] = masked_value
+        return values
 
     def _select_rows_to_mask(self, rows: Sequence[tuple[str, bytes | None]]) -> dict[int, tuple[str, bytes]]:
         return {index: (path, value) for index, (path, value) in enumerate(rows) if value and self.masks(path)}
 
     # Hiding
 
-    def _listed(self, path: str, names: list[str]) -> list[str]:
+    def _select_listed_names(self, parent: str, names: list[str]) -> list[str]:
         """Return the names of a znode's visible children."""
-        return names if self.may_see_all(path) else [name for name in names if self.may_list(paths.join(path, name))]
+        if self.may_see_all(parent):
+            return names
+        return [name for name in names if self.may_list(paths.join(parent, name))]
 
-    async def _check(self, path: str) -> None:
+    async def _require_listed(self, path: str) -> None:
         """Raise NoNodeError for a hidden znode, taking as long as for a missing one."""
         if not self._sees_all and not self.may_list(path):
             await self._cluster.stat(path)
             raise NoNodeError
 
-    async def _counted(self, path: str, stat: ZnodeStat) -> ZnodeStat:
+    async def _with_visible_child_count(self, path: str, stat: ZnodeStat) -> ZnodeStat:
         """Return the stat with the number of visible children."""
         if self._sees_all or not self.hides_a_child(path):
             return stat
         names, _ = await self._cluster.children(path)
-        return stat._replace(numChildren=len(self._listed(path, names)))
+        return stat._replace(numChildren=len(self._select_listed_names(path, names)))
 
-    async def _visible_children(self, of: Iterable[str]) -> dict[str, int]:
+    async def _count_visible_children(self, znode_paths: Iterable[str]) -> dict[str, int]:
         """Count the visible children of those of these znodes that may also have hidden ones."""
-        parents = [] if self._sees_all else list(filter(self.hides_a_child, of))
-        lists = await self.bulk(beside_crawls=True).children(parents) if parents else ()
-        return {path: len(names) if isinstance(names, list) else 0 for path, names in zip(parents, lists, strict=True)}
+        if self._sees_all:
+            return {}
+        parents = [path for path in znode_paths if self.hides_a_child(path)]
+        if not parents:
+            return {}
 
-    def _without_size(self, stat: ZnodeStat) -> ZnodeStat:
+        answers = await self.bulk(beside_crawls=True).children(parents)
+        return {
+            path: len(names) if isinstance(names, list) else 0 for path, names in zip(parents, answers, strict=True)
+        }
+
+    def _hide_size(self, stat: ZnodeStat) -> ZnodeStat:
         return stat if self._is_unlimited else stat._replace(dataLength=0)
 
 
-def with_masked_size(stat: ZnodeStat, value: bytes | None) -> ZnodeStat:
+def with_masked_size(stat: ZnodeStat, masked_value: bytes | None) -> ZnodeStat:
     """Return the stat with the size of the masked value, because the real size would reveal a secret's length."""
-    return stat if stat.dataLength == len(value or b"") else stat._replace(dataLength=len(value or b""))
+    size = len(masked_value or b"")
+    return stat if stat.dataLength == size else stat._replace(dataLength=size)
 
 
 class VisibleBulkReads(BulkReads):
@@ -348,43 +377,71 @@ class VisibleBulkReads(BulkReads):
         self._sees_all = reader.may_see_all()
 
     async def count_subtree(self, path: str) -> int | None:
-        """Like `BulkReads.total`; None if some znodes are hidden."""
-        return await super().count_subtree(path) if self._reader.may_see_all(path) else None
+        """Return the number of znodes in a subtree; None if some of them are hidden."""
+        if not self._reader.may_see_all(path):
+            return None
+        return await super().count_subtree(path)
 
-    async def children(self, of: Sequence[str]) -> Sequence[list[str] | Exception]:
+    async def children(self, znode_paths: Sequence[str]) -> Sequence[list[str] | Exception]:
+        answers = self._report_hidden_as_missing(znode_paths, await super().children(znode_paths))
         return [
-            self._reader._listed(path, answer) if isinstance(answer, list) else answer
-            for path, answer in zip(of, self._without_hidden(of, await super().children(of)), strict=True)
+            self._reader._select_listed_names(path, answer) if isinstance(answer, list) else answer
+            for path, answer in zip(znode_paths, answers, strict=True)
         ]
 
-    async def data(self, of: Sequence[str]) -> Sequence[tuple[bytes | None, ZnodeStat] | Exception]:
-        answers = self._without_hidden(of, await super().data(of))
+    async def data(self, znode_paths: Sequence[str]) -> Sequence[DataAnswer]:
+        answers = self._report_hidden_as_missing(znode_paths, await super().data(znode_paths))
         if not self._sees_all:
             answers = [
-                answer if self._reader.may_see(path) or isinstance(answer, NoNodeError) else (None, UNSEEN)
-                for path, answer in zip(of, answers, strict=True)
+                answer if self._may_pass_on(path, answer) else (None, UNSEEN)
+                for path, answer in zip(znode_paths, answers, strict=True)
             ]
-        stored = [(at, *answer) for at, answer in enumerate(answers) if isinstance(answer, tuple) and answer[0]]
-        values = await self._reader.mask_all((of[at], value) for at, value, _ in stored)
-        for (at, _, stat), value in zip(stored, values, strict=True):
-            answers[at] = value, with_masked_size(stat, value)
-        for at, answer in enumerate(answers):
-            if not self._sees_all and isinstance(answer, tuple) and answer[1] is not UNSEEN:
-                answers[at] = answer[0], await self._reader._counted(of[at], answer[1])
+
+        await self._mask_in_place(znode_paths, answers)
+        if not self._sees_all:
+            await self._count_visible_children_in_place(znode_paths, answers)
         return answers
 
-    async def acls(self, of: Sequence[str]) -> Sequence[list[ACL] | Exception]:
+    async def _mask_in_place(self, znode_paths: Sequence[str], answers: list[DataAnswer]) -> None:
+        rows = []
+        stat_by_index = {}
+        for index, answer in enumerate(answers):
+            if isinstance(answer, tuple):
+                value, stat = answer
+                if value:
+                    rows.append((znode_paths[index], value))
+                    stat_by_index[index] = stat
+
+        masked_values = await self._reader.mask_all(rows)
+        for (index, stat), masked_value in zip(stat_by_index.items(), masked_values, strict=True):
+            answers[index] = masked_value, with_masked_size(stat, masked_value)
+
+    async def _count_visible_children_in_place(self, znode_paths: Sequence[str], answers: list[DataAnswer]) -> None:
+        for index, answer in enumerate(answers):
+            if isinstance(answer, tuple):
+                value, stat = answer
+                if stat is not UNSEEN:
+                    answers[index] = value, await self._reader._with_visible_child_count(znode_paths[index], stat)
+
+    async def acls(self, znode_paths: Sequence[str]) -> Sequence[list[ACL] | Exception]:
+        answers = self._report_hidden_as_missing(znode_paths, await super().acls(znode_paths))
         return [
-            answer if self._sees_all or isinstance(answer, NoNodeError) or self._reader.may_see(path) else NoAuthError()
-            for path, answer in zip(of, self._without_hidden(of, await super().acls(of)), strict=True)
+            answer if self._may_pass_on(path, answer) else NoAuthError()
+            for path, answer in zip(znode_paths, answers, strict=True)
         ]
 
-    def _without_hidden(self, of: Sequence[str], answers: Sequence[T | Exception]) -> list[T | Exception]:
+    def _may_pass_on(self, path: str, answer: object) -> bool:
+        """Return whether the person may get this answer. Otherwise they may only know the znode's name."""
+        return self._sees_all or isinstance(answer, NoNodeError) or self._reader.may_see(path)
+
+    def _report_hidden_as_missing(
+        self, znode_paths: Sequence[str], answers: Sequence[T | Exception]
+    ) -> list[T | Exception]:
         """Return the answers, with hidden znodes reported as missing.
 
         Hidden znodes are requested anyway, so that they take the same time and fail in the same way as missing ones.
         """
         return [
             answer if self._sees_all or self._reader.may_list(path) else NoNodeError()
-            for path, answer in zip(of, answers, strict=True)
+            for path, answer in zip(znode_paths, answers, strict=True)
         ]

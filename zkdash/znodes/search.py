@@ -14,7 +14,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.worker import Failed, run_limited
 from zkdash.znodes import patterns
 from zkdash.znodes.formats.registry import may_be_packed, open_packings
-from zkdash.znodes.jobs import CrawlJob, Part, ResultFile
+from zkdash.znodes.jobs import CompressedCandidate, CrawlJob, Part, ResultFile
 from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import hex_id
@@ -23,7 +23,7 @@ from zkdash.zookeeper.crawl import Batch
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
 FIELDS = ("name", "name_as", "data", "data_as", "case", "owner", "newer", "older", "age", "larger", "smaller", "root")
-AROUND_BYTES = 60
+EXCERPT_CONTEXT_BYTES = 60
 """How many bytes are shown before and after a match."""
 OPENED_BYTES = 2 * 1024**3
 """How many bytes one search decompresses in total. After that, values are only searched as stored."""
@@ -79,19 +79,20 @@ class _FieldReader:
     typed: Mapping[str, str]
     problems: dict[str, str] = field(default_factory=dict)
 
-    def parse(self, name: str, read: Callable[[str], Any], allowed: str) -> Any:
+    def parse(self, name: str, parse_text: Callable[[str], Any], allowed_forms: str = "") -> Any:
+        """Return a field's value; None if it's empty or invalid. Without `allowed_forms`, the error names them."""
         text = self.typed.get(name, "").strip()
         if not text:
             return None
         try:
-            return read(text)
+            return parse_text(text)
         except ValueError as error:
-            self.problems[name] = f"{LABELS[name]}: “{text[:60]}” isn't allowed. Write {allowed or error}."
+            self.problems[name] = f"{LABELS[name]}: “{text[:60]}” isn't allowed. Write {allowed_forms or error}."
             return None
 
-    def check_pattern(self, name: str, how: MatchMode, make: Callable[..., object]) -> None:
+    def check_pattern(self, name: str, mode: MatchMode, compile_pattern: Callable[..., object]) -> None:
         try:
-            make(self.typed.get(name, ""), how)
+            compile_pattern(self.typed.get(name, ""), mode)
         except BadPattern as error:
             self.problems[name] = f"{LABELS[name]}: {error}"
 
@@ -105,19 +106,19 @@ LABELS = {
 def parse_search(typed: Mapping[str, str]) -> ParsedSearch:
     """Parse the fields of a search (FIELDS). Invalid ones are left out and described in `problems`."""
     reader = _FieldReader(typed)
-    kinds = ", ".join(MatchMode)
+    mode_names = ", ".join(MatchMode)
     search = Search(
         name=typed.get("name", ""),
-        name_as=reader.parse("name_as", MatchMode, kinds) or MatchMode.TEXT,
+        name_as=reader.parse("name_as", MatchMode, mode_names) or MatchMode.TEXT,
         data=typed.get("data", ""),
-        data_as=reader.parse("data_as", MatchMode, kinds) or MatchMode.TEXT,
+        data_as=reader.parse("data_as", MatchMode, mode_names) or MatchMode.TEXT,
         case=typed.get("case", "") == "1",
         owner=reader.parse("owner", _parse_session, "a session ID such as 0x1000a2b3c4d0000"),
-        newer=reader.parse("newer", patterns.duration_ms, ""),
-        older=reader.parse("older", patterns.duration_ms, ""),
+        newer=reader.parse("newer", patterns.duration_ms),
+        older=reader.parse("older", patterns.duration_ms),
         age=reader.parse("age", Age, ", ".join(Age)) or Age.MODIFIED,
-        larger=reader.parse("larger", patterns.size_bytes, ""),
-        smaller=reader.parse("smaller", patterns.size_bytes, ""),
+        larger=reader.parse("larger", patterns.size_bytes),
+        smaller=reader.parse("smaller", patterns.size_bytes),
     )
     try:
         search = replace(search, root=paths.from_text(typed.get("root", "").strip() or "/"))
@@ -135,11 +136,13 @@ class Matcher:
 
     def __init__(self, search: Search, now_ms: int) -> None:
         self._search = search
-        self._whole_path = search.name_as is not MatchMode.GLOB and "/" in search.name
+        self._matches_whole_path = search.name_as is not MatchMode.GLOB and "/" in search.name
         self._matches_name = (
-            compile_name_matcher(search.name, search.name_as, case=search.case) if search.name else None
+            compile_name_matcher(search.name, search.name_as, case_sensitive=search.case) if search.name else None
         )
-        self._find_in_data = compile_data_finder(search.data, search.data_as, case=search.case) if search.data else None
+        self._find_in_data = (
+            compile_data_finder(search.data, search.data_as, case_sensitive=search.case) if search.data else None
+        )
         self._since = now_ms - search.newer if search.newer is not None else None
         self._until = now_ms - search.older if search.older is not None else None
 
@@ -147,7 +150,7 @@ class Matcher:
         """Return the indexes of the paths whose name matches. Text with a slash is matched against the whole path."""
         if self._matches_name is None:
             return list(range(len(znode_paths)))
-        names = znode_paths if self._whole_path else [path.rpartition("/")[2] for path in znode_paths]
+        names = znode_paths if self._matches_whole_path else [path.rpartition("/")[2] for path in znode_paths]
         return [index for index, name in enumerate(names) if self._matches_name(name)]
 
     def rest(self, value: bytes | None, stat: ZnodeStat) -> dict[str, Any] | None:
@@ -156,23 +159,34 @@ class Matcher:
         if details is None or self._find_in_data is None:
             return details
         span = self._find_in_data(value) if value else None
-        return None if value is None or span is None else details | {"excerpt": excerpt(value, *span)}
+        if value is None or span is None:
+            return None
+        return details | {"excerpt": excerpt(value, *span)}
 
     def may_be_inside(self, value: bytes | None, stat: ZnodeStat) -> bool:
-        """Return whether the value may contain a match in compressed data, so that `inside` is worth calling."""
-        return bool(self._find_in_data is not None and value and may_be_packed(value) and self.stat(stat) is not None)
+        """Return whether the value may contain a match in compressed data, so that it's worth decompressing."""
+        if self._find_in_data is None or not value:
+            return False
+        return may_be_packed(value) and self.stat(stat) is not None
 
     def inside(self, value: bytes, stat: ZnodeStat) -> tuple[dict[str, Any] | None, int]:
-        """Like `rest`, but for decompressed data (within the usual limits). Also returns how many bytes were
-        decompressed. This may take about 10 ms. Raises Failed.
+        """Match a znode's decompressed data and its stat. This may take about 10 ms. Raises Failed.
+
+        Returns the details of the match or None, and how many bytes were decompressed.
         """
+        layers, content, _ = run_limited(open_packings, value)
+        decompressed_bytes = sum(layer.size for layer in layers)
+        if not layers or self._find_in_data is None:
+            return None, decompressed_bytes
+
         details = self.stat(stat)
-        opened, content, _ = run_limited(open_packings, value)
-        size = sum(step.size for step in opened)
-        span = self._find_in_data(content) if opened and self._find_in_data is not None else None
+        span = self._find_in_data(content)
         if details is None or span is None:
-            return None, size
-        return details | {"excerpt": excerpt(content, *span), "packed": [step.name for step in opened]}, size
+            return None, decompressed_bytes
+
+        details["excerpt"] = excerpt(content, *span)
+        details["packed"] = [layer.name for layer in layers]
+        return details, decompressed_bytes
 
     def stat(self, stat: ZnodeStat) -> dict[str, Any] | None:
         """Return the details of a match that come from the stat; None if the stat doesn't match."""
@@ -202,13 +216,17 @@ class Matcher:
 
 def excerpt(value: bytes, start: int, end: int) -> dict[str, str]:
     r"""Return a match with some context. Bytes that aren't UTF-8 are shown as \xNN."""
-    end = min(end, start + 4 * AROUND_BYTES)
-    before, behind = max(0, start - AROUND_BYTES), end + AROUND_BYTES
-    return {
-        "before": ("…" if before else "") + _decode(value[before:start]),
-        "match": _decode(value[start:end]),
-        "behind": _decode(value[end:behind]) + ("…" if behind < len(value) else ""),
-    }
+    end = min(end, start + 4 * EXCERPT_CONTEXT_BYTES)
+    context_start = max(0, start - EXCERPT_CONTEXT_BYTES)
+    context_end = end + EXCERPT_CONTEXT_BYTES
+
+    text_before = _decode(value[context_start:start])
+    if context_start > 0:
+        text_before = f"…{text_before}"
+    text_behind = _decode(value[end:context_end])
+    if context_end < len(value):
+        text_behind = f"{text_behind}…"
+    return {"before": text_before, "match": _decode(value[start:end]), "behind": text_behind}
 
 
 def _decode(part: bytes) -> str:
@@ -245,11 +263,12 @@ class SearchJob(CrawlJob):
             path = batch.paths[index]
             hit: dict[str, Any] = {"cluster": part.name, "path": path, "children": batch.children[index]}
             if self.search.needs_data:
-                value, stat = batch.data[index], batch.stats[index]
+                value = batch.data[index]
+                stat = batch.stats[index]
                 details = matcher.rest(value, stat)
                 if details is None:
                     if value and matcher.may_be_inside(value, stat):
-                        part.packed.append((hit, value, stat))
+                        part.packed.append(CompressedCandidate(hit, value, stat))
                     continue
                 hit |= details
             self._add_hit(part, hit)
@@ -263,12 +282,13 @@ class SearchJob(CrawlJob):
                 return
             hit, value, stat = part.packed[0]
             try:
-                details, size = await asyncio.to_thread(self._matcher.inside, value, stat)
+                details, decompressed_bytes = await asyncio.to_thread(self._matcher.inside, value, stat)
             except Failed:
-                details, size = None, 0
+                details = None
+                decompressed_bytes = 0
                 part.unopened += 1  # it may contain a match
             del part.packed[0]
-            self.opened_bytes += size
+            self.opened_bytes += decompressed_bytes
             if details is not None:
                 self._add_hit(part, hit | details)
 

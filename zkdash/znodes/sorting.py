@@ -17,8 +17,8 @@ from typing import Any, TypeVar
 
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import cancel
-from zkdash.znodes.pages import KEYS, ListingCache, Page, Sort, Version, find_page_after
-from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.pages import KEYS, ListingCache, Page, Sort, Version, sort_by_sequence
+from zkdash.znodes.reader import ClusterReader, DataAnswer
 from zkdash.zookeeper import paths
 
 T = TypeVar("T")
@@ -30,7 +30,7 @@ AT_ONCE_S = 1.0
 """How long a page waits for sorting to finish before it shows the progress instead."""
 ABANDON_AFTER_S = 10.0
 """Sorting stops if nobody has asked for its progress for this long."""
-Done = Callable[["Unsorted", tuple[str, ...]], None]
+OnSorted = Callable[["Unsorted", tuple[str, ...]], None]
 LATER_S = 0.2
 """How long sorting is delayed, so that it doesn't slow down the first page."""
 AT_ONCE = 150_000
@@ -38,24 +38,33 @@ AT_ONCE = 150_000
 
 
 def sort_in_steps(items: Sequence[T], key: Callable[[T], Any] | None = None) -> list[T]:
-    """Return the same as `sorted`, but in short steps: sort parts, split all of them at the same values, and merge the
-    matching pieces.
-    """
+    """Return the same as `sorted`, but in short steps."""
+    # Parts are sorted one by one, and then all are split at the same pivots. The pieces between two pivots make up a
+    # bucket of about the size of a part, and the sorted buckets follow each other.
     if len(items) <= PART:
         return sorted(items, key=key)  # type: ignore[type-var,arg-type]  # like sorted, raises if not comparable
 
     sort_key: Callable[[T], Any] = key if key is not None else lambda item: item
     parts = [sorted(items[start : start + PART], key=sort_key) for start in range(0, len(items), PART)]
-    samples = sorted(sort_key(part[at]) for part in parts for at in range(0, len(part), PART // SAMPLES))
-    pivots = samples[SAMPLES::SAMPLES]
-    cuts = [[0, *(bisect_left(part, pivot, key=key) for pivot in pivots), len(part)] for part in parts]
 
-    ordered: list[T] = []
+    sample_keys: list[Any] = []
+    for part in parts:
+        sample_keys += map(sort_key, part[:: PART // SAMPLES])
+    pivots = sorted(sample_keys)[SAMPLES::SAMPLES]
+
+    boundaries_of_parts = []
+    for part in parts:
+        pivot_positions = [bisect_left(part, pivot, key=key) for pivot in pivots]
+        boundaries_of_parts.append([0, *pivot_positions, len(part)])
+
+    sorted_items: list[T] = []
     for index in range(len(pivots) + 1):
-        bucket = [item for part, cut in zip(parts, cuts, strict=True) for item in part[cut[index] : cut[index + 1]]]
+        bucket = []
+        for part, boundaries in zip(parts, boundaries_of_parts, strict=True):
+            bucket += part[boundaries[index] : boundaries[index + 1]]
         bucket.sort(key=key)
-        ordered += bucket
-    return ordered
+        sorted_items += bucket
+    return sorted_items
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,13 +101,19 @@ class Sorting:
         sign = -1 if self.sort.down else 1
         began = now_ms()
 
+        def to_sort_key(answer: DataAnswer) -> int:
+            if isinstance(answer, Exception):
+                return -sign
+            _, stat = answer
+            return sign * measure(stat)
+
         keys = array("q")
         while self.done < len(self.names):
             if time.monotonic() - self.asked_at > ABANDON_AFTER_S:
                 return None
             batch = self.names[self.done : self.done + reads.size]
-            results = await reads.data([paths.join(self.path, name) for name in batch])
-            keys.extend(sign * (-1 if isinstance(result, Exception) else measure(result[1])) for result in results)
+            answers = await reads.data([paths.join(self.path, name) for name in batch])
+            keys.extend(map(to_sort_key, answers))
             self.done += len(batch)
         return Sorted(await asyncio.to_thread(self._sort_names, keys), began)
 
@@ -115,7 +130,7 @@ class Sorter:
     """Sorts children, caches the results for a short time, and runs identical requests only once."""
 
     def __init__(self) -> None:
-        self._cache = ListingCache(keep_s=SORTED_TTL_S)
+        self._cache = ListingCache(ttl_s=SORTED_TTL_S)
         self._read_at_by_key: dict[Hashable, int] = {}
         self._running: dict[Hashable, tuple[Sorting, asyncio.Task[Sorted | None]]] = {}
 
@@ -128,51 +143,67 @@ class Sorter:
 
         Raises ClusterUnavailable.
         """
-        kept = self._cache.get(key, version)
-        if kept is not None:
-            return Sorted(kept, self._read_at_by_key[key])
+        cached_names = self._cache.get(key, version)
+        if cached_names is not None:
+            return Sorted(cached_names, at=self._read_at_by_key[key])
+
         if key not in self._running:
             task = asyncio.create_task(self._sort_and_cache(key, version, sorting))
             self._running[key] = sorting, task
         running, task = self._running[key]
         running.asked_at = time.monotonic()
+
         await asyncio.wait((task,), timeout=AT_ONCE_S)
-        done = task.result() if task.done() and not task.cancelled() else None
-        return done if done is not None else SortingProgress(running.done, len(running.names))
+        result = task.result() if task.done() and not task.cancelled() else None
+        if result is None:
+            return SortingProgress(done=running.done, total=len(running.names))
+        return result
 
     async def _sort_and_cache(self, key: Hashable, version: Version, sorting: Sorting) -> Sorted | None:
         try:
-            done = await sorting.run()
-            if done is not None:
-                self._cache.put(key, version, done.names)
-                self._read_at_by_key = {
-                    kept: at for kept, at in self._read_at_by_key.items() if kept in self._cache
-                } | {key: done.at}
-            return done
+            result = await sorting.run()
         finally:
             del self._running[key]
 
+        if result is not None:
+            self._cache.put(key, version, result.names)
+            self._forget_times_of_evicted()
+            self._read_at_by_key[key] = result.at
+        return result
+
+    def _forget_times_of_evicted(self) -> None:
+        self._read_at_by_key = {key: at for key, at in self._read_at_by_key.items() if key in self._cache}
+
 
 class Unsorted:
-    """The unsorted children of a znode at a `version`. `done` is called with this object and the sorted names.
+    """The unsorted children of a znode at a `version`. `on_sorted` is called with this object and the sorted names.
 
     Sorting runs on a thread, after LATER_S or as soon as somebody needs it.
     """
 
-    def __init__(self, names: Sequence[str], version: Version, done: Done) -> None:
+    def __init__(self, names: Sequence[str], version: Version, on_sorted: OnSorted) -> None:
         self.version = version
         self._names = names
-        self._done = done
+        self._on_sorted = on_sorted
         self._task: asyncio.Task[tuple[str, ...]] | None = None
         self._timer = asyncio.get_running_loop().call_later(LATER_S, self._start_sorting)
 
     async def first(self, limit: int) -> Page:
         """Return the first page without sorting the rest."""
-        names, few = self._names, len(self._names) <= AT_ONCE
-        shown = heapq.nsmallest(limit, names) if few else await asyncio.to_thread(heapq.nsmallest, limit, names)
-        page = find_page_after(shown, "", limit)
-        more = shown[-1] if len(names) > len(shown) else None
-        return Page(page.names, 0, len(names), len(names), more, None)
+        total = len(self._names)
+        if total <= AT_ONCE:
+            first_names = heapq.nsmallest(limit, self._names)
+        else:
+            first_names = await asyncio.to_thread(heapq.nsmallest, limit, self._names)
+
+        return Page(
+            names=sort_by_sequence(tuple(first_names)),
+            start=0,
+            matching=total,
+            total=total,
+            next=first_names[-1] if total > len(first_names) else None,
+            previous=None,
+        )
 
     async def in_order(self) -> tuple[str, ...]:
         """Return all names, sorted."""
@@ -196,5 +227,5 @@ class Unsorted:
 
     async def _sort(self) -> tuple[str, ...]:
         names = tuple(await asyncio.to_thread(sort_in_steps, self._names))
-        self._done(self, names)
+        self._on_sorted(self, names)
         return names

@@ -13,7 +13,7 @@ from kazoo.security import ACL
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
 PERMISSIONS = ((1, "read"), (2, "write"), (4, "create children"), (8, "delete children"), (16, "administer"))
-ALL = 31
+ALL_PERMISSIONS = 31
 HIDDEN = "hidden"
 SEQUENTIAL = re.compile(r"(?<!\d)\d{10}\Z", re.ASCII)
 """The suffix of sequential znodes: a counter with the format %010d. Longer numbers are probably times."""
@@ -27,7 +27,7 @@ def decoded_url(name: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class AclEntry:
-    """An ACL entry that grants `who` the permissions `may`. `scheme` and `id` are as stored, without secrets."""
+    """An ACL entry that grants `grantee` these `permissions`. `scheme` and `id` are as stored, without secrets."""
 
     who: str
     may: tuple[str, ...]
@@ -39,8 +39,10 @@ class AclEntry:
         """The entry as a sentence, such as "Anyone may read, write and administer"."""
         if not self.may:
             return f"{self.who} has no permissions."
-        *first, last = self.may
-        return f"{self.who} may {', '.join(first)} and {last}." if first else f"{self.who} may {last}."
+        *others, last = self.may
+        if others:
+            return f"{self.who} may {', '.join(others)} and {last}."
+        return f"{self.who} may {last}."
 
 
 def describe_acl(acls: Iterable[ACL]) -> tuple[AclEntry, ...]:
@@ -85,19 +87,19 @@ def _describe_identity(scheme: str, identity: str) -> str:
 
 
 def _describe_permissions(permissions: int) -> tuple[str, ...]:
-    words = [word for bit, word in PERMISSIONS if permissions & bit]
-    unknown = permissions & ~ALL
-    if unknown:
-        words.append(f"use the unknown permission 0x{unknown & 0xFFFF_FFFF:x}")
-    return tuple(words)
+    descriptions = [description for bit, description in PERMISSIONS if permissions & bit]
+    unknown_bits = permissions & ~ALL_PERMISSIONS
+    if unknown_bits:
+        descriptions.append(f"use the unknown permission 0x{unknown_bits & 0xFFFF_FFFF:x}")
+    return tuple(descriptions)
 
 
 @dataclass(frozen=True, slots=True)
 class ZnodeSummary:
     """The summary of a znode in a list. `kind` is "ephemeral" or "". `stat` is None if it's unknown.
 
-    `start` is the beginning of its data; "" if it wasn't requested or isn't text. If `is_refused`, its ACL doesn't let
-    zkdash read it.
+    `preview` is the beginning of its data; "" if it wasn't requested or isn't text. If `is_refused`, its ACL doesn't
+    let zkdash read it.
     """
 
     kind: str
@@ -130,10 +132,10 @@ class ZnodeSummary:
         return ", ".join(parts)
 
 
-def look(name: str, stat: ZnodeStat | None, start: str = "") -> ZnodeSummary:
+def look(name: str, stat: ZnodeStat | None, preview: str = "") -> ZnodeSummary:
     """Summarise a znode from its name, its stat and the start of its data."""
     kind = "ephemeral" if stat is not None and is_ephemeral(stat.ephemeralOwner) else ""
-    return ZnodeSummary(kind, bool(SEQUENTIAL.search(name)), stat, start)
+    return ZnodeSummary(kind=kind, sequential=bool(SEQUENTIAL.search(name)), stat=stat, start=preview)
 
 
 @dataclass(frozen=True, slots=True)

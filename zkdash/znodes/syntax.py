@@ -13,40 +13,43 @@ from zkdash.znodes.data_view import UNMARKED, DataView, Span, TextLine
 
 LEXERS = {"json": "json", "msgpack": "json", "cbor": "json", "yaml": "yaml", "xml": "xml", "properties": "properties"}
 """The name of Pygments' lexer for each view that has colours."""
-KEY, TEXT, CONSTANT, COMMENT = "syntax-key", "syntax-text", "syntax-constant", "syntax-comment"
-LOOKS = (
+KEY = "syntax-key"
+TEXT = "syntax-text"
+CONSTANT = "syntax-constant"
+COMMENT = "syntax-comment"
+STYLE_BY_TOKEN_PREFIX = (
     ("Token.Name", KEY),
     ("Token.Literal.Number", CONSTANT),
     ("Token.Keyword", CONSTANT),
     ("Token.Literal", TEXT),
     ("Token.Comment", COMMENT),
 )
-"""The look of Pygments' tokens by the beginning of their types. The first that fits counts."""
+"""The style of Pygments' tokens by the beginning of their types. The first that fits counts."""
 MAX_CHARS = 128 * 1024
 MAX_SPANS = 12_000
 """A page with more characters or spans has no colours, because browsers would need too long for it."""
-QUICK_CHARS = 2048
+MAX_QUICK_JSON_CHARS = 2048
 """JSON up to this length is coloured at once: its lexer, unlike the others, is sure to take linear time."""
 
 
-async def add_colours(shown: DataView) -> DataView:
+async def add_colours(view: DataView) -> DataView:
     """Return the data with syntax colours; without them if its format has none, or a limit is exceeded."""
-    lexer = LEXERS.get(shown.view)
-    if lexer is None or shown.sheet is None:
-        return shown
-    lines = shown.sheet.lines
+    lexer = LEXERS.get(view.view)
+    if lexer is None or view.sheet is None:
+        return view
+    lines = view.sheet.lines
     length = sum(len(span.text) for line in lines for span in line.spans)
     if length > MAX_CHARS:
-        return shown
+        return view
 
-    if lexer == "json" and length <= QUICK_CHARS:
+    if lexer == "json" and length <= MAX_QUICK_JSON_CHARS:
         lines = coloured(lines, lexer)
     else:
         try:
             lines = await asyncio.to_thread(_colour_within_limits, lines, lexer)
         except Unavailable:
-            return shown
-    return replace(shown, sheet=replace(shown.sheet, lines=lines))
+            return view
+    return replace(view, sheet=replace(view.sheet, lines=lines))
 
 
 @lru_cache(16)
@@ -61,9 +64,9 @@ def _colour_within_limits(lines: tuple[TextLine, ...], lexer: str) -> tuple[Text
 
 
 def coloured(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
-    """Return the lines with colours. Matches and invisible characters keep their own look."""
+    """Return the lines with colours. Matches and invisible characters keep their own style."""
     text = "".join("".join(span.text for span in line.spans) + "\n" for line in lines)
-    looks = _find_character_styles(text, lexer)
+    styles = _find_character_styles(text, lexer)
 
     coloured_lines = []
     start = 0
@@ -71,7 +74,7 @@ def coloured(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
         spans: list[Span] = []
         for span in line.spans:
             end = start + len(span.text)
-            spans += _split_by_style(span.text, looks[start:end]) if span.look == UNMARKED else [span]
+            spans += _split_by_style(span.text, styles[start:end]) if span.look == UNMARKED else [span]
             start = end
         coloured_lines.append(replace(line, spans=tuple(spans)))
         start += len("\n")
@@ -80,24 +83,24 @@ def coloured(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
 
 
 def _find_character_styles(text: str, lexer: str) -> list[str]:
-    from pygments.lexers import get_lexer_by_name  # not needed until somebody looks at data
+    from pygments.lexers import get_lexer_by_name  # not needed until somebody styles at data
 
-    looks = [UNMARKED] * len(text)
+    styles = [UNMARKED] * len(text)
     for start, token_type, token in get_lexer_by_name(lexer).get_tokens_unprocessed(text):
-        looks[start : start + len(token)] = [_find_token_style(token_type)] * len(token)
-    return looks
+        styles[start : start + len(token)] = [_find_token_style(token_type)] * len(token)
+    return styles
 
 
 @lru_cache(256)
 def _find_token_style(token_type: object) -> str:
-    return next((look for prefix, look in LOOKS if str(token_type).startswith(prefix)), UNMARKED)
+    return next((style for prefix, style in STYLE_BY_TOKEN_PREFIX if str(token_type).startswith(prefix)), UNMARKED)
 
 
-def _split_by_style(text: str, looks: Sequence[str]) -> list[Span]:
+def _split_by_style(text: str, styles: Sequence[str]) -> list[Span]:
     spans = []
     start = 0
-    for look, same in groupby(looks):
-        end = start + len(list(same))
-        spans.append(Span(text[start:end], look))
+    for style, run in groupby(styles):
+        end = start + len(list(run))
+        spans.append(Span(text[start:end], style))
         start = end
     return spans

@@ -10,6 +10,7 @@ import heapq
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
+from operator import itemgetter
 
 from kazoo.protocol.states import ZnodeStat
 
@@ -21,10 +22,14 @@ from zkdash.zookeeper import paths
 from zkdash.zookeeper.crawl import Batch
 
 KEPT = 20_000
-SHOWN = 100
-MANY_CHILDREN, MANY_CREATED = 3_000, 1 << 30
+MAX_LISTED_CHILDREN = 100
+MIN_CROWDED_CHILDREN = 3_000
+MIN_CROWDED_CREATIONS = 1 << 30
 """A parent is crowded if it has, or has ever had, at least so many children."""
-TOP = 20
+RANKING_SIZE = 20
+EMPTY_LIST_BYTES = 88
+"""The size of an answer that lists no children."""
+NAME_LENGTH_BYTES = 4
 USAGE_COUNTED: Topic[[str, str, Iterable[CrowdedParent]]] = Topic("Usage.counted!")
 """A subtree was counted: the cluster, its root, and its znodes with very many children."""
 
@@ -66,7 +71,9 @@ class UsageJob(CrawlJob):
     async def take(self, part: Part, batch: Batch) -> None:
         usage = self.usage
         for path, stat in zip(batch.paths, batch.stats, strict=True):
-            usage.see(path, stat.dataLength, stat.numChildren, is_ephemeral(stat.ephemeralOwner))
+            usage.see(
+                path, size=stat.dataLength, children=stat.numChildren, ephemeral=is_ephemeral(stat.ephemeralOwner)
+            )
             usage.track_crowding(path, stat)
 
     async def work(self) -> None:
@@ -76,7 +83,7 @@ class UsageJob(CrawlJob):
                 self._publish(part)
 
     def _publish(self, part: Part) -> None:
-        count = CountedSubtree(
+        counted = CountedSubtree(
             cluster=part.cluster.name,
             root=self.root,
             crowded=tuple(self.usage.crowded.values()),
@@ -86,8 +93,8 @@ class UsageJob(CrawlJob):
             unread=part.denied + part.too_large,
         )
         bus = part.cluster._cluster.bus
-        bus.publish(USAGE_COUNTED, count.cluster, count.root, count.crowded)
-        bus.publish(SUBTREE_COUNTED, count)
+        bus.publish(USAGE_COUNTED, counted.cluster, counted.root, counted.crowded)
+        bus.publish(SUBTREE_COUNTED, counted)
 
 
 def _can_see_all_children(cluster: ClusterReader, path: str) -> bool:
@@ -123,15 +130,21 @@ class CrowdedParent:
     path: str
     next_number: int
     created_at: int
-    list_bytes: int = 88
+    list_bytes: int = EMPTY_LIST_BYTES
     numbered: bool = False
     newest_at: int = 0
+
+
+def _sort_ranking(ranking: Iterable[tuple[int, str]]) -> list[tuple[int, str]]:
+    """Sort pairs of a number and a path: the largest number first, and equal ones by path."""
+    by_path = sorted(ranking, key=itemgetter(1))
+    return sorted(by_path, key=itemgetter(0), reverse=True)
 
 
 class Top:
     """Keeps the largest numbers and their paths."""
 
-    def __init__(self, size: int = TOP) -> None:
+    def __init__(self, size: int = RANKING_SIZE) -> None:
         self._size = size
         self._heap: list[tuple[int, str]] = []
 
@@ -144,7 +157,7 @@ class Top:
 
     def sorted(self) -> list[tuple[int, str]]:
         """Return (number, path), largest first, and sorted by path if numbers are equal."""
-        return sorted(self._heap, key=lambda entry: (-entry[0], entry[1]))
+        return _sort_ranking(self._heap)
 
 
 @dataclass(slots=True)
@@ -163,7 +176,8 @@ class Usage:
     _ephemerals_by_parent: dict[str, int] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        self.total, self.others = SubtreeTotals(self.root), SubtreeTotals("")
+        self.total = SubtreeTotals(self.root)
+        self.others = SubtreeTotals("")
 
     def see(self, path: str, size: int, children: int, ephemeral: bool) -> None:
         """Add a znode to the totals."""
@@ -181,44 +195,46 @@ class Usage:
             self.own_bytes = size
             return
 
-        start = len(self.root) + 1 if self.root != "/" else 1
-        end = path.find("/", start)
-        name = path[start:] if end < 0 else path[start:end]
+        name_start = len(self.root) + 1 if self.root != "/" else 1
+        name_end = path.find("/", name_start)
+        child_name = path[name_start:] if name_end < 0 else path[name_start:name_end]
 
-        subtree = self._totals_by_child.get(name)
+        subtree = self._totals_by_child.get(child_name)
         if subtree is None:
-            subtree = self._totals_by_child[name] = SubtreeTotals(name)
+            subtree = self._totals_by_child[child_name] = SubtreeTotals(child_name)
         subtree.znodes += 1
         subtree.bytes += size
         subtree.ephemerals += ephemeral
-        if end < 0:
+        if name_end < 0:  # it's the child itself
             subtree.has_children = children > 0
         if len(self._totals_by_child) > KEPT:
-            self._prune()
+            self._combine_smaller_half()
 
     def track_crowding(self, path: str, stat: ZnodeStat) -> None:
         """Add a znode to its parent if that is crowded, and find out whether it's crowded itself."""
         if self.crowded and (parent := self.crowded.get(paths.parent(path) or "")) is not None:
             name = path.rpartition("/")[2]
-            parent.list_bytes += 4 + len(name.encode(errors="replace"))
+            parent.list_bytes += NAME_LENGTH_BYTES + len(name.encode(errors="replace"))
             parent.numbered |= SEQUENTIAL.search(name) is not None
             parent.newest_at = max(parent.newest_at, stat.ctime)
 
-        number = next_sequence_number(stat)
-        if stat.numChildren >= MANY_CHILDREN or number >= MANY_CREATED:
-            self.crowded[path] = CrowdedParent(path, number, stat.ctime)
+        next_number = next_sequence_number(stat)
+        if stat.numChildren >= MIN_CROWDED_CHILDREN or next_number >= MIN_CROWDED_CREATIONS:
+            self.crowded[path] = CrowdedParent(path, next_number, stat.ctime)
 
-    def largest(self, by: str = "bytes") -> list[SubtreeTotals]:
-        """Return up to SHOWN of the largest children by "bytes", "znodes" or "ephemerals"."""
+    def largest(self, unit: str = "bytes") -> list[SubtreeTotals]:
+        """Return up to MAX_LISTED_CHILDREN of the largest children by "bytes", "znodes" or "ephemerals"."""
         return heapq.nsmallest(
-            SHOWN, self._totals_by_child.values(), key=lambda subtree: (-getattr(subtree, by), subtree.name)
+            MAX_LISTED_CHILDREN,
+            self._totals_by_child.values(),
+            key=lambda subtree: (-getattr(subtree, unit), subtree.name),
         )
 
-    def rest(self, shown: Iterable[SubtreeTotals]) -> SubtreeTotals:
-        """Return the combined totals of all children that aren't in `shown`, without the root's own data."""
+    def rest(self, listed_children: Iterable[SubtreeTotals]) -> SubtreeTotals:
+        """Return the combined totals of all children that aren't in `listed_children`, without the root's own data."""
         total = self.total
         rest = SubtreeTotals("", max(total.znodes - 1, 0), total.bytes - self.own_bytes, total.ephemerals)
-        for subtree in shown:
+        for subtree in listed_children:
             rest.znodes -= subtree.znodes
             rest.bytes -= subtree.bytes
             rest.ephemerals -= subtree.ephemerals
@@ -231,25 +247,23 @@ class Usage:
 
     def most_ephemerals(self) -> list[tuple[int, str]]:
         """Return the parents with the largest numbers of ephemeral znodes: (number, parent path)."""
-        return sorted(
-            ((count, path) for path, count in self._ephemerals_by_parent.items()),
-            key=lambda entry: (-entry[0], entry[1]),
-        )[:TOP]
+        ranking = [(count, parent) for parent, count in self._ephemerals_by_parent.items()]
+        return _sort_ranking(ranking)[:RANKING_SIZE]
 
-    def _count_ephemeral(self, path: str) -> None:
-        self._ephemerals_by_parent[path] = self._ephemerals_by_parent.get(path, 0) + 1
-        if len(self._ephemerals_by_parent) > KEPT:
-            self._ephemerals_by_parent = dict(
-                heapq.nlargest(KEPT // 2, self._ephemerals_by_parent.items(), key=lambda entry: entry[1])
-            )
+    def _count_ephemeral(self, parent: str) -> None:
+        counts = self._ephemerals_by_parent
+        counts[parent] = counts.get(parent, 0) + 1
+        if len(counts) > KEPT:
+            larger_half = heapq.nlargest(KEPT // 2, counts, key=counts.__getitem__)
+            self._ephemerals_by_parent = {path: counts[path] for path in larger_half}
 
-    def _prune(self) -> None:
+    def _combine_smaller_half(self) -> None:
         """Combine the smaller half, starting with leaf znodes, whose totals won't grow."""
-        ordered = sorted(
+        smallest_first = sorted(
             self._totals_by_child.values(),
             key=lambda subtree: (subtree.has_children, max(subtree.bytes, subtree.znodes)),
         )
-        for subtree in ordered[: KEPT // 2]:
+        for subtree in smallest_first[: KEPT // 2]:
             self.others.add(subtree)
             self.others_count += 1
             del self._totals_by_child[subtree.name]

@@ -22,18 +22,18 @@ from zkdash.zookeeper import ReplyTooLarge, paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 
 DENIED = "no read permission"
-AHEAD = 2000
+MAX_ENTRIES_AHEAD = 2000
 """How many znodes may be read ahead."""
 AHEAD_BYTES = 4 << 20
 """Once this much data has been read ahead, only the znode that is needed next is read."""
-BATCH_BYTES = 1 << 20
+MAX_BATCH_BYTES = 1 << 20
 """A batch ends as soon as its data reaches this size."""
 
 
 @dataclass(slots=True)
 class WalkedZnode:
     """A znode of the walk. `value` and `stat` are None if data wasn't requested, or if it couldn't be read;
-    `trouble` then says why.
+    `read_error` then says why.
     """
 
     path: str
@@ -45,34 +45,41 @@ class WalkedZnode:
 
 @dataclass(slots=True, eq=False)
 class _Entry:
-    node: WalkedZnode
-    ready: bool = False
-    skip: bool = False
-    gone: bool = False
-    child_names: list[str] | None = None
-    at: int = 0
-    ahead: deque[_Entry] = field(default_factory=deque)
+    """A znode that the walk has reached or read ahead."""
 
-    @property
-    def done(self) -> bool:
-        return self.child_names is not None and self.at == len(self.child_names) and not self.ahead
+    znode: WalkedZnode
+    is_ready: bool = False
+    """Whether it has been read, and is waiting to be returned."""
+    was_returned_earlier: bool = False
+    """Whether it's only visited because the walk resumes below it."""
+    is_deleted: bool = False
+    child_names: list[str] | None = None
+    """None until they have been read."""
+    next_child_index: int = 0
+    children_ahead: deque[_Entry] = field(default_factory=deque)
+
+
+async def _sort_names(names: list[str]) -> list[str]:
+    if len(names) <= sorting.PART:
+        return sorted(names)
+    return await asyncio.to_thread(sorting.sort_in_steps, names)
 
 
 class TreeWalk:
     """A walk over `root` and its subtree, starting after the path `after`.
 
     It counts the znodes that it couldn't read: `denied` by ACLs, `too_large`, or `gone` during the walk.
-    `at` is the last returned path.
+    `last_path` is the last returned path.
     """
 
     def __init__(self, reads: BulkReads, root: str, *, data: bool, acls: bool = False, after: str = "") -> None:
         self._reads = reads
-        self._data = data or acls
-        self._acls = acls
+        self._needs_data = data or acls
+        self._needs_acls = acls
         self._root = root
-        self._after = after
-        self._ahead = 0
-        self._ahead_bytes = 0
+        self._resume_after = after
+        self._entries_ahead = 0
+        self._bytes_ahead = 0
         self.at = after
         self.seen = 0
         self.denied = 0
@@ -84,66 +91,64 @@ class TreeWalk:
 
         After ClusterUnavailable, calling it again continues where it stopped.
         """
-        self._after = self.at
-        self._ahead = 0
-        self._ahead_bytes = 0
-        top = _Entry(WalkedZnode(self._root), skip=bool(self._after))
-        stack = [top]
-        await self._read([top])
-        if top.gone:
+        self._resume_after = self.at
+        self._entries_ahead = 0
+        self._bytes_ahead = 0
+        root_entry = _Entry(WalkedZnode(self._root), was_returned_earlier=bool(self._resume_after))
+        stack = [root_entry]
+        await self._read_entries([root_entry])
+        if root_entry.is_deleted:
             if self.seen:
                 return  # it was deleted while the cluster wasn't available
             raise NoNodeError
-        if top.node.trouble == DENIED:
+        if root_entry.znode.trouble == DENIED:
             raise NoAuthError
 
         while stack:
             while batch := self._take_ready(stack):
                 yield batch
             if stack:
-                await self._read(list(self._find_next_to_read(stack)))
+                await self._read_entries(list(self._find_next_to_read(stack)))
 
     def _take_ready(self, stack: list[_Entry]) -> list[WalkedZnode]:
-        """Return the next znodes that are ready, up to BATCH_BYTES. `stack` leads to the znode after them."""
-        out: list[WalkedZnode] = []
-        size = 0
-        while stack and size < BATCH_BYTES:
-            here = stack[-1]
-            if here.ready:
-                here.ready = False
-                self._ahead_bytes -= len(here.node.value or b"")
-                if self._add_to_batch(here, out):
-                    size += len(here.node.value or b"")
-            if here.child_names is None:
-                break
-            if here.ahead:
-                if not here.ahead[0].ready:
-                    break
-                stack.append(here.ahead.popleft())
-                self._ahead -= 1
-            elif here.at < len(here.child_names):
-                break
-            else:
-                stack.pop()
-        return out
+        """Return the next znodes that are ready, up to MAX_BATCH_BYTES. `stack` leads to the znode after them."""
+        batch: list[WalkedZnode] = []
+        batch_bytes = 0
+        while stack and batch_bytes < MAX_BATCH_BYTES:
+            entry = stack[-1]
+            if entry.is_ready:
+                entry.is_ready = False
+                value_bytes = len(entry.znode.value or b"")
+                self._bytes_ahead -= value_bytes
+                if not entry.was_returned_earlier and not entry.is_deleted:
+                    self._count_returned(entry.znode)
+                    batch.append(entry.znode)
+                    batch_bytes += value_bytes
 
-    def _add_to_batch(self, entry: _Entry, out: list[WalkedZnode]) -> bool:
-        if entry.skip or entry.gone:
-            return False
+            if entry.child_names is None:
+                break  # its children must be listed first
+            if not entry.children_ahead and entry.next_child_index == len(entry.child_names):
+                stack.pop()  # its subtree is complete
+            elif entry.children_ahead and entry.children_ahead[0].is_ready:
+                stack.append(entry.children_ahead.popleft())
+                self._entries_ahead -= 1
+            else:
+                break  # its next child must be read first
+        return batch
+
+    def _count_returned(self, znode: WalkedZnode) -> None:
         self.seen += 1
-        self.at = entry.node.path
-        if entry.node.trouble == DENIED:
+        self.at = znode.path
+        if znode.trouble == DENIED:
             self.denied += 1
-        elif entry.node.trouble and entry.node.trouble != NOT_YOURS:
+        elif znode.trouble and znode.trouble != NOT_YOURS:
             self.too_large += 1
-        out.append(entry.node)
-        return True
 
     def _find_next_to_read(self, stack: Sequence[_Entry]) -> Iterator[_Entry]:
         """Yield as many entries as one request can read, in the order in which they are needed."""
         remaining = 1
-        if self._ahead_bytes < AHEAD_BYTES:
-            remaining = max(1, min(self._reads.size, AHEAD - self._ahead))
+        if self._bytes_ahead < AHEAD_BYTES:
+            remaining = max(1, min(self._reads.size, MAX_ENTRIES_AHEAD - self._entries_ahead))
 
         for ancestor in reversed(stack):
             for entry in self._find_next_below(ancestor):
@@ -153,82 +158,86 @@ class TreeWalk:
                     return
 
     def _find_next_below(self, entry: _Entry) -> Iterator[_Entry]:
+        """Yield the entries in a subtree that need reading. Those of further children are created as they are taken."""
         if entry.child_names is None:
             yield entry
             return
-        for znode in entry.ahead:
-            yield from self._find_next_below(znode)
-        while entry.at < len(entry.child_names):
-            name = entry.child_names[entry.at]
-            entry.at += 1
-            path = paths.join(entry.node.path, name)
-            fresh = _Entry(WalkedZnode(path), skip=self._is_before(path))
-            entry.ahead.append(fresh)
-            self._ahead += 1
-            yield fresh
 
-    def _is_before(self, path: str) -> bool:
-        return bool(self._after) and paths.is_within(self._after, path)
+        for child in entry.children_ahead:
+            yield from self._find_next_below(child)
 
-    async def _read(self, entries: list[_Entry]) -> None:
-        lacking_data = [entry for entry in entries if self._data and entry.node.stat is None]
-        lacking_children = [entry for entry in entries if not self._data or entry.node.stat is not None]
+        while entry.next_child_index < len(entry.child_names):
+            path = paths.join(entry.znode.path, entry.child_names[entry.next_child_index])
+            entry.next_child_index += 1
+            child = _Entry(WalkedZnode(path), was_returned_earlier=self._leads_to_resume_point(path))
+            entry.children_ahead.append(child)
+            self._entries_ahead += 1
+            yield child
+
+    def _leads_to_resume_point(self, path: str) -> bool:
+        return bool(self._resume_after) and paths.is_within(self._resume_after, path)
+
+    async def _read_entries(self, entries: list[_Entry]) -> None:
+        lacking_data = [entry for entry in entries if self._needs_data and entry.znode.stat is None]
+        lacking_children = [entry for entry in entries if not self._needs_data or entry.znode.stat is not None]
         if lacking_children:
             await self._read_children(lacking_children)
         if lacking_data:
             await self._read_data(lacking_data)
 
     async def _read_data(self, entries: list[_Entry]) -> None:
-        answers = await self._reads.data([entry.node.path for entry in entries])
+        answers = await self._reads.data([entry.znode.path for entry in entries])
         for entry, answer in zip(entries, answers, strict=True):
-            entry.ready = True
+            entry.is_ready = True
             if isinstance(answer, Exception):
-                self._fail(entry, answer)
+                self._note_failure(entry, answer)
                 continue
-            value, entry.node.stat = answer
-            entry.node.value = value
-            self._ahead_bytes += len(value or b"")
-            if entry.node.stat is UNSEEN:
-                entry.node.trouble = NOT_YOURS
-            if not entry.node.stat.numChildren:
+            value, entry.znode.stat = answer
+            entry.znode.value = value
+            self._bytes_ahead += len(value or b"")
+            if entry.znode.stat is UNSEEN:
+                entry.znode.trouble = NOT_YOURS
+            if not entry.znode.stat.numChildren:
                 entry.child_names = []
 
-        if self._acls:
-            await self._read_acls([entry for entry in entries if entry.node.stat is not None])
+        if self._needs_acls:
+            await self._read_acls([entry for entry in entries if entry.znode.stat is not None])
 
     async def _read_acls(self, entries: list[_Entry]) -> None:
-        answers = await self._reads.acls([entry.node.path for entry in entries])
+        answers = await self._reads.acls([entry.znode.path for entry in entries])
         for entry, acls in zip(entries, answers, strict=True):
-            entry.node.acls = None if isinstance(acls, Exception) else acls
+            entry.znode.acls = None if isinstance(acls, Exception) else acls
 
     async def _read_children(self, entries: list[_Entry]) -> None:
-        answers = await self._reads.children([entry.node.path for entry in entries])
+        answers = await self._reads.children([entry.znode.path for entry in entries])
         for entry, answer in zip(entries, answers, strict=True):
             if isinstance(answer, Exception):
-                self._fail(entry, answer)
+                self._note_failure(entry, answer)
             else:
-                few = len(answer) <= sorting.PART
-                names = sorted(answer) if few else await asyncio.to_thread(sorting.sort_in_steps, answer)
-                entry.child_names = self._skip_passed(entry.node.path, names)
-            if not self._data:
-                entry.ready = True
+                entry.child_names = self._skip_passed(entry.znode.path, await _sort_names(answer))
+            if not self._needs_data:
+                entry.is_ready = True
 
-    def _skip_passed(self, path: str, names: list[str]) -> list[str]:
-        """Return the names that the walk hasn't passed yet, without those before `after`."""
-        if not self._after or not (path == self._root or self._is_before(path)) or path == self._after:
+    def _skip_passed(self, parent: str, names: list[str]) -> list[str]:
+        """Return the names of the children that the walk hasn't passed yet."""
+        if not self._resume_after or parent == self._resume_after:
             return names
-        first_name = self._after.removeprefix(path if path != "/" else "").lstrip("/").split("/")[0]
+        if parent != self._root and not self._leads_to_resume_point(parent):
+            return names
+
+        path_below_parent = self._resume_after.removeprefix(parent).lstrip("/")
+        first_name, _, _ = path_below_parent.partition("/")
         return [name for name in names if name >= first_name]
 
-    def _fail(self, entry: _Entry, error: Exception) -> None:
+    def _note_failure(self, entry: _Entry, error: Exception) -> None:
         entry.child_names = []
         if isinstance(error, NoNodeError):
-            if not entry.node.stat:
-                entry.gone = True
+            if not entry.znode.stat:
+                entry.is_deleted = True
             self.gone += 1
         elif isinstance(error, NoAuthError):
-            entry.node.trouble = DENIED
+            entry.znode.trouble = DENIED
         elif isinstance(error, ReplyTooLarge):
-            entry.node.trouble = f"{error}"
+            entry.znode.trouble = f"{error}"
         else:
             raise error

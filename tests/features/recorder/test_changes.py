@@ -62,7 +62,7 @@ def test_watch_events_and_a_read_become_operations(
     kinds: list[ChangeKind], before: KnownZnode | None, now: ReadZnode | None, expected: list[tuple[str, int, bool]]
 ) -> None:
     found = derive_steps(kinds, before, now)
-    assert [(one.operation, one.writes, one.now is not None) for one in found] == expected
+    assert [(one.operation, one.writes, one.znode_after is not None) for one in found] == expected
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_sessions_of_servers_with_any_id_own_ephemeral_znodes(server_id: int) ->
 
 @pytest.mark.parametrize(("now", "session"), [(read(owner=7), 7), (read(1, owner=7), None), (read(), None)])
 def test_ephemeral_znode_was_created_by_its_owner(now: ReadZnode, session: int | None) -> None:
-    assert step_to_change("prod", "/a", Step(Operation.CREATE, now=now), 5).session == session
+    assert step_to_change("prod", "/a", Step(Operation.CREATE, znode_after=now), 5).session == session
 
 
 def test_flood_ends_after_a_minute() -> None:
@@ -128,8 +128,8 @@ def test_new_children_beyond_the_limit_wait_for_the_sample_or_are_counted() -> N
     assert sample.due_at == math.inf
     assert sample.create("/a/stays", "kept", 6)
     assert sample.create("/a/goes", "", 7)
-    assert sample.delete("/a/goes", known=False)
-    assert not sample.delete("/a/1", known=True)
+    assert sample.delete("/a/goes", was_recorded=False)
+    assert not sample.delete("/a/1", was_recorded=True)
     assert sample.held == {"/a/stays": "kept"}
     (counted,) = sample.counted.changes("prod", 9)
     assert (counted.path, counted.operation, counted.writes, counted.since) == ("/a", "children", 1, 6)

@@ -125,7 +125,7 @@ async def test_value_that_could_not_be_unpacked_counts_as_skipped(monkeypatch: p
     job = SearchJob(parse_search({"data": "needle"}).search, (container,))
     value = gzip.compress(b"needle" * 20)
 
-    await job.take(job.parts[0], Batch(["/a"], [0], [value], [stat(dataLength=len(value))], (), jobs.NOTHING))
+    await job.take(job.parts[0], Batch(["/a"], [0], [value], [stat(dataLength=len(value))], (), jobs.NO_PROGRESS))
     assert (job.parts[0].hits, job.parts[0].unopened) == (0, 1)
     job.close()
 
@@ -141,7 +141,7 @@ async def test_total_unpacked_size_of_a_search_is_limited(
     stats = [stat(dataLength=len(bomb))] * 10
     for first in (0, 10):
         paths = [f"/n{number}" for number in range(first, first + 10)]
-        await job.take(job.parts[0], Batch(paths, [0] * 10, [bomb] * 10, stats, (), jobs.NOTHING))
+        await job.take(job.parts[0], Batch(paths, [0] * 10, [bomb] * 10, stats, (), jobs.NO_PROGRESS))
     assert (job.parts[0].hits, job.parts[0].unopened, job.opened_bytes) == (3, 17, 12 * 1024 * 1024)
     assert "17 compressed values skipped" in fragment("znodes/_search_run.html", query=query, job=job, total=3)
     assert summarize_search(job)["unopened"] == 17

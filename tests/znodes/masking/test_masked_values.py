@@ -17,10 +17,10 @@ from tests.support.until import until
 from zkdash.common.worker import PROCESSES, SLOW_PROCESSES, run_limited_async
 from zkdash.config.masking import MaskingConfig
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.features.recorder.subtree import to_masked_rows
+from zkdash.features.recorder.masked_rows import to_masked_rows
 from zkdash.znodes.data_view import NOT_DECODED_NOW, TextPosition, show_async
 from zkdash.znodes.masking import HIDDEN, NOT_CHECKED, mask, masked_by
-from zkdash.znodes.masking.cache import KEPT_FROM_BYTES, THREADS, MaskedValues, on_masking_thread
+from zkdash.znodes.masking.cache import MIN_CACHED_BYTES, THREADS, MaskedValues, on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.zookeeper.observer import WriteKind, ZnodeWrite
 
@@ -29,7 +29,7 @@ OFF = MaskingRules(MaskingConfig(enabled=False))
 
 
 def value(of: str = "x") -> bytes:
-    return f"password={of}\n".encode() + b"a=1\n" * KEPT_FROM_BYTES
+    return f"password={of}\n".encode() + b"a=1\n" * MIN_CACHED_BYTES
 
 
 class Counted:
@@ -107,7 +107,7 @@ async def test_quick_values_do_not_wait_for_expensive_ones(monkeypatch: pytest.M
 
 @pytest.mark.long
 async def test_many_values_take_turns_with_other_callers(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zkdash.znodes.masking.cache.SLICE_S", 0)
+    monkeypatch.setattr("zkdash.znodes.masking.cache.TIME_SLICE_S", 0)
     values = MaskedValues()
     rows = [("/a", b"password=x")] * 500
     many = [asyncio.create_task(values.mask_all(rows, RULES)) for _ in range(THREADS)]

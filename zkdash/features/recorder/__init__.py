@@ -7,7 +7,7 @@ busy znodes, and `writers.py` asks the servers which client made them. `service.
 deletes old changes and reads recorded changes for pages.
 
 ZooKeeper's watches don't name the writer, and a znode may change several times before it's read. Missing details are
-recorded as unknown. Values are masked before they are stored.
+recorded as unknown. Values are masked before they are stored (`masked_rows.py`).
 
 `listening.py` does the same for clusters with the option `observer`, from the transactions themselves.
 """

@@ -8,10 +8,12 @@ from aiohttp import web
 
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.features.recorder.pages import FILTERS, RECORDER, ShownChange, read_changes, read_changes_query
+from zkdash.features.recorder.service import RecorderService
 from zkdash.web.api import Fields, Flag, Id, Keywords, Limit, SessionId, Time, ZnodePath, get, read_limit
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.data_view import for_json
+from zkdash.znodes.reader import ClusterReader
 
 
 class ChangedValue(Fields):
@@ -125,37 +127,52 @@ async def list_changes(request: web.Request) -> Changes:
 
     zkdash records the subtrees that the cluster's option `record` names.
     """
-    asked = Query(request)
-    asked.flag("only")
+    parameters = Query(request)
+    parameters.flag("only")  # rejects an invalid value
     cluster = require_cluster(request)
     query, problems = read_changes_query(cluster.name, request.query)
     if problems:
         raise web.HTTPBadRequest(text=" ".join(problems.values()))
+
     recorder = request.app[RECORDER]
-    recording = Recording(
+    recording = _describe_recording(recorder, cluster)
+    change_list = await read_changes(recorder, cluster, query, read_limit(parameters))
+    return Changes(
+        recording=recording,
+        changes=[to_change_json(row) for row in change_list.changes],
+        gaps=[ChangesGap.of(gap, **{"from": gap.since}, to=gap.until) for gap in change_list.gaps],
+        next=change_list.changes[-1].change.id if change_list.more else None,
+    )
+
+
+def _describe_recording(recorder: RecorderService, cluster: ClusterReader) -> Recording:
+    server = ""
+    problems = []
+    if cluster.may_see_all():
+        server = recorder.listening(cluster.name)
+        problems = recorder.trouble(cluster.name)
+
+    return Recording(
         paths=[path for path in cluster.config.record if cluster.may_list(path)],
         by="watches" if cluster.config.observer is None else "transactions",
-        server=(recorder.listening(cluster.name) if cluster.may_see_all() else "") or None,
-        problems=recorder.trouble(cluster.name) if cluster.may_see_all() else [],
+        server=server or None,
+        problems=problems,
     )
-    shown = await read_changes(recorder, cluster, query, read_limit(asked))
-    gaps = [ChangesGap.of(gap, **{"from": gap.since}, to=gap.until) for gap in shown.gaps]
-    more = shown.changes[-1].change.id if shown.more else None
-    listed = [to_change_json(change) for change in shown.changes]
-    return Changes(recording=recording, changes=listed, gaps=gaps, next=more)
 
 
-def to_change_json(shown: ShownChange) -> ChangeJson:
+def to_change_json(row: ShownChange) -> ChangeJson:
     """Return a change as JSON."""
-    change = shown.change
+    value_before = None
+    if row.before is not None and row.before.operation is not Operation.DELETE:
+        value_before = _to_changed_value(row.before)
+
+    change = row.change
     return ChangeJson.of(
         change,
         session_id=change.session,
         ephemeral_owner=change.owner,
         value=_to_changed_value(change),
-        before=None
-        if shown.before is None or shown.before.operation is Operation.DELETE
-        else _to_changed_value(shown.before),
+        before=value_before,
     )
 
 

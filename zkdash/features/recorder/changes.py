@@ -6,11 +6,12 @@ import enum
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, TypeAlias
 
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.store.rows import Row, from_row, to_row, to_storable_text
+from zkdash.zookeeper.observer import ZnodeWrite
 from zkdash.zookeeper.protocol import UNSIGNED_64
 from zkdash.zookeeper.states import signed
 from zkdash.zookeeper.watches import ChangeKind, ZnodeChange
@@ -81,15 +82,20 @@ def change_to_row(change: Change) -> dict[str, Any]:
     """Return a change as a row without its id."""
     row = to_row(change)
     del row["id"]
-    row["path"], row["client"] = to_storable_text(change.path), to_storable_text(change.client)
-    row["session"], row["owner"] = signed(change.session), signed(change.owner)
+    row["path"] = to_storable_text(change.path)
+    row["client"] = to_storable_text(change.client)
+    row["session"] = signed(change.session)
+    row["owner"] = signed(change.owner)
     return row
 
 
 def change_from_row(row: Row) -> Change:
     """Return a row as a change."""
-    sessions = {name: None if row[name] is None else row[name] & UNSIGNED_64 for name in ("session", "owner")}
-    return from_row(Change, row, **sessions)
+    return from_row(Change, row, session=_to_unsigned(row["session"]), owner=_to_unsigned(row["owner"]))
+
+
+def _to_unsigned(session_id: int | None) -> int | None:
+    return None if session_id is None else session_id & UNSIGNED_64
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,13 +122,17 @@ class ReadZnode:
         return KnownZnode(self.stat.mzxid, self.stat.version, find_ephemeral_owner(self.stat))
 
 
+ChangeWithData: TypeAlias = tuple[Change, ReadZnode | ZnodeWrite | None]
+"""A change, and the source of its value, which isn't masked yet. The source is None if the value is unknown."""
+
+
 @dataclass(frozen=True, slots=True)
 class Step:
-    """An operation on a znode. `now` is the znode after it, None if unknown."""
+    """An operation on a znode. `znode_after` is the znode after it, None if unknown."""
 
     operation: Operation
     writes: int = 1
-    now: ReadZnode | None = None
+    znode_after: ReadZnode | None = None
 
 
 def find_ephemeral_owner(stat: ZnodeStat) -> int | None:
@@ -130,11 +140,11 @@ def find_ephemeral_owner(stat: ZnodeStat) -> int | None:
     return stat.ephemeralOwner & UNSIGNED_64 or None
 
 
-def derive_steps(kinds: Iterable[ChangeKind], before: KnownZnode | None, now: ReadZnode | None) -> list[Step]:
+def derive_steps(kinds: Iterable[ChangeKind], before: KnownZnode | None, after: ReadZnode | None) -> list[Step]:
     """Return the operations on a znode, in order.
 
     `kinds` are the watch's messages since `before` was recorded (None: the znode didn't exist or was never seen), and
-    `now` is the znode after them, None if it couldn't be read or has changed again.
+    `after` is the znode after them, None if it couldn't be read or has changed again.
     """
     steps: list[Step] = []
     was_created = False
@@ -146,7 +156,7 @@ def derive_steps(kinds: Iterable[ChangeKind], before: KnownZnode | None, now: Re
         elif kind is ChangeKind.CHANGED:
             set_count += 1
         elif kind is ChangeKind.DELETED:
-            steps += _steps_without_values(was_created, set_count)
+            steps += _derive_steps_without_values(was_created, set_count)
             steps.append(Step(Operation.DELETE))
             was_created = False
             set_count = 0
@@ -154,23 +164,23 @@ def derive_steps(kinds: Iterable[ChangeKind], before: KnownZnode | None, now: Re
 
     if not was_created and not set_count:
         return steps
-    if now is None:
-        return steps + _steps_without_values(was_created, set_count)
+    if after is None:
+        return steps + _derive_steps_without_values(was_created, set_count)
 
-    version = now.stat.version
+    version = after.stat.version
     if was_created and version == 0:
-        return [*steps, Step(Operation.CREATE, now=now)]
+        return [*steps, Step(Operation.CREATE, znode_after=after)]
     if was_created:
-        return [*steps, Step(Operation.CREATE), Step(Operation.SET, writes=version, now=now)]
-    if before is not None and before.zxid == now.stat.mzxid:
+        return [*steps, Step(Operation.CREATE), Step(Operation.SET, writes=version, znode_after=after)]
+    if before is not None and before.zxid == after.stat.mzxid:
         return steps  # an earlier read already included this change
 
     if before is not None and before.version is not None:
         set_count = version - before.version
-    return [*steps, Step(Operation.SET, writes=max(set_count, 1), now=now)]
+    return [*steps, Step(Operation.SET, writes=max(set_count, 1), znode_after=after)]
 
 
-def _steps_without_values(was_created: bool, set_count: int) -> list[Step]:
+def _derive_steps_without_values(was_created: bool, set_count: int) -> list[Step]:
     """Return the operations on a znode that couldn't be read in time."""
     steps = []
     if was_created:
@@ -180,26 +190,36 @@ def _steps_without_values(was_created: bool, set_count: int) -> list[Step]:
     return steps
 
 
-def derive_missed_steps(before: KnownZnode | None, now: ReadZnode, newest_zxid: int) -> list[Step]:
+def derive_missed_steps(before: KnownZnode | None, after: ReadZnode, newest_zxid: int) -> list[Step]:
     """Return the operations on a znode during a gap. `newest_zxid` is the newest recorded transaction."""
-    stat = now.stat
+    stat = after.stat
     if before is None:
         if not newest_zxid or stat.czxid <= newest_zxid:
-            return [Step(Operation.SEEN, now=now)]
-        return derive_steps([ChangeKind.CREATED], None, now)
+            return [Step(Operation.SEEN, znode_after=after)]
+        return derive_steps([ChangeKind.CREATED], None, after)
     if before.zxid == stat.mzxid:
         return []
     if before.zxid is not None and stat.czxid > before.zxid:
-        return [Step(Operation.DELETE), *derive_steps([ChangeKind.CREATED], None, now)]
-    return derive_steps([ChangeKind.CHANGED], before, now)
+        return [Step(Operation.DELETE), *derive_steps([ChangeKind.CREATED], None, after)]
+    return derive_steps([ChangeKind.CHANGED], before, after)
 
 
 def step_to_change(cluster: str, path: str, step: Step, at: int) -> Change:
     """Return the change for a step that was seen at a time (UTC ms)."""
-    known = KnownZnode() if step.now is None else step.now.known
+    state = KnownZnode() if step.znode_after is None else step.znode_after.known
     # Only its owner can have created an ephemeral znode. Others may have written to it later.
-    writer = known.owner if step.operation is Operation.CREATE and known.version == 0 else None
-    return Change(cluster, path, step.operation, at, session=writer, writes=step.writes, **to_row(known))
+    is_written_by_owner = step.operation is Operation.CREATE and state.version == 0
+    return Change(
+        cluster=cluster,
+        path=path,
+        operation=step.operation,
+        at=at,
+        zxid=state.zxid,
+        version=state.version,
+        writes=step.writes,
+        session=state.owner if is_written_by_owner else None,
+        owner=state.owner,
+    )
 
 
 def missed_step_to_change(cluster: str, path: str, step: Step, since: int, at: int) -> Change:
@@ -208,10 +228,10 @@ def missed_step_to_change(cluster: str, path: str, step: Step, since: int, at: i
     The time comes from the znode's mtime, by a server's clock. If the znode wasn't read, only the range is known.
     """
     change = step_to_change(cluster, path, step, at)
-    if step.now is None:
+    if step.znode_after is None:
         return replace(change, since=since)
 
-    changed_at = step.now.stat.mtime
+    changed_at = step.znode_after.stat.mtime
     if step.operation is not Operation.SEEN:
         changed_at = max(changed_at, since)
     return replace(change, at=min(changed_at, at))
@@ -219,20 +239,21 @@ def missed_step_to_change(cluster: str, path: str, step: Step, since: int, at: i
 
 def rows_to_known_znodes(rows: Iterable[Row]) -> dict[str, KnownZnode]:
     """Return the last recorded state of existing znodes, by path."""
-    return {
-        row["path"]: KnownZnode(
-            row["zxid"] if row["size"] is not None else None,
-            row["version"],
-            None if row["owner"] is None else row["owner"] & UNSIGNED_64,
+    znodes_by_path = {}
+    for row in rows:
+        was_value_recorded = row["size"] is not None
+        znodes_by_path[row["path"]] = KnownZnode(
+            zxid=row["zxid"] if was_value_recorded else None, version=row["version"], owner=_to_unsigned(row["owner"])
         )
-        for row in rows
-    }
+    return znodes_by_path
 
 
 def value_to_columns(masked: bytes | None) -> dict[str, Any]:
     """Return a masked value as columns; a long one as its beginning and a hash."""
-    if masked is None or len(masked) <= MAX_VALUE_BYTES:
-        return {"value": None if masked is None else bytes(masked), "size": len(masked or b"")}
+    if masked is None:
+        return {"value": None, "size": 0}
+    if len(masked) <= MAX_VALUE_BYTES:
+        return {"value": bytes(masked), "size": len(masked)}
     return {"value": bytes(masked[:MAX_VALUE_BYTES]), "size": len(masked), "hash": hashlib.sha256(masked).hexdigest()}
 
 
@@ -241,10 +262,10 @@ def find_last_changed_children(changes: Iterable[ZnodeChange]) -> dict[str, str]
 
     Parents are sorted by their latest such change, the newest last.
     """
-    last: dict[str, str] = {}
+    child_by_parent: dict[str, str] = {}
     for kind, path in changes:
         if kind in (ChangeKind.CREATED, ChangeKind.DELETED) and path != "/":
             parent = path.rpartition("/")[0] or "/"
-            last.pop(parent, None)
-            last[parent] = path
-    return last
+            child_by_parent.pop(parent, None)  # so that it moves to the end
+            child_by_parent[parent] = path
+    return child_by_parent

@@ -46,97 +46,102 @@ class CountedChildren:
 
     def __init__(self, since: int) -> None:
         self.since = since
-        self._deleted: Counter[str] = Counter()
-        self._left: Counter[str] = Counter()
+        self._deleted_by_parent: Counter[str] = Counter()
+        self._remaining_by_parent: Counter[str] = Counter()
 
     def __contains__(self, parent: str) -> bool:
-        return parent in self._deleted or parent in self._left
+        return parent in self._deleted_by_parent or parent in self._remaining_by_parent
 
     def create(self, parent: str) -> None:
         """Count a new child that isn't recorded and may still exist."""
-        self._left[parent] += 1
+        self._remaining_by_parent[parent] += 1
 
     def forget(self, parent: str) -> None:
         """Count a child that was deleted before it was recorded."""
-        self._deleted[parent] += 1
+        self._deleted_by_parent[parent] += 1
 
     def delete(self, parent: str) -> bool:
         """Count the deletion of an unrecorded child. Returns False if no such child is left."""
-        if not self._left[parent]:
-            del self._left[parent]
+        if not self._remaining_by_parent[parent]:
+            del self._remaining_by_parent[parent]
             return False
-        self._left[parent] -= 1
-        self._deleted[parent] += 1
+        self._remaining_by_parent[parent] -= 1
+        self._deleted_by_parent[parent] += 1
         return True
 
     def changes(self, cluster: str, now: int) -> list[Change]:
         """Return the counts of children up to now (UTC ms) as changes."""
-        deleted = [
-            Change(cluster, path, Operation.CHILDREN, now, since=self.since, writes=number)
-            for path, number in self._deleted.items()
-        ]
-        left = [
-            Change(cluster, path, Operation.CHILDREN, self.since, writes=number)
-            for path, number in self._left.items()
-            if number
-        ]
-        return deleted + left
+        changes = []
+        for parent, count in self._deleted_by_parent.items():
+            changes.append(Change(cluster, parent, Operation.CHILDREN, at=now, since=self.since, writes=count))
+        for parent, count in self._remaining_by_parent.items():
+            if count:
+                changes.append(Change(cluster, parent, Operation.CHILDREN, at=self.since, writes=count))
+        return changes
 
 
 class FrequentChanges(Generic[T]):
     """Holds back frequent writes to a znode, and frequently created children, until the next sample is recorded.
 
-    `size_of` returns how many bytes of data are kept with a held item.
+    `measure_bytes` returns how many bytes of data are kept with a held change.
     """
 
-    def __init__(self, size_of: Callable[[T], int] = lambda _: 0, before: FrequentChanges[T] | None = None) -> None:
+    def __init__(self, measure_bytes: Callable[[T], int] = lambda _: 0) -> None:
         self.held: dict[str, T] = {}
         self.new: set[str] = set()
         """Held new children. Those deleted before the sample is due are only counted."""
-        self.counted = CountedChildren(0)
+        self.counted = CountedChildren(since=0)
         self.size = 0
         self.due_at = math.inf
         """When the sample is due (monotonic clock); infinite if nothing is held or counted."""
-        self._size_of = size_of
-        self._sets: RateLimit = RateLimit(MAX_SETS_PER_MINUTE) if before is None else before._sets
-        self._children: RateLimit = RateLimit(MAX_CHILDREN_PER_MINUTE) if before is None else before._children
+
+        self._measure_bytes = measure_bytes
+        self._write_limit = RateLimit(MAX_SETS_PER_MINUTE)
+        self._creation_limit = RateLimit(MAX_CHILDREN_PER_MINUTE)
 
     def start_next(self) -> FrequentChanges[T]:
         """Return an empty sample that continues the counts of this one."""
-        return FrequentChanges(self._size_of, self)
+        next_sample = FrequentChanges(self._measure_bytes)
+        next_sample._write_limit = self._write_limit
+        next_sample._creation_limit = self._creation_limit
+        return next_sample
 
     def is_frequent(self, path: str, now: int) -> bool:
         """Count a write at a time (UTC ms). Returns whether it must be held because there are too many."""
-        return path in self.held or not self._sets.passes(path, now)
+        return path in self.held or not self._write_limit.passes(path, now)
 
-    def hold(self, path: str, item: T, now: int) -> None:
-        """Hold an item back, replacing the one already held for this path."""
+    def hold(self, path: str, change: T, now: int) -> None:
+        """Hold a change back, replacing the one already held for this path."""
         self._schedule_sample(now)
-        self.size += self._size_of(item) - (self._size_of(self.held[path]) if path in self.held else 0)
-        self.held[path] = item
+        if path in self.held:
+            self.size -= self._measure_bytes(self.held[path])
+        self.size += self._measure_bytes(change)
+        self.held[path] = change
 
-    def create(self, path: str, item: T, now: int) -> bool:
+    def create(self, path: str, change: T, now: int) -> bool:
         """Hold or count a new child if its parent gets too many. Returns False if the child should be recorded now."""
         parent = paths.parent(path) or "/"
-        if self._children.passes(parent, now):
+        if self._creation_limit.passes(parent, now):
             return False
-        if len(self.new) < MAX_NEW_CHILDREN and self.size + self._size_of(item) <= MAX_HELD_BYTES:
+
+        has_room = len(self.new) < MAX_NEW_CHILDREN and self.size + self._measure_bytes(change) <= MAX_HELD_BYTES
+        if has_room:
             self.new.add(path)
-            self.hold(path, item, now)
+            self.hold(path, change, now)
         else:
             self._schedule_sample(now)
             self.counted.create(parent)
         return True
 
-    def delete(self, path: str, *, known: bool) -> bool:
+    def delete(self, path: str, *, was_recorded: bool) -> bool:
         """Count a deleted child if its creation was held or counted. Returns False if it wasn't."""
         parent = paths.parent(path) or "/"
         if path in self.new:
             self.new.remove(path)
-            self.size -= self._size_of(self.held.pop(path))
+            self.size -= self._measure_bytes(self.held.pop(path))
             self.counted.forget(parent)
             return True
-        return not known and self.counted.delete(parent)
+        return not was_recorded and self.counted.delete(parent)
 
     def _schedule_sample(self, now: int) -> None:
         if self.due_at == math.inf:

@@ -20,15 +20,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from zkdash.common.log import get_logger
 from zkdash.features.recorder import queries
-from zkdash.features.recorder.changes import Change, KnownZnode, Operation, rows_to_known_znodes
+from zkdash.features.recorder.changes import Change, ChangeWithData, KnownZnode, Operation, rows_to_known_znodes
 from zkdash.features.recorder.frequent import MAX_HELD_BYTES, FrequentChanges
+from zkdash.features.recorder.masked_rows import to_masked_rows
 from zkdash.features.recorder.subtree import (
-    RETRY_S,
-    ChangeWithData,
+    RETRY_DELAY_S,
     Recorder,
     forget_deleted,
     record_differences,
-    to_masked_rows,
 )
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import Row, to_storable_text
@@ -57,15 +56,17 @@ MIN_RECONNECT_DELAY_S = 0.25
 MAX_RECONNECT_DELAY_S = 60.0
 """The first and the longest delay before listening again. It doubles until a connection is stable."""
 STABLE_CONNECTION_S = 60.0
-MOST_WAITING_BYTES = 32 * 1024 * 1024
+MAX_QUEUED_BYTES = 32 * 1024 * 1024
 """If the queue grows beyond this, it's dropped, and the subtrees are read again."""
-TRANSACTION_BYTES = 500
+TRANSACTION_OVERHEAD_BYTES = 500
 """The estimated size of a transaction without its values."""
 MAX_BATCH_CHANGES = 500
 MAX_BATCH_BYTES = 4 * 1024 * 1024
 """The maximum number of changes, and bytes of their values, that are masked and stored at once."""
-TOGETHER_S = 0.5
+BATCH_WINDOW_S = 0.5
 """A commit costs as much as 50 changes, so after one, changes are gathered for this long or until a batch is full."""
+GAP_STORE_TIMEOUT_S = 5.0
+"""How long a recorder that is stopping waits for the store."""
 POSITION_SAVE_INTERVAL_S = 5.0
 """How often the position is stored if nothing is recorded."""
 
@@ -76,24 +77,29 @@ class ListeningRecorder(Recorder):
     def __init__(
         self,
         container: ClusterContainer,
-        sessions: Callable[[list[Transaction]], object] = lambda _: None,
-        **shared: Any,
+        on_sessions: Callable[[list[Transaction]], object] = lambda _: None,
+        **dependencies: Any,
     ) -> None:
-        """`sessions` is called with the transactions that open and close sessions."""
-        super().__init__(container, **shared)
-        self._on_sessions = sessions
+        """`on_sessions` is called with the transactions that open and close sessions."""
+        super().__init__(container, **dependencies)
+        self._on_sessions = on_sessions
         self._roots = container.config.record
-        self._listen_error = self._record_error = self._read_error = ""
+        self._listen_error = ""
+        self._record_error = ""
+        self._read_error = ""
+
         self._received_zxid: int | None = None
         """The last received transaction; None if the ensemble can no longer send what followed it."""
         self._received_at: int | None = None
         self._queue: deque[Transaction | Callable[[], Awaitable[object]]] = deque()
         """The queue of transactions to record and functions to run."""
         self._queued_bytes = 0
-        self._wake = asyncio.Event()
+        self._queue_changed = asyncio.Event()
         self._batch_is_full = asyncio.Event()
-        self._position = 0
-        self._position_due = 0.0
+
+        self._stored_zxid = 0
+        """The position: the transaction up to which everything is stored; 0 until the subtrees have been read."""
+        self._position_save_due_at = 0.0
         self._sample: FrequentChanges[ChangeWithData] = FrequentChanges(_measure_value)
         self._first_held_zxid = 0
         """The first transaction in the sample; 0 if it's empty."""
@@ -105,96 +111,112 @@ class ListeningRecorder(Recorder):
     async def run(self) -> None:
         while True:
             try:
-                await self._load()
+                await self._load_recorded_state()
                 async with asyncio.TaskGroup() as tasks:
-                    tasks.create_task(self._receive(), name="zkdash: listen to an ensemble")
-                    tasks.create_task(self._record(), name="zkdash: record transactions")
+                    tasks.create_task(self._receive_forever(), name="zkdash: listen to an ensemble")
+                    tasks.create_task(self._record_forever(), name="zkdash: record transactions")
             except Exception:
                 self._record_error = "Changes can't be recorded because of an error in zkdash: its log has the details."
-                L.exception("Transactions could not be recorded.", struct_data={"cluster": self._cluster})
+                L.exception("Transactions could not be recorded.", struct_data={"cluster": self._cluster_name})
             self.server = ""
-            self.recorded()
-            await asyncio.sleep(RETRY_S)
+            self.on_recorded()
+            await asyncio.sleep(RETRY_DELAY_S)
 
     async def open_gap(self) -> None:
-        if self._position and self._received_at is not None:
+        has_recorded = self._stored_zxid != 0
+        if has_recorded and self._received_at is not None:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(RETRY_S):
-                    await self._open_gaps(self._received_at)
+                async with asyncio.timeout(GAP_STORE_TIMEOUT_S):
+                    await self._store_gap_starts(since=self._received_at)
 
     async def lost_connection(self) -> None:
         """Do nothing: transactions don't arrive through zkdash's session."""
 
-    async def _load(self) -> None:
+    async def _load_recorded_state(self) -> None:
         """Continue after the last transaction in the store."""
 
-        async def load(connection: Connection) -> tuple[Row | None, list[Row]]:
-            rows = [row for root in self._roots for row in await queries.find_existing(connection, self._cluster, root)]
-            return await queries.find_position(connection, self._cluster), rows
+        async def read_position_and_znodes(connection: Connection) -> tuple[Row | None, list[Row]]:
+            znode_rows = []
+            for root in self._roots:
+                znode_rows += await queries.find_existing(connection, self._cluster_name, root)
+            return await queries.find_position(connection, self._cluster_name), znode_rows
 
-        position, rows = await self._run_in_store(load)
-        self._known = rows_to_known_znodes(rows)
+        position, znode_rows = await self._run_in_store(read_position_and_znodes)
+        self._known_znodes = rows_to_known_znodes(znode_rows)
+        self._clear_queue()
+        self._start_next_sample()
+
+        if position is not None and position["paths"] == " ".join(self._roots):
+            self._received_zxid = position["zxid"]
+            self._stored_zxid = position["zxid"]
+            self._received_at = max(position["at"], self.last_alive or 0)
+        else:
+            self._received_zxid = None
+            self._stored_zxid = 0
+
+    def _clear_queue(self) -> None:
         self._queue.clear()
         self._queued_bytes = 0
-        self._sample, self._first_held_zxid = self._sample.start_next(), 0
-        self._received_zxid, self._position = None, 0
-        if position is not None and position["paths"] == " ".join(self._roots):
-            self._received_zxid = self._position = position["zxid"]
-            self._received_at = max(position["at"], self.last_alive or 0)
 
     # Receiving
 
-    async def _receive(self) -> None:
-        wait_s = MIN_RECONNECT_DELAY_S
+    async def _receive_forever(self) -> None:
+        delay_s = MIN_RECONNECT_DELAY_S
         while True:
             began = time.monotonic()
-            reason = ""
+            listen_error = ""
             try:
-                await self._listen()
+                await self._listen_to_any_server()
             except TransactionsMissed:
                 self._received_zxid = None
             except CannotListen as error:
-                reason = f"zkdash can't listen to the ensemble, and tries again: {error}."
+                listen_error = f"zkdash can't listen to the ensemble, and tries again: {error}."
 
             if self.server and self._received_at is not None:
-                self._enqueue_work(partial(self._open_gaps, self._received_at))
-            if self.server or reason != self._listen_error:
-                self.server, self._listen_error = "", reason
-                self.recorded()
+                self._enqueue_work(partial(self._store_gap_starts, self._received_at))
+            if self.server or listen_error != self._listen_error:
+                self.server = ""
+                self._listen_error = listen_error
+                self.on_recorded()
 
             if time.monotonic() - began > STABLE_CONNECTION_S:
-                wait_s = MIN_RECONNECT_DELAY_S
-            await asyncio.sleep(wait_s * random.uniform(0.5, 1.0))  # noqa: S311 - no secret
-            wait_s = min(2 * wait_s, MAX_RECONNECT_DELAY_S)
+                delay_s = MIN_RECONNECT_DELAY_S
+            await asyncio.sleep(delay_s * random.uniform(0.5, 1.0))  # noqa: S311 - no secret
+            delay_s = min(2 * delay_s, MAX_RECONNECT_DELAY_S)
 
-    async def _listen(self) -> None:
+    async def _listen_to_any_server(self) -> None:
         """Listen to the first server that accepts the connection, usually the leader. Never returns."""
         members, addresses = await find_quorum_servers(self.container)
-        last = await fetch_last_zxid(self.container)
-        after = (
-            self._received_zxid if self._received_zxid is not None and is_recent(self._received_zxid, last) else last
-        )
-        begin = (
-            self._forget_gaps
-            if after == self._received_zxid
-            else partial(self._reread_subtrees, after, self._received_at)
-        )
-        reasons, config = [], self.container.config
+        latest_zxid = await fetch_last_zxid(self.container)
+
+        resolve_gap: Callable[[], Awaitable[None]]
+        if self._received_zxid is not None and is_recent(self._received_zxid, latest_zxid):
+            after_zxid = self._received_zxid
+        else:
+            after_zxid = latest_zxid
+        if after_zxid == self._received_zxid:
+            resolve_gap = self._delete_open_gaps  # the ensemble sends everything that was missed
+        else:
+            resolve_gap = partial(self._reread_subtrees, after_zxid, since=self._received_at)
+
+        config = self.container.config
+        errors = []
         for address in addresses:
             try:
-                messages = listen(address, after, members, config.observer_tls, config.observer_sasl)
+                messages = listen(address, after_zxid, members, config.observer_tls, config.observer_sasl)
                 async with contextlib.aclosing(messages):
                     async for received in messages:
-                        if not self.server:
-                            self.server, self._listen_error = address.server, ""
-                            self._enqueue_work(begin)
-                            self.recorded()
+                        if not self.server:  # the first message
+                            self.server = address.server
+                            self._listen_error = ""
+                            self._enqueue_work(resolve_gap)
+                            self.on_recorded()
                         self._enqueue_transactions(received)
             except CannotListen as error:
-                reasons.append(str(error))
+                errors.append(str(error))
                 if self.server:
-                    break
-        raise CannotListen("; ".join(reasons))
+                    break  # the connection had worked, so `after_zxid` is outdated
+        raise CannotListen("; ".join(errors))
 
     def _enqueue_transactions(self, received: NewTransactions) -> None:
         session_transactions = list(filter(_opens_or_closes_session, received.transactions))
@@ -202,90 +224,104 @@ class ListeningRecorder(Recorder):
             self._on_sessions(session_transactions)
 
         for transaction in received.transactions:
-            recorded = self._filter_writes(transaction)
-            if recorded.writes is None or recorded.writes:
+            recorded = self._select_recorded_writes(transaction)
+            has_unlisted_deletions = recorded.writes is None  # those of a closed session's ephemeral znodes
+            if has_unlisted_deletions or recorded.writes:
                 self._queue.append(recorded)
-                self._queued_bytes += TRANSACTION_BYTES + recorded.size
-        self._received_zxid, self._received_at = received.zxid, self.now()
+                self._queued_bytes += TRANSACTION_OVERHEAD_BYTES + recorded.size
+        self._received_zxid = received.zxid
+        self._received_at = self.now()
 
-        if self._queued_bytes > MOST_WAITING_BYTES:
-            since = next((item.at for item in self._queue if isinstance(item, Transaction)), self._received_at)
-            self._queue.clear()
-            self._queued_bytes = 0
-            self._enqueue_work(partial(self._reread_subtrees, received.zxid, min(since, self._received_at)))
-        self._wake.set()
+        if self._queued_bytes > MAX_QUEUED_BYTES:
+            oldest = next(self._iter_queued_transactions(), None)
+            gap_start = self._received_at if oldest is None else min(oldest.at, self._received_at)
+            self._clear_queue()
+            self._enqueue_work(partial(self._reread_subtrees, received.zxid, since=gap_start))
+        self._queue_changed.set()
         if self._queued_bytes > MAX_BATCH_BYTES:
             self._batch_is_full.set()
+
+    def _iter_queued_transactions(self) -> Iterator[Transaction]:
+        return (item for item in self._queue if isinstance(item, Transaction))
 
     def _enqueue_work(self, work: Callable[[], Awaitable[object]]) -> None:
         """Queue work to run after everything received so far is recorded."""
         self._queue.append(work)
-        self._wake.set()
+        self._queue_changed.set()
 
-    def _filter_writes(self, transaction: Transaction) -> Transaction:
+    def _select_recorded_writes(self, transaction: Transaction) -> Transaction:
         """Return a transaction with only the writes to recorded subtrees.
 
         Their paths become relative to the cluster's path.
         """
         if not transaction.writes:
             return transaction
-        base, writes = self.container.config.path, []
+
+        chroot = self.container.config.path
+        recorded_writes = []
         for write in transaction.writes:
-            if paths.is_within(write.path, base):
-                write = write if base == "/" else write._replace(path=write.path[len(base) :] or "/")
-                if any(paths.is_within(write.path, root) for root in self._roots):
-                    writes.append(write)
-        return transaction._replace(writes=tuple(writes))
+            if not paths.is_within(write.path, chroot):
+                continue
+            relative_write = _strip_chroot(write, chroot)
+            if any(paths.is_within(relative_write.path, root) for root in self._roots):
+                recorded_writes.append(relative_write)
+        return transaction._replace(writes=tuple(recorded_writes))
 
     # Recording
 
-    async def _record(self) -> None:
+    async def _record_forever(self) -> None:
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(max(self._sample.due_at - time.monotonic(), 0.0)):
-                    await self._wake.wait()
-            self._wake.clear()
+            until_sample_s = max(self._sample.due_at - time.monotonic(), 0.0)
+            await _wait_at_most(self._queue_changed, until_sample_s)
+            self._queue_changed.clear()
             self._batch_is_full.clear()
 
-            changes: list[ChangeWithData] = []
-            size, last = 0, None
-            while self._queue:
-                item = self._queue.popleft()
-                if isinstance(item, Transaction):
-                    self._queued_bytes -= TRANSACTION_BYTES + item.size
-                    size += item.size
-                    changes += self._apply_transaction(item)
-                    last = item.zxid
-                    if len(changes) < MAX_BATCH_CHANGES and size < MAX_BATCH_BYTES:
-                        continue
-                    await self._save(changes, last)
-                else:
-                    await self._save([*changes, *self._take_sample()], last)
-                    await item()
-                changes, size = [], 0
-
+            unsaved_changes = await self._drain_queue()
             if self._sample.due_at <= time.monotonic() or self._sample.size > MAX_HELD_BYTES:
-                changes += self._take_sample()
+                unsaved_changes += self._take_sample()
             # The queue is empty, so this records everything that was received.
-            await self._save(changes, self._received_zxid)
-            if changes:  # otherwise record the next change at once, while its client is still connected
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(TOGETHER_S):
-                        await self._batch_is_full.wait()
+            await self._save_changes(unsaved_changes, self._received_zxid)
+
+            if unsaved_changes:  # otherwise record the next change at once, while its client is still connected
+                await _wait_at_most(self._batch_is_full, BATCH_WINDOW_S)
+
+    async def _drain_queue(self) -> list[ChangeWithData]:
+        """Work through the queue, saving each full batch. Returns the last batch, which isn't saved yet."""
+        batch: list[ChangeWithData] = []
+        batch_bytes = 0
+        last_zxid = None
+        while self._queue:
+            transaction_or_work = self._queue.popleft()
+            if isinstance(transaction_or_work, Transaction):
+                transaction = transaction_or_work
+                self._queued_bytes -= TRANSACTION_OVERHEAD_BYTES + transaction.size
+                batch += self._apply_transaction(transaction)
+                batch_bytes += transaction.size
+                last_zxid = transaction.zxid
+                if len(batch) < MAX_BATCH_CHANGES and batch_bytes < MAX_BATCH_BYTES:
+                    continue
+                await self._save_changes(batch, last_zxid)
+            else:
+                await self._save_changes(batch + self._take_sample(), last_zxid)
+                await transaction_or_work()
+
+            batch = []
+            batch_bytes = 0
+        return batch
 
     def _apply_transaction(self, transaction: Transaction) -> Iterator[ChangeWithData]:
         writes = transaction.writes
-        if writes is None:
-            owned = [path for path, known in self._known.items() if known.owner == transaction.session]
-            writes = tuple(ZnodeWrite(WriteKind.DELETE, path, ephemeral=True) for path in owned)
+        if writes is None:  # a session was closed, and the server doesn't list its ephemeral znodes
+            ephemeral_paths = [path for path, znode in self._known_znodes.items() if znode.owner == transaction.session]
+            writes = tuple(ZnodeWrite(WriteKind.DELETE, path, ephemeral=True) for path in ephemeral_paths)
 
         # A transaction may repeat an operation on a znode: record that as one change.
-        counted: dict[tuple[str, WriteKind], tuple[ZnodeWrite, int]] = {}
+        last_write_and_count: dict[tuple[str, WriteKind], tuple[ZnodeWrite, int]] = {}
         for write in writes:
-            _, number = counted.pop((write.path, write.kind), (write, 0))
-            counted[write.path, write.kind] = write, number + 1
-        for write, number in counted.values():
-            yield from self._apply_write(write, number, transaction)
+            _, count = last_write_and_count.pop((write.path, write.kind), (write, 0))
+            last_write_and_count[write.path, write.kind] = write, count + 1
+        for write, count in last_write_and_count.values():
+            yield from self._apply_write(write, count, transaction)
 
     def _apply_write(self, write: ZnodeWrite, repeats: int, transaction: Transaction) -> Iterator[ChangeWithData]:
         """Update the known znodes, and yield the changes to store now. Frequent ones are held for the next sample."""
@@ -300,11 +336,11 @@ class ListeningRecorder(Recorder):
         if write.kind is WriteKind.CREATE and self._sample.create(path, (change, write), now):
             self._first_held_zxid = self._first_held_zxid or transaction.zxid
             if path in self._sample.new:
-                self._known[path] = znode
+                self._known_znodes[path] = znode
             return
 
         if write.kind is not WriteKind.ACL:
-            self._known[path] = znode
+            self._known_znodes[path] = znode
         if write.kind is WriteKind.SET and self._sample.is_frequent(path, now):
             self._first_held_zxid = self._first_held_zxid or transaction.zxid
             self._sample.hold(path, (self._merge_with_held(change), write), now)
@@ -312,14 +348,14 @@ class ListeningRecorder(Recorder):
             yield change, write
 
     def _to_change(self, write: ZnodeWrite, repeats: int, transaction: Transaction, now: int) -> Change:
-        before = self._known.get(write.path)
+        before = self._known_znodes.get(write.path)
         owner = None if before is None else before.owner
         if write.ephemeral:
             owner = transaction.session
 
         ended_with_session = write.kind is WriteKind.DELETE and write.ephemeral
         return Change(
-            cluster=self._cluster,
+            cluster=self._cluster_name,
             path=write.path,
             operation=Operation(write.kind),
             at=min(transaction.at, now),
@@ -332,12 +368,12 @@ class ListeningRecorder(Recorder):
 
     def _apply_deletion(self, change: Change) -> Iterator[ChangeWithData]:
         path = change.path
-        was_known = self._known.pop(path, None) is not None
+        was_known = self._known_znodes.pop(path, None) is not None
 
         has_held_changes = path in self._sample.held or path in self._sample.counted
         if has_held_changes and path not in self._sample.new:
             yield from self._take_sample()  # they happened before the deletion
-        if not self._sample.delete(path, known=was_known):
+        if not self._sample.delete(path, was_recorded=was_known):
             yield change, None
 
     def _merge_with_held(self, change: Change) -> Change:
@@ -353,30 +389,41 @@ class ListeningRecorder(Recorder):
 
     def _take_sample(self) -> list[ChangeWithData]:
         """Return the held changes: frequent writes, new children that still exist, and the counts of other children."""
-        sample, self._sample, self._first_held_zxid = self._sample, self._sample.start_next(), 0
-        counted = sample.counted.changes(self._cluster, self.now())
-        return [*sample.held.values(), *((change, None) for change in counted)]
+        changes = list(self._sample.held.values())
+        changes += [(change, None) for change in self._sample.counted.changes(self._cluster_name, self.now())]
+        self._start_next_sample()
+        return changes
 
-    async def _save(self, changes: list[ChangeWithData], zxid: int | None = None) -> None:
+    def _start_next_sample(self) -> None:
+        self._sample = self._sample.start_next()
+        self._first_held_zxid = 0
+
+    async def _save_changes(self, changes: list[ChangeWithData], up_to_zxid: int | None = None) -> None:
         """Store changes, and the transaction up to which everything is recorded. Waits until the store accepts them."""
-        if zxid is not None and self._position:
-            # Don't move past held changes: after a crash, they must be received again.
-            position = min(zxid, self._first_held_zxid - 1) if self._first_held_zxid else zxid
-        else:
-            position = self._position
-        idle = position == self._position or time.monotonic() < self._position_due
-        if not changes and idle:
+        position = self._choose_position(up_to_zxid)
+        is_position_due = position != self._stored_zxid and time.monotonic() >= self._position_save_due_at
+        if not changes and not is_position_due:
             return
 
-        clients = await self.writers.clients({change.session for change, _ in changes if change.session is not None})
-        rows = await to_masked_rows(changes, self.rules())
+        sessions = {change.session for change, _ in changes if change.session is not None}
+        address_by_session = await self.writers.clients(sessions)
+        rows = await to_masked_rows(changes, self.get_masking_rules())
         for row, (change, _) in zip(rows, changes, strict=True):
-            row["client"] = to_storable_text(clients.get(change.session or 0, ""))
-        await self._write(rows, position)
-        if changes:
-            self.recorded()
+            row["client"] = to_storable_text(address_by_session.get(change.session or 0, ""))
 
-    async def _write(self, rows: Sequence[Row], position: int) -> None:
+        await self._store_rows(rows, position)
+        if changes:
+            self.on_recorded()
+
+    def _choose_position(self, up_to_zxid: int | None) -> int:
+        """Return the transaction after which recording would have to continue after a crash."""
+        if up_to_zxid is None or not self._stored_zxid:
+            return self._stored_zxid
+        if self._first_held_zxid:
+            return min(up_to_zxid, self._first_held_zxid - 1)  # held changes would have to be received again
+        return up_to_zxid
+
+    async def _store_rows(self, rows: Sequence[Row], position: int) -> None:
         async def write(connection: Connection) -> None:
             if rows:
                 await queries.add(connection, rows)
@@ -384,103 +431,144 @@ class ListeningRecorder(Recorder):
                 await self._set_position(connection, position)
 
         await self._run_in_store(write)
-        self._position, self._position_due = position, time.monotonic() + POSITION_SAVE_INTERVAL_S
+        self._stored_zxid = position
+        self._position_save_due_at = time.monotonic() + POSITION_SAVE_INTERVAL_S
 
     async def _set_position(self, connection: Connection, zxid: int) -> None:
-        await queries.set_position(connection, self._cluster, " ".join(self._roots), zxid, self.now())
+        await queries.set_position(connection, self._cluster_name, " ".join(self._roots), zxid, self.now())
 
     async def _run_in_store(self, work: Callable[[Connection], Awaitable[T]]) -> T:
         """Run `work` in a transaction, retry until the store accepts it, and return its result."""
         while True:
             try:
                 async with self.store.begin_recording() as connection:
-                    done = await work(connection)
+                    result = await work(connection)
             except StoreUnavailable as error:
                 self._record_error = f"Changes can't be stored: {error}."
-                self.recorded()
-                await asyncio.sleep(RETRY_S)
+                self.on_recorded()
+                await asyncio.sleep(RETRY_DELAY_S)
             else:
                 self._record_error = ""
-                return done
+                return result
 
     # Gaps
 
-    async def _open_gaps(self, since: int | None) -> None:
+    async def _store_gap_starts(self, since: int | None) -> None:
         """Open a gap from a time (UTC ms) on for each subtree, unless one is open."""
-        await self._run_in_store(partial(self._insert_gaps, since))
-        self.recorded()
+        await self._run_in_store(partial(self._insert_missing_gaps, since))
+        self.on_recorded()
 
-    async def _insert_gaps(self, since: int | None, connection: Connection) -> dict[str, int]:
+    async def _insert_missing_gaps(self, since: int | None, connection: Connection) -> dict[str, int]:
         """Open gaps, and return the start of each subtree's gap (UTC ms); 0 if it has never been recorded."""
-        starts = {}
-        for root in self._roots:
-            last = await queries.find_last_gap(connection, self._cluster, root)
-            starts[root] = 0 if last is None else since or max(last["until"] or 0, self.last_alive or 0)
-            if last is not None and last["until"] is None and (last["since"] or not since):
-                starts[root] = last["since"]
-            else:
-                await queries.open_gap(connection, self._cluster, root, starts[root])
-        return starts
+        return {root: await self._ensure_open_gap(connection, root, since) for root in self._roots}
 
-    async def _forget_gaps(self) -> None:
+    async def _ensure_open_gap(self, connection: Connection, root: str, since: int | None) -> int:
+        """Return the start (UTC ms) of a subtree's open gap, after opening one if necessary."""
+        last_gap = await queries.find_last_gap(connection, self._cluster_name, root)
+        if last_gap is not None and last_gap["until"] is None:
+            # The initial gap stays open if the subtree can't be read as a whole. Later gaps are stored beside it.
+            is_initial = last_gap["since"] == 0
+            if not is_initial or not since:
+                return int(last_gap["since"])
+
+        if last_gap is None:
+            gap_start = 0  # recording begins now
+        elif since:
+            gap_start = since
+        else:
+            gap_start = max(last_gap["until"] or 0, self.last_alive or 0)  # an earlier process was killed
+        await queries.open_gap(connection, self._cluster_name, root, gap_start)
+        return gap_start
+
+    async def _delete_open_gaps(self) -> None:
         """Delete the gap that was opened when the connection was lost, because no transaction was missed."""
 
         async def forget(connection: Connection) -> None:
             for root in self._roots:
-                await queries.forget_gap(connection, self._cluster, root)
+                await queries.forget_gap(connection, self._cluster_name, root)
 
         await self._run_in_store(forget)
-        self.recorded()
+        self.on_recorded()
 
-    async def _reread_subtrees(self, zxid: int, since: int | None) -> None:
+    async def _reread_subtrees(self, until_zxid: int, since: int | None) -> None:
         """Read the subtrees and record what has changed since a time (UTC ms).
 
-        Changes after the transaction `zxid` are ignored, because they will be received.
+        Changes after the transaction `until_zxid` are ignored, because they will be received.
         """
 
-        async def begin(connection: Connection) -> tuple[dict[str, int], int]:
-            await queries.forget_position(connection, self._cluster)
-            newest = await queries.find_newest_zxid(connection, self._cluster)
-            return await self._insert_gaps(since, connection), newest
+        async def open_gaps(connection: Connection) -> tuple[dict[str, int], int]:
+            await queries.forget_position(connection, self._cluster_name)
+            newest_zxid = await queries.find_newest_zxid(connection, self._cluster_name)
+            return await self._insert_missing_gaps(since, connection), newest_zxid
 
-        async def end(connection: Connection) -> None:
+        async def close_gaps(connection: Connection) -> None:
             for root in self._roots:
-                await queries.close_gaps(connection, self._cluster, root, self.now(), whole=not self._read_error)
-            await self._set_position(connection, zxid)
+                await queries.close_gaps(
+                    connection, self._cluster_name, root, until=self.now(), including_initial=not self._read_error
+                )
+            await self._set_position(connection, until_zxid)
 
-        gaps, newest = await self._run_in_store(begin)
-        self._position = 0
+        gap_start_by_root, newest_zxid = await self._run_in_store(open_gaps)
+        self._stored_zxid = 0
+
         while True:
             try:
                 await fetch_last_zxid(self.container)  # sync: reads must not be older than received transactions
                 self._read_error = ""
-                for root, gap in gaps.items():
-                    await self._reread_subtree(root, zxid, gap, newest if gap else 0)
+                for root, gap_start in gap_start_by_root.items():
+                    await self._reread_subtree(
+                        root, until_zxid=until_zxid, gap_start=gap_start, newest_zxid=newest_zxid if gap_start else 0
+                    )
                 break
             except (ClusterUnavailable, CrawlStopped, CannotListen):
-                await asyncio.sleep(RETRY_S)
-        await self._run_in_store(end)
-        self._position = zxid
-        self.recorded()
+                await asyncio.sleep(RETRY_DELAY_S)
 
-    async def _reread_subtree(self, root: str, zxid: int, since: int, newest: int) -> None:
-        """Record what has changed in a subtree. `newest` is the newest transaction recorded before the gap."""
-        known = self._known
-        unseen, limit = await record_differences(
-            self.container, root, known, newest, since, self.now, self._save, until=zxid
+        await self._run_in_store(close_gaps)
+        self._stored_zxid = until_zxid
+        self.on_recorded()
+
+    async def _reread_subtree(self, root: str, *, until_zxid: int, gap_start: int, newest_zxid: int) -> None:
+        """Record what has changed in a subtree. `newest_zxid` is the newest transaction recorded before the gap."""
+        missing_paths, read_error = await record_differences(
+            self.container,
+            root,
+            known_znodes=self._known_znodes,
+            newest_zxid=newest_zxid,
+            gap_start=gap_start,
+            now=self.now,
+            save=self._save_changes,
+            until_zxid=until_zxid,
         )
-        self._read_error = limit or self._read_error
+        if read_error:
+            self._read_error = read_error
+
+        # Deletions that have been received meanwhile are recorded from their transactions.
         await self._wait_until_caught_up()
-        writes = (write for item in self._queue if isinstance(item, Transaction) for write in item.writes or ())
-        reported = {write.path for write in writes if write.kind is WriteKind.DELETE}
-        await self._save(forget_deleted(self._cluster, known, unseen - reported, since, self.now()))
+        for transaction in self._iter_queued_transactions():
+            missing_paths -= {write.path for write in transaction.writes or () if write.kind is WriteKind.DELETE}
+        deletions = forget_deleted(
+            self._cluster_name, self._known_znodes, missing_paths, since=gap_start, at=self.now()
+        )
+        await self._save_changes(deletions)
 
     async def _wait_until_caught_up(self) -> None:
         """Wait until every transaction committed so far is received, or the connection is lost."""
-        last = await fetch_last_zxid(self.container)
-        while self.server and self._received_zxid is not None and self._received_zxid < last:
-            self._wake.clear()
-            await self._wake.wait()
+        latest_zxid = await fetch_last_zxid(self.container)
+        while self.server and self._received_zxid is not None and self._received_zxid < latest_zxid:
+            self._queue_changed.clear()
+            await self._queue_changed.wait()
+
+
+def _strip_chroot(write: ZnodeWrite, chroot: str) -> ZnodeWrite:
+    if chroot == "/":
+        return write
+    return write._replace(path=write.path.removeprefix(chroot) or "/")
+
+
+async def _wait_at_most(event: asyncio.Event, timeout_s: float) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await event.wait()
 
 
 def _opens_or_closes_session(transaction: Transaction) -> bool:

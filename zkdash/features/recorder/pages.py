@@ -80,15 +80,15 @@ class ChangesQuery:
 
     def parameters(self, **changes: Any) -> Mapping[str, object]:
         """Return the query parameters with `changes` applied, without defaults."""
-        view = replace(self, **changes)
+        query = replace(self, **changes)
         return {
-            "path": view.path if view.path != "/" else "",
-            "only": 1 if view.only else "",
-            "client": view.client,
-            "operation": [str(operation) for operation in view.operations],
-            "from": format_datetime_local(view.start),
-            "to": format_datetime_local(view.end),
-            "before": view.before,
+            "path": query.path if query.path != "/" else "",
+            "only": 1 if query.only else "",
+            "client": query.client,
+            "operation": [str(operation) for operation in query.operations],
+            "from": format_datetime_local(query.start),
+            "to": format_datetime_local(query.end),
+            "before": query.before,
         }
 
     def url(self, **changes: Any) -> str:
@@ -99,25 +99,12 @@ class ChangesQuery:
 def read_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[ChangesQuery, dict[str, str]]:
     """Parse a query string. Invalid fields are left out and described in the second result."""
     problems: dict[str, str] = {}
-    path = "/"
-    try:
-        path = paths.from_text(query.get("path", "/").strip())
-    except InvalidPath as error:
-        problems["path"] = str(error)
+    path = _parse_path(query.get("path", "/"), problems)
+    client = _parse_client(query.get("client", ""), problems)
+    operations = _parse_operations(query.getall("operation", []), problems)
 
-    client = query.get("client", "").strip()
-    if client and (len(client) > MAX_CLIENT_CHARS or not (ADDRESS.fullmatch(client) or SESSION.fullmatch(client))):
-        problems["client"] = (
-            "Changes can be filtered by a client's address such as 10.0.0.7, by its beginning, or by a session id such "
-            "as 0x300028ef9d20000."
-        )
-        client = ""
-
-    asked = {operation for text in query.getall("operation", []) for operation in text.split(",") if operation}
-    if unknown := asked - set(FILTERS):
-        problems["operation"] = f"There is no operation {min(unknown)!r}. Allowed: {', '.join(FILTERS)}."
-
-    start, end = (parse_time(query.get(key, ""), key, problems) for key in ("from", "to"))
+    start = parse_time(query.get("from", ""), "from", problems)
+    end = parse_time(query.get("to", ""), "to", problems)
     if start is not None and end is not None and end <= start:
         problems["to"] = "The end must be after the beginning."
 
@@ -126,12 +113,41 @@ def read_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[ChangesQ
         path=path,
         only=query.get("only", "") == "1",
         client=client,
-        operations=tuple(operation for operation in FILTERS if operation in asked),
+        operations=operations,
         start=start,
         end=end,
         before=parse_event_id(query.get("before", ""), "before", problems),
     )
     return filters, problems
+
+
+def _parse_path(text: str, problems: dict[str, str]) -> str:
+    try:
+        return paths.from_text(text.strip())
+    except InvalidPath as error:
+        problems["path"] = str(error)
+        return "/"
+
+
+def _parse_client(text: str, problems: dict[str, str]) -> str:
+    client = text.strip()
+    if not client:
+        return ""
+    if len(client) <= MAX_CLIENT_CHARS and (ADDRESS.fullmatch(client) or SESSION.fullmatch(client)):
+        return client
+
+    problems["client"] = (
+        "Changes can be filtered by a client's address such as 10.0.0.7, by its beginning, or by a session id such "
+        "as 0x300028ef9d20000."
+    )
+    return ""
+
+
+def _parse_operations(texts: Iterable[str], problems: dict[str, str]) -> tuple[Operation, ...]:
+    names = set(",".join(texts).split(",")) - {""}
+    if unknown_names := names - set(FILTERS):
+        problems["operation"] = f"There is no operation {min(unknown_names)!r}. Allowed: {', '.join(FILTERS)}."
+    return tuple(operation for operation in FILTERS if operation in names)
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +170,7 @@ class ShownChange:
 
 @dataclass(frozen=True, slots=True)
 class ChangeList:
-    """Changes and recording gaps, newest first. `clients`: whether the user may see who made the changes."""
+    """Changes and recording gaps, newest first."""
 
     items: tuple[ShownChange | Gap, ...]
     more: bool
@@ -167,16 +183,17 @@ class ChangeList:
     @property
     def lacks_clients(self) -> bool:
         """Whether the list has a change that was recorded live, but whose client is unknown."""
-        return self.clients and any(
-            change.session is None
-            and change.since is None
-            and change.operation not in (Operation.SEEN, Operation.CHILDREN)
-            for change in (shown.change for shown in self.changes)
-        )
+        return self.clients and any(_is_client_unknown(row.change) for row in self.changes)
 
     @property
     def gaps(self) -> list[Gap]:
         return [item for item in self.items if isinstance(item, Gap)]
+
+
+def _is_client_unknown(change: Change) -> bool:
+    was_made_by_a_client = change.operation not in (Operation.SEEN, Operation.CHILDREN)
+    was_recorded_live = change.since is None
+    return was_made_by_a_client and was_recorded_live and change.session is None
 
 
 async def read_changes(
@@ -189,47 +206,55 @@ async def read_changes(
     changes = changes[:limit]
 
     previous_by_id = await recorder.find_previous(changes)
-    visible = []
+    rows = []
     for change in changes:
         redacted = await _redact(cluster, change, may_see_clients)
         previous = previous_by_id.get(change.id)
         if previous is not None:
             previous = await _redact(cluster, previous, may_see_clients)
-        visible.append(ShownChange(redacted, previous))
+        rows.append(ShownChange(redacted, previous))
 
     since, until = _find_listed_period(query, changes, has_more)
     gaps = await recorder.gaps(cluster.name, since, until + 1)
     gaps = [gap for gap in gaps if _subtrees_overlap(gap.path, query.path) and cluster.may_list(gap.path)]
-    return ChangeList(items=tuple(merge_with_gaps(visible, gaps)), more=has_more, clients=may_see_clients)
+    return ChangeList(items=tuple(merge_with_gaps(rows, gaps)), more=has_more, clients=may_see_clients)
 
 
 async def _find_visible_changes(
     recorder: RecorderService, cluster: ClusterReader, query: ChangesQuery, limit: int
 ) -> list[Change]:
     """Return the newest matching changes that the user may see: more than `limit` if there is a further page."""
-    may_see_clients = cluster.may_see_clients()
-    visible: list[Change] = []
+    filters = _to_change_filter(query)
+    if cluster.may_see_clients():
+        filters["session"] = query.session
+        filters["client"] = query.client if query.session is None else ""
+        changes = await recorder.find(cluster.name, **filters, before=query.before, limit=limit + 1)
+        return [change for change in changes if _is_visible(cluster, change)]
+
+    # Many changes may be hidden from this user, so keep reading until the page is full.
+    visible_changes: list[Change] = []
     before_id = query.before
     read_count = 0
-    while len(visible) <= limit and read_count < MAX_READ_CHANGES:
-        batch = await recorder.find(
-            cluster.name,
-            path=query.path,
-            alone=query.only,
-            client=query.client if may_see_clients and query.session is None else "",
-            session=query.session if may_see_clients else None,
-            operations=query.operations or (() if query.only else CHANGES),
-            since=query.start,
-            until=query.end,
-            before=before_id,
-            limit=limit + 1 if may_see_clients else max(limit + 1, READ_BATCH_SIZE),
-        )
-        read_count += len(batch)
-        visible += [change for change in batch if _is_visible(cluster, change)]
-        if may_see_clients or not batch:
+    while len(visible_changes) <= limit and read_count < MAX_READ_CHANGES:
+        batch = await recorder.find(cluster.name, **filters, before=before_id, limit=max(limit + 1, READ_BATCH_SIZE))
+        if not batch:
             break
+        visible_changes += [change for change in batch if _is_visible(cluster, change)]
+        read_count += len(batch)
         before_id = batch[-1].id
-    return visible
+    return visible_changes
+
+
+def _to_change_filter(query: ChangesQuery) -> dict[str, Any]:
+    """Return the filters that everybody may use, which are those that say nothing about clients."""
+    default_operations = () if query.only else CHANGES  # only the history of one znode includes its initial state
+    return {
+        "path": query.path,
+        "alone": query.only,
+        "operations": query.operations or default_operations,
+        "since": query.start,
+        "until": query.end,
+    }
 
 
 def _find_listed_period(query: ChangesQuery, changes: Sequence[Change], has_more: bool) -> tuple[int, int]:
@@ -260,32 +285,34 @@ def _is_visible(cluster: ClusterReader, change: Change) -> bool:
     return cluster.may_see(change.path) and not counts_hidden
 
 
-async def _redact(cluster: ClusterReader, change: Change, clients: bool) -> Change:
-    """Mask a change's value by the current rules, not those when it was recorded. Hide its client unless `clients`."""
+async def _redact(cluster: ClusterReader, change: Change, may_see_clients: bool) -> Change:
+    """Mask a change's value by the current rules, not those when it was recorded, and hide its client if necessary."""
     change = replace(change, value=await cluster.mask(change.path, change.value))
-    return change if clients else replace(change, client="", session=None, owner=None)
+    if may_see_clients:
+        return change
+    return replace(change, client="", session=None, owner=None)
 
 
-def merge_with_gaps(changes: Sequence[ShownChange], gaps: Sequence[Gap]) -> list[ShownChange | Gap]:
+def merge_with_gaps(rows: Sequence[ShownChange], gaps: Sequence[Gap]) -> list[ShownChange | Gap]:
     """Merge changes and gaps, newest first. Changes discovered at the end of a gap are listed below it."""
     merged: list[ShownChange | Gap] = []
-    left = sorted(gaps, key=lambda gap: (gap.until is None, gap.until or 0, gap.since))
-    for shown in changes:
-        while left and (left[-1].until is None or left[-1].until >= shown.change.at):
-            merged.append(left.pop())
-        merged.append(shown)
-    return [*merged, *reversed(left)]
+    remaining_gaps = sorted(gaps, key=lambda gap: (gap.until is None, gap.until or 0, gap.since))
+    for row in rows:
+        while remaining_gaps and (remaining_gaps[-1].until is None or remaining_gaps[-1].until >= row.change.at):
+            merged.append(remaining_gaps.pop())
+        merged.append(row)
+    return [*merged, *reversed(remaining_gaps)]
 
 
 def _group_gaps(items: Iterable[ShownChange | Gap]) -> list[ShownChange | list[Gap]]:
     """Combine simultaneous gaps in several subtrees, because one lost connection causes them all."""
     combined: list[ShownChange | list[Gap]] = []
     for item in items:
-        last = combined[-1] if combined else None
+        previous = combined[-1] if combined else None
         if isinstance(item, ShownChange):
             combined.append(item)
-        elif isinstance(last, list) and _are_simultaneous(item, last[-1]):
-            last.append(item)
+        elif isinstance(previous, list) and _are_simultaneous(item, previous[-1]):
+            previous.append(item)
         else:
             combined.append([item])
     return combined
@@ -302,99 +329,125 @@ def may_be_masked(change: Change) -> bool:
     return bool(change.hash) or MASK_BYTES in (change.value or b"")
 
 
-def explain_change(shown: ShownChange) -> ShownChange:
+def explain_change(row: ShownChange) -> ShownChange:
     """Add the difference from the previous value, or a note that says why there is none."""
-    change, before = shown.change, shown.before
-    if before is not None and not before.has_value:
-        before = None
+    change = row.change
+    previous = row.before if row.before is not None and row.before.has_value else None
+
     if change.operation is Operation.CHILDREN:
-        deleted = " and deleted" if change.since is not None else ""
-        return replace(shown, note=f"They were created{deleted} so quickly that they were only counted.")
+        if change.since is None:
+            return replace(row, note="They were created so quickly that they were only counted.")
+        return replace(row, note="They were created and deleted so quickly that they were only counted.")
+
     if change.operation is Operation.DELETE:
-        if before is None:
-            return replace(shown, note="Its last value isn't known.")
-        return _add_difference(shown, before.value, b"", before)
+        if previous is None:
+            return replace(row, note="Its last value isn't known.")
+        return _add_difference(row, old_value=previous.value, new_value=b"", source=previous)
+
     if not change.has_value:
-        return replace(shown, note="Its value isn't known: it had changed again before zkdash could read it.")
-    if before is not None and change.operation in (Operation.SET, Operation.ACL):
-        return _add_difference(shown, before.value, change.value, change)
-    compared = _add_difference(shown, b"", change.value, change)
+        return replace(row, note="Its value isn't known: it had changed again before zkdash could read it.")
+    if previous is not None and change.operation in (Operation.SET, Operation.ACL):
+        return _add_difference(row, old_value=previous.value, new_value=change.value, source=change)
+
+    row = _add_difference(row, old_value=b"", new_value=change.value, source=change)
     if change.operation is Operation.SET:
-        return replace(compared, note="The value before isn't known. This is the new one.")
-    return compared
+        return replace(row, note="The value before isn't known. This is the new one.")
+    return row
 
 
-def _add_difference(shown: ShownChange, before: bytes | None, after: bytes | None, longer: Change) -> ShownChange:
-    compared = difference(*(data_view.as_text(value, None) if value else "" for value in (before, after)))
-    note = "Only the beginning of the value was kept." if longer.hash else ""
-    if all(line.sign == " " for line in compared.lines):
-        compared = replace(compared, lines=())
-        masked = may_be_masked(longer) or MASK_BYTES in (before or b"")
-        same = (
-            "The visible data hasn't changed. Masked values may have." if masked else "The same data was written again."
-        )
-        note = same if shown.change.operation is Operation.SET else "No data."
-    return replace(shown, difference=compared, note=note)
+def _add_difference(
+    row: ShownChange, *, old_value: bytes | None, new_value: bytes | None, source: Change
+) -> ShownChange:
+    """Add the changed lines. `source` is the change that the displayed value comes from."""
+    old_text = data_view.as_text(old_value, view=None) if old_value else ""
+    new_text = data_view.as_text(new_value, view=None) if new_value else ""
+    text_difference = difference(old_text, new_text)
+    if any(line.sign != " " for line in text_difference.lines):
+        note = "Only the beginning of the value was kept." if source.hash else ""
+        return replace(row, difference=text_difference, note=note)
+
+    if row.change.operation is not Operation.SET:
+        note = "No data."
+    elif may_be_masked(source) or MASK_BYTES in (old_value or b""):
+        note = "The visible data hasn't changed. Masked values may have."
+    else:
+        note = "The same data was written again."
+    return replace(row, difference=replace(text_difference, lines=()), note=note)
 
 
 async def render_list(app: web.Application, cluster: ClusterReader, query: ChangesQuery) -> Markup:
     """Render the list. Raises StoreUnavailable."""
     recorder = app[RECORDER]
-    listed = await read_changes(recorder, cluster, query)
-    shows_all = listed.clients and query == ChangesQuery(cluster.name)
-    writers = await recorder.top_writers(cluster.name) if shows_all else []
-    return await asyncio.to_thread(_render_list, listed, writers, cluster, query, app)
+    change_list = await read_changes(recorder, cluster, query)
+    is_unfiltered = query == ChangesQuery(cluster.name)
+    writers = await recorder.top_writers(cluster.name) if is_unfiltered and change_list.clients else []
+    return await asyncio.to_thread(_render_list, change_list, writers, cluster, query, app)
 
 
 def _render_list(
-    listed: ChangeList, writers: list[Writer], cluster: ClusterReader, query: ChangesQuery, app: web.Application
+    change_list: ChangeList, writers: list[Writer], cluster: ClusterReader, query: ChangesQuery, app: web.Application
 ) -> Markup:
-    dashboard, recorder = app[ZKDASH], app[RECORDER]
-    troubles = recorder.trouble(cluster.name)
-    recorded = [path for path in cluster.config.record if cluster.may_list(path)]
+    dashboard = app[ZKDASH]
+    recorder = app[RECORDER]
+    items = [
+        _add_details(item, cluster) if isinstance(item, ShownChange) else item
+        for item in _group_gaps(change_list.items)
+    ]
+
+    recorded_roots = [path for path in cluster.config.record if cluster.may_list(path)]
+    problems = recorder.trouble(cluster.name)
+    has_open_gap = any(gap.until is None for gap in change_list.gaps)
     status = dashboard.ensemble.latest(cluster.name)
     has_several_servers = len(cluster.config.servers) > 1 or (status is not None and status.verdict.servers > 1)
-    servers, base = cluster.connection_string, cluster.config.path
 
-    def add_details(item: ShownChange) -> ShownChange:
-        return replace(explain_change(item), commands=change_commands(item.change, item.before, servers, base))
-
+    may_see_clients = change_list.clients
+    missing_answers = recorder.missing_writers(cluster.name) if may_see_clients else ()
     return fragment(
         "recorder/_list.html",
         cluster=cluster,
         query=query,
-        items=[add_details(item) if isinstance(item, ShownChange) else item for item in _group_gaps(listed.items)],
-        listed=listed,
-        may_listen=has_several_servers and cluster.config.observer is None,
-        recorded=recorded,
-        is_recorded=query.path == "/" or any(_subtrees_overlap(query.path, root) for root in recorded),
+        items=items,
+        change_list=change_list,
+        could_be_observer=has_several_servers and cluster.config.observer is None,
+        recorded_roots=recorded_roots,
+        is_recorded=query.path == "/" or any(_subtrees_overlap(query.path, root) for root in recorded_roots),
+        is_live=query.includes_now and not problems and not has_open_gap,
         writers=writers,
         application_at=lambda path: find_application_title(dashboard.apps.latest(cluster.name), path),
-        names=find_client_names(app, cluster, listed) if listed.clients else {},
-        troubles=troubles if listed.clients else [],
-        updates=query.includes_now and not troubles and all(gap.until is not None for gap in listed.gaps),
-        listening=recorder.listening(cluster.name) if listed.clients else "",
-        writers_report=ServersReport(gaps=recorder.missing_writers(cluster.name) if listed.clients else ()),
+        names_by_session=find_client_names(app, cluster, change_list) if may_see_clients else {},
+        recording_problems=problems if may_see_clients else [],
+        observed_server=recorder.listening(cluster.name) if may_see_clients else "",
+        writers_report=ServersReport(gaps=missing_answers),
     )
 
 
-def find_client_names(app: web.Application, cluster: ClusterReader, listed: ChangeList) -> dict[int, tuple[str, ...]]:
+def _add_details(row: ShownChange, cluster: ClusterReader) -> ShownChange:
+    """Add the difference from the previous value, and the commands that undo the change."""
+    commands = change_commands(row.change, row.before, servers=cluster.connection_string, chroot=cluster.config.path)
+    return replace(explain_change(row), commands=commands)
+
+
+def find_client_names(
+    app: web.Application, cluster: ClusterReader, change_list: ChangeList
+) -> dict[int, tuple[str, ...]]:
     """Return the clients' names in the cluster's applications, by session: {7: ("Kafka broker 3",)}.
 
     The names come from their ephemeral znodes, including deleted ones in this list.
     """
-    changes = [shown.change for shown in listed.changes]
-    owned = app[RECORDER].find_ephemerals(cluster.name, {change.session for change in changes if change.session})
+    changes = [row.change for row in change_list.changes]
+    paths_by_session = app[RECORDER].find_ephemerals(
+        cluster.name, {change.session for change in changes if change.session}
+    )
     for change in changes:
         if change.owner:
-            owned.setdefault(change.owner, []).append(change.path)
+            paths_by_session.setdefault(change.owner, []).append(change.path)
     applications = app[ZKDASH].apps.latest(cluster.name)
-    return {session: list_owner_roles(applications, owned_paths) for session, owned_paths in owned.items()}
+    return {session: list_owner_roles(applications, owned_paths) for session, owned_paths in paths_by_session.items()}
 
 
 async def index(request: web.Request) -> web.Response:
     """GET /clusters/{name}/changes?path=&only=&client=&operation=&from=&to=&before="""
-    Query(request, FIELDS)
+    Query(request, FIELDS)  # rejects unknown parameters
     cluster = require_cluster(request)
     query, problems = read_changes_query(cluster.name, request.query)
     return render(
@@ -406,13 +459,13 @@ async def index(request: web.Request) -> web.Response:
         problems=problems,
         operations=FILTERS,
         typed={key: request.query.get(key, "") for key in ("from", "to", "path", "client")},
-        clients=cluster.may_see_clients(),
+        may_see_clients=cluster.may_see_clients(),
         changes="" if problems else await render_list(request.app, cluster, query),
-        filtered=bool(query.client or query.operations or query.start or query.end or query.path != "/"),
+        is_filtered=bool(query.client or query.operations or query.start or query.end or query.path != "/"),
     )
 
 
 async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:
     """Render why not all changes of a cluster are recorded; empty if they are."""
-    troubles = request.app[RECORDER].trouble(cluster.name) if cluster.may_see_all() else []
-    return fragment("recorder/_section.html", cluster=cluster, troubles=troubles)
+    problems = request.app[RECORDER].trouble(cluster.name) if cluster.may_see_all() else []
+    return fragment("recorder/_section.html", cluster=cluster, recording_problems=problems)

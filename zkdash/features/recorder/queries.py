@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import TypedDict, Unpack
+from typing import Any, NamedTuple, TypedDict, Unpack
 
 from sqlalchemy import delete, func, insert, select, update
-from sqlalchemy.sql import ColumnElement
+from sqlalchemy.sql import ColumnElement, Select
 
 from zkdash.store.events import take_event_lock
 from zkdash.store.queries import build_conditions, delete_first, fetch, fetch_one, find_row, insert_into
@@ -16,53 +16,67 @@ from zkdash.store.schema import Connection, recorder_gaps, recorder_positions, z
 ROW_BYTES = 250
 """The estimated size of a row without its value, including its share of the indexes."""
 _MAX_PATHS_PER_QUERY = 500
-_c, _gap = znode_changes.c, recorder_gaps.c
-_OF_ACL = _c.operation == "acl"
+_change = znode_changes.c
+_gap = recorder_gaps.c
+_newer = znode_changes.alias("newer").c
+_IS_ACL_CHANGE = _change.operation == "acl"
 """Changes of a znode's ACL. Their value is the ACL, and they don't describe the znode's data."""
-_OF_DATA = _c.operation.not_in(("acl", "children"))
+_IS_DATA_CHANGE = _change.operation.not_in(("acl", "children"))
 """Changes that record a znode's data, or that it was deleted."""
 
 
 async def add(connection: Connection, rows: Sequence[Row]) -> None:
     """Insert changes in this order, except those that another replica has already recorded."""
     await take_event_lock(connection)
-    deleted = {(row["cluster"], row["path"]) for row in rows if row["operation"] == "delete"}
-    new = await _without_repeated_deletions(connection, rows, deleted) if deleted else rows
-    if new:
-        await connection.execute(insert_into(connection, znode_changes).on_conflict_do_nothing(), new)
+    new_rows = await _drop_repeated_deletions(connection, rows)
+    if new_rows:
+        await connection.execute(insert_into(connection, znode_changes).on_conflict_do_nothing(), new_rows)
 
 
-async def _without_repeated_deletions(
-    connection: Connection, rows: Sequence[Row], deleted: Collection[tuple[str, str]]
-) -> list[Row]:
+async def _drop_repeated_deletions(connection: Connection, rows: Sequence[Row]) -> Sequence[Row]:
     """Return the rows without deletions of znodes that are already recorded as deleted.
 
     Comparing zxids isn't enough, because the zxid of a deletion is often unknown.
     """
-    gone, known = set(), set()
-    for cluster in {cluster for cluster, _ in deleted}:
-        names = [path for of, path in deleted if of == cluster]
-        last = await find_last_changes(connection, cluster, names)
-        gone |= {(cluster, row["path"]) for row in last if row["operation"] == "delete"}
-        zxids = {row["zxid"] for row in rows if (cluster, row["path"]) in gone} - {None}
-        there = select(_c.path, _c.zxid).where(_c.cluster == cluster, _c.zxid.in_(zxids))
-        known |= {(cluster, path, zxid) for path, zxid in await connection.execute(there)}
-    new = []
+    deleted_paths_by_cluster: dict[str, set[str]] = {}
     for row in rows:
-        key = row["cluster"], row["path"]
-        if row["operation"] == "delete" and key in gone:
+        if row["operation"] == "delete":
+            deleted_paths_by_cluster.setdefault(row["cluster"], set()).add(row["path"])
+    if not deleted_paths_by_cluster:
+        return rows
+
+    already_deleted: set[tuple[str, str]] = set()
+    stored_changes: set[tuple[str, str, int]] = set()
+    for cluster, deleted_paths in deleted_paths_by_cluster.items():
+        last_changes = await find_last_changes(connection, cluster, deleted_paths)
+        already_deleted |= {(cluster, row["path"]) for row in last_changes if row["operation"] == "delete"}
+
+        zxids = {row["zxid"] for row in rows if (cluster, row["path"]) in already_deleted} - {None}
+        query = select(_change.path, _change.zxid).where(_change.cluster == cluster, _change.zxid.in_(zxids))
+        stored_changes |= {(cluster, path, zxid) for path, zxid in await connection.execute(query)}
+
+    new_rows = []
+    for row in rows:
+        znode = row["cluster"], row["path"]
+        if row["operation"] == "delete" and znode in already_deleted:
             continue
-        if (*key, row["zxid"]) not in known:
-            gone.discard(key)
-        new.append(row)
-    return new
+        if (row["cluster"], row["path"], row["zxid"]) not in stored_changes:
+            already_deleted.discard(znode)  # it exists again, so its next deletion is a new one
+        new_rows.append(row)
+    return new_rows
 
 
 def _is_within(path: str) -> ColumnElement[bool]:
     """Return a condition that matches a znode and its subtree. It doesn't use LIKE, which ignores case in SQLite."""
     if path == "/":
-        return _c.path != ""
-    return (_c.path == path) | (func.substr(_c.path, 1, len(path) + 1) == f"{path}/")
+        return _change.path != ""
+    return (_change.path == path) | (func.substr(_change.path, 1, len(path) + 1) == f"{path}/")
+
+
+def _select_last_data_change_ids(cluster: str, root: str) -> Select[Any]:
+    """Return a query for the id of the last data change of each znode in a subtree."""
+    conditions = (_change.cluster == cluster, _is_within(root), _IS_DATA_CHANGE)
+    return select(func.max(_change.id)).where(*conditions).group_by(_change.path)
 
 
 async def find_last_changes(
@@ -77,12 +91,12 @@ async def find_last_changes(
     rows: list[Row] = []
     path_list = list(paths or ())
     for start in range(0, max(len(path_list), 1), _MAX_PATHS_PER_QUERY):
-        last = select(func.max(_c.id)).where(_c.cluster == cluster, _is_within(below), _OF_DATA).group_by(_c.path)
+        last_ids = _select_last_data_change_ids(cluster, below)
         if paths is not None:
-            last = last.where(_c.path.in_(path_list[start : start + _MAX_PATHS_PER_QUERY]))
+            last_ids = last_ids.where(_change.path.in_(path_list[start : start + _MAX_PATHS_PER_QUERY]))
         if at is not None:
-            last = last.where(_c.at <= at)
-        query = select(znode_changes).where(_c.id.in_(last)).order_by(_c.path)
+            last_ids = last_ids.where(_change.at <= at)
+        query = select(znode_changes).where(_change.id.in_(last_ids)).order_by(_change.path)
         rows += await fetch(connection, query)
     return rows
 
@@ -93,29 +107,48 @@ async def find_counted_parents(connection: Connection, cluster: str, path: str, 
     This covers the subtree of `path` and its parent. The children are known again once their parent was deleted, or was
     read again after a gap.
     """
-    later = znode_changes.alias("later")
-    same_znode = (later.c.cluster == _c.cluster, later.c.path == _c.path, later.c.id > _c.id)
-    deleted = select(later.c.id).where(*same_znode, later.c.operation == "delete", later.c.at <= at)
-    over = (_gap.path == "/") | (func.substr(_c.path + "/", 1, func.length(_gap.path) + 1) == _gap.path + "/")
-    read = select(_gap.id).where(_gap.cluster == _c.cluster, over, _gap.until >= _c.at, _gap.until <= at)
-    left = _c.since.is_(None) & (_c.at <= at) & ~deleted.exists() & ~read.exists()
-    short_lived = (_c.since <= at) & (_c.at > at)
-    here = _is_within(path) | (_c.path == (path.rpartition("/")[0] or "/"))
-    query = select(_c.path).distinct().where(_c.cluster == cluster, _c.operation == "children", here)
-    return list((await connection.execute(query.where(left | short_lived).order_by(_c.path))).scalars())
+    later = znode_changes.alias("later").c
+    later_deletion = select(later.id).where(
+        later.cluster == _change.cluster,
+        later.path == _change.path,
+        later.id > _change.id,
+        later.operation == "delete",
+        later.at <= at,
+    )
+    path_prefix = func.substr(_change.path + "/", 1, func.length(_gap.path) + 1)
+    gap_covers_znode = (_gap.path == "/") | (path_prefix == _gap.path + "/")
+    later_reread = select(_gap.id).where(
+        _gap.cluster == _change.cluster, gap_covers_znode, _gap.until >= _change.at, _gap.until <= at
+    )
+
+    has_lasting_children = (
+        _change.since.is_(None) & (_change.at <= at) & ~later_deletion.exists() & ~later_reread.exists()
+    )
+    has_short_lived_children = (_change.since <= at) & (_change.at > at)
+    parent = path.rpartition("/")[0] or "/"
+    query = select(_change.path).where(
+        _change.cluster == cluster,
+        _change.operation == "children",
+        _is_within(path) | (_change.path == parent),
+        has_lasting_children | has_short_lived_children,
+    )
+    return list(await connection.scalars(query.distinct().order_by(_change.path)))
 
 
 async def find_existing(connection: Connection, cluster: str, below: str) -> list[Row]:
     """Return the last data change of each znode that exists, without its value."""
-    last = select(func.max(_c.id)).where(_c.cluster == cluster, _is_within(below), _OF_DATA).group_by(_c.path)
-    columns = (_c.path, _c.zxid, _c.version, _c.owner, _c.size)
-    query = select(*columns).where(_c.id.in_(last), _c.operation != "delete")
+    last_ids = _select_last_data_change_ids(cluster, below)
+    columns = (_change.path, _change.zxid, _change.version, _change.owner, _change.size)
+    query = select(*columns).where(_change.id.in_(last_ids), _change.operation != "delete")
     return await fetch(connection, query)
 
 
 async def find_newest_zxid(connection: Connection, cluster: str, below: str = "/") -> int:
     """Return the highest recorded zxid in a subtree, or 0 if nothing was recorded."""
-    return await connection.scalar(select(func.max(_c.zxid)).where(_c.cluster == cluster, _is_within(below))) or 0
+    return (
+        await connection.scalar(select(func.max(_change.zxid)).where(_change.cluster == cluster, _is_within(below)))
+        or 0
+    )
 
 
 class ChangeFilter(TypedDict, total=False):
@@ -140,47 +173,60 @@ async def find(connection: Connection, cluster: str, **filters: Unpack[ChangeFil
     """Return the changes of a cluster's znodes that match the filter."""
     path = filters.get("path", "/")
     conditions = build_conditions(
-        (filters.get("client") or None, lambda client: func.substr(_c.client, 1, len(client)) == client),
-        (filters.get("session"), lambda session: _c.session == session),
-        (filters.get("operations") or None, _c.operation.in_),
-        (filters.get("since"), lambda since: _c.at >= since),
-        (filters.get("until"), lambda until: _c.at < until),
-        (filters.get("before"), lambda before: _c.id < before),
+        (filters.get("client") or None, lambda client: func.substr(_change.client, 1, len(client)) == client),
+        (filters.get("session"), lambda session: _change.session == session),
+        (filters.get("operations") or None, _change.operation.in_),
+        (filters.get("since"), lambda since: _change.at >= since),
+        (filters.get("until"), lambda until: _change.at < until),
+        (filters.get("before"), lambda before: _change.id < before),
     )
-    here = _c.path == path if filters.get("alone") else _is_within(path)
-    query = select(znode_changes).where(_c.cluster == cluster, here, *conditions)
-    return await fetch(connection, query.order_by(_c.id.desc()).limit(filters.get("limit", 100)))
+    matches_path = _change.path == path if filters.get("alone") else _is_within(path)
+    query = select(znode_changes).where(_change.cluster == cluster, matches_path, *conditions)
+    return await fetch(connection, query.order_by(_change.id.desc()).limit(filters.get("limit", 100)))
 
 
-async def count_writes(connection: Connection, cluster: str, since: int, most: int) -> list[tuple[str, str, str, int]]:
-    """Return (client, path, operation, number of writes) since a time (UTC ms), from the last `most` changes."""
-    last = select(znode_changes).where(_c.cluster == cluster).order_by(_c.id.desc()).limit(most).subquery().c
-    total = func.sum(last.writes)
-    query = select(last.client, last.path, last.operation, total).where(last.at >= since, last.operation != "seen")
-    rows = await connection.execute(query.group_by(last.client, last.path, last.operation))
-    return [(client, path, operation, int(number)) for client, path, operation, number in rows]
+class WriteCount(NamedTuple):
+    """How often a client ("address:port") has applied an operation to a znode."""
+
+    client: str
+    path: str
+    operation: str
+    writes: int
+
+
+async def count_writes(connection: Connection, cluster: str, since: int, max_changes: int) -> list[WriteCount]:
+    """Count the writes since a time (UTC ms) in the last `max_changes` changes."""
+    newest_first = select(znode_changes).where(_change.cluster == cluster).order_by(_change.id.desc())
+    recent = newest_first.limit(max_changes).subquery().c
+    query = (
+        select(recent.client, recent.path, recent.operation, func.sum(recent.writes))
+        .where(recent.at >= since, recent.operation != "seen")
+        .group_by(recent.client, recent.path, recent.operation)
+    )
+    rows = await connection.execute(query)
+    return [WriteCount(client, path, operation, int(writes)) for client, path, operation, writes in rows]
 
 
 async def find_previous(connection: Connection, ids: Collection[int]) -> dict[int, Row]:
-    """Return {id: previous change of the same znode}: the previous ACL change for an ACL change, else the previous data
-    change.
-    """
-    earlier = znode_changes.alias("earlier")
-    last = (
-        select(func.max(earlier.c.id))
-        .where(earlier.c.cluster == _c.cluster, earlier.c.path == _c.path, earlier.c.id < _c.id)
-        .where((earlier.c.operation == "acl") == _OF_ACL, earlier.c.operation != "children")
+    """Return the previous change of the same znode and kind (ACL or data), by the id of the later change."""
+    earlier = znode_changes.alias("earlier").c
+    select_previous_id = (
+        select(func.max(earlier.id))
+        .where(earlier.cluster == _change.cluster, earlier.path == _change.path, earlier.id < _change.id)
+        .where((earlier.operation == "acl") == _IS_ACL_CHANGE, earlier.operation != "children")
         .scalar_subquery()
     )
-    pairs = {id: before for id, before in await connection.execute(select(_c.id, last).where(_c.id.in_(ids)))}
-    rows = await fetch(connection, select(znode_changes).where(_c.id.in_(set(pairs.values()) - {None})))
-    by_id = {row["id"]: row for row in rows}
-    return {id: by_id[before] for id, before in pairs.items() if before in by_id}
+    id_pairs = (await connection.execute(select(_change.id, select_previous_id).where(_change.id.in_(ids)))).all()
+
+    previous_ids = {previous_id for _, previous_id in id_pairs if previous_id is not None}
+    rows = await fetch(connection, select(znode_changes).where(_change.id.in_(previous_ids)))
+    row_by_id = {row["id"]: row for row in rows}
+    return {later_id: row_by_id[previous_id] for later_id, previous_id in id_pairs if previous_id in row_by_id}
 
 
 async def estimate_size(connection: Connection) -> int:
     """Return the estimated total size of all recorded changes, in bytes."""
-    query = select(func.count(), func.coalesce(func.sum(func.length(_c.value)), 0)).select_from(znode_changes)
+    query = select(func.count(), func.coalesce(func.sum(func.length(_change.value)), 0)).select_from(znode_changes)
     count, size = (await connection.execute(query)).one()
     return int(count) * ROW_BYTES + int(size)
 
@@ -191,35 +237,53 @@ async def prune(connection: Connection, before: int, limit: int) -> int:
     The last change of each existing znode is kept. The cluster's initial gaps are extended over the time for which the
     history is now incomplete.
     """
-    newer = znode_changes.alias("newer")
-    left = (_c.operation == "children") & _c.since.is_(None)  # such children may still exist
-    left_again = (newer.c.operation == "delete") | ((newer.c.operation == "children") & newer.c.since.is_(None))
-    of_kind = ((newer.c.operation == "acl") == _OF_ACL) & (newer.c.operation != "children")
-    same_znode = (
-        newer.c.cluster == _c.cluster,
-        newer.c.path == _c.path,
-        newer.c.id > _c.id,
-        (left & left_again) | ((_c.operation != "children") & of_kind),
-    )
-    superseded = select(newer.c.id).where(*same_znode, newer.c.at < before).exists()
-    short_lived = (_c.operation == "children") & _c.since.is_not(None)
-    old = select(_c.id).where(_c.at < before, superseded | short_lived | _c.operation.in_(("delete", "acl")))
-    ids = list((await connection.execute(old.order_by(_c.id).limit(limit))).scalars())
+    is_superseded = select(_newer.id).where(_newer_supersedes_change(), _newer.at < before).exists()
+    counts_short_lived_children = (_change.operation == "children") & _change.since.is_not(None)
+    is_obsolete = is_superseded | counts_short_lived_children | _change.operation.in_(("delete", "acl"))
+    query = select(_change.id).where(_change.at < before, is_obsolete).order_by(_change.id).limit(limit)
+    ids = list(await connection.scalars(query))
     if not ids:
         return 0
-    next_at = select(func.min(newer.c.at)).where(*same_znode).scalar_subquery()
-    known_since = select(_c.cluster, func.max(func.coalesce(next_at, _c.at))).where(_c.id.in_(ids)).group_by(_c.cluster)
-    for cluster, at in (await connection.execute(known_since)).all():
-        beginnings = (_gap.cluster == cluster, _gap.since == 0, _gap.until < at)
-        await connection.execute(update(recorder_gaps).where(*beginnings).values(until=at))
-    return (await connection.execute(delete(znode_changes).where(_c.id.in_(ids)))).rowcount
+
+    await _extend_initial_gaps(connection, ids)
+    result = await connection.execute(delete(znode_changes).where(_change.id.in_(ids)))
+    return result.rowcount
+
+
+def _newer_supersedes_change() -> ColumnElement[bool]:
+    """Return the condition that the row `_newer` makes the row `_change` unnecessary from its own time on."""
+    is_later_change_of_znode = (
+        (_newer.cluster == _change.cluster) & (_newer.path == _change.path) & (_newer.id > _change.id)
+    )
+
+    # A count of children that may still exist is superseded by another such count, or by deleting their parent.
+    counts_lasting_children = (_change.operation == "children") & _change.since.is_(None)
+    newer_counts_lasting_children = (_newer.operation == "children") & _newer.since.is_(None)
+    supersedes_count = counts_lasting_children & ((_newer.operation == "delete") | newer_counts_lasting_children)
+
+    is_same_kind = ((_newer.operation == "acl") == _IS_ACL_CHANGE) & (_newer.operation != "children")
+    supersedes_value = (_change.operation != "children") & is_same_kind
+    return is_later_change_of_znode & (supersedes_count | supersedes_value)
+
+
+async def _extend_initial_gaps(connection: Connection, pruned_ids: Collection[int]) -> None:
+    """Let the initial gaps last until the time from which the history is complete without these changes."""
+    superseded_at = select(func.min(_newer.at)).where(_newer_supersedes_change()).scalar_subquery()
+    needed_until = func.max(func.coalesce(superseded_at, _change.at))
+    query = select(_change.cluster, needed_until).where(_change.id.in_(pruned_ids)).group_by(_change.cluster)
+
+    for cluster, complete_since in (await connection.execute(query)).all():
+        conditions = (_gap.cluster == cluster, _gap.since == 0, _gap.until < complete_since)
+        await connection.execute(update(recorder_gaps).where(*conditions).values(until=complete_since))
 
 
 async def forget_values(connection: Connection, limit: int) -> int:
     """Delete the `limit` oldest znode values but keep their change records. Returns the number deleted."""
-    old = select(_c.id).where(_c.value.is_not(None)).order_by(_c.id).limit(limit)
-    unknown = {"value": None, "size": None, "hash": ""}
-    return (await connection.execute(update(znode_changes).where(_c.id.in_(old)).values(unknown))).rowcount
+    oldest_ids = select(_change.id).where(_change.value.is_not(None)).order_by(_change.id).limit(limit)
+    unknown_value = {"value": None, "size": None, "hash": ""}
+    return (
+        await connection.execute(update(znode_changes).where(_change.id.in_(oldest_ids)).values(unknown_value))
+    ).rowcount
 
 
 # Gaps
@@ -227,17 +291,24 @@ async def forget_values(connection: Connection, limit: int) -> int:
 
 async def open_gap(connection: Connection, cluster: str, path: str, since: int) -> None:
     """Record that a subtree hasn't been watched since the given time, unless such a gap is already open."""
-    here = (_gap.cluster == cluster, _gap.path == path, _gap.until.is_(None), (_gap.since > 0) == (since > 0))
-    if await connection.scalar(select(_gap.id).where(*here).limit(1)) is None:
+    is_same_kind = (_gap.since > 0) == (since > 0)  # the initial gap, from 0, may be open beside a later one
+    query = select(_gap.id).where(_is_open_gap(cluster, path), is_same_kind).limit(1)
+    if await connection.scalar(query) is None:
         await connection.execute(insert(recorder_gaps).values(cluster=cluster, path=path, since=since))
 
 
-async def close_gaps(connection: Connection, cluster: str, path: str, until: int, *, whole: bool = True) -> None:
-    """Record that a subtree has been watched since `until`. Its initial gap is only closed if `whole` is true."""
-    here = [_gap.cluster == cluster, _gap.path == path, _gap.until.is_(None)]
-    if not whole:
-        here.append(_gap.since > 0)
-    await connection.execute(update(recorder_gaps).where(*here).values(until=until))
+def _is_open_gap(cluster: str, path: str) -> ColumnElement[bool]:
+    return (_gap.cluster == cluster) & (_gap.path == path) & _gap.until.is_(None)
+
+
+async def close_gaps(
+    connection: Connection, cluster: str, path: str, until: int, *, including_initial: bool = True
+) -> None:
+    """Record that a subtree has been watched since `until`. The initial gap is the time before recording began."""
+    statement = update(recorder_gaps).where(_is_open_gap(cluster, path)).values(until=until)
+    if not including_initial:
+        statement = statement.where(_gap.since > 0)
+    await connection.execute(statement)
 
 
 async def find_last_gap(connection: Connection, cluster: str, path: str) -> Row | None:
@@ -248,15 +319,14 @@ async def find_last_gap(connection: Connection, cluster: str, path: str) -> Row 
 
 async def gaps(connection: Connection, cluster: str, since: int, until: int) -> list[Row]:
     """Return the gaps that overlap a time range, newest first. A gap from 0 is the time before recording."""
-    within = (_gap.cluster == cluster, _gap.since < until, _gap.until.is_(None) | (_gap.until > since))
-    query = select(recorder_gaps).where(*within).order_by(_gap.since.desc(), _gap.id.desc())
+    conditions = (_gap.cluster == cluster, _gap.since < until, _gap.until.is_(None) | (_gap.until > since))
+    query = select(recorder_gaps).where(*conditions).order_by(_gap.since.desc(), _gap.id.desc())
     return await fetch(connection, query)
 
 
 async def forget_gap(connection: Connection, cluster: str, path: str) -> None:
     """Delete the open gap of a subtree, because no changes were missed."""
-    here = (_gap.cluster == cluster, _gap.path == path, _gap.until.is_(None), _gap.since > 0)
-    await connection.execute(delete(recorder_gaps).where(*here))
+    await connection.execute(delete(recorder_gaps).where(_is_open_gap(cluster, path), _gap.since > 0))
 
 
 async def prune_gaps(connection: Connection, before: int, limit: int) -> int:

@@ -30,7 +30,7 @@ MAX_COMMAND_DATA_BYTES = 200
 CHOOSE_ACL = "Choose the ACL of the restored znodes"
 MAX_NAMED_ZNODES = 5
 """The maximum number of znodes named in a sentence."""
-HIDDEN = MARK.encode()
+MASK_BYTES = MARK.encode()
 NO_STAT = ZnodeStat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 KEYSTROKES = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """Control characters that a terminal takes for keystrokes if a script is pasted. Tabs and lines are safe in quotes."""
@@ -48,9 +48,9 @@ class Since(enum.StrEnum):
 class Restorable:
     """A znode that has changed since a past time.
 
-    `then` and `now` are its last changes up to that time and up to now, None if it didn't exist. `obstacle` says why a
-    script can't restore it, empty if it can. `has_children` is whether scripts create znodes below it, so that it must
-    exist.
+    `then` and `now` are its last changes up to that time and up to now, None if it didn't exist. `skip_reason` says why
+    a script can't restore it, empty if it can. `has_children` is whether scripts create znodes below it, so that it
+    must exist.
     """
 
     path: str
@@ -89,13 +89,13 @@ class Restorable:
             return "its data isn't known"
         if not then.is_whole:
             return f"only the beginning of its data was kept ({then.size:,} bytes)"
-        if HIDDEN in (then.value or b""):
+        if MASK_BYTES in (then.value or b""):
             return "parts of its data are masked"
         return ""
 
 
 def past_znodes(changes: Iterable[Change]) -> list[WalkedZnode]:
-    """Return recorded znodes for an export, parents first. `trouble` marks incomplete or unknown values."""
+    """Return recorded znodes for an export, parents first. `read_error` marks incomplete or unknown values."""
     existing = _find_existing(changes)
     child_counts = Counter(paths.parent(path) for path in existing)
 
@@ -130,10 +130,13 @@ def _describe_missing_data(change: Change) -> str:
     return "only its beginning was kept" if change.has_value else "its data isn't known"
 
 
-def compare(then: Iterable[Change], now: Iterable[Change]) -> list[Restorable]:
-    """Return the znodes that differ, parents first. `then` and `now` contain the last change of each path."""
-    past = _find_existing(then)
-    present = _find_existing(now)
+def compare(past_state: Iterable[Change], current_state: Iterable[Change]) -> list[Restorable]:
+    """Return the znodes that differ, parents first.
+
+    `past_state` and `current_state` contain the last change of each path.
+    """
+    past = _find_existing(past_state)
+    present = _find_existing(current_state)
 
     differences = []
     for path in _sort_parents_first(past.keys() | present.keys()):
@@ -193,19 +196,19 @@ def _have_same_data(old: Change, new: Change) -> bool:
     return (old.value, old.size, old.hash) == (new.value, new.size, new.hash)
 
 
-def change_commands(change: Change, before: Change | None, servers: str, base: str) -> list[ShellCommand]:
+def change_commands(change: Change, previous: Change | None, servers: str, chroot: str) -> list[ShellCommand]:
     """Return commands that read a changed znode or undo the change. Undoing fails if the znode has changed again.
 
-    `before` is the change before this one, None if it isn't known. `base` is the cluster's path on the servers.
+    `previous` is the change before this one, None if it isn't known. `chroot` is the cluster's path on the servers.
     """
-    path = paths.server_path(base, change.path)
+    path = paths.server_path(chroot, change.path)
     if change.operation is Operation.ACL:
         return [
             *shell("Read its ACL", servers, "getAcl", path),
             python("Read its ACL with Python", servers, f"print(zk.get_acls({path!r}))"),
         ]
     if change.operation is Operation.DELETE:
-        return _undo_deletion(Restorable(change.path, Since.DELETED, then=before, now=None), servers, path)
+        return _undo_deletion(Restorable(change.path, Since.DELETED, then=previous, now=None), servers, path)
 
     commands = [
         *shell("Read it", servers, "get", "-s", path),
@@ -214,7 +217,7 @@ def change_commands(change: Change, before: Change | None, servers: str, base: s
     if change.operation is Operation.CREATE and change.version is not None:
         commands += _undo_creation(change.version, servers, path)
     elif change.operation is Operation.SET:
-        commands += _undo_write(Restorable(change.path, Since.CHANGED, then=before, now=change), servers, path)
+        commands += _undo_write(Restorable(change.path, Since.CHANGED, then=previous, now=change), servers, path)
     return commands
 
 
@@ -260,8 +263,8 @@ def _append_data(commands: Iterable[ShellCommand], value: bytes) -> Iterator[She
         yield from pasteable(replace(command, text=f"{command.text} {argument}"))
 
 
-def shell_script(znodes: Sequence[Restorable], servers: str, base: str) -> str:
-    """Return a shell script that restores these znodes with zkCli.sh. `base` is the cluster's path on the servers."""
+def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str:
+    """Return a shell script that restores these znodes with zkCli.sh. `chroot` is the cluster's path on the servers."""
     lines = [
         "#!/bin/sh",
         "# Stops at the first command that fails, such as when a znode has changed since.",
@@ -280,7 +283,7 @@ def shell_script(znodes: Sequence[Restorable], servers: str, base: str) -> str:
         if plan.obstacle:
             lines.append(_comment_on_skipped(znode, plan.obstacle))
         else:
-            lines.append(_format_shell_command(znode, plan.argument, servers, base))
+            lines.append(_format_shell_command(znode, plan.argument, servers, chroot))
         if reminder := _describe_remaining_work(znode, plan.obstacle, plan.without_data):
             reminders.append(f"echo {shlex.quote(reminder)} >&2")
     return "\n".join([*lines, *reminders]) + "\n"
@@ -288,7 +291,7 @@ def shell_script(znodes: Sequence[Restorable], servers: str, base: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _ShellPlan:
-    """How zkCli.sh restores a znode. It can do less than kazoo, so `obstacle` and `without_data` have more reasons."""
+    """How zkCli.sh restores a znode. It can do less than kazoo, so there are more reasons for both."""
 
     argument: str = ""
     obstacle: str = ""
@@ -299,8 +302,8 @@ def _plan_shell_command(znode: Restorable) -> _ShellPlan:
     if znode.obstacle:
         return _ShellPlan(obstacle=znode.obstacle, without_data=znode.without_data)
     if KEYSTROKES.search(znode.path):
-        obstacle = "its name has control characters: use the Python script"
-        return _ShellPlan(obstacle=obstacle, without_data=znode.without_data)
+        skip_reason = "its name has control characters: use the Python script"
+        return _ShellPlan(obstacle=skip_reason, without_data=znode.without_data)
 
     argument = _to_shell_argument(znode.value)
     if argument is not None:
@@ -312,9 +315,9 @@ def _plan_shell_command(znode: Restorable) -> _ShellPlan:
     return _ShellPlan(obstacle=reason)
 
 
-def _format_shell_command(znode: Restorable, argument: str, servers: str, base: str) -> str:
+def _format_shell_command(znode: Restorable, argument: str, servers: str, chroot: str) -> str:
     client = f"zkCli.sh -server {shlex.quote(servers)}"
-    path = shlex.quote(paths.server_path(base, znode.path))
+    path = shlex.quote(paths.server_path(chroot, znode.path))
     if znode.now is None:
         data = argument or "''"
         return f'{client} create {path} {data} "$ACL"'
@@ -347,7 +350,7 @@ def commit(change):
 """Makes the Python script exit with an error if a transaction fails, because kazoo only returns the exceptions."""
 
 
-def python_script(znodes: Sequence[Restorable], servers: str, base: str) -> str:
+def python_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str:
     """Return a Python script that restores these znodes with kazoo, in transactions."""
     lines = [
         "import atexit, sys",
@@ -365,7 +368,7 @@ def python_script(znodes: Sequence[Restorable], servers: str, base: str) -> str:
             f"    sys.exit({f'{CHOOSE_ACL}: set ACL at the top of this script, such as to OPEN_ACL_UNSAFE.'!r})",
         ]
     lines += ["", COMMIT_FUNCTION, f"zk = KazooClient({servers!r})", "zk.start()", "atexit.register(zk.stop)"]
-    lines += _format_transactions(znodes, base)
+    lines += _format_transactions(znodes, chroot)
 
     for znode in znodes:
         if reminder := _describe_remaining_work(znode, znode.obstacle, znode.without_data):
@@ -373,7 +376,7 @@ def python_script(znodes: Sequence[Restorable], servers: str, base: str) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _format_transactions(znodes: Iterable[Restorable], base: str) -> Iterator[str]:
+def _format_transactions(znodes: Iterable[Restorable], chroot: str) -> Iterator[str]:
     """Yield the lines of Python that restore the znodes, with a new transaction whenever one is full."""
     transaction_bytes = 0  # 0 while no transaction is open
     for znode in znodes:
@@ -381,7 +384,7 @@ def _format_transactions(znodes: Iterable[Restorable], base: str) -> Iterator[st
             yield _comment_on_skipped(znode, znode.obstacle)
             continue
 
-        path = paths.server_path(base, znode.path)
+        path = paths.server_path(chroot, znode.path)
         value = znode.value or b""
         operation_bytes = OPERATION_BYTES + len(path.encode()) + len(value)
         if transaction_bytes and transaction_bytes + operation_bytes > MAX_TRANSACTION_BYTES:
@@ -409,15 +412,15 @@ def _escape_path(path: str) -> str:
     return ascii(path)[1:-1]
 
 
-def _comment_on_skipped(znode: Restorable, obstacle: str) -> str:
-    return f"# {_escape_path(znode.path)}: {obstacle}"
+def _comment_on_skipped(znode: Restorable, skip_reason: str) -> str:
+    return f"# {_escape_path(znode.path)}: {skip_reason}"
 
 
-def _describe_remaining_work(znode: Restorable, obstacle: str, without_data: str) -> str:
+def _describe_remaining_work(znode: Restorable, skip_reason: str, no_data_reason: str) -> str:
     """Return a reminder of what to do by hand after running a script; "" if nothing is left to do."""
     path = _escape_path(znode.path)
-    if without_data:
-        return f"{path} was created without data: set it yourself ({without_data})."
-    if obstacle and znode.then is not None and not znode.then.owner:
-        return f"{path} was not restored: {obstacle}."
+    if no_data_reason:
+        return f"{path} was created without data: set it yourself ({no_data_reason})."
+    if skip_reason and znode.then is not None and not znode.then.owner:
+        return f"{path} was not restored: {skip_reason}."
     return ""

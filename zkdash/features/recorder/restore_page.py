@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Iterable
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
 from aiohttp import web
 
@@ -23,41 +23,35 @@ MAX_LISTED_DIFFERENCES = 100
 """The maximum number of differing znodes in the list. The scripts include all of them."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Comparison:
+    """How a subtree has changed since a past time, or the reason why that isn't known."""
+
+    differences: list[Restorable] = field(default_factory=list)
+    masked_paths: list[str] = field(default_factory=list)
+    """Znodes that look the same, but whose masked data may have changed."""
+    incomplete_parents: list[str] = field(default_factory=list)
+    """Znodes whose children weren't all recorded."""
+    why_unknown: str = ""
+
+
 async def show(request: web.Request) -> web.Response:
     """GET /clusters/{name}/restore?path=&at=&before="""
     query = Query(request, ("path", "at", "before"))
-    cluster, recorder = require_cluster(request), request.app[RECORDER]
+    cluster = require_cluster(request)
+    recorder = request.app[RECORDER]
     path = paths.from_text(query.text("path", "/"))
     at = await read_requested_time(recorder, cluster, query, path)
 
-    differences: list[Restorable] = []
-    masked: list[str] = []
-    counted: list[str] = []
-    unknown, deletion = "", None
+    deletion = None
+    comparison = _Comparison()
     if at is not None:
-        deletion = await recorder.find_last_deletion(cluster.name, path, at, cluster.may_see)
-        unknown = await recorder.unknown_at(cluster.name, path, at, cluster.may_list)
-        if unknown and cluster.may_see_all():
-            unknown = " ".join([unknown, *recorder.trouble(cluster.name)])
-        if not unknown:
-            then, now = await asyncio.gather(*(read(recorder, cluster, path, moment) for moment in (at, now_ms())))
-            counted = await read_counted(recorder, cluster, path, at, then)
-            differences = await asyncio.to_thread(compare, then, now)
-            masked = find_masked_differences(then, now, {difference.path for difference in differences})
+        deletion = await recorder.find_last_deletion(cluster.name, path, at, may_see=cluster.may_see)
+        comparison = await _compare_with_now(recorder, cluster, path, at)
 
-    to_restore = [difference for difference in differences if difference.since is not Since.CREATED]
-    restorable = sum(not difference.obstacle for difference in to_restore)
-    scripts = []
-    if restorable:
-        servers, base = cluster.connection_string, cluster.config.path
-        scripts.append(("zkCli.sh", shell_script(to_restore, servers, base)))
-        scripts.append(("Python with kazoo", python_script(to_restore, servers, base)))
-
-    rows = await asyncio.to_thread(
-        lambda: [
-            (difference, explain_change(_to_change(difference))) for difference in differences[:MAX_LISTED_DIFFERENCES]
-        ]
-    )
+    to_restore = [znode for znode in comparison.differences if znode.since is not Since.CREATED]
+    restorable_count = sum(not znode.obstacle for znode in to_restore)
+    rows = await asyncio.to_thread(_explain_differences, comparison.differences[:MAX_LISTED_DIFFERENCES])
     return render(
         request,
         "recorder/restore.html",
@@ -65,52 +59,84 @@ async def show(request: web.Request) -> web.Response:
         path=path,
         at_time=at,
         typed="" if at is None else format_iso_time(at).removesuffix("Z"),
-        why_unknown=unknown,
+        why_unknown=comparison.why_unknown,
         deletion=deletion,
-        incomplete=only_counted(counted) if counted else "",
+        incomplete=only_counted(comparison.incomplete_parents) if comparison.incomplete_parents else "",
         rows=rows,
-        total=len(differences),
-        masked=masked,
-        restorable=restorable,
-        without_data=[difference for difference in to_restore if difference.without_data],
-        scripts=scripts,
+        total=len(comparison.differences),
+        masked=comparison.masked_paths,
+        restorable=restorable_count,
+        without_data=[znode for znode in to_restore if znode.without_data],
+        scripts=_write_scripts(to_restore, cluster) if restorable_count else [],
     )
+
+
+async def _compare_with_now(recorder: RecorderService, cluster: ClusterReader, path: str, at: int) -> _Comparison:
+    why_unknown = await recorder.unknown_at(cluster.name, path, at, may_list=cluster.may_list)
+    if why_unknown:
+        problems = recorder.trouble(cluster.name) if cluster.may_see_all() else []
+        return _Comparison(why_unknown=" ".join([why_unknown, *problems]))
+
+    past_state, current_state = await asyncio.gather(
+        read(recorder, cluster, path, at), read(recorder, cluster, path, now_ms())
+    )
+    incomplete_parents = await read_counted(recorder, cluster, path, at, past_state)
+    differences = await asyncio.to_thread(compare, past_state, current_state)
+    masked_paths = find_masked_differences(past_state, current_state, {znode.path for znode in differences})
+    return _Comparison(differences=differences, masked_paths=masked_paths, incomplete_parents=incomplete_parents)
+
+
+def _explain_differences(znodes: Iterable[Restorable]) -> list[tuple[Restorable, ShownChange]]:
+    return [(znode, explain_change(_to_change(znode))) for znode in znodes]
+
+
+def _write_scripts(znodes: list[Restorable], cluster: ClusterReader) -> list[tuple[str, str]]:
+    """Return the title and the text of each script that restores these znodes."""
+    servers = cluster.connection_string
+    chroot = cluster.config.path
+    return [
+        ("zkCli.sh", shell_script(znodes, servers, chroot)),
+        ("Python with kazoo", python_script(znodes, servers, chroot)),
+    ]
 
 
 async def read_requested_time(recorder: RecorderService, cluster: ClusterReader, query: Query, path: str) -> int | None:
     """Return the time (UTC ms) in the parameter `at`, or just before the recursive deletion that ended at `before`."""
-    at, before = query.time("at"), query.time("before")
-    if at is not None and before is not None:
+    at = query.time("at")
+    deletion_time = query.time("before")
+    if at is not None and deletion_time is not None:
         raise web.HTTPBadRequest(text="Give either at or before.")
-    if before is None:
+    if deletion_time is None:
         return at
-    deletion = await recorder.find_last_deletion(cluster.name, path, before, cluster.may_see)
-    return before - 1 if deletion is None else deletion.before
+    deletion = await recorder.find_last_deletion(cluster.name, path, deletion_time, cluster.may_see)
+    return deletion_time - 1 if deletion is None else deletion.before
 
 
 async def read(recorder: RecorderService, cluster: ClusterReader, path: str, at: int) -> list[Change]:
     """Return the last change of each visible znode at a time (UTC ms). Raises StoreUnavailable."""
     znodes = [znode for znode in await recorder.read_subtree_at(cluster.name, path, at) if cluster.may_see(znode.path)]
-    values = await cluster.mask_all((znode.path, znode.value) for znode in znodes)
-    return [replace(znode, value=value) for znode, value in zip(znodes, values, strict=True)]
+    masked_values = await cluster.mask_all((znode.path, znode.value) for znode in znodes)
+    return [replace(znode, value=value) for znode, value in zip(znodes, masked_values, strict=True)]
 
 
-def find_masked_differences(then: Iterable[Change], now: Iterable[Change], different: Collection[str]) -> list[str]:
+def find_masked_differences(
+    past_state: Iterable[Change], current_state: Iterable[Change], differing_paths: Collection[str]
+) -> list[str]:
     """Return znodes that were written again and look the same, but whose masked data may have changed.
 
-    `then` and `now` have the last change of each path. Paths in `different` are left out.
+    Both states have the last change of each path.
     """
-    before = {change.path: change for change in then if change.operation is not Operation.DELETE}
-    return [
-        change.path
-        for change in now
-        if change.operation is not Operation.DELETE
-        and change.path not in different
-        and may_be_masked(change)
-        and (old := before.get(change.path)) is not None
-        and old.id != change.id
-        and (change.zxid is None or change.zxid != old.zxid)
-    ]
+    past_by_path = {change.path: change for change in past_state if change.operation is not Operation.DELETE}
+
+    masked_paths = []
+    for current in current_state:
+        past = past_by_path.get(current.path)
+        if past is None or current.operation is Operation.DELETE or current.path in differing_paths:
+            continue
+        was_written = past.id != current.id and (current.zxid is None or current.zxid != past.zxid)
+        if was_written and may_be_masked(current):
+            masked_paths.append(current.path)
+    return masked_paths
 
 
 async def read_counted(
@@ -121,11 +147,11 @@ async def read_counted(
     return [parent for parent in parents if cluster.may_see(parent)]
 
 
-def _to_change(item: Restorable) -> ShownChange:
+def _to_change(znode: Restorable) -> ShownChange:
     """Convert a difference into a change, so that it can be displayed like one."""
-    if item.now is None and item.then is not None:
-        return ShownChange(replace(item.then, operation=Operation.DELETE), item.then)
-    now = item.now or item.then
-    if now is None:
-        raise ValueError("a znode that never was")
-    return ShownChange(replace(now, operation=Operation.CREATE if item.then is None else Operation.SET), item.then)
+    if znode.now is not None:
+        operation = Operation.CREATE if znode.then is None else Operation.SET
+        return ShownChange(replace(znode.now, operation=operation), before=znode.then)
+    if znode.then is not None:
+        return ShownChange(replace(znode.then, operation=Operation.DELETE), before=znode.then)
+    raise ValueError("a znode that exists neither then nor now")

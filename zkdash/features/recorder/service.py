@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Sequence
+import contextlib
+from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Unpack
@@ -24,7 +25,7 @@ from zkdash.features.recorder.topics import ZNODES_RECORDED
 from zkdash.features.recorder.writers import Writer, Writers, top_writers
 from zkdash.store import BATCH, Store, prune
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.rows import from_row
+from zkdash.store.rows import Row, from_row
 from zkdash.znodes.masking.rules import rules_of
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.facts import ClusterFacts
@@ -46,9 +47,9 @@ TOP_WRITERS_PERIOD_MS = 300_000
 TOP_WRITERS_MAX_CHANGES = 20_000
 MAX_TOP_WRITERS = 5
 STOP_TIMEOUT_S = 1.0
-PAUSE_MS = 60_000
+MAX_DELETION_PAUSE_MS = 60_000
 """Deletions that follow each other within this time count as one recursive deletion: watches report them in batches."""
-WRITTEN_PAUSE_MS = 10_000
+MAX_PAUSE_AFTER_WRITE_MS = 10_000
 """The same limit if data was written in between: restoring an earlier state would lose that data."""
 
 
@@ -62,6 +63,16 @@ class Gap:
     path: str
     since: int
     until: int | None
+
+
+def _describe_gap(gap: Gap, path: str) -> str:
+    if gap.since and gap.until is not None:
+        return f"zkdash didn't watch {path} from {format_iso_time(gap.since)} to {format_iso_time(gap.until)}."
+    if gap.since:
+        return f"zkdash hasn't watched {path} since {format_iso_time(gap.since)}."
+    if gap.until:
+        return f"Nothing is recorded before {format_iso_time(gap.until)}."
+    return f"zkdash doesn't know all of {path}."
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,30 +104,58 @@ class RecordedChanges:
         rows = await self._store.read(queries.find_last_changes, cluster, below=path, at=at)
         return [change_from_row(row) for row in rows]
 
-    async def find_counted_parents(self, cluster: str, path: str, at: int, recorded: Collection[Change]) -> list[str]:
+    async def find_counted_parents(
+        self, cluster: str, path: str, at: int, recorded_znodes: Collection[Change]
+    ) -> list[str]:
         """Return the znodes whose children weren't all recorded at a time (UTC ms).
 
-        `recorded` are the recorded znodes of the subtree. If `path` itself isn't among them, it may be such a child.
+        `recorded_znodes` are the recorded znodes of the subtree. If `path` itself isn't among them, it may be such a
+        child.
         """
         parents = await self._store.read(queries.find_counted_parents, cluster, path, at)
-        is_known = any(change.path == path for change in recorded)
-        return [parent for parent in parents if paths.is_within(parent, path) or not is_known]
+        is_recorded = any(change.path == path for change in recorded_znodes)
+        return [parent for parent in parents if paths.is_within(parent, path) or not is_recorded]
 
     async def find_last_deletion(
         self, cluster: str, path: str, at: int, may_see: Callable[[str], bool] = lambda _: True
     ) -> RecursiveDeletion | None:
-        """Return the recursive deletion in a subtree that ended at a time (UTC ms) or up to PAUSE_MS before.
+        """Return the recursive deletion in a subtree that ended at a time (UTC ms) or shortly before.
 
         ZooKeeper has no recursive delete: clients delete each znode separately, children first. So this goes back
         through the deletions until it finds a pause or a created znode. Ephemeral znodes and those that `may_see`
         rejects don't count, nor do deletions by another client if both are known.
         """
-        znodes = 0
-        start = at
-        session = None
-        last_id = None
-        written_between = False
+        deleted_count = 0
+        began_at = at
+        deleting_session = None
+        max_pause_ms = MAX_DELETION_PAUSE_MS
 
+        async with contextlib.aclosing(self._read_writes_backwards(cluster, path, at)) as rows:
+            async for row in rows:
+                if began_at - row["at"] > max_pause_ms:
+                    break
+                if row["owner"] is not None or not may_see(row["path"]):
+                    continue
+
+                if row["operation"] == Operation.DELETE:
+                    if deleting_session is None:
+                        deleting_session = row["session"]
+                    if row["session"] in (None, deleting_session):
+                        deleted_count += 1
+                        began_at = min(began_at, row["since"] or row["at"])
+                        max_pause_ms = MAX_DELETION_PAUSE_MS
+                elif deleted_count and row["operation"] == Operation.CREATE:
+                    break
+                elif deleted_count:
+                    max_pause_ms = MAX_PAUSE_AFTER_WRITE_MS
+
+        if not deleted_count:
+            return None
+        return RecursiveDeletion(znodes=deleted_count, before=began_at - 1)
+
+    async def _read_writes_backwards(self, cluster: str, path: str, at: int) -> AsyncGenerator[Row, None]:
+        """Yield the creations, writes and deletions in a subtree up to a time (UTC ms), newest first."""
+        last_id = None
         async with self._store.connect() as connection:
             while rows := await queries.find(
                 connection,
@@ -127,22 +166,9 @@ class RecordedChanges:
                 before=last_id,
                 limit=BATCH,
             ):
-                last_id = rows[-1]["id"]
                 for row in rows:
-                    if start - row["at"] > (WRITTEN_PAUSE_MS if written_between else PAUSE_MS):
-                        return RecursiveDeletion(znodes, start - 1) if znodes else None
-                    if row["owner"] is not None or not may_see(row["path"]):
-                        continue
-                    if row["operation"] != Operation.DELETE:
-                        if znodes and row["operation"] == Operation.CREATE:
-                            return RecursiveDeletion(znodes, start - 1)
-                        written_between = znodes > 0
-                    elif session is None or row["session"] in (None, session):
-                        znodes += 1
-                        start = min(start, row["since"] or row["at"])
-                        written_between = False
-                        session = row["session"] if session is None else session
-        return RecursiveDeletion(znodes, start - 1) if znodes else None
+                    yield row
+                last_id = rows[-1]["id"]
 
     async def unknown_at(
         self, cluster: str, path: str, at: int, may_list: Callable[[str], bool] = lambda _: True
@@ -151,28 +177,23 @@ class RecordedChanges:
 
         Recorded subtrees that `may_list` rejects count as not recorded.
         """
-        gaps = [*await self._unstored_gaps(cluster), *await self._stored_gaps(cluster, 0, now_ms())]
+        gaps = [
+            *await self._find_unstored_gaps(cluster),
+            *await self._read_stored_gaps(cluster, since=0, until=now_ms()),
+        ]
         covering_gaps = [gap for gap in gaps if paths.is_within(path, gap.path) and may_list(gap.path)]
         if not covering_gaps:
             return f"{path} isn't recorded: name it in the option record."
 
         for gap in covering_gaps:
             if gap.since <= at and (gap.until is None or at < gap.until):
-                if gap.since and gap.until is not None:
-                    return (
-                        f"zkdash didn't watch {path} from {format_iso_time(gap.since)} to {format_iso_time(gap.until)}."
-                    )
-                if gap.since:
-                    return f"zkdash hasn't watched {path} since {format_iso_time(gap.since)}."
-                if gap.until:
-                    return f"Nothing is recorded before {format_iso_time(gap.until)}."
-                return f"zkdash doesn't know all of {path}."
+                return _describe_gap(gap, path)
         return ""
 
-    async def _stored_gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
+    async def _read_stored_gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
         return [from_row(Gap, row) for row in await self._store.read(queries.gaps, cluster, since, until)]
 
-    async def _unstored_gaps(self, _cluster: str) -> list[Gap]:
+    async def _find_unstored_gaps(self, _cluster: str) -> list[Gap]:
         """Return gaps that aren't stored yet."""
         return []
 
@@ -189,15 +210,15 @@ class RecorderService(Service, RecordedChanges):
         self._clusters = clusters
         self._events = events
         self._running: dict[str, RecordedCluster] = {}
-        self._ending: set[asyncio.Task[None]] = set()
+        self._cleanup_tasks: set[asyncio.Task[None]] = set()
         self._logged_problems: dict[str, str] = {}
         """The last logged problem of each cluster; "" for none."""
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
         yield TICK.subscriber(self._bus, self._on_tick)
-        yield CLUSTER_SUSPENDED.subscriber(self._bus, self._on_lost)
-        yield CLUSTER_LOST.subscriber(self._bus, self._on_lost)
+        yield CLUSTER_SUSPENDED.subscriber(self._bus, self._on_connection_lost)
+        yield CLUSTER_LOST.subscriber(self._bus, self._on_connection_lost)
 
     def background(self) -> Iterable[Work]:
         return (self._apply_retention_regularly,)
@@ -205,43 +226,44 @@ class RecorderService(Service, RecordedChanges):
     async def start(self) -> None:
         """Start recording the watched clusters, and others as soon as they are watched."""
         await super().start()
-        self._on_clusters("")
+        self._on_clusters_changed("")
 
     async def stop(self) -> None:
         """Stop recording, and open a gap for each subtree."""
         await super().stop()
         for name in list(self._running):
             self._stop_recorders(name)
-        if self._ending:
-            await asyncio.wait(self._ending, timeout=STOP_TIMEOUT_S)
+        if self._cleanup_tasks:
+            await asyncio.wait(self._cleanup_tasks, timeout=STOP_TIMEOUT_S)
 
-    def _on_clusters(self, _message: str) -> None:
-        watched = {cluster.name: cluster for cluster in self._clusters}
+    def _on_clusters_changed(self, _message: str) -> None:
+        container_by_name = {cluster.name: cluster for cluster in self._clusters}
         for name, running in list(self._running.items()):
-            if watched.get(name) is not running.container:
+            if container_by_name.get(name) is not running.container:
                 self._stop_recorders(name)
-        for name, container in watched.items():
-            if (container.config.record or container.config.observer is not None) and name not in self._running:
+        for name, container in container_by_name.items():
+            needs_recorder = container.config.record or container.config.observer is not None
+            if needs_recorder and name not in self._running:
                 self._running[name] = self._start_recorders(container)
 
     def _start_recorders(self, container: ClusterContainer) -> RecordedCluster:
         writers = Writers(container)
-        shared: dict[str, Any] = {
+        dependencies: dict[str, Any] = {
             "store": self._store,
             "writers": writers,
-            "rules": lambda: rules_of(self._config().masking),
+            "get_masking_rules": lambda: rules_of(self._config().masking),
             "now": now_ms,
             "last_alive": self._events.last_alive,
-            "recorded": lambda: self._bus.publish(ZNODES_RECORDED, container.name),
+            "on_recorded": lambda: self._bus.publish(ZNODES_RECORDED, container.name),
         }
         recorders: tuple[Recorder, ...]
         if container.config.observer is None:
-            recorders = tuple(SubtreeRecorder(container, root, **shared) for root in container.config.record)
+            recorders = tuple(SubtreeRecorder(container, root, **dependencies) for root in container.config.record)
         else:
-            sessions = partial(self._publish_sessions, container.name)
-            recorders = (ListeningRecorder(container, sessions, **shared),)
-        name = "zkdash: record changes of znodes"
-        tasks = tuple(asyncio.create_task(recorder.run(), name=name) for recorder in recorders)
+            on_sessions = partial(self._publish_sessions, container.name)
+            recorders = (ListeningRecorder(container, on_sessions, **dependencies),)
+        task_name = "zkdash: record changes of znodes"
+        tasks = tuple(asyncio.create_task(recorder.run(), name=task_name) for recorder in recorders)
         return RecordedCluster(container, writers, recorders, tasks)
 
     def _publish_sessions(self, cluster: str, transactions: Sequence[Transaction]) -> None:
@@ -250,44 +272,48 @@ class RecorderService(Service, RecordedChanges):
     def _stop_recorders(self, name: str) -> None:
         running = self._running.pop(name)
 
-        async def end() -> None:
+        async def stop_and_open_gaps() -> None:
             await cancel(*running.tasks)
             for recorder in running.recorders:
                 await recorder.open_gap()
             await running.writers.stop()
 
-        add_task(self._ending, end())
+        add_task(self._cleanup_tasks, stop_and_open_gaps())
 
-    def _on_lost(self, _message: str, container: ClusterFacts) -> None:
+    def _on_connection_lost(self, _message: str, container: ClusterFacts) -> None:
         running = self._running.get(container.name)
         if running is not None and running.container is container:
             for recorder in running.recorders:
-                add_task(self._ending, recorder.lost_connection())
+                add_task(self._cleanup_tasks, recorder.lost_connection())
 
     def _on_tick(self, _message: str) -> None:
-        """Say which ensembles are listened to. Log each problem once, and when it's resolved."""
-        for name in filter(self.listening, self._running):
-            self._publish_sessions(name, ())
+        for cluster in self._running:
+            if self.listening(cluster):
+                self._publish_sessions(cluster, transactions=())  # tells subscribers that zkdash is still listening
+        self._log_changed_problems()
 
-        before, self._logged_problems = (
-            self._logged_problems,
-            {name: " ".join(self.trouble(name)) for name in self._running},
-        )
-        for name, why in self._logged_problems.items():
-            if why == before.get(name, ""):
+    def _log_changed_problems(self) -> None:
+        """Log each problem once, and when it's resolved."""
+        earlier_problems = self._logged_problems
+        self._logged_problems = {cluster: " ".join(self.trouble(cluster)) for cluster in self._running}
+
+        for cluster, problem in self._logged_problems.items():
+            if problem == earlier_problems.get(cluster, ""):
                 continue
-            if why:
-                L.warning("Not all changes of znodes are recorded.", struct_data={"cluster": name, "why": why})
+            if problem:
+                L.warning("Not all changes of znodes are recorded.", struct_data={"cluster": cluster, "why": problem})
             else:
-                L.log(NOTICE, "Changes of znodes are recorded again.", struct_data={"cluster": name})
-            self._bus.publish(ZNODES_RECORDED, name)  # for open pages
+                L.log(NOTICE, "Changes of znodes are recorded again.", struct_data={"cluster": cluster})
+            self._bus.publish(ZNODES_RECORDED, cluster)  # for open pages
 
     # Queries for pages
 
     def trouble(self, cluster: str) -> list[str]:
         """Return sentences that say which parts of a cluster aren't recorded, and why."""
         running = self._running.get(cluster)
-        return [] if running is None else [recorder.trouble for recorder in running.recorders if recorder.trouble]
+        if running is None:
+            return []
+        return [recorder.trouble for recorder in running.recorders if recorder.trouble]
 
     def listening(self, cluster: str) -> str:
         """Return the server that sends a cluster's transactions.
@@ -295,7 +321,9 @@ class RecorderService(Service, RecordedChanges):
         It's "" if the cluster is recorded with watches, or if there is no connection.
         """
         running = self._running.get(cluster)
-        return next((recorder.server for recorder in running.recorders if recorder.server), "") if running else ""
+        if running is None:
+            return ""
+        return next((recorder.server for recorder in running.recorders if recorder.server), "")
 
     def find_ephemerals(self, cluster: str, sessions: Collection[int]) -> dict[int, list[str]]:
         """Return the existing recorded ephemeral znodes of these sessions, by session (unsigned). Thread-safe."""
@@ -322,37 +350,43 @@ class RecorderService(Service, RecordedChanges):
 
     async def top_writers(self, cluster: str) -> list[Writer]:
         """Return the clients with the most recorded writes in the last TOP_WRITERS_PERIOD_MS."""
-        writes = await self._store.read(
-            queries.count_writes, cluster, now_ms() - TOP_WRITERS_PERIOD_MS, TOP_WRITERS_MAX_CHANGES
-        )
-        return top_writers(writes, MAX_TOP_WRITERS)
+        since = now_ms() - TOP_WRITERS_PERIOD_MS
+        write_counts = await self._store.read(queries.count_writes, cluster, since, TOP_WRITERS_MAX_CHANGES)
+        return top_writers(write_counts, MAX_TOP_WRITERS)
 
     async def find_previous(self, changes: Collection[Change]) -> dict[int, Change]:
         """Return the change that preceded each of these changes to the same znode, keyed by the later change's id."""
         if not changes:
             return {}
         rows = await self._store.read(queries.find_previous, [change.id for change in changes])
-        return {id: change_from_row(row) for id, row in rows.items()}
+        return {later_id: change_from_row(row) for later_id, row in rows.items()}
 
     async def gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
         """Return the gaps in which changes may have been missed, newest first."""
-        unstored = await self._unstored_gaps(cluster) if self.trouble(cluster) else []
-        return [*(gap for gap in unstored if gap.since < until), *await self._stored_gaps(cluster, since, until)]
+        gaps = []
+        if self.trouble(cluster):
+            gaps += [gap for gap in await self._find_unstored_gaps(cluster) if gap.since < until]
+        return gaps + await self._read_stored_gaps(cluster, since, until)
 
-    async def _unstored_gaps(self, cluster: str) -> list[Gap]:
+    async def _find_unstored_gaps(self, cluster: str) -> list[Gap]:
         """Return the open gaps that aren't stored yet. They are stored when they end."""
         running = self._running.get(cluster)
         if running is None:
             return []
-        is_receiving = running.container.config.observer is None or self.listening(cluster)
-        stored = await self._stored_gaps(cluster, 0, now_ms())
+
+        config = running.container.config
+        is_disconnected_observer = config.observer is not None and not self.listening(cluster)
+        stored_gaps = await self._read_stored_gaps(cluster, since=0, until=now_ms())
+
         gaps = []
-        for root in running.container.config.record:
-            ends = [gap.until for gap in stored if gap.path == root]
-            if not ends:
-                gaps.append(Gap(root, 0, None))
-            elif not is_receiving and None not in ends:
-                gaps.append(Gap(root, max(self._events.last_alive or 0, *(end or 0 for end in ends)), None))
+        for root in config.record:
+            gap_ends = [gap.until for gap in stored_gaps if gap.path == root]
+            has_open_gap = None in gap_ends
+            if not gap_ends:
+                gaps.append(Gap(root, since=0, until=None))  # recording hasn't begun
+            elif is_disconnected_observer and not has_open_gap:
+                last_gap_end = max(end or 0 for end in gap_ends)
+                gaps.append(Gap(root, since=max(last_gap_end, self._events.last_alive or 0), until=None))
         return gaps
 
     # Pruning
@@ -360,17 +394,17 @@ class RecorderService(Service, RecordedChanges):
     async def tidy(self) -> None:
         """Delete old changes and, if the rest is too large, superseded ones. Raises StoreUnavailable."""
         config = self._config().store
-        before = now_ms() - config.record_days * DAY_MS
-        await prune(self._store, before, queries.prune, queries.prune_gaps)
-        size = await self._store.read(queries.estimate_size)
-        if size <= config.record_bytes:
+        cutoff = now_ms() - config.record_days * DAY_MS
+        await prune(self._store, cutoff, queries.prune, queries.prune_gaps)
+        total_bytes = await self._store.read(queries.estimate_size)
+        if total_bytes <= config.record_bytes:
             return
-        while size > config.record_bytes * SHRINK_TO_SHARE:
+        while total_bytes > config.record_bytes * SHRINK_TO_SHARE:
             async with self._store.begin() as connection:
-                pruned = await queries.prune(connection, now_ms(), BATCH)
-                if not pruned and not await queries.forget_values(connection, BATCH):
+                pruned_count = await queries.prune(connection, now_ms(), BATCH)
+                if not pruned_count and not await queries.forget_values(connection, BATCH):
                     return
-                size = await queries.estimate_size(connection)
+                total_bytes = await queries.estimate_size(connection)
 
     async def _apply_retention_regularly(self) -> None:
         while True:

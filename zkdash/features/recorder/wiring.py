@@ -25,7 +25,14 @@ def setup(app: App) -> None:
     site.page("/clusters/{name}/changes", pages.index, live=LIVE, shared=Shared.LIVE)
     site.page("/clusters/{name}/restore", restore_page.show, shared=Shared.SNAPSHOT)
     site.api(api)
-    also = "history recorder who changed deleted"
-    menus.add(
-        Menu.CLUSTER, MenuItem("changes", "Changes", "/clusters/{name}/changes", "c h", also, order=7, under="timeline")
+
+    changes_item = MenuItem(
+        key="changes",
+        text="Changes",
+        href="/clusters/{name}/changes",
+        shortcut="c h",
+        also="history recorder who changed deleted",
+        order=7,
+        under="timeline",
     )
+    menus.add(Menu.CLUSTER, changes_item)

@@ -318,10 +318,10 @@ async def export_subtree(request: web.Request) -> web.StreamResponse:
         cluster=cluster.name,
         path=path,
         format=query.choice("format", ExportFormat) or ExportFormat.JSON,
-        stat=query.flag("stat", "1"),
-        acl=query.flag("acl", "1"),
+        stat=query.flag("stat", default="1"),
+        acl=query.flag("acl", default="1"),
     )
-    wait_s = query.integer("wait", 0, 0, MAX_WAIT_S) or 0
+    wait_s = query.integer("wait", default=0, high=MAX_WAIT_S) or 0
 
     export_slots = request.app[EXPORTS]
     if export_slots.locked():

@@ -93,13 +93,15 @@ def parse_page_number(text: str) -> int:
     return int(text) if text.isascii() and text.isdigit() and 0 < len(text) < 10 else 1
 
 
-def read_result_page(results: ResultFile, number: int, size: int) -> tuple[list[dict[str, Any]], dict[str, int]]:
+def read_result_page(
+    results: ResultFile, page_number: int, page_size: int
+) -> tuple[list[dict[str, Any]], dict[str, int]]:
     """Return a page of results, or the last one if there are fewer, and its position for the template."""
     total = len(results)
-    page_count = max(1, math.ceil(total / size))
-    page = min(number, page_count)
-    start = (page - 1) * size
-    return results.records(start, size), {"start": start, "total": total, "page": page, "pages": page_count}
+    page_count = max(1, math.ceil(total / page_size))
+    page = min(page_number, page_count)
+    start = (page - 1) * page_size
+    return results.records(start, page_size), {"start": start, "total": total, "page": page, "pages": page_count}
 
 
 async def _wait_for_end(job: Job, seconds: float) -> None:
@@ -132,17 +134,23 @@ class Crawls(SitePart):
 def crawl_updates(parse_query: Callable[[web.Request], CrawlQuery[J] | None]) -> Live:
     """Return when to render a crawl's page again. `parse_query` reads the query in its URL."""
 
+    def has_job_key(request: web.Request, key: Hashable) -> bool:
+        query = parse_query(request)
+        return query is not None and query.key == key
+
     async def follow(request: web.Request) -> AsyncGenerator[None, None]:
-        resumes = 0
-        while (query := parse_query(request)) is not None:  # a reload may change its clusters, and with them its job
+        resume_count = 0
+        # Reloading the configuration may change the page's clusters, and with them its job.
+        while (query := parse_query(request)) is not None:
             with request.app[CRAWLS].jobs.viewing(query.key, query.create_job) as job:
-                while (current := parse_query(request)) is not None and current.key == query.key:
-                    if job.can_recover and resumes < MAX_AUTOMATIC_RESUMES:
-                        resumes += 1
+                while has_job_key(request, query.key):
+                    if job.can_recover and resume_count < MAX_AUTOMATIC_RESUMES:
+                        resume_count += 1
                         job.start()
-                    version = job.number
+
+                    rendered_version = job.number
                     yield
                     await asyncio.sleep(MIN_UPDATE_INTERVAL_S)
-                    await job.wait_for_change(version)
+                    await job.wait_for_change(rendered_version)
 
     return Live(follow=follow)

@@ -398,14 +398,14 @@ async def _stream_results(
     job: Job, get_results: Callable[[], ResultFile], summarize: Callable[[], SearchResult | CompareResult]
 ) -> AsyncGenerator[bytes, None]:
     """Yield a job's results until it ends, and b"" in between, so that a client's disconnection is noticed."""
-    sent = 0
+    sent_count = 0
     while True:
         yield b""
         version = job.number
         has_ended = job.phase.ended
-        while sent < len(get_results()):
-            yield get_results().lines(sent, MAX_RECORDS_PER_WRITE)
-            sent = min(len(get_results()), sent + MAX_RECORDS_PER_WRITE)
+        while sent_count < len(get_results()):
+            yield get_results().lines(sent_count, MAX_RECORDS_PER_WRITE)
+            sent_count = min(len(get_results()), sent_count + MAX_RECORDS_PER_WRITE)
         if has_ended:
             break
         await job.wait_for_change(version, DISCONNECT_POLL_INTERVAL_S)

@@ -21,6 +21,7 @@ from zkdash.common.moments import is_moment
 from zkdash.features.znodes.view import (
     MISSING,
     MISSING_NODE,
+    NOT_LIVE,
     Tab,
     ZnodeQuery,
     live_page_url,
@@ -120,47 +121,54 @@ def remember_charset(response: web.Response, cluster: str, path: str, charset: C
         )
 
 
-async def render_page(request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery) -> web.Response:
+async def render_page(request: web.Request, cluster: ClusterReader, path: str, znode_query: ZnodeQuery) -> web.Response:
     """Return the whole page, or only the znode for htmx. Raises the same exceptions as reading the znode."""
-    target = request.headers.get("HX-Target", "") if is_partial(request) else ""
-    if target.endswith("#missing"):  # it has been created, and the page that said it was missing has no tree
+    htmx_target = request.headers.get("HX-Target", "") if is_partial(request) else ""
+    if htmx_target.endswith("#missing"):  # it has been created, and the page that said it was missing has no tree
         return web.Response(headers={"HX-Refresh": "true"})
 
-    branches = None
-    if target.endswith("#node"):
+    tree_levels = None
+    if htmx_target.endswith("#node"):
         template = "znodes/_node.html"
         value, znode_stat = await cluster.data(path)
     else:
         template = "znodes/page.html"
-        (value, znode_stat), branches = await asyncio.gather(
-            cluster.data(path), _read_tree(request, cluster, path, query)
+        (value, znode_stat), tree_levels = await asyncio.gather(
+            cluster.data(path), _read_tree(request, cluster, path, znode_query)
         )
 
+    url_parameters = Query(request)
     has_only_children = not value and znode_stat.numChildren > 0
-    if has_only_children and "tab" not in Query(request) and cluster.may_see(path):
-        query = replace(query, tab=Tab.CHILDREN)
+    if has_only_children and "tab" not in url_parameters and cluster.may_see(path):
+        znode_query = replace(znode_query, tab=Tab.CHILDREN)
 
-    context = await read_znode_context(request.app[LISTER], cluster, path, query, value=value, znode_stat=znode_stat)
-    context |= head_context(request, cluster, path, znode_stat)
-    if Query(request).flag("unmask"):
-        context |= {"node_page": "", "unmasked": True}  # not live, because each unmasked view is audited
-    context["live_page"] = ""  # `node_page` is live instead: it changes with the tab and with the selected znode
-    return render(request, template, **context, branches=branches)
+    context = await read_znode_context(
+        request.app[LISTER], cluster, path, znode_query, value=value, znode_stat=znode_stat
+    )
+    context |= build_head_context(request, cluster, path, znode_stat)
+    if url_parameters.flag("unmask"):
+        context["unmasked"] = True
+        context["node_live_url"] = NOT_LIVE  # because each unmasked view is audited
+
+    # Only the znode's pane has a websocket, not the page as a whole: its URL changes with the tab and with the znode.
+    return render(request, template, **context, tree_levels=tree_levels, live_page=NOT_LIVE)
 
 
-def head_context(request: web.Request, cluster: ClusterReader, path: str, znode_stat: ZnodeStat) -> dict[str, Any]:
+def build_head_context(
+    request: web.Request, cluster: ClusterReader, path: str, znode_stat: ZnodeStat
+) -> dict[str, Any]:
     """Return the context for a znode's facts and menu: its purpose, and the ways to change it in other tools."""
     dashboard = request.app[ZKDASH]
-    real_path = paths.server_path(cluster.config.path, path)
+    server_path = paths.server_path(cluster.config.path, path)
     return {
         "about": render_znode_purpose(dashboard.apps.latest(cluster.name), cluster, path),
-        "commands": commands(cluster.connection_string, real_path, znode_stat.version),
+        "commands": commands(cluster.connection_string, server_path, znode_stat.version),
         "version": znode_stat.version,
-        "editor": editor_link(dashboard.config.web.editor, cluster.name, real_path),
+        "editor": build_editor_url(dashboard.config.web.editor, cluster.name, server_path),
     }
 
 
-def editor_link(template: str, cluster: str, path: str) -> str:
+def build_editor_url(template: str, cluster: str, path: str) -> str:
     """Return the URL of a znode in the tool that [web] editor names; empty for none."""
     return template.replace("{cluster}", quote(cluster, safe="")).replace("{path}", quote(path))
 
@@ -186,7 +194,7 @@ async def render_update(request: web.Request, cluster: ClusterReader, path: str,
         znode_stat=snapshot.stat,
         line_notes=news_context["line_notes"],
     )
-    context |= head_context(request, cluster, path, snapshot.stat)
+    context |= build_head_context(request, cluster, path, snapshot.stat)
     if context["listing"] is not None and context["listing"].progress:
         render_again(SORTING_REFRESH_INTERVAL_S)
     return render(request, "znodes/_update.html", **context | news_context)
@@ -197,8 +205,8 @@ async def _render_update_of_missing(
 ) -> web.Response:
     """Tell the open page of a missing znode whether it has been created."""
     exists = await cluster.stat(path) is not None
-    url = urls.url_for_znode(cluster.name, path)
-    return render(request, "znodes/_update_missing.html", exists=exists, url=url, in_node=in_node)
+    znode_url = urls.url_for_znode(cluster.name, path)
+    return render(request, "znodes/_update_missing.html", exists=exists, url=znode_url, in_node=in_node)
 
 
 async def _find_latest_state(
@@ -229,12 +237,12 @@ async def render_tree_level(request: web.Request, cluster: ClusterReader, path: 
     after = Query(request).text("after")
     context: dict[str, Any] = {"cluster": cluster, "path": path, "side": side}
     try:
-        children, _ = await request.app[CHILDREN].page(cluster, path, after)
+        page, _ = await request.app[CHILDREN].page(cluster, path, after)
     except READ_ERRORS as error:
         failure = to_failure(error, request)
         return render(request, "znodes/_trouble.html", status=failure.status, failure=failure, after=after, **context)
-    (branch,) = await add_summaries(cluster, (TreeLevel(path, children),))
-    return render(request, "znodes/_rows.html", branch=branch, ends=(side,), **context)
+    (level,) = await add_summaries(cluster, (TreeLevel(path, page),))
+    return render(request, "znodes/_rows.html", branch=level, ends=(side,), **context)
 
 
 async def render_completions(request: web.Request, cluster: ClusterReader, typed: str) -> web.Response:
@@ -279,7 +287,7 @@ async def render_missing(request: web.Request, cluster: ClusterReader, path: str
 
     A znode that the user may not see gets the same response, but never appears.
     """
-    nearest = await request.app[CHILDREN].find_existing_ancestor(cluster, path)
+    nearest_ancestor = await request.app[CHILDREN].find_existing_ancestor(cluster, path)
     detail = f"{escape_invisible(path)} doesn't exist, or it has just been deleted."
     if is_moment(cluster.name):
         detail = f"{escape_invisible(path)} didn't exist at this moment."
@@ -287,16 +295,16 @@ async def render_missing(request: web.Request, cluster: ClusterReader, path: str
         detail = f"The path that is configured for this cluster, {cluster.config.path}, doesn't exist."
 
     in_node = is_partial(request)
-    waiting_page = live_page_url(cluster.name, path, {"seen": MISSING_NODE if in_node else MISSING})
+    live_url = live_page_url(cluster.name, path, {"seen": MISSING_NODE if in_node else MISSING})
     return render(
         request,
         "znodes/_missing.html" if in_node else "znodes/missing_page.html",
         status=404,
         cluster=cluster,
         failure=Failure(404, "Znode not found", detail),
-        ways_back=_list_links_from_missing(cluster, path, nearest),
-        node_page="" if is_moment(cluster.name) else waiting_page,
-        live_page="",
+        ways_back=_list_links_from_missing(cluster, path, nearest_ancestor),
+        node_live_url=NOT_LIVE if is_moment(cluster.name) else live_url,
+        live_page=NOT_LIVE,
     )
 
 
@@ -343,14 +351,14 @@ def parse_path(request: web.Request) -> str:
 async def show_holder(request: web.Request) -> web.Response:
     """GET /clusters/{name}/holder?path=: the session that owns an ephemeral znode."""
     cluster, path = require_znode(request)
-    holding = await request.app[HOLDERS].holding(cluster, path)
+    report = await request.app[HOLDERS].holding(cluster, path)
     template = "znodes/_holder.html" if is_partial(request) else "znodes/holder_page.html"
-    return render(request, template, cluster=cluster, path=path, holding=holding, operations=OPERATIONS)
+    return render(request, template, cluster=cluster, path=path, report=report, operations=OPERATIONS)
 
 
 async def show_watchers(request: web.Request) -> web.Response:
     """GET /clusters/{name}/watchers?path=: the sessions that watch a znode."""
     cluster, path = require_znode(request)
-    watching = await request.app[HOLDERS].watching(cluster, path)
+    report = await request.app[HOLDERS].watching(cluster, path)
     template = "znodes/_watchers.html" if is_partial(request) else "znodes/watchers_page.html"
-    return render(request, template, cluster=cluster, path=path, watching=watching)
+    return render(request, template, cluster=cluster, path=path, report=report)

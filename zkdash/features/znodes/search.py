@@ -15,16 +15,16 @@ from zkdash.web.core import urls
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.visibility import VisibleClusters, visible_to
-from zkdash.znodes import search
 from zkdash.znodes.commands import ShellCommand, search_commands
 from zkdash.znodes.patterns import MatchMode
 from zkdash.znodes.reader import ClusterReader
-from zkdash.znodes.search import Age, ParsedSearch, SearchJob
+from zkdash.znodes.search import FIELDS as CRITERIA_FIELDS
+from zkdash.znodes.search import Age, ParsedSearch, SearchJob, parse_search
 
 PAGE_SIZE = 100
 """The number of results per page."""
-FIELDS = (*search.FIELDS, "cluster", "page", "run")
-DEFAULTS = {("name_as", MatchMode.TEXT), ("data_as", MatchMode.TEXT), ("age", Age.MODIFIED), ("root", "/")}
+URL_PARAMETERS = (*CRITERIA_FIELDS, "cluster", "page", "run", "q")
+DEFAULT_VALUES = {("name_as", MatchMode.TEXT), ("data_as", MatchMode.TEXT), ("age", Age.MODIFIED), ("root", "/")}
 """The fields and values that URLs leave out."""
 
 
@@ -45,11 +45,7 @@ class SearchQuery:
 
     def parameters(self, **changes: Any) -> dict[str, object]:
         """Return the query parameters with `changes` applied, without defaults."""
-        parameters: dict[str, object] = {}
-        for name in search.FIELDS:
-            text = self.parsed.typed.get(name, "")
-            if text and (name, text) not in DEFAULTS:
-                parameters[name] = text
+        parameters: dict[str, object] = {name: text for name, text in _get_form_values(self.parsed).items() if text}
         parameters["cluster"] = [cluster.name for cluster in self.clusters]
         parameters["page"] = self.page if self.page > 1 else None
         return parameters | changes
@@ -82,12 +78,13 @@ def parse_fields(fields: Fields, clusters: VisibleClusters) -> tuple[SearchQuery
 
     If a field is repeated, its last value counts. Without a cluster, all are searched.
     """
-    parsed = search.parse_search({name: values[-1] for name, values in fields.items() if name in search.FIELDS})
+    parsed = parse_search({name: values[-1] for name, values in fields.items() if name in CRITERIA_FIELDS})
     problems = dict(parsed.problems)
 
-    offered_clusters = clusters.with_moments(chosen_clusters(fields))
+    requested_names = parse_cluster_names(fields)
+    offered_clusters = clusters.with_moments(requested_names)
     visible_names = [cluster.name for cluster in offered_clusters]
-    chosen_names = chosen_clusters(fields) or visible_names
+    chosen_names = requested_names or visible_names
     if unknown_names := [name for name in chosen_names if name not in visible_names]:
         problems["cluster"] = f"There is no cluster {', '.join(unknown_names)}."
     if problems or not parsed.search.asks or not chosen_names:
@@ -101,7 +98,7 @@ def parse_fields(fields: Fields, clusters: VisibleClusters) -> tuple[SearchQuery
     return query, parsed, problems
 
 
-def chosen_clusters(fields: Fields) -> list[str]:
+def parse_cluster_names(fields: Fields) -> list[str]:
     """Return the names of the selected clusters."""
     names = ",".join(fields.get("cluster", [])).split(",")
     return list(dict.fromkeys(name for name in names if name))
@@ -116,7 +113,7 @@ def parse_request(request: web.Request) -> SearchQuery | None:
 async def index(request: web.Request) -> web.StreamResponse:
     """GET /search?name=&data=&...&cluster=&page=&run=: the form, and the results if there is a query"""
     clusters = visible_to(request).clusters
-    fields = Query(request, (*FIELDS, "q")).fields()
+    fields = Query(request, URL_PARAMETERS).fields()
     if "q" in fields:  # a short form for URLs that are typed by hand
         fields.setdefault("name", fields.pop("q"))
     query, parsed, problems = parse_fields(fields, clusters)
@@ -124,20 +121,30 @@ async def index(request: web.Request) -> web.StreamResponse:
     commands: tuple[ShellCommand, ...] = ()
     if query is not None:
         commands = search_commands(parsed.search, [_format_connection_string(cluster) for cluster in query.clusters])
-    typed = {name: parsed.typed.get(name, "") for name in search.FIELDS}
 
+    chosen_names = parse_cluster_names(fields)
+    was_submitted = any(name in fields for name in CRITERIA_FIELDS)
     return render(
         request,
         "znodes/search.html",
         query=query,
         commands=commands,
-        typed={name: "" if (name, text) in DEFAULTS else text for name, text in typed.items()},
+        typed=_get_form_values(parsed),
         problems=problems,
-        labels={cluster.name: cluster.label for cluster in clusters.with_moments(chosen_clusters(fields))},
-        chosen=chosen_clusters(fields),
-        nothing_asked=any(name in fields for name in search.FIELDS) and not parsed.search.asks,
+        labels={cluster.name: cluster.label for cluster in clusters.with_moments(chosen_names)},
+        chosen=chosen_names,
+        is_submitted_empty=was_submitted and not parsed.search.asks,
         **await crawl_context(request, query),
     )
+
+
+def _get_form_values(parsed: ParsedSearch) -> dict[str, str]:
+    """Return the text of each field of the form. It's empty if the field has its default value."""
+    form_values = {}
+    for name in CRITERIA_FIELDS:
+        text = parsed.typed.get(name, "")
+        form_values[name] = "" if (name, text) in DEFAULT_VALUES else text
+    return form_values
 
 
 def _format_connection_string(cluster: ClusterReader) -> str:

@@ -60,7 +60,7 @@ async def show(request: web.Request) -> web.Response:
 async def follow(request: web.Request) -> AsyncGenerator[None, None]:
     """Watch the branches of an open tree, and yield after one of them has changed."""
     changed = Wakeup(later)
-    find_cluster = partial(current_cluster, request)
+    find_cluster = partial(find_current_cluster, request)
     watches = [
         asyncio.create_task(keep_watching(find_cluster, branch.path, changed.wake))
         for branch in parse_branches(request)
@@ -75,7 +75,7 @@ async def follow(request: web.Request) -> AsyncGenerator[None, None]:
             watch.cancel()
 
 
-def current_cluster(request: web.Request) -> ClusterReader | None:
+def find_current_cluster(request: web.Request) -> ClusterReader | None:
     """Return the cluster in the URL, which a reload may have replaced or removed."""
     return visible_to(request).clusters.get(request.match_info["name"])
 
@@ -90,18 +90,23 @@ def parse_branches(request: web.Request) -> list[OpenBranch]:
 
 def parse_branch(text: str) -> OpenBranch:
     """Parse "SIZE,FIRST/PATH". Raises 400 and InvalidPath."""
-    size, _, names = text.partition(",")
-    first, slash, path = names.partition("/")
-    is_number = size.isascii() and size.isdigit() and len(size) < 10
-    if not slash or not is_number or not 0 < int(size) <= MAX_ROWS_PER_BRANCH:
+    size_text, _, encoded_names = text.partition(",")
+    encoded_first, slash, encoded_path = encoded_names.partition("/")
+    is_number = size_text.isascii() and size_text.isdigit() and len(size_text) < 10
+    if not slash or not is_number or not 0 < int(size_text) <= MAX_ROWS_PER_BRANCH:
         raise web.HTTPBadRequest(text=f"Write a branch as SIZE,FIRST/PATH, with a size of up to {MAX_ROWS_PER_BRANCH}.")
-    return OpenBranch(text, path=paths.from_url(path), first=paths.from_url(first).removeprefix("/"), size=int(size))
+    return OpenBranch(
+        text,
+        path=paths.from_url(encoded_path),
+        first=paths.from_url(encoded_first).removeprefix("/"),
+        size=int(size_text),
+    )
 
 
-async def render_rows(children: ChildrenReader, cluster: ClusterReader, branch: OpenBranch) -> Markup | None:
+async def render_rows(reader: ChildrenReader, cluster: ClusterReader, branch: OpenBranch) -> Markup | None:
     """Return the rows of a branch; None if it can't be kept current. Raises ClusterUnavailable."""
     try:
-        level = await read_branch(children, cluster, branch)
+        level = await read_branch(reader, cluster, branch)
     except NoNodeError:
         return Markup()
     except (NoAuthError, ReplyTooLarge):
@@ -111,20 +116,19 @@ async def render_rows(children: ChildrenReader, cluster: ClusterReader, branch: 
     return fragment("znodes/_rows.html", cluster=cluster, branch=level, ends=("before", "more"))
 
 
-async def read_branch(children: ChildrenReader, cluster: ClusterReader, branch: OpenBranch) -> TreeLevel | None:
-    """Return the children that a branch shows now; None if it has too many. Raises like `ChildrenReader.names`."""
+async def read_branch(reader: ChildrenReader, cluster: ClusterReader, branch: OpenBranch) -> TreeLevel | None:
+    """Return the children that a branch shows now; None if it has too many. Raises like `ChildrenReader.read_names`."""
     stat = await cluster.stat(branch.path)
     if stat is None:
         raise NoNodeError
     if stat.numChildren > MAX_LIVE_CHILDREN:
         return None
 
-    names, _ = await children.names(cluster, branch.path)
+    names, _ = await reader.names(cluster, branch.path)
     start = bisect_left(names, branch.first)
     after = names[start - 1] if start else ""
-    page = find_page_after(names, after, branch.size)
-    page = replace(
-        page, previous=find_page_after(names, after).previous
-    )  # earlier rows are loaded one usual page at a time
+    page = find_page_after(names, after, limit=branch.size)
+    page_of_usual_size = find_page_after(names, after)
+    page = replace(page, previous=page_of_usual_size.previous)  # earlier rows are loaded one usual page at a time
     (level,) = await add_summaries(cluster, (TreeLevel(branch.path, page),))
     return level

@@ -56,7 +56,7 @@ class UsageQuery:
     def parameters(self, **changes: Any) -> dict[str, object]:
         """Return the query parameters with `changes` applied."""
         fields = {"path": self.path, "by": self.by} | changes
-        return {name: value for name, value in fields.items() if (name, value) not in DEFAULTS}
+        return {name: value for name, value in fields.items() if (name, value) not in DEFAULT_VALUES}
 
     def url(self, **changes: Any) -> str:
         """Return the URL of this page."""
@@ -77,7 +77,7 @@ class UsageQuery:
         return {"run": fragment("znodes/_usage_run.html", query=self, job=job, usage=usage), "found": results}
 
 
-DEFAULTS = {("path", "/"), ("by", UsageUnit.BYTES)}
+DEFAULT_VALUES = {("path", "/"), ("by", UsageUnit.BYTES)}
 
 
 @dataclass(frozen=True, slots=True)

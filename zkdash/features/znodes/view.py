@@ -30,7 +30,10 @@ from zkdash.znodes.syntax import add_colours
 from zkdash.zookeeper import paths
 
 MIN_SPANS_FOR_THREAD = 300
-MISSING, MISSING_NODE = "missing", "missing-node"
+NOT_LIVE = ""
+"""Stands for the URL of a live page if that page gets no updates."""
+MISSING = "missing"
+MISSING_NODE = "missing-node"
 """Values of the parameter `seen` for the pages of missing znodes."""
 MAX_LIVE_PATH_BYTES = 4000
 """Pages of longer paths aren't live, because the URL of their websocket would be too long."""
@@ -57,7 +60,9 @@ async def read_znode_context(
     """
     visible_stat = znode_stat if cluster.may_see(path) else None
 
-    listing = acl_entries = quotas = None
+    listing = None
+    acl_entries = None
+    quotas = None
     if query.tab is Tab.CHILDREN:
         listing = await lister.list(cluster, path, query.children, visible_stat)
     elif query.tab is Tab.ACL:
@@ -75,7 +80,7 @@ async def read_znode_context(
         "cluster": cluster,
         "path": path,
         "url": urls.url_for_znode(cluster.name, path),
-        "node_page": live_page_url(cluster.name, path, query.parameters()),
+        "node_live_url": live_page_url(cluster.name, path, query.parameters()),
         "ancestors": paths.ancestors(path),
         "query": query,
         "data_parameters": query.data_parameters(),
@@ -99,17 +104,17 @@ async def read_znode_context(
 
 async def _render_lines(data: data_view.DataView, line_notes: Mapping[int, str]) -> Markup:
     """Render the lines of the data with their colours and notes, in a thread if there are many."""
-    sheet = (await add_colours(data)).sheet
+    page = (await add_colours(data)).sheet
     notes = {f"L{line_number}": note for line_number, note in line_notes.items()}
-    if sheet is None or sum(len(line.spans) for line in sheet.lines) < MIN_SPANS_FOR_THREAD:
-        return fragment("znodes/_lines.html", sheet=sheet, notes=notes)
-    return await asyncio.to_thread(fragment, "znodes/_lines.html", sheet=sheet, notes=notes)
+    if page is None or sum(len(line.spans) for line in page.lines) < MIN_SPANS_FOR_THREAD:
+        return fragment("znodes/_lines.html", sheet=page, notes=notes)
+    return await asyncio.to_thread(fragment, "znodes/_lines.html", sheet=page, notes=notes)
 
 
 def live_page_url(cluster: str, path: str, parameters: Mapping[str, object]) -> str:
-    """Return the URL of a znode's live page, without base_path; "" if the page isn't live."""
+    """Return the URL of a znode's live page, without base_path; NOT_LIVE if the page isn't live."""
     if len(path.encode()) > MAX_LIVE_PATH_BYTES:
-        return ""
+        return NOT_LIVE
     url = urls.with_query(urls.url_for_znode(cluster, path), parameters)
     return url.removeprefix(urls.at(""))
 

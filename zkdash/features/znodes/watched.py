@@ -7,7 +7,7 @@ import time
 from collections.abc import AsyncGenerator, Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple
 
 from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError, ZookeeperError
@@ -32,14 +32,20 @@ from zkdash.zookeeper.topics import STATE_CHANGES
 
 ZNODES: web.AppKey[WatchedZnodes] = web.AppKey("znodes")
 READ_ERRORS = (ClusterUnavailable, InvalidPath, ReplyTooLarge, ZookeeperError)
-WatchKey: TypeAlias = tuple[str, str, Permissions]
-"""A znode as seen with certain permissions: cluster, path and permissions."""
 L = get_logger("zkdash.web.znodes.watched")  # its name in released versions
 MIN_PAUSE_S = 0.1
 MAX_PAUSE_S = 2.0
 PAUSE_FACTOR = 5.0
 """The pause after each read, as a multiple of how long the read took."""
 CLUSTER_POLL_INTERVAL_S = 1.0
+
+
+class WatchKey(NamedTuple):
+    """A znode as seen with certain permissions."""
+
+    cluster: str
+    path: str
+    permissions: Permissions
 
 
 class WatchedZnodes(SitePart):
@@ -55,8 +61,8 @@ class WatchedZnodes(SitePart):
             yield topic.subscriber(self._bus, self._on_state)
 
     def _on_state(self, _message: str, cluster: ClusterFacts) -> None:
-        for (name, _, _), znode in self._znodes.items():
-            if name == cluster.name:
+        for key, znode in self._znodes.items():
+            if key.cluster == cluster.name:
                 znode.schedule_read()
 
     def _find_cluster(self, cluster: str, permissions: Permissions) -> ClusterReader | None:
@@ -64,13 +70,13 @@ class WatchedZnodes(SitePart):
 
     def get(self, request: web.Request, path: str) -> WatchedZnode | None:
         """Return the watched znode behind an open page."""
-        return self._znodes.get((request.match_info["name"], path, get_permissions_key(request)))
+        return self._znodes.get(WatchKey(request.match_info["name"], path, get_permissions_key(request)))
 
     async def follow(self, request: web.Request, path: str) -> AsyncGenerator[None, None]:
         """Watch a znode while its page is open, and yield whenever there is something new to show."""
         cluster = request.match_info["name"]
         permissions = get_permissions_key(request)
-        key = cluster, path, permissions
+        key = WatchKey(cluster, path, permissions)
         znode = self._znodes.get(key)
         if znode is None:
             find_cluster = partial(self._find_cluster, cluster, permissions)
@@ -91,16 +97,22 @@ class WatchedZnodes(SitePart):
                 znode.stop()
 
 
-async def build_news_context(news: ZnodeNotice, now: ZnodeSnapshot | None, query: ZnodeQuery) -> dict[str, Any]:
+async def build_news_context(notice: ZnodeNotice, snapshot: ZnodeSnapshot | None, query: ZnodeQuery) -> dict[str, Any]:
     """Return the context of `_news.html`: the news, and how the data has changed, as a whole and in each line."""
     data_difference: Difference | None = None
-    notes: dict[int, str] = {}
-    if news.before is not None and now is not None and not news.deleted:
-        data_difference, notes = await asyncio.to_thread(
-            _compare_values, news.before.value or b"", now.value or b"", query
+    line_notes: dict[int, str] = {}
+    if notice.before is not None and snapshot is not None and not notice.deleted:
+        data_difference, line_notes = await asyncio.to_thread(
+            _compare_values, notice.before.value or b"", snapshot.value or b"", query
         )
-    masked = any(znode is not None and masked_by(znode.value) for znode in (news.before, now))
-    return {"news": news, "now": now, "difference": data_difference, "line_notes": notes, "masked": masked}
+    has_masked_values = any(znode is not None and masked_by(znode.value) for znode in (notice.before, snapshot))
+    return {
+        "news": notice,
+        "now": snapshot,
+        "difference": data_difference,
+        "line_notes": line_notes,
+        "masked": has_masked_values,
+    }
 
 
 def _compare_values(before: bytes, after: bytes, query: ZnodeQuery) -> tuple[Difference, dict[int, str]]:
@@ -160,7 +172,7 @@ class WatchedZnode:
         self._needs_read.set()
 
     async def read(self) -> bool:
-        """Update `now` and `news`. Return whether either has changed."""
+        """Update `snapshot` and `notice`. Return whether either has changed."""
         async with self._lock:
             before = self.now, self.news
             await self._update()
@@ -190,7 +202,9 @@ class WatchedZnode:
                 has_same_data = stat.mzxid == previous.stat.mzxid and stat.czxid == previous.stat.czxid
                 if has_same_data:
                     return ZnodeSnapshot(previous.value, stat._replace(dataLength=previous.stat.dataLength))
-            return ZnodeSnapshot(*await cluster.data(self.path))
+
+            value, stat = await cluster.data(self.path)
+            return ZnodeSnapshot(value, stat)
         except NoNodeError:
             return NO_ZNODE
 
@@ -204,11 +218,9 @@ class WatchedZnode:
 
         self.now = snapshot
         previous_stat = None if previous is None else previous.stat
-        if previous_stat is None:
-            previous = None
         was_written = previous_stat is not None and previous_stat.mzxid != snapshot.stat.mzxid
         if was_written or self.news.deleted:
-            self.news = ZnodeNotice(at=now_ms(), before=previous)
+            self.news = ZnodeNotice(at=now_ms(), before=None if previous_stat is None else previous)
         elif self.news.trouble:
             self.news = replace(self.news, trouble="")
 
@@ -229,7 +241,7 @@ class WatchedZnode:
 class ZnodeNotice:
     """Changes to a znode since somebody opened its page. `at` is UTC ms.
 
-    `before` is the snapshot before its data last changed. `deleted` says whether it no longer exists. `trouble` says
+    `before` is the snapshot before its data last changed. `deleted` says whether it no longer exists. `read_error` says
     why it can't be read; the page then shows the last known data.
     """
 

@@ -82,9 +82,9 @@ class Unpacked:
 
 @dataclass(frozen=True, slots=True)
 class Packing:
-    """A compression format. `open` returns None for other data, never raises, and respects the limits.
+    """A compression format. `unpack` returns None for other data, never raises, and respects the limits.
 
-    It's only tried if the data matches the expression `begins`.
+    It's only tried if the data matches the expression `start_pattern`.
     """
 
     name: str
@@ -163,8 +163,9 @@ class Dump:
         """Yield rows with offset, bytes and printable ASCII, from the row that contains byte `start` up to `end`."""
         for offset in range(start // ROW_BYTES * ROW_BYTES, min(end, len(self.data)), ROW_BYTES):
             row = self.data[offset : offset + ROW_BYTES]
-            left, right = row[: ROW_BYTES // 2].hex(" "), row[ROW_BYTES // 2 :].hex(" ")
-            yield f"{offset:08x}  {left:<23}  {right:<23}  |{row.translate(_PRINTABLE).decode('ascii')}|"
+            left_half = row[: ROW_BYTES // 2].hex(" ")
+            right_half = row[ROW_BYTES // 2 :].hex(" ")
+            yield f"{offset:08x}  {left_half:<23}  {right_half:<23}  |{row.translate(_PRINTABLE).decode('ascii')}|"
 
 
 Body = Lines | Facts | Dump
@@ -224,4 +225,4 @@ class DetectedData:
     @property
     def chain(self) -> str:
         """A description of all layers: "gzip → zlib → JSON"."""
-        return " → ".join([*(step.name for step in self.opened), self.best.words])
+        return " → ".join([*(layer.name for layer in self.opened), self.best.words])

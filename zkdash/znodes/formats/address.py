@@ -21,18 +21,20 @@ def guess_address(content: Content) -> Guess | None:
     """
     if content.text is not None and content.confidence is Confidence.CERTAIN:
         return Guess(Confidence.LIKELY) if _parse_addresses(content.text) else None
-    packed = _unpack_address(content.data)
-    if packed is None:
+
+    binary_address = _unpack_address(content.data)
+    if binary_address is None:
         return None
-    ip = ipaddress.ip_address(packed[0])
-    is_private = ip.is_private and not ip.is_unspecified and not packed[0].startswith("0.")
+    host, _port = binary_address
+    ip = ipaddress.ip_address(host)
+    is_private = ip.is_private and not ip.is_unspecified and not host.startswith("0.")
     return Guess(Confidence.LIKELY if is_private else Confidence.POSSIBLE, f"{len(content.data)} bytes")
 
 
 def show_address(content: Content) -> Body:
     """Return host and port of each address, and the type of an IP address."""
-    packed = None if content.confidence is Confidence.CERTAIN else _unpack_address(content.data)
-    addresses = [packed] if packed else _parse_addresses(content.text or "")
+    binary_address = None if content.confidence is Confidence.CERTAIN else _unpack_address(content.data)
+    addresses = [binary_address] if binary_address else _parse_addresses(content.text or "")
     rows = []
     for host, port in addresses:
         rows.append(Fact("Host" if _parse_ip(host) is None else "IP", host, _describe_ip(host)))
@@ -48,22 +50,32 @@ def _parse_addresses(text: str) -> list[Address]:
         return []
     if _parse_ip(text) is not None:
         return [(text, None)]
-    addresses: list[Address] = []
-    for entry in text.split(","):
-        match = ADDRESS_TEXT.fullmatch(entry.strip())
-        if match is None:
-            return []
-        bracketed_host, plain_host, port_text = match.groups()
-        host = bracketed_host or plain_host
-        port = int(port_text) if port_text else None
 
-        if port is not None and not 0 < port <= MAX_PORT:
+    addresses = []
+    for entry in text.split(","):
+        address = _parse_address(entry.strip())
+        if address is None:
             return []
-        is_name_with_port = plain_host and HOST.fullmatch(plain_host) and port is not None
-        if not is_name_with_port and _parse_ip(host) is None:
-            return []
-        addresses.append((host, port))
+        addresses.append(address)
     return addresses
+
+
+def _parse_address(text: str) -> Address | None:
+    """Parse an IP address with an optional port, or a host name with a port."""
+    match = ADDRESS_TEXT.fullmatch(text)
+    if match is None:
+        return None
+
+    bracketed_host, plain_host, port_text = match.groups()
+    port = int(port_text) if port_text else None
+    if port is not None and not 0 < port <= MAX_PORT:
+        return None
+
+    host = bracketed_host or plain_host
+    is_name_with_port = plain_host and HOST.fullmatch(plain_host) and port is not None
+    if is_name_with_port or _parse_ip(host) is not None:
+        return host, port
+    return None
 
 
 def _unpack_address(data: bytes) -> Address | None:
@@ -91,7 +103,10 @@ def _describe_ip(host: str) -> str:
         "multicast": ip.is_multicast,
         "private network": ip.is_private,
     }
-    return ", ".join([f"IPv{ip.version}", *(kind for kind, is_so in kinds.items() if is_so)][:2])
+    for kind, applies in kinds.items():
+        if applies:
+            return f"IPv{ip.version}, {kind}"
+    return f"IPv{ip.version}"
 
 
 ADDRESS = Format("address", "Address", "a network address", guess_address, show_address)

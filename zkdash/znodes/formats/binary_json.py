@@ -59,10 +59,11 @@ def _to_json(data: bytes, read_head: ReadHead) -> str | None:
     if not data.startswith(BINARY_JSON):
         return None
     reader = _BinaryReader(data, read_head)
-    lines, at = [], 0
+    lines = []
+    position = 0
     try:
-        while at < len(data):
-            text, at = reader.read_value(at)
+        while position < len(data):
+            text, position = reader.read_value(position)
             if text[0] not in "{[":
                 return None
             lines.append(text)
@@ -74,125 +75,168 @@ def _to_json(data: bytes, read_head: ReadHead) -> str | None:
 class _BinaryReader:
     def __init__(self, data: bytes, read_head: ReadHead) -> None:
         self.has_text = False
-        self._data, self._read_head = data, read_head
+        self._data = data
+        self._read_head = read_head
         self._items_left = LIMITS.items
 
-    def read_value(self, at: int, depth: int = 0) -> tuple[str, int]:
-        """Return the value at `at` as JSON, and its end position. Raises NotReadable, struct.error and IndexError."""
+    def read_value(self, position: int, depth: int = 0) -> tuple[str, int]:
+        """Return the value at `position` as JSON, and its end position.
+
+        Raises NotReadable, struct.error and IndexError.
+        """
         self._items_left -= 1
-        kind, value, at = self._read_head(self._data, at)
+        kind, value, position = self._read_head(self._data, position)
         if self._items_left < 0 or depth > LIMITS.depth or kind == "end":
             raise NotReadable
+
         if kind == "tag":
-            return self.read_value(at, depth + 1)
+            return self.read_value(position, depth + 1)
         if kind == "literal":
-            is_number = not isinstance(value, float) or math.isfinite(value)
-            return json.dumps(value if is_number else str(value)), at
+            if isinstance(value, float) and not math.isfinite(value):
+                value = str(value)  # JSON has no NaN and no infinity
+            return json.dumps(value), position
         if kind in ("array", "map"):
-            return self._read_container(kind, value, at, depth)
-        content, at = self._read_bytes(value, at)
+            return self._read_container(kind, value, position, depth)
+        return self._read_string(kind, value, position)
+
+    def _read_string(self, kind: Kind, size: int | None, position: int) -> tuple[str, int]:
+        content, position = self._read_bytes(size, position)
         try:
             text = content.decode()
         except UnicodeDecodeError:
             if kind == "text":
                 raise NotReadable from None
             text = base64.b64encode(content).decode()
-        self.has_text = self.has_text or (len(text) > 1 and text.isprintable())
-        return json.dumps(text, ensure_ascii=False), at
 
-    def _read_container(self, kind: Kind, size: int | None, at: int, depth: int) -> tuple[str, int]:
-        parts: list[str] = []
-        while len(parts) != size:
-            if size is None and self._read_head(self._data, at).kind == "end":
-                at += 1
+        if len(text) > 1 and text.isprintable():
+            self.has_text = True
+        return json.dumps(text, ensure_ascii=False), position
+
+    def _read_container(self, kind: Kind, size: int | None, position: int, depth: int) -> tuple[str, int]:
+        read_item = self._read_member if kind == "map" else self.read_value
+        items: list[str] = []
+        while len(items) != size:
+            if size is None and self._read_head(self._data, position).kind == "end":
+                position += 1
                 break
-            part, at = self.read_value(at, depth + 1)
-            if kind == "map":
-                if part[0] in "{[":
-                    raise NotReadable  # as text inside text, nested keys would double in length with each level
-                name = part if part[0] == '"' else json.dumps(part)
-                part, at = self.read_value(at, depth + 1)
-                part = f"{name}:{part}"
-            parts.append(part)
-        inside = ",".join(parts)
-        return f"{{{inside}}}" if kind == "map" else f"[{inside}]", at
+            item, position = read_item(position, depth + 1)
+            items.append(item)
 
-    def _read_bytes(self, size: int | None, at: int) -> tuple[bytes, int]:
+        joined_items = ",".join(items)
+        text = f"{{{joined_items}}}" if kind == "map" else f"[{joined_items}]"
+        return text, position
+
+    def _read_member(self, position: int, depth: int) -> tuple[str, int]:
+        key, position = self.read_value(position, depth)
+        if key[0] in "{[":
+            raise NotReadable  # as text inside text, nested keys would double in length with each level
+        quoted_key = key if key[0] == '"' else json.dumps(key)
+
+        value, position = self.read_value(position, depth)
+        return f"{quoted_key}:{value}", position
+
+    def _read_bytes(self, size: int | None, position: int) -> tuple[bytes, int]:
         if size is not None:
-            if at + size > len(self._data):
+            if position + size > len(self._data):
                 raise NotReadable
-            return self._data[at : at + size], at + size
+            return self._data[position : position + size], position + size
         chunks: list[bytes] = []
         while True:
-            kind, size, at = self._read_head(self._data, at)
+            kind, size, position = self._read_head(self._data, position)
             if kind == "end":
-                return b"".join(chunks), at
+                return b"".join(chunks), position
             if kind not in ("bytes", "text") or size is None:
                 raise NotReadable
-            chunk, at = self._read_bytes(size, at)
+            chunk, position = self._read_bytes(size, position)
             chunks.append(chunk)
 
 
-def _read_number(letter: str, data: bytes, at: int) -> tuple[Any, int]:
-    """Return the big-endian number at `at`, and its end. `letter` is its `struct` format character."""
-    return struct.unpack_from(">" + letter, data, at)[0], at + struct.calcsize(">" + letter)
+def _read_number(struct_format: str, data: bytes, position: int) -> tuple[Any, int]:
+    """Return the big-endian number at `position`, and its end. `struct_format` is its `struct` format character."""
+    (number,) = struct.unpack_from(">" + struct_format, data, position)
+    return number, position + struct.calcsize(">" + struct_format)
 
 
-_CONSTANTS = {0xC0: None, 0xC2: False, 0xC3: True}
-_SIZED: dict[int, tuple[Kind, str]] = {
-    **{0xC4 + at: ("bytes", letter) for at, letter in enumerate("BHI")},
-    **{0xCA + at: ("literal", letter) for at, letter in enumerate("fdBHIQbhiq")},
-    **{0xD9 + at: ("text", letter) for at, letter in enumerate("BHI")},
-    **{0xDC + at: ("array", letter) for at, letter in enumerate("HI")},
-    **{0xDE + at: ("map", letter) for at, letter in enumerate("HI")},
+_CONSTANT_BY_CODE = {0xC0: None, 0xC2: False, 0xC3: True}
+_NUMBER_FORMAT_BY_CODE: dict[int, tuple[Kind, str]] = {
+    **{0xC4 + offset: ("bytes", struct_format) for offset, struct_format in enumerate("BHI")},
+    **{0xCA + offset: ("literal", struct_format) for offset, struct_format in enumerate("fdBHIQbhiq")},
+    **{0xD9 + offset: ("text", struct_format) for offset, struct_format in enumerate("BHI")},
+    **{0xDC + offset: ("array", struct_format) for offset, struct_format in enumerate("HI")},
+    **{0xDE + offset: ("map", struct_format) for offset, struct_format in enumerate("HI")},
 }
 """MessagePack codes that are followed by a number: the value itself, or its size."""
 
 
-def _read_message_pack_head(data: bytes, at: int) -> Head:
-    code, at = data[at], at + 1
-    if code < 0x80 or code >= 0xE0:
-        return Head("literal", code if code < 0x80 else code - 0x100, at)
+def _read_message_pack_head(data: bytes, position: int) -> Head:
+    code = data[position]
+    position += 1
+
+    # Small numbers and sizes are part of the code.
+    if code >= 0xE0:
+        return Head("literal", code - 0x100, position)
+    if code < 0x80:
+        return Head("literal", code, position)
     if code < 0x90:
-        return Head("map", code & 0x0F, at)
+        return Head("map", code & 0x0F, position)
     if code < 0xA0:
-        return Head("array", code & 0x0F, at)
+        return Head("array", code & 0x0F, position)
     if code < 0xC0:
-        return Head("text", code & 0x1F, at)
-    if code in _CONSTANTS:
-        return Head("literal", _CONSTANTS[code], at)
-    if code in _SIZED:
-        kind, letter = _SIZED[code]
-        return Head(kind, *_read_number(letter, data, at))
+        return Head("text", code & 0x1F, position)
+
+    if code in _CONSTANT_BY_CODE:
+        return Head("literal", _CONSTANT_BY_CODE[code], position)
+    if code in _NUMBER_FORMAT_BY_CODE:
+        kind, struct_format = _NUMBER_FORMAT_BY_CODE[code]
+        number, position = _read_number(struct_format, data, position)
+        return Head(kind, number, position)
     if 0xC7 <= code <= 0xC9:  # an extension: its size, then its type
-        size, at = _read_number("BHI"[code - 0xC7], data, at)
-        return Head("bytes", size, at + 1)
-    if 0xD4 <= code <= 0xD8:
-        return Head("bytes", 1 << code - 0xD4, at + 1)
+        size, position = _read_number("BHI"[code - 0xC7], data, position)
+        return Head("bytes", size, position + 1)
+    if 0xD4 <= code <= 0xD8:  # an extension of 1, 2, 4, 8 or 16 bytes
+        return Head("bytes", 2 ** (code - 0xD4), position + 1)
     raise NotReadable
 
 
-_KINDS: tuple[Kind, ...] = ("literal", "literal", "bytes", "text", "array", "map", "tag")
+_KIND_BY_MAJOR_TYPE: tuple[Kind, ...] = ("literal", "literal", "bytes", "text", "array", "map", "tag")
 """The kinds of values, indexed by CBOR's major type."""
+CBOR_NEGATIVE = 1
+CBOR_SIMPLE_OR_FLOAT = 7
+CBOR_INDEFINITE = 31
 
 
-def _read_cbor_head(data: bytes, at: int) -> Head:
-    major = data[at] >> 5
-    size = data[at] & 0x1F
-    at += 1
+def _read_cbor_head(data: bytes, position: int) -> Head:
+    major_type = data[position] >> 5
+    info = data[position] & 0x1F
+    position += 1
+    if major_type == CBOR_SIMPLE_OR_FLOAT:
+        return _read_cbor_simple_value(info, data, position)
 
-    value: Any = size
-    if 24 <= size <= 27:
-        value, at = _read_number("BefdBHIQ"[size - 24 + 4 * (major != 7)], data, at)
-    elif size == 31 and major in (2, 3, 4, 5, 7):
-        value = None
-    elif size > 27:
+    kind = _KIND_BY_MAJOR_TYPE[major_type]
+    if info == CBOR_INDEFINITE and kind in ("bytes", "text", "array", "map"):
+        return Head(kind, None, position)
+    if info > 27:
         raise NotReadable
-    if major == 7:
-        if size == 31:
-            return Head("end", None, at)
-        return Head("literal", value if size > 24 else {20: False, 21: True}.get(size), at)
-    return Head(_KINDS[major], -1 - value if major == 1 else value, at)
+
+    number = info
+    if info >= 24:  # the number follows in 1, 2, 4 or 8 bytes
+        number, position = _read_number("BHIQ"[info - 24], data, position)
+    return Head(kind, -1 - number if major_type == CBOR_NEGATIVE else number, position)
+
+
+def _read_cbor_simple_value(info: int, data: bytes, position: int) -> Head:
+    """Read a float, false, true or the end marker. All other simple values become null."""
+    if info == CBOR_INDEFINITE:
+        return Head("end", None, position)
+    if info > 27:
+        raise NotReadable
+    if info > 24:  # a float of 2, 4 or 8 bytes
+        number, position = _read_number("efd"[info - 25], data, position)
+        return Head("literal", number, position)
+
+    if info == 24:  # the simple value is in the next byte
+        _, position = _read_number("B", data, position)
+    return Head("literal", {20: False, 21: True}.get(info), position)
 
 
 def _make_format(view: str, title: str, as_json: Callable[[bytes], str | None]) -> Format:

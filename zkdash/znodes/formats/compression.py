@@ -15,7 +15,7 @@ from functools import partial
 from typing import Protocol
 
 from cramjam import DecompressionError
-from cramjam import snappy as library
+from cramjam import snappy as snappy_library
 from lz4.frame import LZ4FrameDecompressor
 
 from zkdash.znodes.formats import LIMITS, End, Packing, Unpacked
@@ -27,12 +27,14 @@ ZLIB_PROOF_BYTES = 256
 """Other data may look like zlib's two-byte header. Without a valid checksum, at least this much output is required."""
 LZ4_MAGIC = b"\x04\x22\x4d\x18"
 SLICE_BYTES = 64 * 1024
-FLOOR_BYTES = 64 * 1024
+ALWAYS_ALLOWED_BYTES = 64 * 1024
 """Up to this much output is always allowed, regardless of the ratio."""
-FRAMED = b"\xff\x06\x00\x00sNaPpY"
-JAVA = b"\x82SNAPPY\x00"
+SNAPPY_FRAMED_MAGIC = b"\xff\x06\x00\x00sNaPpY"
+SNAPPY_JAVA_MAGIC = b"\x82SNAPPY\x00"
 JAVA_HEADER_BYTES = 16
-COMPRESSED, PLAIN, LAST_RESERVED = 0x00, 0x01, 0x7F
+COMPRESSED = 0x00
+PLAIN = 0x01
+LAST_RESERVED = 0x7F
 CRC_BYTES = 4
 CHUNK_BYTES = 65_536
 MIN_BLOCK_BYTES = 12
@@ -42,7 +44,7 @@ if sys.version_info >= (3, 14):
 else:
     from backports.zstd import DecompressionParameter, ZstdDecompressor, ZstdError
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
-SKIPPABLE = tuple(bytes([0x50 + number]) + b"\x2a\x4d\x18" for number in range(16))
+ZSTD_SKIPPABLE_MAGICS = tuple(bytes([0x50 + number]) + b"\x2a\x4d\x18" for number in range(16))
 
 
 class Inflate:
@@ -67,16 +69,23 @@ class Inflate:
         return self._inner.decompress(self._inner.unconsumed_tail + data, max_length)
 
 
-def open_zlib(data: bytes) -> Unpacked | None:
+def unpack_zlib(data: bytes) -> Unpacked | None:
     """Unpack a zlib stream. Its header alone isn't enough to recognise one."""
     if len(data) < 8 or not _is_zlib_header(data[0], data[1]):
         return None
-    opened = unpack(data, (), partial(Inflate, zlib.MAX_WBITS), zlib.error)
-    return opened if opened.end in (End.WHOLE, End.LIMIT) or len(opened.data) >= ZLIB_PROOF_BYTES else None
+    unpacked = _unpack_streams(
+        data, magics=(), create_decompressor=partial(Inflate, zlib.MAX_WBITS), error_type=zlib.error
+    )
+    is_really_zlib = unpacked.end in (End.WHOLE, End.LIMIT) or len(unpacked.data) >= ZLIB_PROOF_BYTES
+    return unpacked if is_really_zlib else None
 
 
 def _is_zlib_header(method: int, flags: int) -> bool:
-    return method & 0x0F == 8 and method >> 4 <= 7 and not (method << 8 | flags) % 31 and not flags & 32
+    """Return whether two bytes can begin a stream without a preset dictionary (RFC 1950, 2.2)."""
+    is_deflate = method & 0x0F == 8 and method >> 4 <= 7
+    has_valid_checksum = (method << 8 | flags) % 31 == 0
+    needs_dictionary = flags & 0x20
+    return is_deflate and has_valid_checksum and not needs_dictionary
 
 
 ZLIB_HEADERS = [
@@ -96,97 +105,108 @@ class Decompressor(Protocol):
     def decompress(self, data: bytes, /, max_length: int = ...) -> bytes: ...
 
 
-def allowed_bytes(size: int) -> int:
+def compute_output_limit(size: int) -> int:
     """Return the maximum number of output bytes for `size` bytes of input."""
-    return min(LIMITS.opened_bytes, max(FLOOR_BYTES, size * LIMITS.opened_ratio))
+    return min(LIMITS.opened_bytes, max(ALWAYS_ALLOWED_BYTES, size * LIMITS.opened_ratio))
 
 
-def unpack(data: bytes, magic: tuple[bytes, ...], new: Callable[[], Decompressor], error: type[Exception]) -> Unpacked:
-    """Unpack consecutive streams that start with one of `magic`, each with a `new` decompressor."""
-    out = bytearray()
-    allowed = allowed_bytes(len(data))
-    at = 0
+def _unpack_streams(
+    data: bytes, magics: tuple[bytes, ...], create_decompressor: Callable[[], Decompressor], error_type: type[Exception]
+) -> Unpacked:
+    """Unpack a stream, and any that follow it and start with one of `magics`."""
+    output = bytearray()
+    max_bytes = compute_output_limit(len(data))
+    position = 0
     for _ in range(LIMITS.members):
-        end, at = _unpack_stream(data, at, out, new(), error, allowed)
-        if end is End.WHOLE and at < len(data):
-            if data.startswith(magic, at):
+        end, position = _unpack_stream(
+            data, position, output, decompressor=create_decompressor(), error_type=error_type, max_bytes=max_bytes
+        )
+        if end is End.WHOLE and position < len(data):
+            if data.startswith(magics, position):
                 continue
             end = End.MORE
-        return Unpacked(bytes(out[:allowed]), end)
-    return Unpacked(bytes(out), End.LIMIT)
+        return Unpacked(bytes(output[:max_bytes]), end)
+    return Unpacked(bytes(output), End.LIMIT)
 
 
 def _unpack_stream(
-    data: bytes, at: int, out: bytearray, stream: Decompressor, error: type[Exception], allowed: int
+    data: bytes,
+    position: int,
+    output: bytearray,
+    *,
+    decompressor: Decompressor,
+    error_type: type[Exception],
+    max_bytes: int,
 ) -> tuple[End, int]:
-    """Unpack one stream into `out`. Returns how it ended and where the remaining data starts."""
-    stuck = False
-    while not stream.eof:
+    """Unpack one stream into `output`. Returns how it ended and where the remaining data starts."""
+    is_stuck = False
+    while not decompressor.eof:
         chunk = b""
-        if stream.needs_input or stuck:
-            if at == len(data):
-                return End.CUT, at
-            chunk = data[at : at + SLICE_BYTES]
-            at += len(chunk)
+        if decompressor.needs_input or is_stuck:
+            if position == len(data):
+                return End.CUT, position
+            chunk = data[position : position + SLICE_BYTES]
+            position += len(chunk)
         try:
-            opened = stream.decompress(chunk, max_length=min(SLICE_BYTES, allowed - len(out) + 1))
-        except error:
-            return End.DAMAGED, at
-        stuck = not chunk and not opened
-        out += opened
-        if len(out) > allowed:
-            return End.LIMIT, at
-    return End.WHOLE, at - len(stream.unused_data or b"")
+            piece = decompressor.decompress(chunk, max_length=min(SLICE_BYTES, max_bytes - len(output) + 1))
+        except error_type:
+            return End.DAMAGED, position
+        is_stuck = not chunk and not piece
+        output += piece
+        if len(output) > max_bytes:
+            return End.LIMIT, position
+    return End.WHOLE, position - len(decompressor.unused_data or b"")
 
 
-def open_snappy(data: bytes) -> Unpacked | None:
+def unpack_snappy(data: bytes) -> Unpacked | None:
     """Unpack framed Snappy, snappy-java's format, or a single block of text."""
-    if not data.startswith((FRAMED, JAVA)):
+    if not data.startswith((SNAPPY_FRAMED_MAGIC, SNAPPY_JAVA_MAGIC)):
         return _unpack_text_block(data)
-    out = bytearray()
-    allowed = allowed_bytes(len(data))
-    blocks = _read_snappy_frames(data) if data.startswith(FRAMED) else _read_snappy_java(data, allowed)
+    output = bytearray()
+    max_bytes = compute_output_limit(len(data))
+    blocks = _read_snappy_frames(data) if data.startswith(SNAPPY_FRAMED_MAGIC) else _read_snappy_java(data, max_bytes)
     for block in itertools.islice(blocks, LIMITS.chunks):
         if isinstance(block, End):
-            return Unpacked(bytes(out), block)
-        out += block
-        if len(out) > allowed:
+            return Unpacked(bytes(output), block)
+        output += block
+        if len(output) > max_bytes:
             break
-    return Unpacked(bytes(out[:allowed]), End.LIMIT)
+    return Unpacked(bytes(output[:max_bytes]), End.LIMIT)
 
 
 def _read_snappy_frames(data: bytes) -> Iterator[bytes | End]:
     """Yield the blocks of framed Snappy, and then the reason why they ended."""
-    at = 0
-    while at < len(data):
-        kind, size = data[at], int.from_bytes(data[at + 1 : at + 4], "little")
-        chunk = data[at + 4 + CRC_BYTES : at + 4 + size]
-        at += 4 + size
-        if at > len(data):
+    position = 0
+    while position < len(data):
+        chunk_type = data[position]
+        size = int.from_bytes(data[position + 1 : position + 4], "little")
+        chunk = data[position + 4 + CRC_BYTES : position + 4 + size]
+        position += 4 + size
+        if position > len(data):
             yield End.CUT
-        elif kind == PLAIN:
+        elif chunk_type == PLAIN:
             yield chunk
-        elif kind <= LAST_RESERVED:
-            block = _unpack_block(chunk, CHUNK_BYTES) if kind == COMPRESSED else None
+        elif chunk_type <= LAST_RESERVED:
+            block = _unpack_block(chunk, CHUNK_BYTES) if chunk_type == COMPRESSED else None
             yield End.DAMAGED if block is None else block
     yield End.WHOLE
 
 
-def _read_snappy_java(data: bytes, allowed: int) -> Iterator[bytes | End]:
+def _read_snappy_java(data: bytes, max_bytes: int) -> Iterator[bytes | End]:
     """Yield the blocks of snappy-java's format, and then the reason why they ended."""
-    at = 0
-    while at != len(data):
-        if data.startswith(JAVA, at):
-            at += JAVA_HEADER_BYTES
+    position = 0
+    while position != len(data):
+        if data.startswith(SNAPPY_JAVA_MAGIC, position):
+            position += JAVA_HEADER_BYTES
             continue
-        start = at + 4
-        at = start + int.from_bytes(data[at:start], "big")
-        if at > len(data):
+        block_start = position + 4
+        position = block_start + int.from_bytes(data[position:block_start], "big")
+        if position > len(data):
             yield End.CUT
-        elif (block := _unpack_block(data[start:at], allowed)) is not None:
+        elif (block := _unpack_block(data[block_start:position], max_bytes)) is not None:
             yield block
         else:
-            yield End.DAMAGED if _read_declared_length(data[start : start + 5]) <= allowed else End.LIMIT
+            yield End.DAMAGED if _read_declared_length(data[block_start : block_start + 5]) <= max_bytes else End.LIMIT
     yield End.WHOLE
 
 
@@ -196,16 +216,16 @@ def _unpack_text_block(data: bytes) -> Unpacked | None:
     """
     if len(data) < MIN_BLOCK_BYTES or is_plain(data):
         return None
-    opened = _unpack_block(data, allowed_bytes(len(data)))
-    return Unpacked(opened, End.WHOLE) if opened and is_plain(opened) else None
+    content = _unpack_block(data, compute_output_limit(len(data)))
+    return Unpacked(content, End.WHOLE) if content and is_plain(content) else None
 
 
-def _unpack_block(data: bytes, allowed: int) -> bytes | None:
+def _unpack_block(data: bytes, max_bytes: int) -> bytes | None:
     """Return a block's content; None if it's damaged or declares too much output."""
-    if _read_declared_length(data) > allowed:
+    if _read_declared_length(data) > max_bytes:
         return None
     try:
-        return bytes(library.decompress_raw(data))
+        return bytes(snappy_library.decompress_raw(data))
     except DecompressionError:
         return None
 
@@ -220,27 +240,38 @@ def _read_declared_length(data: bytes) -> int:
     return 1 << 32
 
 
-LITERAL = b"[" + b"".join(map(re.escape, map(bytes, zip(range(0, 256, 4))))) + b"]"
-BLOCK = rb"(?=[\x80-\xff]{0,4}[\x01-\x7f]" + LITERAL + rb")[\t\n\f\r -~]*+."
+SNAPPY_LITERAL_TAG = b"[" + b"".join(map(re.escape, map(bytes, zip(range(0, 256, 4))))) + b"]"
+SNAPPY_BLOCK_START = rb"(?=[\x80-\xff]{0,4}[\x01-\x7f]" + SNAPPY_LITERAL_TAG + rb")[\t\n\f\r -~]*+."
 """The beginning of a raw block: its length, then a literal, because there is nothing to copy yet. Text is none."""
 
 
-def _make_packing(name: str, new: Callable[[], Decompressor], error: type[Exception], *magic: bytes) -> Packing:
-    """Return a format of consecutive streams. Data begins with the first `magic`, further streams with any of them."""
+def _make_packing(
+    name: str, create_decompressor: Callable[[], Decompressor], error_type: type[Exception], *magics: bytes
+) -> Packing:
+    """Return a format of consecutive streams.
 
-    def open_streams(data: bytes) -> Unpacked | None:
-        return unpack(data, magic, new, error) if data.startswith(magic[0]) else None
+    Data begins with the first of `magics`, further streams with any of them.
+    """
 
-    return Packing(name, re.escape(magic[0]), open_streams)
+    def unpack_if_recognised(data: bytes) -> Unpacked | None:
+        return _unpack_streams(data, magics, create_decompressor, error_type) if data.startswith(magics[0]) else None
+
+    return Packing(name, re.escape(magics[0]), unpack_if_recognised)
 
 
 ZSTD_OPTIONS: dict[int, int] = {DecompressionParameter.window_log_max: LIMITS.window_bytes.bit_length() - 1}
 """A frame that requires more memory counts as damaged."""
 PACKINGS = (
     _make_packing("gzip", partial(Inflate, GZIP_WINDOW), zlib.error, GZIP_MAGIC),
-    _make_packing("zstd", partial(ZstdDecompressor, options=ZSTD_OPTIONS), ZstdError, ZSTD_MAGIC, *SKIPPABLE),
+    _make_packing(
+        "zstd", partial(ZstdDecompressor, options=ZSTD_OPTIONS), ZstdError, ZSTD_MAGIC, *ZSTD_SKIPPABLE_MAGICS
+    ),
     _make_packing("lz4", LZ4FrameDecompressor, RuntimeError, LZ4_MAGIC),
-    Packing("snappy", b"|".join([re.escape(FRAMED), re.escape(JAVA), BLOCK]), open_snappy),
-    Packing("zlib", b"|".join(map(re.escape, ZLIB_HEADERS)), open_zlib),
+    Packing(
+        "snappy",
+        b"|".join([re.escape(SNAPPY_FRAMED_MAGIC), re.escape(SNAPPY_JAVA_MAGIC), SNAPPY_BLOCK_START]),
+        unpack_snappy,
+    ),
+    Packing("zlib", b"|".join(map(re.escape, ZLIB_HEADERS)), unpack_zlib),
 )
 """All formats, in the order in which they are tried."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from zkdash.common.words import count
 from zkdash.znodes.formats import LIMITS, Body, Confidence, Content, Format, Guess, Lines
@@ -16,16 +17,29 @@ MAGIC = b"\xac\xed\x00\x05"
 NULL, REFERENCE, CLASS_DESC, OBJECT, STRING, ARRAY, CLASS, BLOCK = range(0x70, 0x78)
 END_BLOCK, RESET, LONG_BLOCK, EXCEPTION, LONG_STRING, PROXY, ENUM = range(0x78, 0x7F)
 FIRST_HANDLE = 0x7E0000
-WRITES_ITSELF, SERIALIZABLE, EXTERNALIZABLE, BLOCK_DATA = 1, 2, 4, 8
+WRITES_ITSELF = 1
+SERIALIZABLE = 2
+EXTERNALIZABLE = 4
+BLOCK_DATA = 8
+SERIAL_VERSION_BYTES = 8
+
+
+class Primitive(NamedTuple):
+    """A primitive type: its name in Java, and its format character in `struct`."""
+
+    name: str
+    struct_format: str
+
+
 PRIMITIVES = {
-    "B": ("byte", "b"),
-    "C": ("char", "H"),
-    "D": ("double", "d"),
-    "F": ("float", "f"),
-    "I": ("int", "i"),
-    "J": ("long", "q"),
-    "S": ("short", "h"),
-    "Z": ("boolean", "?"),
+    "B": Primitive("byte", "b"),
+    "C": Primitive("char", "H"),
+    "D": Primitive("double", "d"),
+    "F": Primitive("float", "f"),
+    "I": Primitive("int", "i"),
+    "J": Primitive("long", "q"),
+    "S": Primitive("short", "h"),
+    "Z": Primitive("boolean", "?"),
 }
 
 
@@ -49,26 +63,27 @@ def guess_java(content: Content) -> Guess | None:
 
 def show_java(content: Content) -> Body:
     """Return an indented line for each object, field and value, up to the point where the stream is unreadable."""
-    walk = JavaReader(content.data)
+    reader = JavaReader(content.data)
     try:
-        while walk.at < len(content.data):
-            walk.item(0, "")
+        while reader.at < len(content.data):
+            reader.item(depth=0, label="")
     except Unreadable as reason:
-        return Lines("\n".join(walk.lines), f"Decoded up to byte {walk.at:,} of {len(content.data):,}: {reason}.")
-    return Lines("\n".join(walk.lines))
+        return Lines("\n".join(reader.lines), f"Decoded up to byte {reader.at:,} of {len(content.data):,}: {reason}.")
+    return Lines("\n".join(reader.lines))
 
 
 def _read_strings(block: bytes) -> list[str]:
     """Return the strings in a block written by DataOutput.writeUTF; none if it contains anything else."""
-    texts, at = [], 0
-    while at + 2 < len(block):
-        end = at + 2 + int.from_bytes(block[at : at + 2], "big")
-        text = block[at + 2 : end].decode(errors="replace")
+    texts = []
+    position = 0
+    while position + 2 < len(block):
+        end = position + 2 + int.from_bytes(block[position : position + 2], "big")
+        text = block[position + 2 : end].decode(errors="replace")
         if end > len(block) or not text.isprintable() or "\ufffd" in text:
             return []
         texts.append(text)
-        at = end
-    return texts if at == len(block) else []
+        position = end
+    return texts if position == len(block) else []
 
 
 class JavaReader:
@@ -79,8 +94,8 @@ class JavaReader:
         self.data = data
         self.lines: list[str] = []
         self._handles: list[ClassDesc | str] = []
-        self._left = LIMITS.items
-        self._left_chars = LIMITS.text_chars
+        self._items_left = LIMITS.items
+        self._chars_left = LIMITS.text_chars
 
     def item(self, depth: int, label: str) -> int:
         """Read one item, add lines that describe it, and return its type code. Raises Unreadable."""
@@ -112,45 +127,51 @@ class JavaReader:
             self.at -= 1
             return f"description of class {self._read_class_description(depth)}"
         if code in (BLOCK, LONG_BLOCK):
-            size = self.byte() if code == BLOCK else self.number("i")
-            if texts := _read_strings(self.data[self.at : self.at + max(size, 0)]):
-                self.take(size)
-                return ", ".join(f'"{text[: LIMITS.shown_chars]}"' for text in texts)
-            return f"{count(size, 'byte')}: {self.hexadecimal(size)}"
-        raise Unreadable("an exception was written here" if code == EXCEPTION else f"0x{code:02x} isn't a type code")
+            return self._read_block(size=self.byte() if code == BLOCK else self.number("i"))
+        if code == EXCEPTION:
+            raise Unreadable("an exception was written here")
+        raise Unreadable(f"0x{code:02x} isn't a type code")
+
+    def _read_block(self, size: int) -> str:
+        """Read data that an object has written itself, and return it as strings or else as bytes."""
+        if texts := _read_strings(self.data[self.at : self.at + max(size, 0)]):
+            self.take(size)
+            return ", ".join(f'"{text[: LIMITS.shown_chars]}"' for text in texts)
+        return f"{count(size, 'byte')}: {self.hexadecimal(size)}"
 
     def _read_new_class(self, depth: int) -> ClassDesc:
         """Read the class of a new object, and remember the object by the name of its class."""
-        desc = self._read_class_description(depth)
-        if desc is None:
+        description = self._read_class_description(depth)
+        if description is None:
             raise Unreadable("an object has no class")
-        self._handles.append(desc.name)
-        return desc
+        self._handles.append(description.name)
+        return description
 
     def _read_object(self, depth: int, label: str) -> None:
-        desc = self._read_new_class(depth)
-        self._add_line(depth, f"{label}{desc}")
-        chain: list[ClassDesc] = []
-        link: ClassDesc | None = desc
-        while link is not None:
+        description = self._read_new_class(depth)
+        self._add_line(depth, f"{label}{description}")
+        hierarchy: list[ClassDesc] = []
+        java_class: ClassDesc | None = description
+        while java_class is not None:
             self.spend(depth)  # a class may be its own superclass
-            chain.append(link)
-            link = link.above
-        for link in reversed(chain):
-            if link.flags & SERIALIZABLE:
-                for code, name in link.fields:
+            hierarchy.append(java_class)
+            java_class = java_class.above
+
+        for java_class in reversed(hierarchy):
+            if java_class.flags & SERIALIZABLE:
+                for code, name in java_class.fields:
                     self._read_value(depth + 1, code, f"{name}: ")
-                if link.flags & WRITES_ITSELF:
+                if java_class.flags & WRITES_ITSELF:
                     self._read_annotations(depth + 1)
-            elif link.flags & EXTERNALIZABLE:
-                if not link.flags & BLOCK_DATA:
-                    raise Unreadable(f"only {link} can read what it wrote")
+            elif java_class.flags & EXTERNALIZABLE:
+                if not java_class.flags & BLOCK_DATA:
+                    raise Unreadable(f"only {java_class} can read what it wrote")
                 self._read_annotations(depth + 1)
 
     def _read_value(self, depth: int, code: str, label: str) -> None:
         if code in PRIMITIVES:
             self.spend(depth)
-            self._add_line(depth, f"{label}{PRIMITIVES[code][0]} {self.primitive(code)}")
+            self._add_line(depth, f"{label}{PRIMITIVES[code].name} {self.primitive(code)}")
         else:
             self.item(depth, label)
 
@@ -159,25 +180,31 @@ class JavaReader:
             pass
 
     def _read_array(self, depth: int, label: str) -> None:
-        name = self._read_new_class(depth).name
-        size = self.number("i")
-        code = name[1:2]
-        if code not in PRIMITIVES:
-            self._add_line(depth, f"{label}{name[1:].removeprefix('L').rstrip(';')}[{size:,}]")
-            for position in range(size):
-                self.item(depth + 1, f"[{position}] ")
-            return
-        if code == "B":
-            self._add_line(depth, f"{label}byte[{size:,}] {self.hexadecimal(size)}")
-            return
-        kind, letter = PRIMITIVES[code]
-        end = self.at + size * struct.calcsize(">" + letter)
+        class_name = self._read_new_class(depth).name  # "[I" or "[Ljava.lang.String;"
+        length = self.number("i")
+        element_code = class_name[1:2]
+
+        if element_code == "B":
+            self._add_line(depth, f"{label}byte[{length:,}] {self.hexadecimal(length)}")
+        elif element_code in PRIMITIVES:
+            values = self._read_primitives(element_code, length)
+            self._add_line(depth, f"{label}{PRIMITIVES[element_code].name}[{length:,}] {values}")
+        else:
+            element_class = class_name[1:].removeprefix("L").rstrip(";")
+            self._add_line(depth, f"{label}{element_class}[{length:,}]")
+            for index in range(length):
+                self.item(depth + 1, f"[{index}] ")
+
+    def _read_primitives(self, code: str, length: int) -> str:
+        """Read the values of an array, and return the first ones as text."""
+        end = self.at + length * struct.calcsize(">" + PRIMITIVES[code].struct_format)
         if not self.at <= end <= len(self.data):
             raise Unreadable("an array is longer than the data")
-        shown = min(size, LIMITS.shown_chars // 4)
-        values = ", ".join(self.primitive(code) for _ in range(shown))
+
+        listed_count = min(length, LIMITS.shown_chars // 4)
+        values = ", ".join(self.primitive(code) for _ in range(listed_count))
         self.at = end
-        self._add_line(depth, f"{label}{kind}[{size:,}] {values}{', …' if shown < size else ''}")
+        return f"{values}, …" if listed_count < length else values
 
     def _read_class_description(self, depth: int) -> ClassDesc | None:
         """Read the description of a class; None if there is none."""
@@ -186,27 +213,27 @@ class JavaReader:
         if code == NULL:
             return None
         if code == REFERENCE:
-            known = self._read_reference()
-            if not isinstance(known, ClassDesc):
+            referenced = self._read_reference()
+            if not isinstance(referenced, ClassDesc):
                 raise Unreadable("a reference to a class leads to something else")
-            return known
+            return referenced
         if code == PROXY:
-            desc = ClassDesc("", SERIALIZABLE)
-            self._handles.append(desc)
-            desc.name = f"proxy for {', '.join(self._read_names())}"[: LIMITS.shown_chars]
+            description = ClassDesc("", SERIALIZABLE)
+            self._handles.append(description)
+            description.name = f"proxy for {', '.join(self._read_interface_names())}"[: LIMITS.shown_chars]
         elif code == CLASS_DESC:
-            desc = ClassDesc(self.utf(self.number("H")))
-            self.take(8)
-            self._handles.append(desc)
-            desc.flags = self.byte()
-            desc.fields = [self._read_field() for _ in range(self.number("H"))]
+            description = ClassDesc(self.utf(self.number("H")))
+            self.take(SERIAL_VERSION_BYTES)
+            self._handles.append(description)
+            description.flags = self.byte()
+            description.fields = [self._read_field() for _ in range(self.number("H"))]
         else:
             raise Unreadable(f"0x{code:02x} was found instead of a class")
         self._read_annotations(depth + 1)
-        desc.above = self._read_class_description(depth + 1)
-        return desc
+        description.above = self._read_class_description(depth + 1)
+        return description
 
-    def _read_names(self) -> Iterator[str]:
+    def _read_interface_names(self) -> Iterator[str]:
         for _ in range(self.number("i")):
             self.spend(0)
             yield self.utf(self.number("H"))
@@ -233,15 +260,15 @@ class JavaReader:
         return text
 
     def _read_reference(self) -> ClassDesc | str:
-        number = self.number("i") - FIRST_HANDLE
-        if not 0 <= number < len(self._handles):
+        index = self.number("i") - FIRST_HANDLE
+        if not 0 <= index < len(self._handles):
             raise Unreadable("a reference leads to an unknown object")
-        return self._handles[number]
+        return self._handles[index]
 
     def _add_line(self, depth: int, text: str) -> None:
         self.lines.append("  " * depth + text.replace("\n", "⏎"))
-        self._left_chars -= len(self.lines[-1]) + 1
-        if self._left_chars < 0:
+        self._chars_left -= len(self.lines[-1]) + 1
+        if self._chars_left < 0:
             raise Unreadable(f"the result has more than {LIMITS.text_chars:,} characters")
 
     def utf(self, size: int) -> str:
@@ -251,20 +278,20 @@ class JavaReader:
 
     def primitive(self, code: str) -> str:
         """Read a primitive value and format it like Java does."""
-        value = self.number(PRIMITIVES[code][1])
+        value = self.number(PRIMITIVES[code].struct_format)
         if code == "C":
             return repr(chr(value)) if chr(value).isprintable() else f"0x{value:04x}"
         return str(value).lower() if code == "Z" else str(value)
 
-    def number(self, letter: str) -> int:
-        """Read a big-endian number. `letter` is its `struct` format character."""
-        number: int = struct.unpack(">" + letter, self.take(struct.calcsize(">" + letter)))[0]
+    def number(self, struct_format: str) -> int:
+        """Read a big-endian number. `struct_format` is its `struct` format character."""
+        number: int = struct.unpack(">" + struct_format, self.take(struct.calcsize(">" + struct_format)))[0]
         return number
 
     def hexadecimal(self, size: int) -> str:
         """Return the next `size` bytes in hexadecimal, shortened if there are many."""
-        shown = self.take(size)[: LIMITS.shown_chars // 4]
-        return shown.hex(" ") + (" …" if len(shown) < size else "")
+        first_bytes = self.take(size)[: LIMITS.shown_chars // 4]
+        return first_bytes.hex(" ") + (" …" if len(first_bytes) < size else "")
 
     def byte(self) -> int:
         """Return the next byte."""
@@ -279,8 +306,8 @@ class JavaReader:
 
     def spend(self, depth: int) -> None:
         """Count an item. Raises Unreadable if there are too many items or levels."""
-        self._left -= 1
-        if self._left < 0:
+        self._items_left -= 1
+        if self._items_left < 0:
             raise Unreadable(f"it has more than {LIMITS.items:,} items")
         if depth > LIMITS.depth:
             raise Unreadable(f"it has more than {LIMITS.depth} levels")

@@ -11,13 +11,13 @@ import re
 
 from zkdash.znodes.formats import Body, Confidence, Content, Format, Guess, Lines
 
-TOO_LONG = "Too long to format, so it's shown as stored."
+TOO_LONG_NOTE = "Too long to format, so it's shown as stored."
 MAX_INPUT_CHARS = 2 * 1024 * 1024
 MAX_OUTPUT_CHARS = 4 * 1024 * 1024
 MAX_INDENT = 40
-LINE_CHARS = 100
-NUMBERS = r"\[\s*+(?:-?\d[^\s\]\[,]*+\s*+(?:,\s*+(?=-?\d)|(?=\])))++\]"
-TOKEN = re.compile(rf'{NUMBERS}|"[^"\\]*(?:\\.[^"\\]*)*"|[{{}}\[\],:]|[^\s{{}}\[\],:"]+')
+MAX_ARRAY_LINE_CHARS = 100
+NUMBER_ARRAY = r"\[\s*+(?:-?\d[^\s\]\[,]*+\s*+(?:,\s*+(?=-?\d)|(?=\])))++\]"
+TOKEN = re.compile(rf'{NUMBER_ARRAY}|"[^"\\]*(?:\\.[^"\\]*)*"|[{{}}\[\],:]|[^\s{{}}\[\],:"]+')
 
 
 def guess_json(content: Content) -> Guess | None:
@@ -30,7 +30,7 @@ def show_json(content: Content) -> Body:
     """Return the text indented by two spaces, or unchanged if it's too long."""
     text = content.text or ""
     indented = pretty(text)
-    return Lines(text, TOO_LONG) if indented is None else Lines(indented)
+    return Lines(text, TOO_LONG_NOTE) if indented is None else Lines(indented)
 
 
 JSON = Format("json", "JSON", "JSON", guess_json, show_json)
@@ -54,39 +54,44 @@ def pretty(text: str) -> str | None:
 
     Arrays of numbers stay on one line if they are short. Levels beyond MAX_INDENT aren't indented further.
     """
-    out: list[str] = []
-    size = depth = 0
-    before = ""
+    pieces: list[str] = []
+    total_chars = depth = 0
+    previous_lexeme = ""
     for match in TOKEN.finditer(text):  # not findall, which would block all other threads until it's done
-        part = match[0]
-        if part[0] == "[" and len(part) > 1:
-            part = _format_number_array(part, depth)
-        if part in "}]":
+        lexeme = match[0]
+        if lexeme[0] == "[" and len(lexeme) > 1:
+            lexeme = _format_number_array(lexeme, depth)
+
+        if lexeme in "}]":
             depth -= 1
-            piece = part if before in "{[" else _new_line(depth) + part
-        elif before in ("{", "[", ","):
-            piece = _new_line(depth) + part
+            piece = lexeme if previous_lexeme in "{[" else _new_line(depth) + lexeme
+        elif previous_lexeme in ("{", "[", ","):
+            piece = _new_line(depth) + lexeme
         else:
-            piece = part
-        if part in "{[":
+            piece = lexeme
+
+        if lexeme in "{[":
             depth += 1
-        elif part == ":":
+        elif lexeme == ":":
             piece = ": "
-        size += len(piece)
-        if size > MAX_OUTPUT_CHARS:
+
+        total_chars += len(piece)
+        if total_chars > MAX_OUTPUT_CHARS:
             return None
-        out.append(piece)
-        before = part
-    return "".join(out)
+        pieces.append(piece)
+        previous_lexeme = lexeme
+    return "".join(pieces)
 
 
 def _format_number_array(array: str, depth: int) -> str:
-    numbers = array[1:-1].split(",")
-    line = ", ".join(number.strip() for number in numbers)
-    if len(line) <= LINE_CHARS:
-        return f"[{line}]"
-    separator = "," + _new_line(depth + 1)
-    return f"[{separator[1:]}{separator.join(number.strip() for number in numbers)}{_new_line(depth)}]"
+    numbers = [number.strip() for number in array[1:-1].split(",")]
+    on_one_line = ", ".join(numbers)
+    if len(on_one_line) <= MAX_ARRAY_LINE_CHARS:
+        return f"[{on_one_line}]"
+
+    line_break = _new_line(depth + 1)
+    on_own_lines = ",".join(line_break + number for number in numbers)
+    return f"[{on_own_lines}{_new_line(depth)}]"
 
 
 def _new_line(depth: int) -> str:

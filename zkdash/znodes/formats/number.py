@@ -9,7 +9,8 @@ from zkdash.common.words import format_size
 from zkdash.znodes.formats import Body, Confidence, Content, Fact, Facts, Format, Guess
 
 DECIMAL = re.compile(r"\s*([+-]?\d{1,40})(\.\d{1,40})?\s*", re.ASCII)
-SMALL = 1 << 40
+MAX_LIKELY_INT = 1 << 16
+MAX_LIKELY_LONG = 1 << 40
 """An eight-byte number below this is probably a counter or a time in milliseconds."""
 
 
@@ -22,9 +23,10 @@ def guess_number(content: Content) -> Guess | None:
     data = content.data
     if len(data) not in (4, 8):
         return None
+
     value = int.from_bytes(data, "big", signed=True)
-    small = abs(value) < (SMALL if len(data) == 8 else 1 << 16)
-    return Guess(Confidence.LIKELY if small else Confidence.POSSIBLE, f"{len(data)} bytes")
+    is_small = abs(value) < (MAX_LIKELY_LONG if len(data) == 8 else MAX_LIKELY_INT)
+    return Guess(Confidence.LIKELY if is_small else Confidence.POSSIBLE, f"{len(data)} bytes")
 
 
 def show_number(content: Content) -> Body:
@@ -32,22 +34,30 @@ def show_number(content: Content) -> Body:
     if content.confidence is Confidence.CERTAIN:
         match = DECIMAL.fullmatch(content.text or "")
         return Facts(_describe_decimal(match) if match else ())
+
     data = content.data
-    rows = []
-    for label, order, mark in (("Big-endian", "big", ">"), ("Little-endian", "little", "<")):
-        signed = int.from_bytes(data, "big" if order == "big" else "little", signed=True)
-        rows.append(Fact(label, f"{signed:,}", "as Java writes it" if order == "big" else ""))
-        if signed < 0:
-            rows.append(Fact(f"{label}, unsigned", f"{signed + (1 << 8 * len(data)):,}"))
-        real = struct.unpack(mark + ("f" if len(data) == 4 else "d"), data)[0]
-        if real == real and 1e-6 < abs(real) < 1e15:
-            rows.append(Fact(f"{label}, floating-point", f"{real:.9g}"))
-    rows.append(Fact("Hexadecimal", f"0x{data.hex()}"))
-    return Facts(tuple(rows))
+    big_endian = _describe_binary(data, "Big-endian", note="as Java writes it")
+    little_endian = _describe_binary(data[::-1], "Little-endian")
+    return Facts((*big_endian, *little_endian, Fact("Hexadecimal", f"0x{data.hex()}")))
+
+
+def _describe_binary(big_endian_bytes: bytes, label: str, note: str = "") -> list[Fact]:
+    """Read 4 or 8 bytes as an integer and, if the result is plausible, as a floating-point number."""
+    signed = int.from_bytes(big_endian_bytes, "big", signed=True)
+    rows = [Fact(label, f"{signed:,}", note)]
+    if signed < 0:
+        unsigned = int.from_bytes(big_endian_bytes, "big")
+        rows.append(Fact(f"{label}, unsigned", f"{unsigned:,}"))
+
+    (real,) = struct.unpack(">f" if len(big_endian_bytes) == 4 else ">d", big_endian_bytes)
+    if 1e-6 < abs(real) < 1e15:
+        rows.append(Fact(f"{label}, floating-point", f"{real:.9g}"))
+    return rows
 
 
 def _describe_decimal(match: re.Match[str]) -> tuple[Fact, ...]:
-    integer, fraction = int(match[1]), match[2] or ""
+    integer = int(match[1])
+    fraction = match[2] or ""
     rows = [Fact("Number", match[0].strip())]
     if abs(integer) >= 1000:
         rows.append(Fact("In groups", f"{integer:,}{fraction}"))

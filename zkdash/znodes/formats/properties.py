@@ -12,9 +12,9 @@ ENTRY = re.compile(r"[ \t\f]*[\w.\-/$\[\]()@+*]+(?:\\.[\w.\-/$\[\]()@+*]*)*[ \t\
 COMMENT = re.compile(r"[ \t\f]*[#!]")
 WRITTEN_BY_JAVA = re.compile(r"#(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) \w{3} \d\d \d\d:\d\d:\d\d ")
 ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|(.))", re.DOTALL)
-LETTERS = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
+CHARACTER_BY_ESCAPE = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 CONTINUED = re.compile(r"(?:^|[^\\])(?:\\\\)*\\$")
-ESCAPES_READ = "Escapes are decoded and continued lines are joined."
+ESCAPES_NOTE = "Escapes are decoded and continued lines are joined."
 
 
 def guess_properties(content: Content) -> Guess | None:
@@ -25,7 +25,7 @@ def guess_properties(content: Content) -> Guess | None:
 
     separators: list[str] = []
     has_java_header = False
-    for line in _find_first_lines(sample(text, LIMITS.sample_chars)):
+    for line in _find_entry_lines(sample(text, LIMITS.sample_chars)):
         if COMMENT.match(line):
             has_java_header = has_java_header or bool(WRITTEN_BY_JAVA.match(line))
             continue
@@ -42,7 +42,7 @@ def guess_properties(content: Content) -> Guess | None:
     return Guess(Confidence.POSSIBLE, verbatim=False)
 
 
-def _find_first_lines(text: str) -> Iterator[str]:
+def _find_entry_lines(text: str) -> Iterator[str]:
     """Yield the lines that aren't empty and don't continue the previous one."""
     is_continuation = False
     for line in text.splitlines():
@@ -57,14 +57,14 @@ def show_properties(content: Content) -> Body:
     if "\\" not in text:
         return Lines(text)
     joined = re.sub(r"((?:^|[^\\])(?:\\\\)*)\\\r?\n[ \t\f]*", r"\1", text, flags=re.MULTILINE)
-    return Lines(ESCAPE.sub(_unescape, joined), ESCAPES_READ)
+    return Lines(ESCAPE.sub(_unescape, joined), ESCAPES_NOTE)
 
 
 def _unescape(match: re.Match[str]) -> str:
     code, letter = match.groups()
     if code:
         return chr(int(code, 16))
-    return LETTERS.get(letter, letter)
+    return CHARACTER_BY_ESCAPE.get(letter, letter)
 
 
 PROPERTIES = Format("properties", "Properties", "Java properties", guess_properties, show_properties)

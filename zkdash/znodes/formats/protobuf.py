@@ -11,12 +11,17 @@ from dataclasses import dataclass
 
 from zkdash.znodes.formats import LIMITS, Body, Confidence, Content, Format, Guess, Lines
 
-VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
+VARINT = 0
+FIXED64 = 1
+BYTES = 2
+FIXED32 = 5
 MAX_FIELD_NUMBER = (1 << 29) - 1
 MAX_LIKELY_FIELD_NUMBER = 200
 MIN_LIKELY_BYTES = 6
-HBASE, HBASE_MAGIC = 0xFF, b"PBUF"
+HBASE_FIRST_BYTE = 0xFF
+HBASE_MAGIC = b"PBUF"
 MAX_HBASE_ID_BYTES = 512
+HBASE_SALT_BYTES = 8
 
 
 class NotAMessage(Exception):
@@ -34,28 +39,30 @@ def guess_protobuf(content: Content) -> Guess | None:
     """Recognise binary data that consists entirely of fields with plausible numbers."""
     if content.confidence is Confidence.CERTAIN and content.text is not None:
         return None
-    start, header = _find_message_start(content.data)
+    start, hbase_writer = _find_message_start(content.data)
     try:
         fields = list(_read_fields(memoryview(content.data)[start:], LIMITS.items))
     except NotAMessage:
         return None
     if not fields:
         return None
+    if hbase_writer:
+        return Guess(Confidence.LIKELY, "with HBase's header")
 
-    has_text = any(wire == BYTES and _decode_text(value) for _, wire, value in fields)
-    plausible = max(number for number, _, _ in fields) <= MAX_LIKELY_FIELD_NUMBER
-    likely = header or (plausible and len(content.data) >= MIN_LIKELY_BYTES and (has_text or len(fields) > 2))
-    return Guess(Confidence.LIKELY if likely else Confidence.POSSIBLE, "with HBase's header" if header else "")
+    has_text = any(wire_type == BYTES and _decode_text(value) for _, wire_type, value in fields)
+    has_plausible_numbers = max(number for number, _, _ in fields) <= MAX_LIKELY_FIELD_NUMBER
+    has_enough_content = len(content.data) >= MIN_LIKELY_BYTES and (has_text or len(fields) > 2)
+    return Guess(Confidence.LIKELY if has_plausible_numbers and has_enough_content else Confidence.POSSIBLE)
 
 
 def show_protobuf(content: Content) -> Body:
     """Return a line for each field, with nested messages indented."""
-    start, header = _find_message_start(content.data)
+    start, hbase_writer = _find_message_start(content.data)
     budget = _Budget(LIMITS.items)
-    lines = list(_format_fields(memoryview(content.data)[start:], 0, budget))
+    lines = list(_format_fields(memoryview(content.data)[start:], depth=0, budget=budget))
     notes = ["Decoded without a schema: field numbers instead of names, and nesting is a guess."]
-    if header:
-        notes.append(f"HBase's header: {header}.")
+    if hbase_writer:
+        notes.append(f"HBase's header: {hbase_writer}.")
     if budget.fields_left < 0:
         notes.append(f"Showing the first {LIMITS.items:,} fields.")
     return Lines("\n".join(lines), " ".join(notes))
@@ -68,10 +75,10 @@ def message(data: bytes) -> dict[int, int | bytes]:
     """
     start, _ = _find_message_start(data)
     fields: dict[int, int | bytes] = {}
-    for number, wire, value in _read_fields(memoryview(data)[start:], LIMITS.items):
-        if wire == BYTES:
+    for number, wire_type, value in _read_fields(memoryview(data)[start:], LIMITS.items):
+        if wire_type == BYTES:
             fields[number] = bytes(value)
-        elif wire == VARINT:
+        elif wire_type == VARINT:
             fields[number], _ = _read_varint(value, 0)
         else:
             fields[number] = int.from_bytes(value, "little")
@@ -80,25 +87,26 @@ def message(data: bytes) -> dict[int, int | bytes]:
 
 def _format_fields(data: memoryview, depth: int, budget: _Budget) -> Iterator[str]:
     indent = "  " * depth
-    for number, wire, value in _read_fields(data, LIMITS.items):
+    for number, wire_type, value in _read_fields(data, LIMITS.items):
         budget.fields_left -= 1
         if budget.fields_left < 0:
             return
-        if wire != BYTES:
-            yield f"{indent}{number}: {_format_scalar(wire, value)}"
+        if wire_type != BYTES:
+            yield f"{indent}{number}: {_format_scalar(wire_type, value)}"
             continue
         text = _decode_text(value)
         is_nested = not text and _is_nested_message(value, depth, budget)
         if text is not None:
-            cut = "…" if len(text) > LIMITS.shown_chars else ""
-            yield f'{indent}{number}: "{text[: LIMITS.shown_chars]}{cut}"'.replace("\n", "⏎")
+            ellipsis = "…" if len(text) > LIMITS.shown_chars else ""
+            yield f'{indent}{number}: "{text[: LIMITS.shown_chars]}{ellipsis}"'.replace("\n", "⏎")
         elif is_nested:
             yield f"{indent}{number}: {{"
             yield from _format_fields(value, depth + 1, budget)
             yield f"{indent}}}"
         else:
-            shown = value[: LIMITS.shown_chars // 4]
-            yield f"{indent}{number}: {len(value):,} bytes {shown.hex(' ')}{' …' if len(shown) < len(value) else ''}"
+            first_bytes = value[: LIMITS.shown_chars // 4]
+            ellipsis = " …" if len(first_bytes) < len(value) else ""
+            yield f"{indent}{number}: {len(value):,} bytes {first_bytes.hex(' ')}{ellipsis}"
 
 
 def _is_nested_message(data: memoryview, depth: int, budget: _Budget) -> bool:
@@ -113,45 +121,52 @@ def _is_nested_message(data: memoryview, depth: int, budget: _Budget) -> bool:
     return budget.fields_left > 0
 
 
-def _read_fields(data: memoryview, most: int) -> Iterator[tuple[int, int, memoryview]]:
-    """Yield (number, wire type, value) for at most `most` fields. Raises NotAMessage."""
-    at = 0
-    for _ in range(most):
-        if at == len(data):
+def _read_fields(data: memoryview, max_fields: int) -> Iterator[tuple[int, int, memoryview]]:
+    """Yield (number, wire type, value) for at most `max_fields` fields. Raises NotAMessage."""
+    position = 0
+    for _ in range(max_fields):
+        if position == len(data):
             return
-        tag, at = _read_varint(data, at)
-        number, wire = tag >> 3, tag & 7
+        tag, position = _read_varint(data, position)
+        number = tag >> 3
+        wire_type = tag & 7
         if not 0 < number <= MAX_FIELD_NUMBER:
             raise NotAMessage
-        if wire == BYTES:
-            size, start = _read_varint(data, at)
-        elif wire == VARINT:
-            start, size = at, _read_varint(data, at)[1] - at
-        elif wire in (FIXED64, FIXED32):
-            start, size = at, 8 if wire == FIXED64 else 4
+
+        start = position
+        if wire_type == BYTES:
+            size, start = _read_varint(data, position)
+            position = start + size
+        elif wire_type == VARINT:
+            _, position = _read_varint(data, position)
+        elif wire_type == FIXED64:
+            position += 8
+        elif wire_type == FIXED32:
+            position += 4
         else:
             raise NotAMessage
-        at = start + size
-        if at > len(data):
+
+        if position > len(data):
             raise NotAMessage
-        yield number, wire, data[start:at]
+        yield number, wire_type, data[start:position]
 
 
-def _read_varint(data: memoryview, at: int) -> tuple[int, int]:
+def _read_varint(data: memoryview, position: int) -> tuple[int, int]:
     value = 0
-    for shift, byte in enumerate(data[at : at + 10]):
-        value |= (byte & 0x7F) << (7 * shift)
+    for index, byte in enumerate(data[position : position + 10]):
+        value |= (byte & 0x7F) << (7 * index)
         if byte < 0x80:
-            return value, at + shift + 1
+            return value, position + index + 1
     raise NotAMessage
 
 
-def _format_scalar(wire: int, value: memoryview) -> str:
-    if wire == VARINT:
-        number = _read_varint(value, 0)[0]
-        return f"{number} or {number - (1 << 64)}" if number >> 63 else str(number)
+def _format_scalar(wire_type: int, value: memoryview) -> str:
+    if wire_type == VARINT:
+        number, _ = _read_varint(value, 0)
+        may_be_negative = number >= 1 << 63
+        return f"{number} or {number - (1 << 64)}" if may_be_negative else str(number)
     integer = int.from_bytes(value, "little", signed=True)
-    real = struct.unpack("<d" if wire == FIXED64 else "<f", value)[0]
+    real = struct.unpack("<d" if wire_type == FIXED64 else "<f", value)[0]
     return f"{integer} or {real:.9g}, {len(value)} bytes fixed"
 
 
@@ -165,14 +180,26 @@ def _decode_text(value: memoryview) -> str | None:
 
 def _find_message_start(data: bytes) -> tuple[int, str]:
     """Return where the message starts, and the writer from HBase's header, if there is one."""
-    start, writer = 0, ""
-    if len(data) > 5 and data[0] == HBASE:
-        size = int.from_bytes(data[1:5], "big")
-        if 8 <= size <= MAX_HBASE_ID_BYTES and len(data) >= 5 + size:
-            start, writer = 5 + size, data[5 : 5 + size - 8].decode(errors="replace")
-    if data.startswith(HBASE_MAGIC, start):
-        return start + len(HBASE_MAGIC), writer or "PBUF"
-    return (start, writer) if writer.isprintable() and writer else (0, "")  # HBase writes its namespaces without PBUF
+    header_end, writer = _read_hbase_header(data)
+    if data.startswith(HBASE_MAGIC, header_end):
+        return header_end + len(HBASE_MAGIC), writer or "PBUF"
+    if writer and writer.isprintable():
+        return header_end, writer  # HBase writes its namespaces without PBUF
+    return 0, ""
+
+
+def _read_hbase_header(data: bytes) -> tuple[int, str]:
+    """Return the end of the header and the process that wrote it; (0, "") if there is none."""
+    # One fixed byte is followed by the size of an id in 4 bytes, and by that id: the writer and 8 random bytes.
+    id_start = 5
+    if len(data) <= id_start or data[0] != HBASE_FIRST_BYTE:
+        return 0, ""
+
+    id_size = int.from_bytes(data[1:id_start], "big")
+    id_end = id_start + id_size
+    if not HBASE_SALT_BYTES <= id_size <= MAX_HBASE_ID_BYTES or id_end > len(data):
+        return 0, ""
+    return id_end, data[id_start : id_end - HBASE_SALT_BYTES].decode(errors="replace")
 
 
 PROTOBUF = Format("protobuf", "Protobuf", "protobuf", guess_protobuf, show_protobuf)

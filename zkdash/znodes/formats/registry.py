@@ -37,7 +37,7 @@ END_NOTES = {
     End.DAMAGED: "damaged; decompressed as far as possible",
     End.MORE: "followed by other data, which isn't shown",
 }
-_BEGINS = re.compile(b"|".join(b"(?:" + packing.begins + b")" for packing in PACKINGS), re.DOTALL)
+_ANY_PACKING_START = re.compile(b"|".join(b"(?:" + packing.begins + b")" for packing in PACKINGS), re.DOTALL)
 STORED = "stored"
 """The view that shows compressed data as it's stored."""
 HEX = Format(
@@ -54,27 +54,29 @@ _BY_VIEW = {format.view: format for format in FORMATS}
 
 def may_be_packed(data: bytes) -> bool:
     """Quickly check whether data may be compressed. False means that it definitely isn't."""
-    return _BEGINS.match(data) is not None
+    return _ANY_PACKING_START.match(data) is not None
 
 
 def open_packings(data: bytes) -> tuple[tuple[UnpackedLayer, ...], bytes, str]:
     """Return the layers of compression, the content, and notes about them."""
-    opened: list[UnpackedLayer] = []
+    layers: list[UnpackedLayer] = []
     notes: list[str] = []
     for _ in range(LIMITS.opened_depth):
         name, unpacked = _unpack(data)
         if unpacked is None:
-            return tuple(opened), data, " ".join(notes)
+            return tuple(layers), data, " ".join(notes)
         if not unpacked.data and unpacked.end is not End.WHOLE:
             notes.append(f"It starts like {name}, but can't be decompressed.")
-            return tuple(opened), data, " ".join(notes)
+            return tuple(layers), data, " ".join(notes)
         data = unpacked.data
-        opened.append(UnpackedLayer(name, len(data), unpacked.end))
+        layers.append(UnpackedLayer(name, len(data), unpacked.end))
         if unpacked.end is not End.WHOLE:
             notes.append(f"The {name} is {END_NOTES[unpacked.end].format(size=len(data))}.")
-    if _unpack(data)[1] is not None:
+
+    _, further_layer = _unpack(data)
+    if further_layer is not None:
         notes.append(f"The content is compressed again. zkdash decompresses at most {LIMITS.opened_depth} layers.")
-    return tuple(opened), data, " ".join(notes)
+    return tuple(layers), data, " ".join(notes)
 
 
 def _unpack(data: bytes) -> tuple[str, Unpacked | None]:
@@ -89,35 +91,45 @@ def detect(data: bytes, charset: str = "") -> DetectedData:
     """Detect the format of data, and its charset unless one is given. Never raises; time and memory are linear in the
     data's size and the limits.
     """
-    opened, inner, note = open_packings(data)
-    content = decode(inner, charset)
+    layers, inner_data, note = open_packings(data)
+    content = decode(inner_data, charset)
 
-    candidates = ((format, format.guess(content)) for format in FORMATS)
-    guesses = sorted(((format, guess) for format, guess in candidates if guess), key=_rank)
-    verbatim = any(
-        guess.verbatim and guess.confidence >= Confidence.LIKELY for format, guess in guesses if not format.fallback
+    representations = _list_representations(content)
+    if layers:
+        certain = Guess(Confidence.CERTAIN)
+        representations.append(Representation(view=STORED, title="Stored", noun="bytes as stored", guess=certain))
+    return DetectedData(stored=data, opened=layers, content=content, readings=tuple(representations), note=note)
+
+
+def _list_representations(content: Content) -> list[Representation]:
+    """Return the ways to show the content, best first."""
+    candidates = []
+    for format in FORMATS:
+        if guess := format.guess(content):
+            candidates.append((format, guess))
+    candidates.sort(key=_rank)
+
+    # If a likely format shows the text unchanged, the plain text view would only repeat it.
+    has_verbatim_format = any(
+        guess.verbatim and guess.confidence >= Confidence.LIKELY for format, guess in candidates if not format.fallback
     )
-
-    readings = [
-        Representation(format.view, format.title, format.noun, guess)
-        for format, guess in guesses
-        if not (verbatim and format.fallback and guess.verbatim)
+    return [
+        Representation(view=format.view, title=format.title, noun=format.noun, guess=guess)
+        for format, guess in candidates
+        if not (has_verbatim_format and format.fallback and guess.verbatim)
     ]
-    if opened:
-        readings.append(Representation(STORED, "Stored", "bytes as stored", Guess(Confidence.CERTAIN)))
-    return DetectedData(data, opened, content, tuple(readings), note)
 
 
 def body(detected: DetectedData, view: str) -> Body:
     """Return the data in one of its views. Raises KeyError for an unknown view."""
-    if view not in {reading.view for reading in detected.readings}:
+    if view not in {representation.view for representation in detected.readings}:
         raise KeyError(view)
     if view == STORED:
         return HEX.show(Content(detected.stored))
     return _BY_VIEW[view].show(detected.content)
 
 
-def _rank(reading: tuple[Format, Guess]) -> tuple[bool, bool]:
+def _rank(candidate: tuple[Format, Guess]) -> tuple[bool, bool]:
     """Return the sort key of a format: likely ones come first, then text and bytes, then merely possible ones."""
-    format, guess = reading
+    format, guess = candidate
     return guess.confidence < Confidence.LIKELY, format.fallback

@@ -11,24 +11,27 @@ from charset_normalizer import CharsetMatch, from_bytes
 from zkdash.common.files import read_toml
 from zkdash.znodes.formats import LIMITS, Body, Confidence, Content, Format, Guess, Lines
 
-CONTROLS_ALLOWED = 0.1
+MAX_CONTROL_SHARE = 0.1
 """The maximum share of control characters in text."""
-CONTROLS = bytes(code for code in (*range(32), 127) if code not in b"\t\n\r\f")
-MARKS = (
+CONTROL_BYTES = bytes(code for code in (*range(32), 127) if code not in b"\t\n\r\f")
+BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig", "UTF-8 with a byte order mark"),
     (codecs.BOM_UTF32_LE, "utf-32", "UTF-32, little-endian"),
     (codecs.BOM_UTF32_BE, "utf-32", "UTF-32, big-endian"),
     (codecs.BOM_UTF16_LE, "utf-16", "UTF-16, little-endian"),
     (codecs.BOM_UTF16_BE, "utf-16", "UTF-16, big-endian"),
 )
-WESTERN, CENTRAL, CYRILLIC = ("cp1252", "latin_1"), ("cp1250", "iso8859_2"), ("cp1251", "koi8_r")
+WESTERN = ("cp1252", "latin_1")
+CENTRAL = ("cp1250", "iso8859_2")
+CYRILLIC = ("cp1251", "koi8_r")
 OTHERS = ("cp1253", "cp1254", "cp1255", "cp1256", "cp932", "euc_jp", "gb18030", "big5", "euc_kr")
-GUESSES = (*WESTERN, *CENTRAL, *CYRILLIC, *OTHERS)
+GUESSABLE_CHARSETS = (*WESTERN, *CENTRAL, *CYRILLIC, *OTHERS)
 """The charsets that may be guessed, in order of preference. Others are rare, but would match most short texts."""
-BREAKS = re.compile(r"\n(?=[^\s#])")
+BEFORE_UNINDENTED_LINE = re.compile(r"\n(?=[^\s#])")
 MIN_GUESS_BYTES = 16
-CHAOS_SLACK, COHERENCE_SLACK = 0.02, 0.15
-CHAOS_LIKELY = 0.05
+CHAOS_SLACK = 0.02
+COHERENCE_SLACK = 0.15
+MAX_LIKELY_CHAOS = 0.05
 logging.getLogger("charset_normalizer").setLevel(logging.WARNING)
 
 
@@ -48,18 +51,32 @@ def decode(data: bytes, charset: str = "") -> Content:
     """
     if charset and depends_on_charset(data):
         codec, name = CHARSETS[charset]
-        return Content(data, data.decode(codec, errors="replace"), name, Confidence.LIKELY)
-    marked = (_read_as(data, codec, name) for mark, codec, name in MARKS if data.startswith(mark) and data != mark)
-    if content := next(filter(None, marked), None):
+        return Content(data, text=data.decode(codec, errors="replace"), charset=name, confidence=Confidence.LIKELY)
+    if content := _decode_with_bom(data):
         return content
+
     try:
         text = data.decode()
     except UnicodeDecodeError:
-        escaped = data.decode(errors="surrogateescape")
-        return _decode_utf16_without_bom(data) or _guess_charset(data) or Content(data, escaped, "not valid UTF-8")
+        return _decode_other_than_utf8(data)
+
     confidence = _rate_as_text(data)
-    unmarked = _decode_utf16_without_bom(data) if confidence is Confidence.POSSIBLE else None
-    return unmarked or Content(data, text, "UTF-8", confidence)
+    if confidence is Confidence.POSSIBLE and (content := _decode_utf16_without_bom(data)):
+        return content  # its zero bytes are valid UTF-8, too
+    return Content(data, text=text, charset="UTF-8", confidence=confidence)
+
+
+def _decode_with_bom(data: bytes) -> Content | None:
+    for mark, codec, name in BYTE_ORDER_MARKS:
+        if data.startswith(mark) and data != mark and (content := _decode_strictly(data, codec, name)):
+            return content
+    return None
+
+
+def _decode_other_than_utf8(data: bytes) -> Content:
+    if content := _decode_utf16_without_bom(data) or _guess_charset(data):
+        return content
+    return Content(data, text=data.decode(errors="surrogateescape"), charset="not valid UTF-8")
 
 
 def is_plain(data: bytes) -> bool:
@@ -71,40 +88,42 @@ def is_plain(data: bytes) -> bool:
     return _rate_as_text(data) is Confidence.CERTAIN
 
 
-def sample(text: str, chars: int) -> str:
+def sample(text: str, max_chars: int) -> str:
     """Return the beginning of the text, cut before an unindented line, so that everything before it is complete."""
-    if len(text) <= chars:
+    if len(text) <= max_chars:
         return text
-    return text[: max((match.end() for match in BREAKS.finditer(text, 0, chars)), default=chars)]
+    line_starts = (match.end() for match in BEFORE_UNINDENTED_LINE.finditer(text, 0, max_chars))
+    return text[: max(line_starts, default=max_chars)]
 
 
 def _rate_as_text(data: bytes) -> Confidence:
     """Return how likely it is that UTF-8 data is text, based on its control characters."""
     if 0 in data:
         return Confidence.POSSIBLE
-    controls = len(data) - len(data.translate(None, CONTROLS))
-    if not controls:
+    control_count = len(data) - len(data.translate(None, CONTROL_BYTES))
+    if not control_count:
         return Confidence.CERTAIN
-    return Confidence.LIKELY if controls <= CONTROLS_ALLOWED * len(data) else Confidence.POSSIBLE
+    return Confidence.LIKELY if control_count <= MAX_CONTROL_SHARE * len(data) else Confidence.POSSIBLE
 
 
-def _read_as(data: bytes, codec: str, name: str) -> Content | None:
+def _decode_strictly(data: bytes, codec: str, name: str) -> Content | None:
     """Return the text in a charset; None if the data isn't valid in it."""
     try:
         text = data.decode(codec)
     except UnicodeDecodeError:
         return None
-    return Content(data, text, name, min(Confidence.LIKELY, _rate_as_text(text.encode(errors="replace"))))
+    confidence = min(Confidence.LIKELY, _rate_as_text(text.encode(errors="replace")))
+    return Content(data, text=text, charset=name, confidence=confidence)
 
 
 def _decode_utf16_without_bom(data: bytes) -> Content | None:
     """Decode UTF-16 without a byte order mark. In mostly Western text, every other byte is zero."""
-    for codec, name, zeros, others in (
+    for codec, name, high_bytes, low_bytes in (
         ("utf-16-le", "UTF-16, little-endian", data[1::2], data[::2]),
         ("utf-16-be", "UTF-16, big-endian", data[::2], data[1::2]),
     ):
-        if len(data) >= 8 and zeros.count(0) > 0.8 * len(zeros) and not others.count(0):
-            content = _read_as(data, codec, name)
+        if len(data) >= 8 and high_bytes.count(0) > 0.8 * len(high_bytes) and not low_bytes.count(0):
+            content = _decode_strictly(data, codec, name)
             return content if content is not None and content.confidence is Confidence.LIKELY else None
     return None
 
@@ -113,27 +132,40 @@ def _guess_charset(data: bytes) -> Content | None:
     """Guess a legacy charset. Never certain, and not likely for short data or data that resembles no language."""
     if _rate_as_text(data) is Confidence.POSSIBLE:
         return None
-    sample = data[: LIMITS.sample_bytes]
+    beginning = data[: LIMITS.sample_bytes]
     try:
-        matches = list(from_bytes(sample, steps=5, chunk_size=512, threshold=0.2, cp_isolation=list(GUESSES)))
+        matches = list(
+            from_bytes(beginning, steps=5, chunk_size=512, threshold=0.2, cp_isolation=list(GUESSABLE_CHARSETS))
+        )
     except (ValueError, RuntimeError, LookupError, UnicodeError):
         return None
     if not matches:
         return None
+
     best, charset = _choose_best_match(matches)
-    likely = len(data) >= MIN_GUESS_BYTES and best.chaos <= CHAOS_LIKELY
+    is_likely = len(data) >= MIN_GUESS_BYTES and best.chaos <= MAX_LIKELY_CHAOS
     text = data.decode(charset, errors="replace")
-    return Content(data, text, f"charset {charset}", Confidence.LIKELY if likely else Confidence.POSSIBLE)
+    return Content(data, text, f"charset {charset}", Confidence.LIKELY if is_likely else Confidence.POSSIBLE)
 
 
 def _choose_best_match(matches: list[CharsetMatch]) -> tuple[CharsetMatch, str]:
-    """Return the best match and its charset. Short text often has several; the first one in GUESSES is preferred."""
-    chaos = min(match.chaos for match in matches)
-    fitting = [match for match in matches if match.chaos <= chaos + CHAOS_SLACK]
-    coherence = max(match.coherence for match in fitting)
-    fitting = [match for match in fitting if match.coherence >= coherence - COHERENCE_SLACK]
-    named = [(match, charset) for match in fitting for charset in match.could_be_from_charset]
-    return min(named, key=lambda pair: GUESSES.index(pair[1]) if pair[1] in GUESSES else len(GUESSES))
+    """Return the best match and its charset. Short text often has several; then the most common charset wins."""
+    least_chaos = min(match.chaos for match in matches)
+    matches = [match for match in matches if match.chaos <= least_chaos + CHAOS_SLACK]
+    best_coherence = max(match.coherence for match in matches)
+    matches = [match for match in matches if match.coherence >= best_coherence - COHERENCE_SLACK]
+
+    match_by_charset: dict[str, CharsetMatch] = {}
+    for match in matches:
+        for charset in match.could_be_from_charset:
+            match_by_charset.setdefault(charset, match)
+
+    preferred = min(match_by_charset, key=_rank_charset)
+    return match_by_charset[preferred], preferred
+
+
+def _rank_charset(charset: str) -> int:
+    return GUESSABLE_CHARSETS.index(charset) if charset in GUESSABLE_CHARSETS else len(GUESSABLE_CHARSETS)
 
 
 def guess_text(content: Content) -> Guess | None:

@@ -13,10 +13,10 @@ TOKEN = re.compile(
     r"""|<(?:[^"'>]++|"[^"]*+"|'[^']*+')*+>|[^<]+""",
     re.DOTALL,
 )
-ENTITIES = "It declares entities, which zkdash doesn't expand."
+ENTITIES_NOTE = "It declares entities, which zkdash doesn't expand."
 
 
-class _Refused(Exception):
+class _DeclaresEntities(Exception):
     """The document declares entities."""
 
 
@@ -43,7 +43,7 @@ def show_xml(content: Content) -> Body:
     """Put each element on its own line, except inside elements with text, where white space matters."""
     text = content.text or ""
     if "<!ENTITY" in text:
-        return Lines(text, ENTITIES)
+        return Lines(text, ENTITIES_NOTE)
     indented = _indent(text)
     return Lines(text, "Too long to format.") if indented is None else Lines(indented)
 
@@ -52,16 +52,16 @@ def _check_with_expat(text: str) -> Guess | None:
     """Return how likely expat considers the text to be XML; None if it rejects it."""
 
     def refuse(*_: object) -> None:
-        raise _Refused
+        raise _DeclaresEntities
 
     parser = expat.ParserCreate()
     parser.EntityDeclHandler = refuse
     text = text.lstrip("\ufeff")
     try:
-        for at in range(0, len(text), SLICE_CHARS):
-            parser.Parse(text[at : at + SLICE_CHARS].encode(errors="replace"))
+        for start in range(0, len(text), SLICE_CHARS):
+            parser.Parse(text[start : start + SLICE_CHARS].encode(errors="replace"))
         parser.Parse(b"", True)
-    except _Refused:
+    except _DeclaresEntities:
         return Guess(Confidence.LIKELY, "with entities", verbatim=True)
     except (expat.ExpatError, ValueError):
         return None
@@ -73,54 +73,62 @@ def _indent(text: str) -> str | None:
     tokens = TOKEN.findall(text)
     if sum(map(len, tokens)) != len(text):
         return None
-    flat = _find_flat_elements(tokens)
-    out: list[str] = []
-    size = element = 0
-    inside: list[int] = []
+
+    flat_elements = _find_flat_elements(tokens)
+    open_elements: list[int] = []
+    next_element = 0
+    pieces: list[str] = []
+    total_chars = 0
     for token in tokens:
-        parent = inside[-1] if inside else -1
-        if token.startswith("</") and inside:
-            inside.pop()
-        if parent in flat:
+        is_in_flat_element = bool(open_elements) and open_elements[-1] in flat_elements
+        if token.startswith("</") and open_elements:
+            open_elements.pop()
+
+        if is_in_flat_element:
             piece = token
-        elif not token.startswith("<"):
-            continue
+        elif token.startswith("<"):
+            line_break = "\n" if pieces else ""
+            piece = line_break + "  " * min(len(open_elements), LIMITS.depth) + token
         else:
-            piece = ("\n" if out else "") + "  " * min(len(inside), LIMITS.depth) + token
+            continue  # white space between elements
+
         if _is_start_tag(token):
-            if parent in flat:
-                flat.add(element)
-            inside.append(element)
-            element += 1
-        size += len(piece)
-        if size > LIMITS.text_chars:
+            if is_in_flat_element:
+                flat_elements.add(next_element)
+            open_elements.append(next_element)
+            next_element += 1
+
+        total_chars += len(piece)
+        if total_chars > LIMITS.text_chars:
             return None
-        out.append(piece)
-    return "".join(out)
+        pieces.append(piece)
+    return "".join(pieces)
 
 
 def _find_flat_elements(tokens: list[str]) -> set[int]:
     """Return the elements in which white space may matter: those with text, or without child elements. Elements are
     numbered by their start tags.
     """
-    texts: set[int] = set()
-    parents: set[int] = set()
-    inside: list[int] = []
-    element = 0
+    with_text: set[int] = set()
+    with_children: set[int] = set()
+    open_elements: list[int] = []
+    next_element = 0
     for token in tokens:
         if token.startswith("</"):
-            del inside[-1:]
+            del open_elements[-1:]
         elif _is_start_tag(token):
-            parents.update(inside[-1:])
+            with_children.update(open_elements[-1:])
             if "xml:space" in token:
-                texts.add(element)
-            inside.append(element)
-            element += 1
+                with_text.add(next_element)
+            open_elements.append(next_element)
+            next_element += 1
         elif token.endswith("/>") and not token.startswith(("<!", "<?")):
-            parents.update(inside[-1:])
+            with_children.update(open_elements[-1:])
         elif token.startswith("<![CDATA[") or (not token.startswith("<") and token.strip()):
-            texts.update(inside[-1:])
-    return texts | (set(range(element)) - parents)
+            with_text.update(open_elements[-1:])
+
+    without_children = set(range(next_element)) - with_children
+    return with_text | without_children
 
 
 def _is_start_tag(token: str) -> bool:

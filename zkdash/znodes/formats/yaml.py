@@ -17,31 +17,32 @@ def guess_yaml(content: Content) -> Guess | None:
     text = content.plain
     if text is None or len(text) > LIMITS.text_chars or text.count("\n", 0, LIMITS.sample_chars) < MIN_LINES - 1:
         return None
-    begin = sample(text, LIMITS.sample_chars)
-    begins = begin.lstrip("\ufeff").startswith(("---\n", "--- ", "%YAML"))
-    if not begins and len(list(itertools.islice(STRUCTURE.finditer(begin), MIN_LINES))) < MIN_LINES:
+    beginning = sample(text, LIMITS.sample_chars)
+    has_document_marker = beginning.lstrip("\ufeff").startswith(("---\n", "--- ", "%YAML"))
+    structured_lines = list(itertools.islice(STRUCTURE.finditer(beginning), MIN_LINES))
+    if not has_document_marker and len(structured_lines) < MIN_LINES:
         return None
-    return Guess(Confidence.LIKELY, verbatim=True) if _can_parse(begin) else None
+    return Guess(Confidence.LIKELY, verbatim=True) if _parses_as_collection(beginning) else None
 
 
-def _can_parse(begin: str) -> bool:
+def _parses_as_collection(text: str) -> bool:
     import yaml  # slow to import, and rarely needed
 
-    depth = structures = 0
+    depth = collection_count = 0
     try:
-        for count, event in enumerate(yaml.parse(begin, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))):
+        for event_count, event in enumerate(yaml.parse(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))):
             if isinstance(event, yaml.CollectionStartEvent):
                 depth += 1
-                structures += 1
+                collection_count += 1
             elif isinstance(event, yaml.CollectionEndEvent):
                 depth -= 1
             elif isinstance(event, yaml.ScalarEvent) and depth == 0:
                 return False
-            if depth > LIMITS.depth or count > LIMITS.yaml_events:
+            if depth > LIMITS.depth or event_count > LIMITS.yaml_events:
                 break
     except (yaml.YAMLError, ValueError, RecursionError):
         return False
-    return structures > 0 and depth <= LIMITS.depth
+    return collection_count > 0 and depth <= LIMITS.depth
 
 
 YAML = Format("yaml", "YAML", "YAML", guess_yaml, TEXT.show)

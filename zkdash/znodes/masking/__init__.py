@@ -24,22 +24,22 @@ from zkdash.znodes.masking.shapes import holds_archive, holds_private_key
 from zkdash.znodes.masking.xml import mask_xml
 
 HIDDEN = MARK.encode()
-UNSURE = "compressed data that can't be checked"
+UNCHECKABLE_ARCHIVE = "compressed data that can't be checked"
 TOO_MUCH = "more possible secrets than zkdash can check"
 NOT_CHECKED = "a check for secrets that failed just now (try again)"
 MAX_CHECKS = 20_000
 """The maximum number of names, texts and hidden lines to check in one value. Checking this many takes up to 1 s."""
-BLANK = "\ufeff \t\r\n"
-SETTINGS_BEGIN = re.compile(
-    rf"""[{BLANK}]*+(?:\[++[^\[\]{{}}"',\n]+\]+[ \t\r]*(?:[#;].*)?(?:\n|\Z)"""
+BLANK_CHARACTERS = "\ufeff \t\r\n"
+START_OF_SETTINGS = re.compile(
+    rf"""[{BLANK_CHARACTERS}]*+(?:\[++[^\[\]{{}}"',\n]+\]+[ \t\r]*(?:[#;].*)?(?:\n|\Z)"""
     r"|<\?(?:php|=)|<\w+[ \t]+[^<>=]+>[ \t\r]*\n)"
 )
 """The beginning of INI files, PHP and Apache configuration, which looks like malformed JSON or XML."""
 NAME_OF_SECRETS = re.compile(r"(?i)(?:secret|password|credential)s?")
 PARENT_OF_SECRETS = re.compile(rf"{NAME_OF_SECRETS.pattern}|.+s")
 """Names of znodes that may have secrets below them, such as "passwords", but not "delegation_token"."""
-PRINTABLE = bytes(range(32, 127)) + b"\t\r\n"
-CONTROLS = re.compile(r"[\x00-\x08\x0b\x0e-\x1f\x7f]")
+PRINTABLE_BYTES = bytes(range(32, 127)) + b"\t\r\n"
+CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0b\x0e-\x1f\x7f]")
 MAX_DECODED_BYTES = 1 << 20
 MAX_DECODED_RATIO = 100
 """How many bytes may be decompressed or decoded from base64 in one value: so many, and so many for each of its own."""
@@ -68,27 +68,28 @@ def masked_by(value: bytes | None) -> tuple[str, ...]:
 
 def mask(value: bytes, path: str, rules: MaskingRules) -> bytes:
     """Mask the secrets in a value. Returns a `MaskedValue`, or the value itself if it has no secrets."""
+    budget = Work(left=MAX_CHECKS, left_bytes=MAX_DECODED_BYTES + MAX_DECODED_RATIO * len(value))
     try:
-        return mask_within(Work(MAX_CHECKS, MAX_DECODED_BYTES + MAX_DECODED_RATIO * len(value)), value, path, rules)
+        return mask_within(budget, value, path, rules)
     except TooMuchWork:
         return MaskedValue(HIDDEN, [TOO_MUCH])
 
 
-def mask_within(work: Work, value: bytes, path: str, rules: MaskingRules) -> bytes:
+def mask_within(budget: Work, value: bytes, path: str, rules: MaskingRules) -> bytes:
     """Like `mask`, but raises TooMuchWork."""
     if not value or not rules.config.enabled or isinstance(value, MaskedValue):
         return value
     if rules.may_depend_on_path(path):
         if rule := rules.find_rule_of_path(path):
             return MaskedValue(HIDDEN, [rule])
-        if masked := _mask_by_znode_names(value, path, rules, work):
+        if masked := _mask_by_znode_names(value, path, rules, budget):
             return masked
         if path.endswith(QUOTA_IN_USE):
             return MaskedValue(re.sub(rb"(?<=bytes=)\d+", HIDDEN, value), ["length of masked values"])
-    return _mask_by_content(value, rules, work)
+    return _mask_by_content(value, rules, budget)
 
 
-def _mask_by_znode_names(value: bytes, path: str, rules: MaskingRules, work: Work) -> MaskedValue | None:
+def _mask_by_znode_names(value: bytes, path: str, rules: MaskingRules, budget: Work) -> MaskedValue | None:
     """Return the masked value if its znode or one above it has a name such as "passwords"; otherwise None.
 
     The fields of JSON and XML are checked one by one, unless one of these znodes has exactly such a name: then all
@@ -101,7 +102,7 @@ def _mask_by_znode_names(value: bytes, path: str, rules: MaskingRules, work: Wor
 
     if not is_json(text):
         return MaskedValue(HIDDEN, [rule.pattern])
-    masked = mask_json(text, rules, work, Masked, FieldRule(rule.pattern, NUMBERS))
+    masked = mask_json(text, rules, budget, mask_text=Masked, rule_for_all=FieldRule(rule.pattern, NUMBERS))
     return MaskedValue(masked.text.encode(), masked.rules) if masked.rules else None
 
 
@@ -119,7 +120,7 @@ def _find_rule_of_znode_names(text: str, path: str, rules: MaskingRules) -> Fiel
     return None
 
 
-def _mask_by_content(value: bytes, rules: MaskingRules, work: Work, depth: int = 0) -> bytes:
+def _mask_by_content(value: bytes, rules: MaskingRules, budget: Work, depth: int = 0) -> bytes:
     """Decompress a value, and mask it according to its format. Binary data can only be hidden as a whole."""
     if not rules.may_have_secrets(value):
         return value
@@ -128,43 +129,43 @@ def _mask_by_content(value: bytes, rules: MaskingRules, work: Work, depth: int =
     decoded_bytes = sum(layer.size for layer in layers)
     if not decoded_bytes and depth > 0:
         decoded_bytes = len(data)  # it came from base64
-    work.take_bytes(decoded_bytes)
+    budget.take_bytes(decoded_bytes)
 
     if layers and problem:
-        return MaskedValue(HIDDEN, [UNSURE])  # it contains data that can't be inspected
+        return MaskedValue(HIDDEN, [UNCHECKABLE_ARCHIVE])  # it contains data that can't be inspected
     if not data.isascii() and holds_private_key(data):
         return MaskedValue(HIDDEN, ["private key"])
     if not data.isascii() and holds_archive(data):
-        return MaskedValue(HIDDEN, [UNSURE])
+        return MaskedValue(HIDDEN, [UNCHECKABLE_ARCHIVE])
 
     if document := message_pack_as_json(data) or cbor_as_json(data):
-        masked = mask_text(document, rules, work, depth)
+        masked = mask_text(document, rules, budget, depth)
         return MaskedValue(masked.text.encode(), masked.rules) if masked.rules else value
-    return _mask_text_or_binary(data, rules, work, depth) or value
+    return _mask_text_or_binary(data, rules, budget, depth) or value
 
 
-def _mask_text_or_binary(data: bytes, rules: MaskingRules, work: Work, depth: int) -> MaskedValue | None:
+def _mask_text_or_binary(data: bytes, rules: MaskingRules, budget: Work, depth: int) -> MaskedValue | None:
     """Return the masked data; None if it has no secrets."""
     content = decode(data)
     if content.plain is None:
         rule = rules.find_rule_in_binary(data)
         if not rule and content.text is not None and _is_mostly_printable(data):
-            rule = _first_rule(mask_text(content.text, rules, work, depth).rules)
+            rule = _first_rule(mask_text(content.text, rules, budget, depth).rules)
         return MaskedValue(HIDDEN, [rule]) if rule else None
 
     # A binary record with short length fields can look like text.
     begins_like_record = content.charset != "UTF-8" and data.startswith(BINARY_JSON)
-    if (begins_like_record or CONTROLS.search(content.plain)) and (rule := rules.find_rule_in_binary(data)):
+    if (begins_like_record or CONTROL_CHARACTERS.search(content.plain)) and (rule := rules.find_rule_in_binary(data)):
         return MaskedValue(HIDDEN, [rule])
 
-    masked = mask_text(content.plain, rules, work, depth)
+    masked = mask_text(content.plain, rules, budget, depth)
     if not masked.rules or masked.text == content.plain:
         return None
     return MaskedValue(masked.text.encode(errors="surrogateescape"), masked.rules)
 
 
 def _is_mostly_printable(data: bytes) -> bool:
-    unprintable = data.translate(None, PRINTABLE)
+    unprintable = data.translate(None, PRINTABLE_BYTES)
     return 3 * len(unprintable) < len(data)
 
 
@@ -172,34 +173,34 @@ def _first_rule(rules: Sequence[str]) -> str:
     return rules[0] if rules else ""
 
 
-def mask_text(text: str, rules: MaskingRules, work: Work, depth: int = 0) -> Masked:
+def mask_text(text: str, rules: MaskingRules, budget: Work, depth: int = 0) -> Masked:
     """Mask the secrets in a text. Malformed JSON or XML that contains secrets is hidden completely.
 
     Raises TooMuchWork.
     """
-    first_char = text.lstrip(BLANK)[:1]
+    first_char = text.lstrip(BLANK_CHARACTERS)[:1]
     may_match_json_path = rules.ways and first_char in ("{", "[")
     if not rules.may_have_secrets_in_text(text) and not may_match_json_path:
         return Masked(text)
-    work.take()
+    budget.take()
 
     def find_rule_in_decoded(data: bytes) -> str:
         if depth >= MAX_NESTING:
-            return UNSURE
-        return _first_rule(masked_by(_mask_by_content(data, rules, work, depth + 1)))
+            return UNCHECKABLE_ARCHIVE
+        return _first_rule(masked_by(_mask_by_content(data, rules, budget, depth + 1)))
 
     def mask_nested_text(nested_text: str) -> Masked:
-        return mask_text(nested_text, rules, work, depth + 1)
+        return mask_text(nested_text, rules, budget, depth + 1)
 
-    if first_char not in ("{", "[", "<") or SETTINGS_BEGIN.match(text):
-        return mask_plain(text, rules, work, find_rule_in_decoded)
+    if first_char not in ("{", "[", "<") or START_OF_SETTINGS.match(text):
+        return mask_plain(text, rules, budget, find_rule_in_decoded)
     if depth < MAX_NESTING:
         if first_char == "<" and is_xml(text):
             return mask_xml(text, rules, mask_nested_text)
         if first_char != "<" and (is_json(text) or _is_json_lines(text)):
-            return mask_json(text, rules, work, mask_nested_text)
+            return mask_json(text, rules, budget, mask_nested_text)
 
-    masked = mask_plain(text, rules, work, find_rule_in_decoded)
+    masked = mask_plain(text, rules, budget, find_rule_in_decoded)
     return Masked(MARK, masked.rules[:1]) if masked.rules else masked
 
 

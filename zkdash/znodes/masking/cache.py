@@ -21,14 +21,14 @@ from zkdash.znodes.masking.rules import MaskingRules
 T = TypeVar("T")
 THREADS = 2
 """More threads would only compete with the event loop."""
-KEPT_FROM_BYTES = 4096
+MIN_CACHED_BYTES = 4096
 """Masking shorter text is faster than looking it up in the cache."""
-QUICK = 1000
+MAX_QUICK_CHECKS = 1000
 """How many names and texts are checked in such a text without the limits of a process. This takes up to 50 ms."""
-KEPT_BYTES = 16 * 1024 * 1024
-SLICE_S = 0.02
+MAX_CACHE_BYTES = 16 * 1024 * 1024
+TIME_SLICE_S = 0.02
 """After this time, a caller with many values lets the next caller have the thread."""
-BATCH_VALUES = 50
+MAX_VALUES_PER_BATCH = 50
 """How many short values go to a process together. So many ordinary ones are still quick."""
 _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="masking")
 
@@ -53,13 +53,13 @@ class _Unmasked:
 class MaskedValues:
     """A cache of masked values. They are found by their content, so it doesn't matter where and when they were read.
 
-    Keeps the most recently used values, up to `bytes_max` bytes.
+    Keeps the most recently used values, up to `max_bytes` bytes.
     """
 
-    def __init__(self, bytes_max: int = KEPT_BYTES) -> None:
-        self._bytes_max = bytes_max
+    def __init__(self, max_bytes: int = MAX_CACHE_BYTES) -> None:
+        self._max_bytes = max_bytes
         self._bytes = 0
-        self._kept: OrderedDict[Hashable, bytes | None] = OrderedDict()
+        self._masked_by_key: OrderedDict[Hashable, bytes | None] = OrderedDict()
         """None for a value without secrets."""
         self._lock = Lock()
         self._running: dict[Hashable, asyncio.Task[bytes]] = {}
@@ -80,12 +80,12 @@ class MaskedValues:
             results += await on_masking_thread(self._mask_slice, rows[len(results) :], rules)
 
         unmasked = [result for result in results if isinstance(result, _Unmasked)]
-        by_key = await self._mask_in_processes(unmasked, rules)
-        return [by_key[result.key] if isinstance(result, _Unmasked) else result for result in results]
+        masked_by_key = await self._mask_in_processes(unmasked, rules)
+        return [masked_by_key[result.key] if isinstance(result, _Unmasked) else result for result in results]
 
     def _mask_slice(self, rows: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes | _Unmasked]:
-        """Mask as many of the first values as SLICE_S allows, at least one."""
-        deadline = time.monotonic() + SLICE_S
+        """Mask as many of the first values as TIME_SLICE_S allows, at least one."""
+        deadline = time.monotonic() + TIME_SLICE_S
         results = []
         for path, value in rows:
             results.append(self._mask_quickly(path, value, rules))
@@ -99,26 +99,27 @@ class MaskedValues:
             return value
         if not rules.may_depend_on_path(path) and not rules.may_have_secrets(value):
             return value
-        if len(value) < KEPT_FROM_BYTES and value.isascii():
+        if len(value) < MIN_CACHED_BYTES and value.isascii():
             with contextlib.suppress(TooMuchWork):
-                return mask_within(Work(QUICK, len(value)), value, path, rules)
+                return mask_within(Work(left=MAX_QUICK_CHECKS, left_bytes=len(value)), value, path, rules)
 
-        key = rules, path if rules.may_depend_on_path(path) else "", hashlib.sha256(value).digest()
+        relevant_path = path if rules.may_depend_on_path(path) else ""
+        key = rules, relevant_path, hashlib.sha256(value).digest()
         unmasked = _Unmasked(path, value, key)
         return self._look_up(unmasked) or unmasked
 
     async def _mask_in_processes(self, rows: Sequence[_Unmasked], rules: MaskingRules) -> dict[Hashable, bytes]:
         """Return the masked values by key. Short ones go to a process together, because each call takes a while."""
-        by_key: dict[Hashable, bytes] = {}
-        short = [row for row in rows if len(row.value) < KEPT_FROM_BYTES]
-        if len(short) > 1:
-            for start in range(0, len(short), BATCH_VALUES):
-                by_key |= await self._mask_batch(short[start : start + BATCH_VALUES], rules)
+        masked_by_key: dict[Hashable, bytes] = {}
+        short_rows = [row for row in rows if len(row.value) < MIN_CACHED_BYTES]
+        if len(short_rows) > 1:
+            for start in range(0, len(short_rows), MAX_VALUES_PER_BATCH):
+                masked_by_key |= await self._mask_batch(short_rows[start : start + MAX_VALUES_PER_BATCH], rules)
 
         for row in rows:
-            if row.key not in by_key:
-                by_key[row.key] = self._look_up(row) or await self._mask_once(row, rules)
-        return by_key
+            if row.key not in masked_by_key:
+                masked_by_key[row.key] = self._look_up(row) or await self._mask_or_join(row, rules)
+        return masked_by_key
 
     async def _mask_batch(self, rows: Sequence[_Unmasked], rules: MaskingRules) -> dict[Hashable, bytes]:
         """Return the masked values by key; nothing if one of them exceeds the limits."""
@@ -128,44 +129,44 @@ class MaskedValues:
             return {row.key: MaskedValue(HIDDEN, [NOT_CHECKED]) for row in rows}
         except Failed:
             return {}
-        return {row.key: self._keep(row, masked) for row, masked in zip(rows, values, strict=True)}
+        return {row.key: self._remember(row, masked) for row, masked in zip(rows, values, strict=True)}
 
-    async def _mask_once(self, row: _Unmasked, rules: MaskingRules) -> bytes:
+    async def _mask_or_join(self, row: _Unmasked, rules: MaskingRules) -> bytes:
         """Mask a value, or wait for the caller that does. If a caller is cancelled, the result is still cached."""
         key = asyncio.get_running_loop(), row.key
         task = self._running.get(key)
         if task is None:
-            task = self._running[key] = asyncio.create_task(self._mask_alone(row, rules))
+            task = self._running[key] = asyncio.create_task(self._mask_in_own_call(row, rules))
             task.add_done_callback(lambda _: self._running.pop(key))
 
         masked = await asyncio.shield(task)
         return masked if isinstance(masked, MaskedValue) else row.value
 
-    async def _mask_alone(self, row: _Unmasked, rules: MaskingRules) -> bytes:
+    async def _mask_in_own_call(self, row: _Unmasked, rules: MaskingRules) -> bytes:
         try:
             masked = await run_limited_async(mask, row.value, row.path, rules)
         except Unavailable:
             return MaskedValue(HIDDEN, [NOT_CHECKED])
         except Failed:
             masked = MaskedValue(HIDDEN, [TOO_MUCH])
-        return self._keep(row, masked)
+        return self._remember(row, masked)
 
     def _look_up(self, row: _Unmasked) -> bytes | None:
         with self._lock:
-            if row.key not in self._kept:
+            if row.key not in self._masked_by_key:
                 return None
-            self._kept.move_to_end(row.key)
-            return self._kept[row.key] or row.value
+            self._masked_by_key.move_to_end(row.key)
+            return self._masked_by_key[row.key] or row.value
 
-    def _keep(self, row: _Unmasked, masked: bytes) -> bytes:
+    def _remember(self, row: _Unmasked, masked: bytes) -> bytes:
         """Remember a masked value, and return it, or the value itself if it has no secrets."""
         with self._lock:
-            if row.key not in self._kept:
-                self._kept[row.key] = masked if isinstance(masked, MaskedValue) else None
-                self._bytes += len(self._kept[row.key] or b"")
-            while self._bytes > self._bytes_max or len(self._kept) > self._bytes_max // KEPT_FROM_BYTES:
-                _, gone = self._kept.popitem(last=False)
-                self._bytes -= len(gone or b"")
+            if row.key not in self._masked_by_key:
+                self._masked_by_key[row.key] = masked if isinstance(masked, MaskedValue) else None
+                self._bytes += len(self._masked_by_key[row.key] or b"")
+            while self._bytes > self._max_bytes or len(self._masked_by_key) > self._max_bytes // MIN_CACHED_BYTES:
+                _, evicted = self._masked_by_key.popitem(last=False)
+                self._bytes -= len(evicted or b"")
         return masked if isinstance(masked, MaskedValue) else row.value
 
 

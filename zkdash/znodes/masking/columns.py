@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import dataclass
 
 from zkdash.znodes.masking.fields import FieldRule
 from zkdash.znodes.masking.rules import MaskingRules
 
-ALIGNED = " {2,}"
-DELIMITERS = {delimiter: re.compile(delimiter) for delimiter in (",", ";", r"\|", "\t", ALIGNED)}
+ALIGNING_SPACES = re.compile(" {2,}")
+DELIMITERS = (re.compile(","), re.compile(";"), re.compile(r"\|"), re.compile("\t"), ALIGNING_SPACES)
 """The possible delimiters between cells."""
 MAX_HEADER_CHARS = 10_000
 HEADING = re.compile(r"[^\W\d][\w.@/#()-]*(?: [\w.@/#()-]+){0,2}")
@@ -19,34 +20,60 @@ RULER = re.compile(r"[\s|+:=-]+")
 QUOTED = re.compile(r'"(?:[^"\n]|"")*+"')
 MAX_COMPARED_ROWS = 3
 """How many rows are compared with the header. The first ones may be parts of a multi-line cell."""
-Cell = tuple[int, int, FieldRule]
+Span = tuple[int, int]
+"""The start and end of a part of the text."""
+SecretCell = tuple[int, int, FieldRule]
+"""The start and end of a cell, and the rule of its column."""
 
 
-def find_secret_cells(text: str, start: int, end: int, rules: MaskingRules) -> tuple[Iterator[Cell], int]:
+@dataclass(frozen=True, slots=True)
+class _Table:
+    delimiter: re.Pattern[str]
+    column_count: int
+    rule_by_column: dict[int, FieldRule]
+    rows: list[Span]
+
+
+def find_secret_cells(text: str, start: int, end: int, rules: MaskingRules) -> tuple[Iterator[SecretCell], int]:
     """Return the secret cells below the header line from `start` to `end`, and the end of the table.
 
     If a row doesn't have as many cells as the header, the whole row counts as secret.
     """
-    if end - start > MAX_HEADER_CHARS:
-        return iter(()), end
-    for delimiter in DELIMITERS:
-        header = _split_cells(text, start, end, delimiter)
-        names = {at: text[slice(*cell)].strip("\"' ") for at, cell in enumerate(header)}
-        names = {at: name for at, name in names.items() if name}
-        if len(names) < 2 or not all(map(HEADING.fullmatch, names.values())):
-            continue
-        columns = {at: rule for at, name in names.items() if (rule := rules.find_rule_of_name(name))}
-        rows = list(_find_rows(text, end)) if columns else []
-        if any(len(_split_cells(text, *row, delimiter)) == len(header) for row in rows[:MAX_COMPARED_ROWS]):
-            return _select_secret_cells(text, rows, delimiter, len(header), columns), rows[-1][1]
+    if end - start <= MAX_HEADER_CHARS:
+        for delimiter in DELIMITERS:
+            if table := _parse_table(text, (start, end), delimiter, rules):
+                _, table_end = table.rows[-1]
+                return _select_secret_cells(text, table), table_end
     return iter(()), end
 
 
-def _find_rows(text: str, header_ends: int) -> Iterator[tuple[int, int]]:
+def _parse_table(text: str, header: Span, delimiter: re.Pattern[str], rules: MaskingRules) -> _Table | None:
+    """Return the table below a header line; None if there is none with this delimiter, or it has no secret column."""
+    headings = [text[start:end].strip("\"' ") for start, end in _split_cells(text, header, delimiter)]
+    heading_by_column = {column: heading for column, heading in enumerate(headings) if heading}
+    if len(heading_by_column) < 2 or not all(map(HEADING.fullmatch, heading_by_column.values())):
+        return None
+
+    rule_by_column = {}
+    for column, heading in heading_by_column.items():
+        if rule := rules.find_rule_of_name(heading):
+            rule_by_column[column] = rule
+    if not rule_by_column:
+        return None
+
+    _, header_end = header
+    rows = list(_find_rows(text, header_end))
+    if not any(len(_split_cells(text, row, delimiter)) == len(headings) for row in rows[:MAX_COMPARED_ROWS]):
+        return None
+    return _Table(delimiter=delimiter, column_count=len(headings), rule_by_column=rule_by_column, rows=rows)
+
+
+def _find_rows(text: str, header_end: int) -> Iterator[Span]:
     """Yield the lines below a header, up to an empty one."""
-    end = header_ends
+    end = header_end
     while end < len(text):
-        start, end = end + 1, find_line_end(text, end + 1)
+        start = end + 1
+        end = find_line_end(text, start)
         line = text[start:end]
         if not line.strip():
             return
@@ -54,40 +81,51 @@ def _find_rows(text: str, header_ends: int) -> Iterator[tuple[int, int]]:
             yield start, end
 
 
-def _select_secret_cells(
-    text: str, rows: list[tuple[int, int]], delimiter: str, width: int, columns: dict[int, FieldRule]
-) -> Iterator[Cell]:
-    is_open = False  # inside a quoted multi-line cell
-    for start, end in rows:
-        was_open, is_open = is_open, is_open ^ bool(text.count('"', start, end) % 2)
-        cells = [] if was_open or is_open else _split_cells(text, start, end, delimiter)
-        if len(cells) != width:
-            yield start, end, next(iter(columns.values()))
+def _select_secret_cells(text: str, table: _Table) -> Iterator[SecretCell]:
+    first_rule = next(iter(table.rule_by_column.values()))
+    is_in_quotes = False
+    for row_start, row_end in table.rows:
+        has_unpaired_quote = text.count('"', row_start, row_end) % 2 == 1
+        is_part_of_multiline_cell = is_in_quotes or has_unpaired_quote
+        if has_unpaired_quote:
+            is_in_quotes = not is_in_quotes
+
+        cells = [] if is_part_of_multiline_cell else _split_cells(text, (row_start, row_end), table.delimiter)
+        if len(cells) != table.column_count:
+            yield row_start, row_end, first_rule
             continue
-        for at, rule in columns.items():
-            begin, stop = cells[at]
-            if rule.hides(text[begin:stop].strip("\"'")):
-                yield begin, stop, rule
+
+        for column, rule in table.rule_by_column.items():
+            start, end = cells[column]
+            if rule.hides(text[start:end].strip("\"'")):
+                yield start, end, rule
 
 
-def _split_cells(text: str, start: int, end: int, delimiter: str) -> list[tuple[int, int]]:
+def _split_cells(text: str, row: Span, delimiter: re.Pattern[str]) -> list[Span]:
     """Return the start and end of each cell in a line, without the spaces around them."""
-    line = text[start:end]
+    line_start, line_end = row
+    line = text[line_start:line_end]
     if '"' in line:
         line = QUOTED.sub(lambda match: "x" * len(match[0]), line)  # ignore delimiters within quotes
-    if delimiter == ALIGNED:
-        start, line = start + len(line) - len(line.lstrip()), line.strip()
-    cells, at = [], 0
-    for gap in (*DELIMITERS[delimiter].finditer(line), None):
-        stop = len(line) if gap is None else gap.start()
-        cell = line[at:stop]
-        begin = start + at + len(cell) - len(cell.lstrip())
-        cells.append((begin, begin + len(cell.strip())))
-        at = stop if gap is None else gap.end()
+    if delimiter is ALIGNING_SPACES:
+        line_start += len(line) - len(line.lstrip())
+        line = line.strip()
+
+    separators = [match.span() for match in delimiter.finditer(line)]
+    separators.append((len(line), len(line)))
+
+    cells = []
+    cell_start = 0
+    for separator_start, separator_end in separators:
+        cell = line[cell_start:separator_start]
+        leading_spaces = len(cell) - len(cell.lstrip())
+        content_start = line_start + cell_start + leading_spaces
+        cells.append((content_start, content_start + len(cell.strip())))
+        cell_start = separator_end
     return cells
 
 
-def find_line_end(text: str, at: int) -> int:
+def find_line_end(text: str, position: int) -> int:
     """Return the end of the line at this position."""
-    end = text.find("\n", at)
+    end = text.find("\n", position)
     return len(text) if end < 0 else end

@@ -12,7 +12,7 @@ import re2
 
 from zkdash.znodes.masking.shapes import SECRETS, is_random
 
-CAMEL = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
+CAMEL_CASE_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 SEPARATORS = re.compile(r"[-.\s/:_@#\[\]]+")
 SUFFIX = re.compile(
     r"(?:_?\d++|_(?:v\d++|prod(?:uction)?|live|stag(?:e|ing)|sandbox|qa|uat|test(?:ing)?|dev(?:elopment)?|local|ci"
@@ -21,16 +21,16 @@ SUFFIX = re.compile(
 """Suffixes that distinguish secrets of the same kind: API_KEY_2, apiKeyProd, GITHUB_TOKEN_RO, passwords[0]."""
 MIN_NAME_CHARS_IN_BINARY = 4
 """Shorter names occur in any data by chance."""
-NO_SECRET = frozenset({"", "null", "true", "false", "~"})
-ELSEWHERE = re.compile(
+HARMLESS_VALUES = frozenset({"", "null", "true", "false", "~"})
+REFERENCE = re.compile(
     r"\$\{[\w.]+\}|\$[A-Z_]{3,}|%[A-Z_]{3,}%|\{\{[^{}\"']*\}\}"  # a placeholder: ${DB_PASSWORD}
     r"|(?:~|[A-Z]:)?(?:[/\\][\w.-]+){2,}"  # a file
 )
 NUMBERS = re.compile(r"[\d.,%_]+")
 COOKIE = re.compile(r"(?:(?:set|http)_)?cookie")
 """HTTP headers that contain `name=secret`."""
-NO_PAIR = re.compile(r"[^=]*")
-WAYS_TO_SIGN_IN = re.compile(
+TEXT_WITHOUT_EQUALS_SIGN = re.compile(r"[^=]*")
+AUTHENTICATION_METHODS = re.compile(
     r"[01]|on|off|yes|no|none|enabled|disabled|required|optional|anonymous|basic|digest|simple|plain|password|token"
     r"|kerberos|gssapi|sasl|scram[\w-]*|oauth2?|oidc|saml|ldap|jwt|mtls|tls|ssl|x509|certificate|md5|trust|peer|ident"
     r"|(?:[\w.@-]*:)?[cdrwa]{1,5}(?:\W.*)?",  # an access list of ZooKeeper: "auth::cdrwa", "auth:user:r"
@@ -40,14 +40,16 @@ SETTINGS = frozenset({"auth", "*_auth", "authorization", "encrypt"})
 """Fields that contain a secret or an authentication method. If they contain nested fields, those are checked by their
 own names.
 """
-NAMING, VALUE = tuple(SECRETS["naming_fields"]), tuple(SECRETS["value_fields"])
+NAMING_FIELDS = tuple(SECRETS["naming_fields"])
+VALUE_FIELDS = tuple(SECRETS["value_fields"])
 
 
 @dataclass(frozen=True, slots=True)
 class FieldRule:
     """A rule that hides the values of some fields. `pattern` matched the field's name.
 
-    Values that match `ordinary` are shown. With `opens`, the fields of an object are checked by their own names.
+    Values that match `harmless_values` are shown. With `checks_nested_fields`, the fields of an object are checked by
+    their own names.
     """
 
     pattern: str
@@ -56,7 +58,7 @@ class FieldRule:
 
     def hides(self, value: str) -> bool:
         """Return whether this rule hides a value, which is given without quotes."""
-        if value.lower() in NO_SECRET or (self.ordinary is not None and self.ordinary.fullmatch(value)):
+        if value.lower() in HARMLESS_VALUES or (self.ordinary is not None and self.ordinary.fullmatch(value)):
             return False
         return not is_reference(value)
 
@@ -65,52 +67,73 @@ class FieldNames:
     """Finds the rule for the name of a field. Patterns after "!" match names that aren't secret."""
 
     def __init__(self, patterns: Sequence[str]) -> None:
-        self._secret = [pattern for pattern in patterns if not pattern.startswith("!")]
-        ordinary = [pattern[1:] for pattern in patterns if pattern.startswith("!")]
-        self._fits = re.compile("|".join(f"({translate(pattern)})" for pattern in self._secret) or r"(?!)")
-        self._is_ordinary = re.compile("|".join(map(translate, ordinary)) or r"(?!)")
-        self.rule = lru_cache(maxsize=20_000)(self._rule)
+        self._secret_patterns = [pattern for pattern in patterns if not pattern.startswith("!")]
+        ordinary_patterns = [pattern[1:] for pattern in patterns if pattern.startswith("!")]
+        self._secret_name = re.compile(
+            "|".join(f"({translate(pattern)})" for pattern in self._secret_patterns) or r"(?!)"
+        )
+        self._ordinary_name = re.compile("|".join(map(translate, ordinary_patterns)) or r"(?!)")
+        self.rule = lru_cache(maxsize=20_000)(self._find_rule_uncached)
 
-    def _rule(self, name: str) -> FieldRule | None:
-        last = re.split(r"[./:]", name)[-1]
-        names = dict.fromkeys((name.lower(), _to_snake_case(name), _to_snake_case(last)))
-        if self.is_ordinary(name) or self.is_ordinary(last):
+    def _find_rule_uncached(self, name: str) -> FieldRule | None:
+        last_part = re.split(r"[./:]", name)[-1]
+        if self.is_ordinary(name) or self.is_ordinary(last_part):
             return None
-        if COOKIE.fullmatch(_to_snake_case(last)):
-            return FieldRule("cookie", NO_PAIR)
-        for spelling in names:
-            if pattern := self._pattern(spelling):
-                return FieldRule(pattern, WAYS_TO_SIGN_IN, opens=True) if pattern in SETTINGS else FieldRule(pattern)
-            if spelling.endswith("s") and (pattern := self._pattern(spelling[:-1])) and pattern not in SETTINGS:
-                return FieldRule(pattern, NUMBERS)  # "tokens" may be the tokens themselves or their number
-        stem = SUFFIX.sub("", _to_snake_case(name))
-        rule = self._rule(stem) if stem != _to_snake_case(name) else None
-        return None if rule is None or rule.pattern in SETTINGS else rule  # auth1 is a host
+        if COOKIE.fullmatch(_to_snake_case(last_part)):
+            return FieldRule("cookie", TEXT_WITHOUT_EQUALS_SIGN)
+
+        snake_case_name = _to_snake_case(name)
+        for spelling in dict.fromkeys((name.lower(), snake_case_name, _to_snake_case(last_part))):
+            if rule := self._find_rule_of_spelling(spelling):
+                return rule
+
+        without_suffix = SUFFIX.sub("", snake_case_name)
+        if without_suffix == snake_case_name:
+            return None
+        rule = self._find_rule_uncached(without_suffix)
+        if rule is not None and rule.pattern in SETTINGS:
+            return None  # auth1 is a host
+        return rule
+
+    def _find_rule_of_spelling(self, spelling: str) -> FieldRule | None:
+        pattern = self._find_pattern(spelling)
+        if pattern in SETTINGS:
+            return FieldRule(pattern, AUTHENTICATION_METHODS, opens=True)
+        if pattern:
+            return FieldRule(pattern)
+
+        singular_pattern = self._find_pattern(spelling[:-1]) if spelling.endswith("s") else ""
+        if singular_pattern and singular_pattern not in SETTINGS:
+            return FieldRule(singular_pattern, NUMBERS)  # "tokens" may be the tokens themselves or their number
+        return None
 
     def is_ordinary(self, name: str) -> bool:
         """Return whether a name matches a pattern after "!"."""
-        return any(map(self._is_ordinary.match, (name.lower(), _to_snake_case(name))))
+        return any(map(self._ordinary_name.match, (name.lower(), _to_snake_case(name))))
 
-    def _pattern(self, name: str) -> str:
-        match = self._fits.match(name)
-        return "" if match is None else self._secret[(match.lastindex or 1) - 1]
+    def _find_pattern(self, name: str) -> str:
+        match = self._secret_name.match(name)
+        if match is None:
+            return ""
+        group_number = match.lastindex or 1  # each pattern has its own group
+        return self._secret_patterns[group_number - 1]
 
 
 def is_reference(value: str) -> bool:
     """Return whether a value only refers to a secret stored elsewhere: ${DB_PASSWORD}, /run/secrets/db."""
-    return ELSEWHERE.fullmatch(value) is not None and not is_random(value)
+    return REFERENCE.fullmatch(value) is not None and not is_random(value)
 
 
 @lru_cache(maxsize=20_000)
 def is_naming_field(name: str) -> bool:
     """Return whether a field contains another field's name, like "name" in {"name": "password", "value": …}."""
-    return name.lower().endswith(NAMING) and _to_snake_case(name).rpartition("_")[2] in NAMING
+    return name.lower().endswith(NAMING_FIELDS) and _to_snake_case(name).rpartition("_")[2] in NAMING_FIELDS
 
 
 @lru_cache(maxsize=20_000)
 def is_value_field(name: str) -> bool:
     """Return whether a field may contain another field's value, like "value" in {"name": "password", "value": …}."""
-    return name.lower().endswith(VALUE) and _to_snake_case(name).rpartition("_")[2] in VALUE
+    return name.lower().endswith(VALUE_FIELDS) and _to_snake_case(name).rpartition("_")[2] in VALUE_FIELDS
 
 
 def extract_prefix(name: str) -> str:
@@ -125,21 +148,23 @@ def find_longest_word(pattern: str) -> str:
 
 def spell_for_binary_search(pattern: str) -> Iterator[str]:
     """Yield expressions (RE2) for matching names in binary data, where names have no recognisable start and end."""
-    literal = "" if pattern.startswith("!") else max(re.findall(r"[a-z0-9_]+", pattern), key=len, default="")
-    words = [word for word in literal.split("_") if word]
-    if not words or len(literal) < MIN_NAME_CHARS_IN_BINARY:
+    if pattern.startswith("!"):
         return
-    camel = "".join(word.capitalize() for word in words)
-    yield from {literal, literal.upper(), literal.replace("_", "-"), re2.escape(literal.replace("_", "."))}
-    if literal.startswith("_"):
-        yield f"[a-z][a-z]{camel}"
+    snake_case = max(re.findall(r"[a-z0-9_]+", pattern), key=len, default="")
+    capitalized = "".join(word.capitalize() for word in snake_case.split("_"))
+    if not capitalized or len(snake_case) < MIN_NAME_CHARS_IN_BINARY:
+        return
+
+    yield from {snake_case, snake_case.upper(), snake_case.replace("_", "-"), re2.escape(snake_case.replace("_", "."))}
+    if snake_case.startswith("_"):
+        yield f"[a-z][a-z]{capitalized}"  # only as the end of a longer name
     else:
-        yield camel[0].lower() + camel[1:]
-        yield camel
+        yield capitalized[0].lower() + capitalized[1:]
+        yield capitalized
 
 
 def _to_snake_case(name: str) -> str:
-    return SEPARATORS.sub("_", CAMEL.sub("_", name)).strip("_").lower()
+    return SEPARATORS.sub("_", CAMEL_CASE_BOUNDARY.sub("_", name)).strip("_").lower()
 
 
 MARK = "••••••"
@@ -194,25 +219,32 @@ def splice(text: str, cuts: Iterable[Cut]) -> Masked:
     If cuts overlap, the first and longest wins; if they are equal, the one with the shortest replacement. Adjacent cuts
     share one mark.
     """
-    parts: list[str] = []
+    pieces: list[str] = []
     rules: list[str] = []
-    copied_until = 0
-    after_mark = False
+    done_until = 0
+    ends_with_mark = False
     for cut in sorted(cuts, key=lambda cut: (cut.start, -cut.end, len(cut.replacement))):
-        if cut.start < copied_until or (after_mark and cut.start == copied_until and cut.replacement == MARK):
-            if cut.end > copied_until:  # the rest of it is hidden too
-                parts.append("\n" * text.count("\n", copied_until, cut.end))
-                copied_until = cut.end
+        overlaps_previous = cut.start < done_until
+        continues_mark = ends_with_mark and cut.start == done_until and cut.replacement == MARK
+        if overlaps_previous or continues_mark:
+            if cut.end > done_until:  # the rest of it is hidden too
+                pieces.append("\n" * text.count("\n", done_until, cut.end))
+                done_until = cut.end
             continue
-        parts += (text[copied_until : cut.start], cut.replacement, "\n" * text.count("\n", cut.start, cut.end))
+
+        line_breaks = "\n" * text.count("\n", cut.start, cut.end)
+        pieces += (text[done_until : cut.start], cut.replacement, line_breaks)
         if cut.rule:
             rules.append(cut.rule)
-        copied_until, after_mark = cut.end, cut.replacement == MARK
-    return Masked("".join([*parts, text[copied_until:]]), tuple(rules))
+        done_until = cut.end
+        ends_with_mark = cut.replacement == MARK
+
+    pieces.append(text[done_until:])
+    return Masked("".join(pieces), tuple(rules))
 
 
-def splice_again(masked: Masked, find: Callable[[str], Iterable[Cut]]) -> Masked:
-    """Search a masked text for more secrets with `find`, and mask those too."""
+def splice_again(masked: Masked, find_secrets: Callable[[str], Iterable[Cut]]) -> Masked:
+    """Search a masked text for more secrets with `find_secrets`, and mask those too."""
     text = masked.text
-    more = splice(text, [cut for cut in find(text) if text[cut.start : cut.end] != MARK])
-    return Masked(more.text, masked.rules + more.rules)
+    masked_again = splice(text, [cut for cut in find_secrets(text) if text[cut.start : cut.end] != MARK])
+    return Masked(masked_again.text, masked.rules + masked_again.rules)

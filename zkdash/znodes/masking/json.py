@@ -52,30 +52,33 @@ def select_outermost(secrets: Iterable[LateSecret]) -> Iterator[LateSecret]:
 
 @dataclasses.dataclass(slots=True)
 class Container:
-    """An open object, array or element, whose values may name one another. `rule` hides all of them.
-
-    `named` is the rule for a name that is itself a value ("name": "password"), and `values` are the positions of values
-    that may belong to this name. `first` is the rule for the second of two values, and `next` the one for the value
-    after an option (--password). `members` are possible private members of a JSON web key.
-    """
+    """An open object, array or element, whose values may name one another. `rule` hides all of them."""
 
     start: int
     rule: FieldRule | None
-    way: str = ""
-    """The way to a JSON value, see `JsonPaths`."""
+    location: str = ""
+    """The location of a JSON value, see `JsonPaths`."""
     tag: str = ""
     text: str = ""
     """An element's name, and its own text if that may be a name."""
     field: tuple[str, FieldRule | None] | None = None
     """The name and the rule of an object's current field. None in arrays and elements, where the order matters."""
     count: int = 0
+
+    # {"name": "password", "value": "x"}
     named: FieldRule | None = None
-    first: FieldRule | None = None
-    next: FieldRule | None = None
-    is_web_key: bool = False
     values: list[Span] = dataclasses.field(default_factory=list)
-    members: list[Span] = dataclasses.field(default_factory=list)
+
+    # ["password", "x"]
+    first: FieldRule | None = None
     second: Span = (0, 0)
+
+    # ["--password", "x"]
+    next: FieldRule | None = None
+
+    # {"kty": "RSA", "d": "x"}
+    is_web_key: bool = False
+    members: list[Span] = dataclasses.field(default_factory=list)
 
     def take_rule_for_next_value(self, name: str, rule_of_name: FieldRule | None) -> FieldRule | None:
         """Return the rule for the next value, based on its name, the rule for that, and the previous values."""
@@ -118,20 +121,22 @@ class Container:
         if self.named is not None:
             yield from (LateSecret(start, end, self.named) for start, end in self.values)
         elif self.first is not None and self.count == 2:
-            yield LateSecret(*self.second, self.first)
+            start, end = self.second
+            yield LateSecret(start, end, self.first)
         if self.is_web_key:
             yield from (LateSecret(start, end, PRIVATE_KEY) for start, end in self.members)
 
 
 def mask_json(
-    text: str, rules: MaskingRules, work: Work, mask_text: MaskText, whole: FieldRule | None = None
+    text: str, rules: MaskingRules, budget: Work, mask_text: MaskText, rule_for_all: FieldRule | None = None
 ) -> Masked:
-    """Mask the secrets in valid JSON. `mask_text` masks the strings in it.
+    """Mask the secrets in valid JSON. `mask_text` masks the strings in it. Raises TooMuchWork."""
 
-    `whole` hides all values. Raises TooMuchWork.
-    """
-    masked = splice(text, _JsonScanner(text, rules, mask_text, whole).find_cuts())
-    return splice_again(masked, lambda rest: [*_cut_passwords_in_commands(rest, work), *rules.cut_random_values(rest)])
+    def find_secrets_across_tokens(masked_text: str) -> list[Cut]:
+        return [*_find_passwords_in_arrays(masked_text, budget), *rules.cut_random_values(masked_text)]
+
+    cuts = _JsonScanner(text, rules, mask_text, rule_for_all).find_cuts()
+    return splice_again(splice(text, cuts), find_secrets_across_tokens)
 
 
 class _JsonScanner:
@@ -146,14 +151,14 @@ class _JsonScanner:
         self._rules = rules
         self._mask_text = cache(mask_text)  # many texts occur repeatedly
         self._hints = rules.find_hints(text)
-        self._stack = [Container(0, rule_for_all)]
+        self._stack = [Container(start=0, rule=rule_for_all)]
         self._fields_by_token: dict[str, tuple[str, FieldRule | None]] = {}
         self._late_secrets: list[LateSecret] = []
 
     def find_cuts(self) -> list[Cut]:
         cuts: list[Cut] = []
         for token in JSON_TOKEN.finditer(self._text):
-            if token[1] is not None:
+            if token[1] is not None:  # a colon follows
                 self._stack[-1].field = self._fields_by_token.get(token[0]) or self._parse_name(token)
             elif token[0] in "}]":
                 self._close_container(token.end())
@@ -161,7 +166,7 @@ class _JsonScanner:
                 self._read_value(token, cuts)
 
         for secret in select_outermost(self._late_secrets):
-            cuts += self._cut_all_literals(secret)
+            cuts += self._redact_all_literals(secret)
         return cuts
 
     def _parse_name(self, token: re.Match[str]) -> tuple[str, FieldRule | None]:
@@ -187,46 +192,47 @@ class _JsonScanner:
         name, rule_of_name = parent.field or ("", None)
 
         rule = parent.rule or parent.take_rule_for_next_value(name, rule_of_name)
-        way = parent.way
+        location = parent.location
         if self._rules.ways and len(self._stack) > 1:
-            way = self._rules.ways.step(way, parent.count if parent.field is None else name)
-            if rule is None and (json_path := self._rules.ways.rule(way)):
+            location = self._rules.ways.step(location, parent.count if parent.field is None else name)
+            if rule is None and (json_path := self._rules.ways.rule(location)):
                 rule = FieldRule(json_path)
 
         if literal in "{[":
             checks_fields_by_name = rule is not None and rule.opens and literal == "{"
-            self._stack.append(Container(start, None if checks_fields_by_name else rule, way))
+            self._stack.append(Container(start, None if checks_fields_by_name else rule, location))
             return
 
         parent.add_value(name, start, end)
         if rule is not None:
-            cuts += _cut_literal(start, end, literal, rule)
-        elif literal[0] == '"' and (
-            self._hints.overlap(start, end) or self._rules.has_custom_expressions or "\\" in literal
-        ):
+            cuts += _redact_literal(start, end, literal, rule)
+        elif literal[0] == '"' and self._may_have_secrets(literal, start, end):
             value = _parse_string(literal)
             parent.check_for_name(name, value, self._rules)
-            cuts += _cut_secrets_in_string(start, end, value, self._mask_text)
+            cuts += _redact_within_string(start, end, value, self._mask_text)
 
-    def _cut_all_literals(self, secret: LateSecret) -> Iterator[Cut]:
+    def _may_have_secrets(self, literal: str, start: int, end: int) -> bool:
+        return self._hints.overlap(start, end) or self._rules.has_custom_expressions or "\\" in literal
+
+    def _redact_all_literals(self, secret: LateSecret) -> Iterator[Cut]:
         for token in JSON_TOKEN.finditer(self._text, secret.start, secret.end):
             if token[1] is None and token[0] not in "{}[]":
-                yield from _cut_literal(token.start(), token.end(), token[0], secret.rule)
+                yield from _redact_literal(token.start(), token.end(), token[0], secret.rule)
 
 
-def _cut_passwords_in_commands(text: str, work: Work) -> Iterator[Cut]:
+def _find_passwords_in_arrays(text: str, budget: Work) -> Iterator[Cut]:
     """Find passwords in commands that are arrays: ["curl", "-u", "ada:secret"]."""
     for array in FLAT_ARRAY.finditer(text):
-        for start, end in find_passwords_in_commands(array[0].replace("\n", " "), work):
+        for start, end in find_passwords_in_commands(array[0].replace("\n", " "), budget):
             yield Cut(array.start() + start, array.start() + end, "password in a command")
 
 
-def _cut_literal(start: int, end: int, literal: str, rule: FieldRule) -> Iterator[Cut]:
+def _redact_literal(start: int, end: int, literal: str, rule: FieldRule) -> Iterator[Cut]:
     if rule.hides(literal.strip('"')):
         yield Cut(start, end, rule.pattern, MARK_AS_JSON)
 
 
-def _cut_secrets_in_string(start: int, end: int, value: str, mask_text: MaskText) -> Iterator[Cut]:
+def _redact_within_string(start: int, end: int, value: str, mask_text: MaskText) -> Iterator[Cut]:
     masked = mask_text(value)
     if not masked.rules or masked.text == value:
         return

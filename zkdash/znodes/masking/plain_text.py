@@ -47,23 +47,25 @@ FindRule = Callable[[bytes], str]
 """Returns the rule for a secret in data that was decoded from base64; "" if it has none."""
 
 
-def mask_plain(text: str, rules: MaskingRules, work: Work, find_rule: FindRule) -> Masked:
+def mask_plain(text: str, rules: MaskingRules, budget: Work, find_rule: FindRule) -> Masked:
     """Mask the values of secret fields, tokens, keys and similar secrets in a text. Raises TooMuchWork."""
     cuts = []
-    for cut in _find_cuts_in_all_readings(text, rules, work, find_rule):
-        work.take()
+    for cut in _find_redactions_in_all_readings(text, rules, budget, find_rule):
+        budget.take()
         cuts.append(cut)
     return splice(text, cuts)
 
 
-def _find_cuts_in_all_readings(text: str, rules: MaskingRules, work: Work, find_rule: FindRule) -> Iterator[Cut]:
+def _find_redactions_in_all_readings(
+    text: str, rules: MaskingRules, budget: Work, find_rule: FindRule
+) -> Iterator[Cut]:
     """Search the text as it is, as the content of a quoted string, and with its continued lines joined."""
-    yield from _find_cuts(text, rules, work, find_rule)
+    yield from _find_redactions(text, rules, budget, find_rule)
     if ESCAPE_IN_STRING.search(text):
-        yield from _find_cuts(ESCAPE_IN_STRING.sub(_unescape_in_place, text), rules, work, find_rule)
+        yield from _find_redactions(ESCAPE_IN_STRING.sub(_unescape_in_place, text), rules, budget, find_rule)
     if LINE_CONTINUATION.search(text):
         joined = _JoinedLines(text)
-        for cut in _find_cuts(joined.text, rules, work, find_rule):
+        for cut in _find_redactions(joined.text, rules, budget, find_rule):
             yield from joined.to_original_cuts(cut)
 
 
@@ -106,41 +108,41 @@ class _JoinedLines:
             rule = ""
 
 
-def _find_cuts(text: str, rules: MaskingRules, work: Work, find_rule: FindRule) -> Iterator[Cut]:
+def _find_redactions(text: str, rules: MaskingRules, budget: Work, find_rule: FindRule) -> Iterator[Cut]:
     yield from rules.cut_known_shapes(text)
     yield from rules.cut_random_values(text)
     for start, end, data in rules.find_base64(text):
-        work.take()
+        budget.take()
         if rule := find_rule(data):
             yield Cut(start, end, rule)
 
     hidden_until = 0
-    for secret in sorted(_find_secrets(text, rules, work), key=lambda secret: secret.start):
+    for secret in sorted(_find_secrets(text, rules, budget), key=lambda secret: secret.start):
         if secret.start < hidden_until:
             continue
         lines = list(find_lines(text, secret))
-        yield from _cut_lines(text, lines, secret.rule)
+        yield from _redact_lines(text, lines, secret.rule)
         if not secret.end:  # otherwise another secret may follow on the same line
             _, last_line_end = lines[-1]
             hidden_until = last_line_end + 1
 
 
-def _find_secrets(text: str, rules: MaskingRules, work: Work) -> Iterator[Secret]:
+def _find_secrets(text: str, rules: MaskingRules, budget: Work) -> Iterator[Secret]:
     """Find all values that are secret because of their name or their position in a statement."""
-    yield from _find_named_secrets(text, rules, work)
-    yield from _find_lines_with_escaped_names(text, rules, work)
+    yield from _find_named_secrets(text, rules, budget)
+    yield from _find_lines_with_escaped_names(text, rules, budget)
 
     for start, end, column_rule in find_secrets_in_sql(text, rules.find_rule_of_name):
-        work.take()
+        budget.take()
         yield Secret(start, column_rule or FieldRule("password in SQL"), is_in_call=not end, end=end)
-    for start, end in find_passwords_in_commands(text, work):
+    for start, end in find_passwords_in_commands(text, budget):
         yield Secret(start, FieldRule("password in a command"), end=end)
     if "kty" in text:
         for member in JWK_MEMBER.finditer(text):
             yield Secret(member.end(), FieldRule("private key"))
 
 
-def _find_named_secrets(text: str, rules: MaskingRules, work: Work) -> Iterator[Secret]:
+def _find_named_secrets(text: str, rules: MaskingRules, budget: Work) -> Iterator[Secret]:
     """Find the value of each secret name, or the cells below it if it's the heading of a column."""
     has_naming_fields = False
     hidden_until = 0
@@ -151,14 +153,14 @@ def _find_named_secrets(text: str, rules: MaskingRules, work: Work) -> Iterator[
         rule = _find_rule_of_name(text, start, end, rules)
         if rule is None:
             continue
-        work.take()
+        budget.take()
 
         if start >= max(header_end, table_end) and AFTER_HEADING.match(text, end):
             header_start = text.rfind("\n", 0, start) + 1
             header_end = find_line_end(text, end)
             cells, table_end = find_secret_cells(text, header_start, header_end, rules)
             for cell_start, cell_end, column_rule in cells:
-                work.take()
+                budget.take()
                 yield Secret(cell_start, column_rule, end=cell_end)
         is_heading = start < header_end < table_end
         if is_heading and text[header_start:start].strip("\"' "):
@@ -236,7 +238,7 @@ def _find_values_named_on_other_lines(text: str, rules: MaskingRules) -> Iterato
         yield from record.find_secrets(text)
 
 
-def _find_lines_with_escaped_names(text: str, rules: MaskingRules, work: Work) -> Iterator[Secret]:
+def _find_lines_with_escaped_names(text: str, rules: MaskingRules, budget: Work) -> Iterator[Secret]:
     """Find lines with a secret name that contains escapes. The whole line is hidden."""
     checked_until = 0
     for escape in CHARACTER_ESCAPE.finditer(text):
@@ -244,17 +246,17 @@ def _find_lines_with_escaped_names(text: str, rules: MaskingRules, work: Work) -
             continue
         line_start = text.rfind("\n", 0, escape.start()) + 1
         checked_until = find_line_end(text, escape.end())
-        if rule := _find_rule_of_escaped_name(text[line_start:checked_until], rules, work):
+        if rule := _find_rule_of_escaped_name(text[line_start:checked_until], rules, budget):
             yield Secret(line_start, rule)
 
 
-def _find_rule_of_escaped_name(line: str, rules: MaskingRules, work: Work) -> FieldRule | None:
+def _find_rule_of_escaped_name(line: str, rules: MaskingRules, budget: Work) -> FieldRule | None:
     """Return the rule of a name with a value that only appears in a line when its escapes are decoded."""
     unescaped_names = Counter(line[start:end] for start, end in rules.find_names(line))
     decoded = html.unescape(CHARACTER_ESCAPE.sub(_decode_escape, line))
 
     for start, end in rules.find_names(decoded):
-        work.take()
+        budget.take()
         name = decoded[start:end]
         if unescaped_names[name] > 0:
             unescaped_names[name] -= 1
@@ -270,7 +272,7 @@ def _decode_escape(escape: re.Match[str]) -> str:
     return chr(int(hex_digits, 16)) if hex_digits else escape[0]
 
 
-def _cut_lines(text: str, lines: list[tuple[int, int]], rule: FieldRule) -> Iterator[Cut]:
+def _redact_lines(text: str, lines: list[tuple[int, int]], rule: FieldRule) -> Iterator[Cut]:
     """Yield the cuts that hide a value's lines, without the white space around them, as a single value."""
     rule_name = rule.pattern
     for index, (start, end) in enumerate(lines):

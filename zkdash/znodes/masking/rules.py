@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from math import inf
 from typing import Any
@@ -45,56 +45,68 @@ from zkdash.znodes.patterns import compile_re2
 
 ESCAPES = r"\\[ux][0-9A-Fa-f]{2}|&#|\\\r?\n"
 """Escapes and continued lines, which may be within a secret field's name."""
-WORD_BEGINS = r"(?:\b|\\[nrt])"
+WORD_START = r"(?:\b|\\[nrt])"
 """The start of a word, which may follow an escaped line break, as in a script within a JSON string."""
 SEGMENT = re.compile(r"""\.\.|\.?(\*|[^.\[\]\s*"']+)|\[(?:(\*|\d+)|"([^"]*)"|'([^']*)')\]""")
+ANCHOR = re.compile(r"[\^$]|\\[AzbB]")
+"""With one of these, an expression may match a string within a document, although it doesn't match the document."""
 MAX_NAME_CHARS = 300
-MEMBER, INDEX, OTHER_NAME = "\0", "\1", "\2"
-"""The prefixes of the two kinds of steps to a JSON value, and the placeholder for names that no JSON path contains."""
-ANY_STEP = f"[{MEMBER}{INDEX}][^{MEMBER}{INDEX}]*"
+MEMBER_PREFIX = "\0"
+INDEX_PREFIX = "\1"
+"""The prefixes of the two kinds of steps to a JSON value."""
+OTHER_NAME = "\2"
+"""The placeholder for names that no JSON path contains."""
+ANY_STEP = f"[{MEMBER_PREFIX}{INDEX_PREFIX}][^{MEMBER_PREFIX}{INDEX_PREFIX}]*"
 BEFORE_JSON = b" \t\r\n\0\xef\xbb\xbf\xff\xfe"
 LETTER = r"[\pL\pN]"
-NAME = r"[\pL\pN_.$/@-]"
+NAME_CHARACTER = r"[\pL\pN_.$/@-]"
 """A character of a field name."""
 QUOTA_IN_USE = "/zookeeper_stats"
 """ZooKeeper stores the size of a subtree here, which would reveal the size of masked values."""
 
 
 class MaskingRules:
-    """The compiled rules of a `MaskingConfig`. Equal for equal configurations."""
+    """The compiled rules of a `MaskingConfig`. Equal for equal configurations.
+
+    Most values have no secrets, so they should cost little. A hint is anything that must occur near a secret, such as
+    "password" or the prefix of a token. The prefilter looks for all hints at once, and only what passes it is parsed.
+    """
 
     def __init__(self, config: MaskingConfig) -> None:
         self.config = config
         self._hash = hash(config)
         config = add_unlikely(config, config.unlikely)
-        configured = [SecretShape(regex, ("",), regex) for regex in config.expressions]
-        self._shapes = [(shape, compile_re2(shape.expression)) for shape in (*SHAPES, *configured)]
-        stems = sorted({find_longest_word(pattern) for pattern in config.fields if not pattern.startswith("!")})
-        names = f"(?i:{'|'.join(['cookie', *(re2.escape(stem) or LETTER for stem in stems)])})"
-        encoded = build_base64_expression(stems)
-        hints = f"{names}|{SHAPES_HINT}|{SQL_HINT}|{COMMANDS_HINT}|{RANDOM_VALUE}|kty|{encoded}"
-        hints = hints.replace(r"\b", WORD_BEGINS)
-        lines_before, lines_after = f"(?:{BASE64}{{16,}}{BASE64_BREAK})*", f"(?:{BASE64_BREAK}{BASE64}{{16,}})*"
-        last_line = f"(?:{BASE64_BREAK}{BASE64}+=*(?m:$))?=*"
-        self._encoded = compile_re2(f"{lines_before}{BASE64}*(?:{encoded}){BASE64}*{lines_after}{last_line}")
-        self._fields = FieldNames(config.fields)
-        self._random = compile_re2(RANDOM_VALUE)
-        self._names = compile_re2(f"{NAME}*{names}{NAME}*")
-        self._hints = compile_re2(rf"{hints}|&#")
-        own = [f"(?:{regex})" for regex in config.expressions]
-        self._worth = compile_re2("|".join([hints, ESCAPES, *own]))
-        self._anywhere = any(re.search(r"[\^$]|\\[AzbB]", regex) for regex in config.expressions)
-        pieces = {
-            piece for pattern in config.fields if pattern not in SETTINGS for piece in spell_for_binary_search(pattern)
-        }
-        self._pieces = compile_re2("|".join(sorted(pieces)).encode()) if pieces else None
-        self._foreign = any(not regex.isascii() for regex in (*config.fields, *config.expressions))
+
+        # Secrets that are recognised by their form
+        custom_shapes = [SecretShape(name=regex, marks=("",), expression=regex) for regex in config.expressions]
+        self._shapes = [(shape, compile_re2(shape.expression)) for shape in (*SHAPES, *custom_shapes)]
+        self._random_value = compile_re2(RANDOM_VALUE)
+
+        # Secrets that are recognised by the name of their field
+        keywords = sorted({find_longest_word(pattern) for pattern in config.fields if not pattern.startswith("!")})
+        keyword_regex = _build_keyword_regex(keywords)
+        base64_keyword_regex = build_base64_expression(keywords)
+        self._field_names = FieldNames(config.fields)
+        self._possible_name = compile_re2(f"{NAME_CHARACTER}*{keyword_regex}{NAME_CHARACTER}*")
+        self._names_in_binary = _compile_names_in_binary(config.fields)
+        self._suspect_base64 = _compile_base64_around(base64_keyword_regex)
         self.ways = JsonPaths(config.json_paths)
-        paths = [(pattern, f"(?im){_path_expression(pattern)}") for pattern in (*SECRETS["key_stores"], *config.paths)]
-        self._paths = [(pattern, compile_re2(regex)) for pattern, regex in paths]
-        others = (rf"(?m){QUOTA_IN_USE}$", f"(?m){names}")
-        self._own_path = compile_re2("|".join(f"(?:{regex})" for _, regex in paths))
-        self._any_path = compile_re2("|".join(f"(?:{regex})" for regex in (*(regex for _, regex in paths), *others)))
+
+        # Secrets that are recognised by the path of their znode
+        path_patterns = (*SECRETS["key_stores"], *config.paths)
+        path_regexes = [f"(?im){_path_pattern_to_regex(pattern)}" for pattern in path_patterns]
+        self._secret_paths = list(zip(path_patterns, map(compile_re2, path_regexes), strict=True))
+        self._any_secret_path = _compile_any(path_regexes)
+        self._any_relevant_path = _compile_any([*path_regexes, f"(?m){QUOTA_IN_USE}$", f"(?m){keyword_regex}"])
+
+        # The prefilter, and the cases in which it can't be trusted
+        hints = (keyword_regex, SHAPES_HINT, SQL_HINT, COMMANDS_HINT, RANDOM_VALUE, "kty", base64_keyword_regex)
+        hint_regex = "|".join(hints).replace(r"\b", WORD_START)
+        custom_regexes = [f"(?:{regex})" for regex in config.expressions]
+        self._hint = compile_re2(f"{hint_regex}|&#")
+        self._prefilter = compile_re2("|".join([hint_regex, ESCAPES, *custom_regexes]))
+        self._has_anchored_expression = any(ANCHOR.search(regex) for regex in config.expressions)
+        self._has_non_ascii_rules = any(not regex.isascii() for regex in (*config.fields, *config.expressions))
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, MaskingRules) and self.config == other.config
@@ -107,67 +119,74 @@ class MaskingRules:
 
     def may_have_secrets(self, value: bytes) -> bool:
         """Quickly check whether a value may contain secrets. False means that it definitely contains none."""
-        if self._anywhere or may_be_packed(value):
+        if self._has_anchored_expression or may_be_packed(value):
             return True
         if self.ways and value.lstrip(BEFORE_JSON)[:1] in (b"{", b"["):
             return True
         if value.startswith(BINARY_JSON):
             return True
         if value.isascii() and b"\0" not in value:
-            return self._worth.search(value) is not None
+            return self._prefilter.search(value) is not None
         if holds_private_key(value) or holds_archive(value):
             return True
         if b"\0" in value:
-            return self._worth.search(value.replace(b"\0", b"").decode("latin-1")) is not None  # it may be UTF-16
+            return self._prefilter.search(value.replace(b"\0", b"").decode("latin-1")) is not None  # it may be UTF-16
         try:
-            return self._worth.search(value.decode()) is not None
+            return self._prefilter.search(value.decode()) is not None
         except UnicodeDecodeError:
             # All charsets that may be guessed for it include ASCII unchanged.
-            return self._foreign or self._worth.search(value.decode("latin-1")) is not None
+            return self._has_non_ascii_rules or self._prefilter.search(value.decode("latin-1")) is not None
 
-    def may_any_have_secrets(self, rows: Sequence[tuple[str, bytes | None]]) -> bool:
-        """Return whether any of many values (path, value) may contain a secret. Much faster than checking them one by
-        one.
-        """
+    def may_any_have_secrets(self, paths_and_values: Sequence[tuple[str, bytes | None]]) -> bool:
+        """Return whether any of many values may contain a secret. Much faster than checking them one by one."""
         if not self.config.enabled:
             return False
-        if self.ways or self._any_path.search("\n".join(path for path, _ in rows)):
+        if self.ways or self.may_depend_on_path("\n".join(path for path, _ in paths_and_values)):
             return True
-        values = [value for _, value in rows if value]
+
+        values = [value for _, value in paths_and_values if value]
+        if not values:
+            return False
+        if any(map(may_be_packed, values)):
+            return True
         # With one line break before it, the first value may look like a compressed block.
-        return bool(values) and (any(map(may_be_packed, values)) or self.may_have_secrets(b"\n\n" + b"\n".join(values)))
+        return self.may_have_secrets(b"\n\n" + b"\n".join(values))
 
     def may_depend_on_path(self, path: str) -> bool:
         """Return whether the name of a znode or one of its ancestors may make its data secret."""
-        return self._any_path.search(path) is not None
+        return self._any_relevant_path.search(path) is not None
 
     def find_rule_of_path(self, path: str) -> str:
         """Return the path rule that hides all data of a znode; "" if there is none."""
-        if not self._own_path.search(path):
+        if not self._any_secret_path.search(path):
             return ""
-        return next((f"path {pattern}" for pattern, expression in self._paths if expression.search(path)), "")
+        for pattern, expression in self._secret_paths:
+            if expression.search(path):
+                return f"path {pattern}"
+        return ""
 
     def find_rule_of_name(self, name: str) -> FieldRule | None:
         """Return the rule that hides the value of the field `name`; None if it isn't secret."""
         if len(name) > MAX_NAME_CHARS:
-            return FieldRule("field") if self._names.search(to_valid_utf8(name)) else None
-        return self._fields.rule(name)
+            return FieldRule("field") if self._possible_name.search(to_valid_utf8(name)) else None
+        return self._field_names.rule(name)
 
     def find_names(self, text: str) -> Iterator[tuple[int, int]]:
         """Find possible names of secret fields in a text: (start, end)."""
-        return (match.span() for match in self._names.finditer(to_valid_utf8(text)))
+        return (match.span() for match in self._possible_name.finditer(to_valid_utf8(text)))
 
     def find_base64(self, text: str) -> Iterator[tuple[int, int, bytes]]:
         """Find base64 that may contain secrets: (start, end, decoded data)."""
-        return ((*match.span(), decode_base64(match[0])) for match in self._encoded.finditer(to_valid_utf8(text)))
+        for match in self._suspect_base64.finditer(to_valid_utf8(text)):
+            yield match.start(), match.end(), decode_base64(match[0])
 
     def find_hints(self, text: str) -> Hints:
         """Find places in a text that may contain secrets, except those that only match a configured expression."""
-        return Hints(match.span() for match in self._hints.finditer(to_valid_utf8(text)))
+        return Hints(match.span() for match in self._hint.finditer(to_valid_utf8(text)))
 
     def may_have_secrets_in_text(self, text: str) -> bool:
         """Return whether a text may contain secrets."""
-        return self._anywhere or self._worth.search(to_valid_utf8(text)) is not None
+        return self._has_anchored_expression or self._prefilter.search(to_valid_utf8(text)) is not None
 
     @property
     def has_custom_expressions(self) -> bool:
@@ -178,28 +197,29 @@ class MaskingRules:
         """Return the rule that requires hiding the binary data completely; "" if there is none."""
         if holds_private_key(data):
             return "private key"
-        for spelling in {data, data.replace(b"\0", b"")}:
-            if self._pieces is not None and self._pieces.search(spelling):
+        for variant in {data, data.replace(b"\0", b"")}:  # it may be UTF-16
+            if self._names_in_binary is not None and self._names_in_binary.search(variant):
                 return "field in binary data"
-            if hit := next(self.cut_known_shapes(spelling.decode("latin-1")), None):
-                return hit.rule
+            if secret := next(self.cut_known_shapes(variant.decode("latin-1")), None):
+                return secret.rule
         return ""
 
     def cut_known_shapes(self, text: str) -> Iterator[Cut]:
         """Find secrets that have a known form or match a configured expression."""
         text = to_valid_utf8(text)
         for shape, expression in self._shapes:
-            if any(mark in text for mark in shape.marks):
-                for match in expression.finditer(text):
-                    start, end = _find_secret_span(match)
-                    if start < end and (shape.is_secret is None or shape.is_secret(match[0])):
-                        yield Cut(start, end, shape.name)
+            if not any(mark in text for mark in shape.marks):
+                continue
+            for match in expression.finditer(text):
+                start, end = _find_secret_span(match)
+                if start < end and (shape.is_secret is None or shape.is_secret(match[0])):
+                    yield Cut(start, end, shape.name)
 
     def cut_random_values(self, text: str) -> Iterator[Cut]:
         """Find random-looking values of fields such as "key" or "session", in any format."""
-        for match in self._random.finditer(to_valid_utf8(text)):
+        for match in self._random_value.finditer(to_valid_utf8(text)):
             name = match[1]
-            if is_random(match[2]) and not self._fields.is_ordinary(name) and not PUBLIC_PART.fullmatch(name):
+            if is_random(match[2]) and not self._field_names.is_ordinary(name) and not PUBLIC_PART.fullmatch(name):
                 start, end = match.span(2)
                 yield Cut(start, end, f"random {name}")
 
@@ -210,21 +230,50 @@ def rules_of(config: MaskingConfig) -> MaskingRules:
     return MaskingRules(config)
 
 
+def _build_keyword_regex(keywords: Iterable[str]) -> str:
+    """Return an expression for a word that each secret name contains. An empty keyword stands for any letter."""
+    alternatives = ["cookie", *(re2.escape(keyword) or LETTER for keyword in keywords)]
+    return f"(?i:{'|'.join(alternatives)})"
+
+
+def _compile_base64_around(keyword_regex: str) -> Any:  # re2 has no types
+    """Compile an expression for a whole block of base64, in one or several lines, that contains an encoded keyword."""
+    lines_before = f"(?:{BASE64}{{16,}}{BASE64_BREAK})*"
+    lines_after = f"(?:{BASE64_BREAK}{BASE64}{{16,}})*"
+    last_line = f"(?:{BASE64_BREAK}{BASE64}+=*(?m:$))?=*"
+    return compile_re2(f"{lines_before}{BASE64}*(?:{keyword_regex}){BASE64}*{lines_after}{last_line}")
+
+
+def _compile_names_in_binary(field_patterns: Iterable[str]) -> Any:  # re2 has no types
+    """Compile an expression for the names of secret fields in binary data; None if there are no such names."""
+    spellings: set[str] = set()
+    for pattern in field_patterns:
+        if pattern not in SETTINGS:
+            spellings.update(spell_for_binary_search(pattern))
+    return compile_re2("|".join(sorted(spellings)).encode()) if spellings else None
+
+
+def _compile_any(regexes: Iterable[str]) -> Any:  # re2 has no types
+    return compile_re2("|".join(f"(?:{regex})" for regex in regexes))
+
+
 class Hints:
     """Places in a text that may contain secrets. They must be queried in order, from beginning to end."""
 
-    def __init__(self, places: Iterator[tuple[int, int]]) -> None:
-        self._places = places
-        self._next: tuple[float, float] = next(places, (inf, inf))
+    def __init__(self, spans: Iterator[tuple[int, int]]) -> None:
+        self._spans = spans
+        self._start: float
+        self._end: float
+        self._start, self._end = next(spans, (inf, inf))
 
     def overlap(self, start: int, end: int) -> bool:
         """Return whether a hint overlaps this part of the text, which must not start before the previously checked one.
 
         A hint may extend into the next field and hide other hints there, so it counts for both.
         """
-        while self._next[1] <= start:
-            self._next = next(self._places, (inf, inf))
-        return self._next[0] < end
+        while self._end <= start:
+            self._start, self._end = next(self._spans, (inf, inf))
+        return self._start < end
 
 
 def _find_secret_span(match: re.Match[str]) -> tuple[int, int]:
@@ -232,47 +281,57 @@ def _find_secret_span(match: re.Match[str]) -> tuple[int, int]:
     return match.span(1 if match.re.groups and match.start(1) >= 0 else 0)
 
 
-def _path_expression(pattern: str) -> str:
+def _path_pattern_to_regex(pattern: str) -> str:
     """Convert a path pattern to a regular expression.
 
     A pattern with a slash matches the whole path. Any other matches a single name, and its "_" matches any separator or
     none.
     """
-    whole = "/" in pattern
-    wild = {"*": ".*", "?": "."} if whole else {"*": "[^/\n]*", "?": "[^/\n]", "_": "[-._ ]?"}
-    body = glob_to_regex(pattern, wild)
-    return f"^{body}$" if whole else f"(?:^|/){body}(?:/|$)"
+    if "/" in pattern:
+        path_regex = glob_to_regex(pattern, {"*": ".*", "?": "."})
+        return f"^{path_regex}$"
+    name_regex = glob_to_regex(pattern, {"*": "[^/\n]*", "?": "[^/\n]", "_": "[-._ ]?"})
+    return f"(?:^|/){name_regex}(?:/|$)"
 
 
 class JsonPaths:
-    """Finds values by JSON paths. The `way` to a value is a string of steps, each "\\0name" or "\\1index"."""
+    """Finds values by JSON paths. The location of a value is a string of steps, each "\\0name" or "\\1index"."""
 
-    def __init__(self, ways: Sequence[str]) -> None:
-        self._ways = [(way, compile_re2(_way_expression(way))) for way in ways]
-        self._named = {text for way in ways for match in SEGMENT.finditer(way, 1) for text in match.groups()}
+    def __init__(self, json_paths: Sequence[str]) -> None:
+        self._expression_by_path = {path: compile_re2(_json_path_to_regex(path)) for path in json_paths}
+        self._names_in_paths: set[str] = set()
+        for path in json_paths:
+            for segment in SEGMENT.finditer(path, 1):
+                self._names_in_paths.update(segment.groups())
 
     def __bool__(self) -> bool:
-        return bool(self._ways)
+        return bool(self._expression_by_path)
 
-    def step(self, way: str, name: str | int) -> str:
-        """Return `way` extended by a step to the member `name`, or to the element with this index."""
-        text = str(name)
-        return f"{way}{INDEX if isinstance(name, int) else MEMBER}{text if text in self._named else OTHER_NAME}"
+    def step(self, location: str, name_or_index: str | int) -> str:
+        """Return a location extended by a step to a member or to an element."""
+        prefix = INDEX_PREFIX if isinstance(name_or_index, int) else MEMBER_PREFIX
+        name = str(name_or_index)
+        return location + prefix + (name if name in self._names_in_paths else OTHER_NAME)
 
-    def rule(self, way: str) -> str:
-        """Return the configured JSON path that matches `way`; "" for none."""
-        return next((path for path, expression in self._ways if expression.fullmatch(to_valid_utf8(way))), "")
+    def rule(self, location: str) -> str:
+        """Return the configured JSON path that matches a location; "" for none."""
+        for path, expression in self._expression_by_path.items():
+            if expression.fullmatch(to_valid_utf8(location)):
+                return path
+        return ""
 
 
-def _way_expression(path: str) -> str:
-    """Convert a JSON path to a regular expression (RE2) that matches `way` strings."""
+def _json_path_to_regex(path: str) -> str:
+    """Convert a JSON path to a regular expression (RE2) that matches locations."""
     regex = ""
-    for match in SEGMENT.finditer(path, 1):
-        name, index, *quoted = match.groups()
-        if match[0] == "..":
+    for segment in SEGMENT.finditer(path, 1):  # after "$"
+        name, index, double_quoted, single_quoted = segment.groups()
+        if segment[0] == "..":
             regex += f"(?:{ANY_STEP})*"
         elif "*" in (name, index):
             regex += ANY_STEP
+        elif index is not None:
+            regex += INDEX_PREFIX + re2.escape(index)
         else:
-            regex += (MEMBER if index is None else INDEX) + re2.escape(next(filter(None, (name, index, *quoted)), ""))
+            regex += MEMBER_PREFIX + re2.escape(name or double_quoted or single_quoted or "")
     return regex

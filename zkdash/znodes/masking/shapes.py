@@ -19,11 +19,11 @@ SECRETS: dict[str, Any] = read_toml(__file__, "secrets.toml")
 """The tables of what is recognised as a secret."""
 PRIVATE_JWK = frozenset({"d", "p", "q", "dp", "dq", "qi", "oth", "k"})
 """The members of a JSON web key that are private (RFC 7518, 6.2.2, 6.3.2 and 6.4.1)."""
-BASE64_CHARS_MAX = 64 * 1024
-RANDOM_CHARS_MIN = 20
+MAX_DECODED_KEY_CHARS = 64 * 1024
+MIN_RANDOM_CHARS = 20
 """Shorter words may look random by chance."""
-HEX = re.compile(r"[0-9a-f]{32,}|[0-9A-F]{32,}")
-PIECE_MIN = 4
+LONG_HEX = re.compile(r"[0-9a-f]{32,}|[0-9A-F]{32,}")
+MIN_BASE64_PIECE_CHARS = 4
 """Shorter pieces occur in any base64 by chance."""
 BASE64 = "[A-Za-z0-9+/_-]"
 _KEY_IN_BASE64 = (
@@ -31,16 +31,17 @@ _KEY_IN_BASE64 = (
     "|LS0tLS1CRUdJTi|/u3[+]7QAAAA|zs7OzgAAAA|ey[IJ]|ewo"
 )
 """The beginning of DER, PEM, Java key stores and JSON in base64."""
-_HEX = "[0-9A-Fa-f]{2}"
+_HEX_BYTE = "[0-9A-Fa-f]{2}"
 _KEY_IN_HEX = (
-    rf"(?i:30:?(?:[3-7][0-9a-f]|81:?{_HEX}|82:?{_HEX}:?{_HEX}):?(?:02:?01:?0[013]|30:?{_HEX}:?06)"
+    rf"(?i:30:?(?:[3-7][0-9a-f]|81:?{_HEX_BYTE}|82:?{_HEX_BYTE}:?{_HEX_BYTE}):?(?:02:?01:?0[013]|30:?{_HEX_BYTE}:?06)"
     r"|2d2d2d2d2d424547494e|feedfeed0000|7b22)"
 )
 """The beginning of DER, PEM, Java key stores and JSON in hex digits."""
-BASE64_BREAK, _ESCAPED_BREAK = r"[ \t\r]*\\?\n[ \t]*", r"\\[nr]"
+BASE64_BREAK = r"[ \t\r]*\\?\n[ \t]*"
+_ESCAPED_BREAK = r"\\[nr]"
 ARCHIVE_IN_BASE64 = "H4sI|KLUv/|UEsDB|QlpoO|/Td6WFo|N3q8ry"
 """The beginning of gzip, Zstandard, zip, bzip2, xz and 7z in base64."""
-WRAPPED = f"{BASE64}{{60}}{BASE64_BREAK}(?:{BASE64}{{16}}|{BASE64}+=*(?m:$))"
+WRAPPED_BASE64 = f"{BASE64}{{60}}{BASE64_BREAK}(?:{BASE64}{{16}}|{BASE64}+=*(?m:$))"
 """Base64 in lines of about 64 characters. A line break may split an encoded word."""
 # Each key is a SEQUENCE. The alternatives are, in this order: PKCS#8; PKCS#8 for Edwards curves; PKCS#1 and DSA; SEC 1;
 # PKCS#12; encrypted PKCS#8. Certificates, certificate requests, revocation lists and public keys begin differently.
@@ -96,7 +97,7 @@ def _is_key(data: bytes) -> bool:
 
 def _is_key_in_hex(text: str) -> bool:
     """Return whether hex digits, with or without separators, encode a private key."""
-    digits = re.sub(r"[:\s]", "", text[:BASE64_CHARS_MAX])
+    digits = re.sub(r"[:\s]", "", text[:MAX_DECODED_KEY_CHARS])
     return _is_key(bytes.fromhex(digits[: len(digits) // 2 * 2]))
 
 
@@ -105,30 +106,48 @@ def is_random(word: str) -> bool:
 
     If all letters have the same case, as in hex digits, fewer changes are enough.
     """
-    kinds = [
-        "0" if sign.isdigit() else "A" if sign.isupper() else "a" if sign.islower() else "-" for sign in word[:100]
-    ]
-    if len(word) < RANDOM_CHARS_MIN or "0" not in kinds:
+    if len(word) < MIN_RANDOM_CHARS:
         return False
-    changes = sum(sign != other for sign, other in itertools.pairwise(kinds))
-    often = 7 if set(kinds) in ({"0", "a"}, {"0", "A"}) else 3
-    return often * changes >= len(kinds) or HEX.fullmatch(word) is not None
+    classes = [_classify_character(character) for character in word[:100]]
+    if "digit" not in classes:
+        return False
+    if LONG_HEX.fullmatch(word):
+        return True
+
+    class_changes = sum(left != right for left, right in itertools.pairwise(classes))
+    has_one_case = set(classes) in ({"digit", "lower"}, {"digit", "upper"})
+    max_chars_per_change = 7 if has_one_case else 3
+    return len(classes) <= max_chars_per_change * class_changes
+
+
+def _classify_character(character: str) -> str:
+    if character.isdigit():
+        return "digit"
+    if character.isupper():
+        return "upper"
+    return "lower" if character.islower() else "other"
 
 
 def spell_in_base64(word: str) -> Iterator[str]:
     """Yield the possible base64 encodings of a word: for three alignments, in lower, upper and title case."""
-    for spelt in {word.lower(), word.upper(), word.capitalize()}:
-        for before in range(3):
-            encoded = base64.b64encode(b"\0" * before + spelt.encode()).decode()
-            yield encoded[(8 * before + 5) // 6 : 8 * (before + len(spelt)) // 6]
+    for spelling in {word.lower(), word.upper(), word.capitalize()}:
+        for offset in range(3):
+            encoded = base64.b64encode(b"\0" * offset + spelling.encode()).decode()
+            # Each character holds 6 bits. Those at the ends are left out if they also depend on the neighbours.
+            start = (8 * offset + 5) // 6
+            end = 8 * (offset + len(spelling)) // 6
+            yield encoded[start:end]
 
 
-def build_base64_expression(words: Iterable[str]) -> str:
-    """Return an expression (RE2) for base64 that may contain one of the words."""
-    pieces = sorted(
-        {piece for word in words if word.isascii() for piece in spell_in_base64(word) if len(piece) >= PIECE_MIN}
-    )
-    return "|".join([ARCHIVE_IN_BASE64, WRAPPED, *map(re2.escape, pieces)])
+def build_base64_expression(keywords: Iterable[str]) -> str:
+    """Return an expression (RE2) for base64 that may contain one of the keywords."""
+    encodings: set[str] = set()
+    for keyword in keywords:
+        if keyword.isascii():
+            encodings.update(spell_in_base64(keyword))
+
+    alternatives = [re2.escape(encoded) for encoded in sorted(encodings) if len(encoded) >= MIN_BASE64_PIECE_CHARS]
+    return "|".join([ARCHIVE_IN_BASE64, WRAPPED_BASE64, *alternatives])
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +172,7 @@ CHECKS: dict[str, Callable[[str], bool]] = {
 def _parse_shape(name: str, marks: list[str], expression: str, hint: str = "", check: str = "") -> SecretShape:
     """Create a shape from its table in secrets.toml."""
     expression = expression.replace("MARKS", "|".join(map(re2.escape, marks)))
-    return SecretShape(name, tuple(marks), expression, hint, CHECKS.get(check))
+    return SecretShape(name=name, marks=tuple(marks), expression=expression, hint=hint, is_secret=CHECKS.get(check))
 
 
 SHAPES = (
@@ -163,12 +182,12 @@ SHAPES = (
         rf"(?:{_KEY_IN_BASE64}){BASE64}{{16,}}(?:(?:{_ESCAPED_BREAK}|{BASE64_BREAK}){BASE64}{{16,}})*"
         rf"(?:{_ESCAPED_BREAK}{BASE64}+|{BASE64_BREAK}{BASE64}+=*(?m:$))?=*",
         hint=_KEY_IN_BASE64,
-        is_secret=lambda text: _is_key(decode_base64(text[:BASE64_CHARS_MAX])),
+        is_secret=lambda text: _is_key(decode_base64(text[:MAX_DECODED_KEY_CHARS])),
     ),
     SecretShape(
         "private key",
         ("30", "2d2d", "2D2D", "feed", "FEED", "7b22", "7B22"),
-        rf"(?:{_KEY_IN_HEX})(?:[:\s]?{_HEX}){{40,}}",
+        rf"(?:{_KEY_IN_HEX})(?:[:\s]?{_HEX_BYTE}){{40,}}",
         hint=_KEY_IN_HEX,
         is_secret=_is_key_in_hex,
     ),

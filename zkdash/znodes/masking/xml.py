@@ -31,23 +31,24 @@ def _find_rule_of_element(name: str, parent: Container, rules: MaskingRules) -> 
 
 def mask_xml(text: str, rules: MaskingRules, mask_text: MaskText) -> Masked:
     """Mask the secrets in a well-formed XML document."""
-    return splice_again(splice(text, _XmlScanner(text, rules, mask_text).find_cuts()), rules.cut_random_values)
+    cuts = _XmlScanner(text, rules, mask_text).find_cuts()
+    return splice_again(splice(text, cuts), rules.cut_random_values)
 
 
 class _XmlScanner:
     """Reads the tokens of a document once, and keeps a stack of the open elements, like the scanner of JSON."""
 
     def __init__(self, text: str, rules: MaskingRules, mask_text: MaskText) -> None:
-        self._text = text
+        self._document = text
         self._rules = rules
         self._mask_text = cache(mask_text)  # many texts occur repeatedly
         self._hints = rules.find_hints(text)
-        self._stack = [Container(0, None)]
+        self._stack = [Container(start=0, rule=None)]
         self._late_secrets: list[LateSecret] = []
         self._cuts: list[Cut] = []
 
     def find_cuts(self) -> list[Cut]:
-        for token in XML_TOKEN.finditer(self._text):
+        for token in XML_TOKEN.finditer(self._document):
             markup = token[0]
             if markup.startswith("</"):
                 self._close_element(token.start())
@@ -57,9 +58,9 @@ class _XmlScanner:
                 self._read_text(token)
 
         for secret in select_outermost(self._late_secrets):
-            for token in XML_TOKEN.finditer(self._text, secret.start, secret.end):
+            for token in XML_TOKEN.finditer(self._document, secret.start, secret.end):
                 if _is_character_data(token[0]):
-                    self._cuts += _cut_whole_text(self._text, *_find_content(token), secret.rule)
+                    self._redact_content(token, secret.rule)
         return self._cuts
 
     def _open_element(self, token: re.Match[str]) -> None:
@@ -91,40 +92,40 @@ class _XmlScanner:
         """Read text, CDATA, a comment or an instruction."""
         element = self._stack[-1]
         if element.rule is not None and _is_character_data(token[0]):
-            self._cuts += _cut_whole_text(self._text, *_find_content(token), element.rule)
+            self._redact_content(token, element.rule)
             return
         if not self._may_have_secrets(*token.span()):
             return
 
         start, end = _find_content(token)
         is_escaped = not token[0].startswith("<")
-        value = html.unescape(self._text[start:end]) if is_escaped else self._text[start:end]
+        value = html.unescape(self._document[start:end]) if is_escaped else self._document[start:end]
         element.text = "" if element.count else value.strip()
-        self._cut_secrets_in_text(start, end, value, is_escaped=is_escaped)
+        self._redact_within_text(start, end, value, is_escaped=is_escaped)
 
     def _read_attributes(self, tag_start: int, tag_end: int, element_rule: FieldRule | None) -> FieldRule | None:
         """Cut the secrets in a tag. Returns the rule for its element if an attribute names it: name="password"."""
         rule_from_attribute = None
         value_spans = []
-        for attribute in ATTRIBUTE.finditer(self._text, tag_start, tag_end):
+        for attribute in ATTRIBUTE.finditer(self._document, tag_start, tag_end):
             name = attribute[1].rpartition(":")[2]
             start = attribute.start(2) + 1
             end = attribute.end(2) - 1
             if rule := self._find_rule_of_attribute(attribute, name, element_rule):
-                self._cuts += _cut_whole_text(self._text, start, end, rule)
+                self._cuts += _redact_trimmed_range(self._document, start, end, rule)
                 continue
 
             if is_value_field(name):
                 value_spans.append((start, end))
             if self._may_have_secrets(start, end):
-                value = html.unescape(self._text[start:end])
+                value = html.unescape(self._document[start:end])
                 if is_naming_field(name):
                     rule_from_attribute = rule_from_attribute or self._rules.find_rule_of_name(value)
-                self._cut_secrets_in_text(start, end, value, is_escaped=True)
+                self._redact_within_text(start, end, value, is_escaped=True)
 
         if rule_from_attribute is not None:
             for start, end in value_spans:
-                self._cuts += _cut_whole_text(self._text, start, end, rule_from_attribute)
+                self._cuts += _redact_trimmed_range(self._document, start, end, rule_from_attribute)
         return rule_from_attribute
 
     def _find_rule_of_attribute(
@@ -137,20 +138,24 @@ class _XmlScanner:
             return None
         return element_rule
 
+    def _redact_content(self, token: re.Match[str], rule: FieldRule) -> None:
+        start, end = _find_content(token)
+        self._cuts += _redact_trimmed_range(self._document, start, end, rule)
+
     def _may_have_secrets(self, start: int, end: int) -> bool:
         return self._rules.has_custom_expressions or self._hints.overlap(start, end)
 
-    def _cut_secrets_in_text(self, start: int, end: int, value: str, *, is_escaped: bool) -> None:
+    def _redact_within_text(self, start: int, end: int, value: str, *, is_escaped: bool) -> None:
         masked = self._mask_text(value)
         if not masked.rules or masked.text == value:
             return
 
         replacement = escape(masked.text, {'"': "&quot;"}) if is_escaped else masked.text
-        original = self._text[start:end]
+        original = self._document[start:end]
         leading_space = original[: len(original) - len(original.lstrip())]
         trailing_space = original[len(original.rstrip()) :]
         if replacement.startswith(leading_space) and replacement.endswith(trailing_space):
-            # Cut the same range as `_cut_whole_text`.
+            # Cut the same range as `_redact_trimmed_range`.
             start += len(leading_space)
             end -= len(trailing_space)
             replacement = replacement.strip()
@@ -173,9 +178,9 @@ def _find_content(token: re.Match[str]) -> tuple[int, int]:
     return token.span()
 
 
-def _cut_whole_text(text: str, start: int, end: int, rule: FieldRule) -> Iterator[Cut]:
+def _redact_trimmed_range(document: str, start: int, end: int, rule: FieldRule) -> Iterator[Cut]:
     """Hide a text, except for the white space around it, unless it's an ordinary value."""
-    content = text[start:end].strip()
+    content = document[start:end].strip()
     if rule.hides(content):
-        content_start = text.index(content, start, end)
+        content_start = document.index(content, start, end)
         yield Cut(content_start, content_start + len(content), rule.pattern)

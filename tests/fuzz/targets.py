@@ -20,7 +20,7 @@ from zkdash.ensemble.facts import parse_server_config
 from zkdash.features.sessions.known import SessionTracker
 from zkdash.znodes.formats.registry import body, detect
 from zkdash.znodes.masking import mask
-from zkdash.znodes.masking.rules import rules_of
+from zkdash.znodes.masking.rules import compile_rules
 from zkdash.znodes.patterns import MAX_PATTERN_CHARS
 from zkdash.zookeeper import InvalidPath, InvalidReply, paths
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
@@ -80,7 +80,7 @@ def tokens(data: bytes) -> None:
         kind = data[0] % len(TOKENS)
         value = BEGINNINGS[kind] + b"".join(TOKENS[kind][byte % len(TOKENS[kind])] for byte in data[1:])
         znode(value)
-        mask(value, "/a", rules_of(MaskingConfig()))
+        mask(value, "/a", compile_rules(MaskingConfig()))
 
 
 def words(data: bytes) -> None:

@@ -18,7 +18,7 @@ from tests.support.made_up_log import MadeUpLog
 from tests.support.server_files import Recording, recording  # noqa: F401  # a fixture
 from tests.support.zkdash_process import READY_LINE
 from zkdash.demo import python_environment, wait_until
-from zkdash.znodes.data_view import for_json
+from zkdash.znodes.data_view import encode_for_json
 from zkdash.znodes.stat import hex_id
 
 
@@ -59,7 +59,7 @@ def test_moment_before_a_deletion_is_what_a_client_had_read(recording: Recording
     assert exported.keys() == view.znodes.keys()
     for path, seen in view.znodes.items():
         stat = ZnodeStat(*seen.stat)
-        assert exported[path]["data"] == for_json(seen.data)[0], path
+        assert exported[path]["data"] == encode_for_json(seen.data)[0], path
         assert exported[path]["stat"] == stat._asdict() | {"ephemeralOwner": hex_id(stat.ephemeralOwner)}, path
         assert [entry["scheme"] for entry in exported[path]["acl"]] == [scheme for _, scheme, _ in seen.acl], path
 

@@ -419,8 +419,8 @@ async def test_dropped_changes_are_found_by_reading_again(
     async def recorded() -> tuple[list[Row], list[Row]]:
         async with store.connect() as connection:
             return (
-                await queries.find(connection, "prod", limit=100),
-                await queries.gaps(connection, "prod", 1, now_ms()),
+                await queries.find_changes(connection, "prod", limit=100),
+                await queries.find_gaps(connection, "prod", 1, now_ms()),
             )
 
     async def closed_gaps(number: int) -> bool:

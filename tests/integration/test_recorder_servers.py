@@ -39,7 +39,7 @@ async def recording(tmp_path: Path, tree: Tree) -> AsyncIterator[SubtreeRecorder
             site.platform.clusters.all["prod"],
             "/",
             store=site.platform.store,
-            writers=Mock(find=AsyncMock(return_value={}), clients=AsyncMock(return_value={})),
+            writers=Mock(find_by_zxid=AsyncMock(return_value={}), find_addresses=AsyncMock(return_value={})),
             get_masking_rules=lambda: MaskingRules(MaskingConfig()),
             now=now_ms,
             last_alive=None,
@@ -62,13 +62,13 @@ async def test_recording_begins_when_a_slow_server_has_reported_its_version(
     monkeypatch.setattr(features, "_try", AsyncMock(side_effect=TimeoutError))
 
     async with recording(tmp_path, tree) as recorder:
-        await until(lambda: recorder.trouble == VERSION_UNKNOWN, what="the reason")
+        await until(lambda: recorder.problem == VERSION_UNKNOWN, what="the reason")
         monkeypatch.setattr(features, "WORDS", ("srvr",))
-        await until(lambda: "/" in recorder.known, what="the first read")
-        assert recorder.trouble == ""
+        await until(lambda: "/" in recorder.known_znodes, what="the first read")
+        assert recorder.problem == ""
 
         await asyncio.to_thread(tree.make, "/a/b")
-        await until(lambda: "/a/b" in recorder.known, what="a change deep in the subtree")
+        await until(lambda: "/a/b" in recorder.known_znodes, what="a change deep in the subtree")
 
 
 @pytest.mark.parametrize("is_apache", [True, False])
@@ -86,7 +86,7 @@ async def test_deletion_gets_its_parents_pzxid_only_from_apache_zookeeper(
 
     path = tree.root + tree.make("/a")
     async with recording(tmp_path, tree) as recorder:
-        await until(lambda: recorder.recorded.called, what="the first read")
+        await until(lambda: recorder.on_recorded.called, what="the first read")
         await asyncio.to_thread(tree.client.delete, path)
         await until(lambda: bool(deletions()), what="the deletion")
 

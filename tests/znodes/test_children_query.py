@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
-from zkdash.znodes.pages import ChildrenQuery, Match, Sort, find_page_at, matcher
+from zkdash.znodes.pages import ChildrenQuery, Match, Sort, compile_filter, find_page_at
 from zkdash.znodes.patterns import BadPattern
 from zkdash.znodes.quotas import Limit, parse_quota
-from zkdash.znodes.stat import look
+from zkdash.znodes.stat import summarise_znode
 
 
 def stat(owner: int = 0, children: int = 0) -> ZnodeStat:
@@ -29,7 +29,7 @@ def stat(owner: int = 0, children: int = 0) -> ZnodeStat:
     ],
 )
 def test_row_shows_the_type_of_its_znode(name: str, known: ZnodeStat | None, words: str) -> None:
-    assert look(name, known).words == words
+    assert summarise_znode(name, known).description == words
 
 
 @pytest.mark.parametrize(
@@ -42,25 +42,25 @@ def test_row_shows_the_type_of_its_znode(name: str, known: ZnodeStat | None, wor
     ],
 )
 def test_filter_is_text_prefix_glob_or_regular_expression(match: Match, text: str, found: list[str]) -> None:
-    assert list(filter(matcher(ChildrenQuery(text, match)), ["abc", "b1", "c1"])) == found
+    assert list(filter(compile_filter(ChildrenQuery(text, match)), ["abc", "b1", "c1"])) == found
 
 
 def test_a_filter_finds_a_url_in_a_name_as_pages_show_it() -> None:
     names = ["dubbo%3A%2F%2Fvm%3A18401%2FShop", "batch%20job"]
-    assert list(filter(matcher(ChildrenQuery("//vm:18401/")), names)) == names[:1]
-    assert list(filter(matcher(ChildrenQuery("%2fshop")), names)) == names[:1]
-    assert list(filter(matcher(ChildrenQuery("batch job")), names)) == []
+    assert list(filter(compile_filter(ChildrenQuery("//vm:18401/")), names)) == names[:1]
+    assert list(filter(compile_filter(ChildrenQuery("%2fshop")), names)) == names[:1]
+    assert list(filter(compile_filter(ChildrenQuery("batch job")), names)) == []
 
 
 def test_expensive_expression_is_rejected() -> None:
     with pytest.raises(BadPattern, match="Backreferences"):
-        matcher(ChildrenQuery(r"(a)\1", Match.REGEX))
+        compile_filter(ChildrenQuery(r"(a)\1", Match.REGEX))
 
 
 def test_reversing_a_sort_order_twice_restores_it() -> None:
     for sort in Sort:
-        assert sort.other_way() is not sort
-        assert sort.other_way().other_way() is sort
+        assert sort.reverse_direction() is not sort
+        assert sort.reverse_direction().reverse_direction() is sort
 
 
 def test_previous_and_next_work_in_any_sort_order() -> None:
@@ -99,7 +99,7 @@ def test_rounded_quota_hides_exact_bytes_but_not_that_it_is_reached(
     used: int, allowed: int, shown: int, percent: int
 ) -> None:
     rounded = Limit("bytes", used, allowed, False).round_down()
-    assert (rounded.used, rounded.percent, rounded.rounded) == (shown, percent, True)
+    assert (rounded.used, rounded.percent, rounded.is_rounded) == (shown, percent, True)
 
 
 @pytest.mark.parametrize("limits", [b"", b"count=-1,bytes=-1", b"\xff", b"count=" + b"9" * 30])

@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 from tests.conftest import Tree
-from zkdash.znodes.commands import CONTROL_CHARACTERS, commands, search_commands
+from zkdash.znodes.commands import CONTROL_CHARACTERS, build_search_commands, commands
 from zkdash.znodes.search import Search, parse_search
 
 
@@ -26,8 +26,8 @@ def test_no_shell_command_contains_keystrokes() -> None:
     """A terminal acts on control characters within quotes, too: Ctrl+C ends the command, and the rest is a new one."""
     for keystroke in "\x03\x04\x1b\n\r\t\x7f\x9b":
         path = f"/a{keystroke}touch x"
-        found = [*commands("zk1:2181", path, 7), *search_commands(Search(name=path), ["zk1"])]
-        found += search_commands(Search(name="a", root=path), ["zk1"])
+        found = [*commands("zk1:2181", path, 7), *build_search_commands(Search(name=path), ["zk1"])]
+        found += build_search_commands(Search(name="a", root=path), ["zk1"])
         assert [one.does for one in found] == ["Read it with Python", *["Search with Python"] * 2]
         assert not any(CONTROL_CHARACTERS.search(one.text.replace("\n", "")) for one in found)
 
@@ -44,7 +44,7 @@ ORDERS = {"/shop/Orders.1": b"on", "/shop/orders-2": "grün".encode(), "/shop/or
 
 
 def commands_of(servers: str, **typed: str) -> list[str]:
-    return [command.text for command in search_commands(parse_search(typed).search, [servers])]
+    return [command.text for command in build_search_commands(parse_search(typed).search, [servers])]
 
 
 def test_shell_command_finds_the_same_names() -> None:

@@ -8,13 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkdash.znodes.diff import DiffLine, difference
+from zkdash.znodes.diff import DiffLine, compare_texts
 
 LINES = st.lists(st.sampled_from("abc"), max_size=12).map("\n".join)
 
 
 def test_changed_line_is_shown_with_context() -> None:
-    compared = difference("1\n2\n3\n4\n5\n6\n7", "1\n2\n3\nvier\n5\n6\n7")
+    compared = compare_texts("1\n2\n3\n4\n5\n6\n7", "1\n2\n3\nvier\n5\n6\n7")
     assert compared.lines == (
         DiffLine(" ", "2"),
         DiffLine(" ", "3"),
@@ -27,13 +27,13 @@ def test_changed_line_is_shown_with_context() -> None:
 
 
 def test_equal_values_have_no_difference() -> None:
-    assert [line for line in difference("a\nb", "a\nb").lines if line.sign != " "] == []
+    assert [line for line in compare_texts("a\nb", "a\nb").lines if line.sign != " "] == []
 
 
 @pytest.mark.slow
 @given(LINES, LINES)
 def test_removed_and_added_lines_transform_one_text_into_the_other(before: str, after: str) -> None:
-    lines = difference(before, after).lines
+    lines = compare_texts(before, after).lines
     removed = sorted(line.text for line in lines if line.sign == "-")
     added = sorted(line.text for line in lines if line.sign == "+")
     old, new = before.splitlines(), after.splitlines()
@@ -49,7 +49,7 @@ def test_comparing_1_mib_of_different_lines_is_limited() -> None:
     before = "\n".join(f"{number % 7}" for number in range(300_000))
     after = "\n".join(f"{number % 5}x" for number in range(300_000))
     began = time.process_time()
-    compared = difference(before, after)
+    compared = compare_texts(before, after)
     assert time.process_time() - began < 2
     assert compared.more
     assert len(compared.lines) < 700

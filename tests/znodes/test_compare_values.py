@@ -7,11 +7,11 @@ import json
 
 import pytest
 
-from zkdash.znodes.diff import diff
+from zkdash.znodes.diff import compare_values
 
 
 def lines(left: bytes, right: bytes, *ignore: str) -> list[str]:
-    found = diff(left, right, ignore)
+    found = compare_values(left, right, ignore)
     assert found is not None
     return list(found.lines)
 
@@ -30,26 +30,26 @@ def test_json_is_compared_field_by_field() -> None:
         '+    "at": 6',
     ]
     assert [line for line in lines(left, right, "at") if line[0] in "+-"] == ['-    "c": 2', '+    "c": 3']
-    assert diff(left, right, ("b",)) is None
-    assert diff(left, right, ("b.c", "b.at")) is None
-    assert diff(left, right, ("c.at", "b.c")) is not None
+    assert compare_values(left, right, ("b",)) is None
+    assert compare_values(left, right, ("b.c", "b.at")) is None
+    assert compare_values(left, right, ("c.at", "b.c")) is not None
 
 
 def test_difference_in_white_space_is_explained() -> None:
-    found = diff(b'{"a": 1}', b'{"a":1}')
+    found = compare_values(b'{"a": 1}', b'{"a":1}')
     assert found is not None
     assert (found.lines, "Only the formatting" in found.note) == ((), True)
 
 
 def test_compressed_values_are_compared_unpacked() -> None:
-    compared = diff(gzip.compress(b'{"a": 1}', mtime=0), gzip.compress(b'{"a": 2}', mtime=0))
+    compared = compare_values(gzip.compress(b'{"a": 1}', mtime=0), gzip.compress(b'{"a": 2}', mtime=0))
     assert compared is not None
     assert "JSON" in compared.kind
     assert '-  "a": 1' in compared.lines
 
 
 def test_bytes_are_compared_as_hex_from_where_they_differ() -> None:
-    compared = diff(b"\xff" * 100, b"\xff" * 50 + b"\xfe" + b"\xff" * 49)
+    compared = compare_values(b"\xff" * 100, b"\xff" * 50 + b"\xfe" + b"\xff" * 49)
     assert compared is not None
     assert compared.note == "They differ from byte 50; 100 and 100 bytes."
     assert any(line.startswith("-00000030") for line in compared.lines)
@@ -57,23 +57,23 @@ def test_bytes_are_compared_as_hex_from_where_they_differ() -> None:
 
 @pytest.mark.parametrize(("left", "right"), [(None, b""), (b"x", None)])
 def test_missing_value_differs_from_an_empty_one(left: bytes | None, right: bytes | None) -> None:
-    found = diff(left, right)
+    found = compare_values(left, right)
     assert found is not None
     assert "no data" in found.note
-    assert diff(left, left) is None
+    assert compare_values(left, left) is None
 
 
 def test_huge_values_are_not_compared_line_by_line() -> None:
-    found = diff(b"a\n" * 300_000, b"a\n" * 300_000 + b"b")
+    found = compare_values(b"a\n" * 300_000, b"a\n" * 300_000 + b"b")
     assert found is not None
     assert (found.lines, "600,000 and 600,001 bytes" in found.note) == ((), True)
-    many = diff("\n".join(map(str, range(9000))).encode(), b"x\ny\n")
+    many = compare_values("\n".join(map(str, range(9000))).encode(), b"x\ny\n")
     assert many is not None
     assert "Too many lines" in many.note
 
 
 def test_long_difference_is_truncated_with_a_note() -> None:
     old = json.dumps(list(range(1000))).encode()
-    found = diff(old, json.dumps([-1 - number for number in range(1000)]).encode())
+    found = compare_values(old, json.dumps([-1 - number for number in range(1000)]).encode())
     assert found is not None
     assert (len(found.lines), "first differences" in found.note) == (200, True)

@@ -8,15 +8,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from zkdash.common.invisible import escape_invisible, split_at_invisible, split_name_at_invisible
-from zkdash.znodes.data_view import for_json
-from zkdash.znodes.formats.json import MAX_INDENT, is_json, pretty
+from zkdash.znodes.data_view import encode_for_json
+from zkdash.znodes.formats.json import MAX_INDENT, indent_json, is_json
 
 TOKEN = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[{}\[\],:]|[^\s{}\[\],:"]+')
 
 
 def test_pretty_printing_alters_no_token() -> None:
     text = '{"big":12345678901234567890.50,"a":1e2,"a":-0.0,"s":"\\u00e9\\ud83d \\/ , {","e":{},"l":[],"n":[1,[2]]}'
-    assert pretty(text) == (
+    assert indent_json(text) == (
         "{\n"
         '  "big": 12345678901234567890.50,\n'
         '  "a": 1e2,\n'
@@ -46,14 +46,14 @@ def test_pretty_printed_json_has_the_same_tokens_and_the_same_value(
 ) -> None:
     text = json.dumps(value, indent=indent, ensure_ascii=escape)
     assert is_json(text)
-    shown = pretty(text)
+    shown = indent_json(text)
     assert shown is not None
     assert TOKEN.findall(shown) == TOKEN.findall(text)
     assert json.loads(shown) == value
 
 
 def test_deep_json_is_not_indented_without_end() -> None:
-    shown = pretty("[" * 200 + "1" + "]" * 200)
+    shown = indent_json("[" * 200 + "1" + "]" * 200)
     assert shown is not None
     assert max(len(line) for line in shown.split("\n")) == 2 * MAX_INDENT + len("[1]")
 
@@ -88,4 +88,4 @@ def test_in_a_name_tabs_and_newlines_are_marked_too() -> None:
     [(None, (None, None)), (b"", ("", "utf-8")), ("é".encode(), ("é", "utf-8")), (b"\xff\x00", ("/wA=", "base64"))],
 )
 def test_api_distinguishes_text_bytes_null_and_empty(data: bytes | None, given: tuple[str | None, str | None]) -> None:
-    assert for_json(data) == given
+    assert encode_for_json(data) == given

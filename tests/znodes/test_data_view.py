@@ -6,37 +6,40 @@ import gzip
 
 import pytest
 
-from zkdash.znodes.data_view import TextPosition, View, as_text, opened, show, show_async
+from zkdash.znodes.data_view import TextPosition, View, build_data_view, build_data_view_async, decompress, to_text
 
 
 def test_empty_value_differs_from_no_value() -> None:
-    assert (show(None, None, TextPosition()).kind, show(b"", None, TextPosition()).kind) == ("no value", "empty value")
+    assert (build_data_view(None, None, TextPosition()).kind, build_data_view(b"", None, TextPosition()).kind) == (
+        "no value",
+        "empty value",
+    )
 
 
 def test_best_format_is_shown_unless_another_valid_one_is_requested() -> None:
     data = b'{"a":1}'
-    assert [show(data, view, TextPosition()).view for view in (None, "text", "hex", "xml")] == [
+    assert [build_data_view(data, view, TextPosition()).view for view in (None, "text", "hex", "xml")] == [
         "json",
         "text",
         "hex",
         "json",
     ]
-    assert show(b"a: 1\nb: 2\n", "text", TextPosition()).view == "yaml"
+    assert build_data_view(b"a: 1\nb: 2\n", "text", TextPosition()).view == "yaml"
 
 
 @pytest.mark.slow
 def test_compression_of_a_value_is_shown() -> None:
     data = gzip.compress(b'{"a":1}')
-    shown = show(data, None, TextPosition())
+    shown = build_data_view(data, None, TextPosition())
     assert (shown.kind, shown.size, shown.note) == ("gzip → JSON", len(data), "")
-    assert show(gzip.compress(bytes(64 << 20)), None, TextPosition()).note == (
+    assert build_data_view(gzip.compress(bytes(64 << 20)), None, TextPosition()).note == (
         "The gzip is decompressed up to 4,194,304 bytes; there is more."
     )
 
 
 def test_values_without_lines_are_shown_as_facts() -> None:
-    shown = show(b"1700000000", None, TextPosition())
-    assert (shown.sheet, shown.facts and shown.facts.rows[0].value) == (None, "2023-11-14 22:13:20")
+    shown = build_data_view(b"1700000000", None, TextPosition())
+    assert (shown.page, shown.facts and shown.facts.rows[0].value) == (None, "2023-11-14 22:13:20")
 
 
 @pytest.mark.parametrize(
@@ -50,11 +53,11 @@ def test_values_without_lines_are_shown_as_facts() -> None:
     ],
 )
 def test_whole_format_view_can_be_copied(data: bytes, view: str | None, text: str) -> None:
-    assert as_text(data, view) == text
+    assert to_text(data, view) == text
 
 
 def test_compressed_value_can_be_downloaded_unpacked() -> None:
-    assert (opened(gzip.compress(b"text")), opened(b"text")) == (b"text", b"text")
+    assert (decompress(gzip.compress(b"text")), decompress(b"text")) == (b"text", b"text")
 
 
 def test_names_of_views_in_urls_are_stable() -> None:
@@ -64,4 +67,4 @@ def test_names_of_views_in_urls_are_stable() -> None:
 
 async def test_large_values_are_prepared_in_a_thread() -> None:
     for data in (None, b"", b"text", b"x" * 100_000, b"\xff"):
-        assert await show_async(data, None, TextPosition()) == show(data, None, TextPosition())
+        assert await build_data_view_async(data, None, TextPosition()) == build_data_view(data, None, TextPosition())

@@ -18,7 +18,7 @@ from kazoo.security import ACL, make_acl, make_digest_acl
 from tests.support.site import running_site
 from zkdash.features.znodes.api import EXPORTS, MAX_EXPORTS
 from zkdash.znodes.export import ExportFormat, ExportOptions, export
-from zkdash.znodes.walk import AHEAD_BYTES, MAX_BATCH_BYTES, TreeWalk
+from zkdash.znodes.walk import MAX_BATCH_BYTES, MAX_BYTES_AHEAD, TreeWalk
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.states import State
 
@@ -83,15 +83,17 @@ async def file_of(wanted: ExportOptions, reads: Fake | None = None) -> bytes:
 @pytest.mark.parametrize("data", [True, False])
 async def test_walk_has_the_same_order_for_any_batch_size(size: int, data: bool) -> None:
     walk = TreeWalk(Fake(VALUES, size=size), "/", data=data)
-    paths = [node.path async for batch in walk.batches() for node in batch]
+    paths = [node.path async for batch in walk.read_batches() for node in batch]
     assert paths == ["/", "/a", "/a/..b", "/a/<script>", "/a/end.", "/a-b", "/ü"]
 
 
 @pytest.mark.parametrize("after", list(VALUES))
 async def test_walk_can_continue_after_any_path(after: str) -> None:
-    whole = [node.path async for batch in TreeWalk(Fake(VALUES), "/", data=True).batches() for node in batch]
+    whole = [node.path async for batch in TreeWalk(Fake(VALUES), "/", data=True).read_batches() for node in batch]
     rest = [
-        node.path async for batch in TreeWalk(Fake(VALUES), "/", data=True, after=after).batches() for node in batch
+        node.path
+        async for batch in TreeWalk(Fake(VALUES), "/", data=True, after=after).read_batches()
+        for node in batch
     ]
     assert rest == whole[whole.index(after) + 1 :]
 
@@ -102,7 +104,7 @@ async def test_a_walk_of_a_wide_and_deep_tree_reads_ahead_and_holds_little() -> 
     for one in range(300):
         values |= {f"/n{one:03}": b"", f"/n{one:03}/k": b"", f"/n{one:03}/k/m": b""}
     reads = Fake(values, size=50)
-    paths = [node.path async for batch in TreeWalk(reads, "/", data=True).batches() for node in batch]
+    paths = [node.path async for batch in TreeWalk(reads, "/", data=True).read_batches() for node in batch]
     assert paths == sorted(values)
     assert len(reads.asked) < 80
 
@@ -188,13 +190,13 @@ async def test_large_znodes_are_read_ahead_by_bytes() -> None:
 
     reads.data = counted  # type: ignore[method-assign]  # to count its calls
     paths = []
-    async for batch in TreeWalk(reads, "/", data=True).batches():
+    async for batch in TreeWalk(reads, "/", data=True).read_batches():
         size = sum(len(node.value or b"") for node in batch)
         assert size <= MAX_BATCH_BYTES + 1_000_000
         held -= size
         paths += [node.path for node in batch]
     assert paths == sorted(values)
-    assert most_held <= AHEAD_BYTES + 8 * 1_000_000
+    assert most_held <= MAX_BYTES_AHEAD + 8 * 1_000_000
 
 
 async def test_number_of_simultaneous_exports_is_limited(tmp_path: Path) -> None:

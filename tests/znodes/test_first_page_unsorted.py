@@ -13,9 +13,9 @@ from kazoo.protocol.states import ZnodeStat
 
 from tests.support.until import until
 from zkdash.znodes import sorting
-from zkdash.znodes.children import MANY, ChildrenReader
+from zkdash.znodes.children import MAX_SORTED_IMMEDIATELY, ChildrenReader
 from zkdash.znodes.pages import ListingCache, Version, find_page_after
-from zkdash.znodes.sorting import Unsorted
+from zkdash.znodes.sorting import UnsortedChildren
 
 V1 = Version(1, 1)
 
@@ -46,16 +46,16 @@ class Cluster:
 @given(st.sets(st.text(min_size=1)), st.integers(1, 7))
 def test_the_first_page_is_that_of_the_names_in_order(names: set[str], limit: int) -> None:
     async def first() -> Any:
-        several = Unsorted(list(names), V1, lambda *_: None)
-        found = await several.first(limit)
-        several.let_go()
+        several = UnsortedChildren(list(names), V1, lambda *_: None)
+        found = await several.select_first_page(limit)
+        several.cancel_delayed_sorting()
         return found
 
     assert asyncio.run(first()) == find_page_after(sorted(names), "", limit)
 
 
 async def test_the_next_page_comes_from_the_list_that_the_first_one_read() -> None:
-    cluster, reader = Cluster(MANY + 1), ChildrenReader()
+    cluster, reader = Cluster(MAX_SORTED_IMMEDIATELY + 1), ChildrenReader()
     first, _ = await reader.page(cluster, "/a")
     second, _ = await reader.page(cluster, "/a", first.next or "")
     assert [*first.names, *second.names] == [f"n{number:06}" for number in range(400)]
@@ -63,15 +63,15 @@ async def test_the_next_page_comes_from_the_list_that_the_first_one_read() -> No
 
 
 async def test_recent_stat_is_not_read_again() -> None:
-    cluster, reader = Cluster(MANY + 1), ChildrenReader()
+    cluster, reader = Cluster(MAX_SORTED_IMMEDIATELY + 1), ChildrenReader()
     await reader.page(cluster, "/a")
     await reader.page(cluster, "/a", "n000199", known_stat=cluster.its_stat())
-    await reader.names(cluster, "/a", cluster.its_stat())
+    await reader.read_names(cluster, "/a", cluster.its_stat())
     assert (cluster.lists, cluster.stats) == (1, 0)
 
 
 async def test_recent_stat_reveals_an_outdated_list() -> None:
-    cluster, reader = Cluster(MANY + 1), ChildrenReader()
+    cluster, reader = Cluster(MAX_SORTED_IMMEDIATELY + 1), ChildrenReader()
     await reader.page(cluster, "/a")
     cluster.names.append("a")
     cluster.version = 2
@@ -80,29 +80,29 @@ async def test_recent_stat_reveals_an_outdated_list() -> None:
 
 
 async def test_list_is_sorted_in_the_background() -> None:
-    cluster, cache = Cluster(MANY + 1), ListingCache()
+    cluster, cache = Cluster(MAX_SORTED_IMMEDIATELY + 1), ListingCache()
     await ChildrenReader(cache).page(cluster, "/a")
-    await until(lambda: len(cache) == MANY + 1, 10, "the list is kept in order")
+    await until(lambda: len(cache) == MAX_SORTED_IMMEDIATELY + 1, 10, "the list is kept in order")
     assert cache.get(("c", "/a"), V1) == tuple(sorted(cluster.names))
 
 
 async def test_outdated_list_is_not_sorted_without_waiters() -> None:
-    cluster, cache = Cluster(MANY + 1), ListingCache()
+    cluster, cache = Cluster(MAX_SORTED_IMMEDIATELY + 1), ListingCache()
     reader = ChildrenReader(cache)
     await reader.page(cluster, "/a")
     cluster.names.append("a")
     cluster.version = 2
     page, _ = await reader.page(cluster, "/a")
-    assert (page.names[0], page.total) == ("a", MANY + 2)
+    assert (page.names[0], page.total) == ("a", MAX_SORTED_IMMEDIATELY + 2)
     await until(lambda: len(cache) > 0, 10, "a list is kept in order")
     assert cache.get(("c", "/a"), Version(2, 2)) == tuple(sorted(cluster.names))
 
 
 async def test_waiters_receive_a_list_that_became_outdated(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sorting, "LATER_S", 60)
-    cluster, reader = Cluster(MANY + 1), ChildrenReader()
+    monkeypatch.setattr(sorting, "SORT_DELAY_S", 60)
+    cluster, reader = Cluster(MAX_SORTED_IMMEDIATELY + 1), ChildrenReader()
     await reader.page(cluster, "/a")
-    waiting = asyncio.create_task(reader.names(cluster, "/a"))
+    waiting = asyncio.create_task(reader.read_names(cluster, "/a"))
     await asyncio.sleep(0)
     cluster.version = 2
     await reader.page(cluster, "/a")
@@ -113,11 +113,11 @@ async def test_waiters_receive_a_list_that_became_outdated(monkeypatch: pytest.M
 
 @pytest.mark.parametrize("begun", [False, True])
 async def test_sorting_stops_with_zkdash(monkeypatch: pytest.MonkeyPatch, begun: bool) -> None:
-    monkeypatch.setattr(sorting, "LATER_S", 60)
-    cluster, cache = Cluster(MANY + 1), ListingCache()
+    monkeypatch.setattr(sorting, "SORT_DELAY_S", 60)
+    cluster, cache = Cluster(MAX_SORTED_IMMEDIATELY + 1), ListingCache()
     reader = ChildrenReader(cache)
     await reader.page(cluster, "/a")
-    waiting = [asyncio.create_task(reader.names(cluster, "/a"))] if begun else []
+    waiting = [asyncio.create_task(reader.read_names(cluster, "/a"))] if begun else []
     await asyncio.sleep(0)
     await reader.stop()
     await asyncio.gather(*waiting, return_exceptions=True)

@@ -37,21 +37,21 @@ class Broken(Endless):
 
 async def test_equal_requests_share_a_job() -> None:
     jobs = Jobs()
-    assert jobs.open("a", Endless) is jobs.open("a", Endless)
-    assert jobs.open("b", Endless) is not jobs.open("a", Endless)
+    assert jobs.find_or_start("a", Endless) is jobs.find_or_start("a", Endless)
+    assert jobs.find_or_start("b", Endless) is not jobs.find_or_start("a", Endless)
     await jobs.stop()
 
 
 async def test_unwatched_job_stops_and_resumes_with_a_viewer() -> None:
     jobs = Jobs(grace_s=0.02)
-    job = jobs.open("a", Endless)
-    jobs.join(job)
+    job = jobs.find_or_start("a", Endless)
+    jobs.add_viewer(job)
     await until(lambda: job.count > 10)
-    jobs.leave("a", job)
+    jobs.remove_viewer("a", job)
     await until(lambda: job.phase is Phase.STOPPED)
     stood = job.count
-    assert jobs.open("a", Endless) is job
-    jobs.join(job)
+    assert jobs.find_or_start("a", Endless) is job
+    jobs.add_viewer(job)
     await until(lambda: job.count > stood)
     assert job.phase is Phase.RUNNING
     await jobs.stop()
@@ -60,56 +60,56 @@ async def test_unwatched_job_stops_and_resumes_with_a_viewer() -> None:
 
 async def test_leaving_viewer_does_not_stop_a_shared_crawl() -> None:
     jobs = Jobs(grace_s=60)
-    job = jobs.open("a", Endless)
+    job = jobs.find_or_start("a", Endless)
     for _ in range(2):
-        jobs.join(job)
-    jobs.stop_for_me("a")
-    jobs.leave("a", job)
+        jobs.add_viewer(job)
+    jobs.stop_unless_viewed("a")
+    jobs.remove_viewer("a", job)
     assert job.phase is Phase.RUNNING
-    jobs.leave("a", job)
+    jobs.remove_viewer("a", job)
     await until(lambda: job.phase is Phase.STOPPED)
-    assert not job.unseen
-    assert jobs.open("a", Endless).phase is Phase.STOPPED  # opening it doesn't restart it
+    assert not job.was_abandoned
+    assert jobs.find_or_start("a", Endless).phase is Phase.STOPPED  # opening it doesn't restart it
     await jobs.stop()
 
 
 async def test_finished_job_is_kept_and_can_be_repeated() -> None:
     jobs = Jobs()
-    job = jobs.open("a", lambda: Endless(5))
-    await job.ended()
+    job = jobs.find_or_start("a", lambda: Endless(5))
+    await job.wait_until_ended()
     assert (job.phase, job.count) == (Phase.DONE, 5)
     job.start()
     assert job.phase is Phase.DONE
     job.most = 7
-    jobs.again("a")
-    await job.ended()
+    jobs.restart_if_ended("a")
+    await job.wait_until_ended()
     assert job.count == 7
     await jobs.stop()
 
 
 async def test_results_without_viewers_are_removed() -> None:
     jobs = Jobs(grace_s=0.01, result_ttl_s=0.01)
-    job = jobs.open("a", lambda: Endless(1))
+    job = jobs.find_or_start("a", lambda: Endless(1))
     await until(lambda: not len(jobs))
     await until(lambda: job.closed)
 
 
 async def test_internal_error_ends_a_job_and_refers_to_the_log() -> None:
     jobs = Jobs()
-    job = jobs.open("a", Broken)
-    await job.ended()
+    job = jobs.find_or_start("a", Broken)
+    await job.wait_until_ended()
     assert (job.phase, "log" in job.trouble) == (Phase.FAILED, True)
     await jobs.stop()
 
 
 async def test_viewer_arriving_while_a_job_stops_resumes_it() -> None:
     jobs = Jobs(grace_s=0)
-    job = jobs.open("a", Endless)
-    jobs.join(job)
+    job = jobs.find_or_start("a", Endless)
+    jobs.add_viewer(job)
     await until(lambda: job.count > 10)
     ending = asyncio.create_task(job.stop(for_lack_of_viewers=True))
     await asyncio.sleep(0)  # it is cancelled, but hasn't ended yet
-    assert jobs.open("a", Endless) is job
+    assert jobs.find_or_start("a", Endless) is job
     await ending
     stood = job.count
     await until(lambda: job.count > stood)

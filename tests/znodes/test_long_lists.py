@@ -51,8 +51,8 @@ def test_invalid_list_of_children_raises_invalid_reply(data: bytes, count: int) 
 
 @pytest.mark.parametrize("kind", ["shuffled", "in order", "equal keys", "few keys"])
 def test_in_order_returns_the_same_as_sorted(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sorting, "PART", 200)
-    monkeypatch.setattr(sorting, "SAMPLES", 10)
+    monkeypatch.setattr(sorting, "ITEMS_PER_STEP", 200)
+    monkeypatch.setattr(sorting, "SAMPLES_PER_STEP", 10)
     names = [f"n{number:05}" for number in range(5_017)]
     if kind != "in order":
         random.Random(7).shuffle(names)

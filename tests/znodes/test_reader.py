@@ -12,7 +12,7 @@ from kazoo.protocol.states import ZnodeStat
 from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.masking import MaskingConfig
-from zkdash.znodes.reader import UNSEEN, ClusterReader
+from zkdash.znodes.reader import NAME_ONLY_STAT, ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 
 TREE = {"/": ["apps", "other"], "/apps": ["hidden", "shop"], "/apps/shop": [], "/apps/hidden": [], "/other": []}
@@ -58,7 +58,7 @@ async def test_hidden_znode_is_missing_after_the_same_request_as_a_missing_one()
 
 async def test_parents_of_visible_znodes_have_only_a_name_and_visible_children() -> None:
     reader = reader_for("/apps/shop")
-    assert await reader.data("/apps") == (None, UNSEEN)
+    assert await reader.data("/apps") == (None, NAME_ONLY_STAT)
     names, stat = await reader.children("/apps")
     assert (names, stat.numChildren, stat.dataLength) == (["shop"], 1, 0)
     assert (reader.may_list("/apps"), reader.may_see("/apps"), reader.may_see_all("/apps/shop")) == (True, False, True)

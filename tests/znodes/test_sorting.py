@@ -13,7 +13,7 @@ from kazoo.protocol.states import ZnodeStat
 from zkdash.znodes import children, sorting
 from zkdash.znodes.children import ChildrenLister
 from zkdash.znodes.pages import ChildrenQuery, Sort, Version
-from zkdash.znodes.sorting import Sorted, Sorter, Sorting, SortingProgress
+from zkdash.znodes.sorting import SortedChildren, Sorter, Sorting, SortingProgress
 
 VERSION = Version(1, 1)
 STAT = ZnodeStat(*range(11))
@@ -24,27 +24,27 @@ class Slow:
 
     def __init__(self) -> None:
         self.names = ("a", "b", "c")
-        self.done = 1
+        self.read_count = 1
         self.asked_at = 0.0
         self.runs = 0
         self.end = asyncio.Event()
 
-    async def run(self) -> Sorted:
+    async def run(self) -> SortedChildren:
         self.runs += 1
         await self.end.wait()
-        return Sorted(("c", "b", "a"), 7)
+        return SortedChildren(("c", "b", "a"), 7)
 
 
 async def test_slow_sort_reports_progress_and_runs_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sorting, "AT_ONCE_S", 0.01)
     sorter, slow = Sorter(), Slow()
     for _ in range(2):
-        assert await sorter.get("key", VERSION, slow) == SortingProgress(1, 3)  # type: ignore[arg-type]  # a stand-in for a source
+        assert await sorter.sort_or_report_progress("key", VERSION, slow) == SortingProgress(1, 3)  # type: ignore[arg-type]  # a stand-in for a source
     assert slow.asked_at > 0
     monkeypatch.setattr(sorting, "AT_ONCE_S", 5.0)
     slow.end.set()
     for _ in range(2):
-        assert await sorter.get("key", VERSION, slow) == Sorted(("c", "b", "a"), 7)  # type: ignore[arg-type]  # a stand-in for a source
+        assert await sorter.sort_or_report_progress("key", VERSION, slow) == SortedChildren(("c", "b", "a"), 7)  # type: ignore[arg-type]  # a stand-in for a source
     assert slow.runs == 1
 
 
@@ -52,14 +52,14 @@ async def test_changed_children_are_sorted_again(monkeypatch: pytest.MonkeyPatch
     sorter, slow = Sorter(), Slow()
     slow.end.set()
     for version in (VERSION, Version(2, 2)):
-        await sorter.get("key", version, slow)  # type: ignore[arg-type]  # a stand-in for a source
+        await sorter.sort_or_report_progress("key", version, slow)  # type: ignore[arg-type]  # a stand-in for a source
     assert slow.runs == 2
 
 
 async def test_sorting_stops_with_zkdash(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sorting, "AT_ONCE_S", 0.0)
     sorter, slow = Sorter(), Slow()
-    assert await sorter.get("key", VERSION, slow) == SortingProgress(1, 3)  # type: ignore[arg-type]  # a stand-in for a source
+    assert await sorter.sort_or_report_progress("key", VERSION, slow) == SortingProgress(1, 3)  # type: ignore[arg-type]  # a stand-in for a source
     await sorter.stop()
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
@@ -69,19 +69,19 @@ async def test_too_many_children_are_sorted_by_name_only_with_a_reason(monkeypat
         key = "config"
 
     class Reader:
-        async def names(self, *_: object) -> tuple[tuple[str, ...], ZnodeStat]:
+        async def read_names(self, *_: object) -> tuple[tuple[str, ...], ZnodeStat]:
             return ("a", "b", "c"), ZnodeStat(1, 1, 1, 1, 0, 0, 0, 0, 0, 3, 1)
 
     async def no_looks(*_: Any) -> dict[str, Any]:
         return {}
 
-    monkeypatch.setattr(children, "MAX_SORTED", 2)
+    monkeypatch.setattr(children, "MAX_CHILDREN_SORTED_BY_STAT", 2)
     monkeypatch.setattr(children, "summarise_children", no_looks)
     one: Any = ChildrenLister(Reader())  # type: ignore[arg-type]  # a stand-in for a source
-    listed = await one.list(Container(), "/", ChildrenQuery(sort=Sort.SIZE))
+    listed = await one.read_page_with_summaries(Container(), "/", ChildrenQuery(sort=Sort.SIZE))
     assert listed.page.names == ("a", "b", "c")
-    assert "reads at most 2" in listed.trouble
-    assert "Filter them first" in listed.trouble
+    assert "reads at most 2" in listed.problem
+    assert "Filter them first" in listed.problem
 
 
 async def test_children_with_equal_values_are_sorted_by_name(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -95,8 +95,8 @@ async def test_children_with_equal_values_are_sorted_by_name(monkeypatch: pytest
             ]
 
     reader: Any = SimpleNamespace(bulk=Many)
-    monkeypatch.setattr(sorting, "PART", 16)
-    monkeypatch.setattr(sorting, "SAMPLES", 4)
+    monkeypatch.setattr(sorting, "ITEMS_PER_STEP", 16)
+    monkeypatch.setattr(sorting, "SAMPLES_PER_STEP", 4)
     names = tuple(f"n{number:03}" for number in range(100))
     for sort, sign in ((Sort.SIZE, 1), (Sort.SIZE_DOWN, -1)):
         done = await Sorting(reader, "/a", names, sort).run()

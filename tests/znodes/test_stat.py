@@ -3,7 +3,7 @@
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.web.core.rendering import environment
-from zkdash.znodes.stat import Zxid, kind_of, zxid
+from zkdash.znodes.stat import Zxid, describe_kind, split_zxid
 
 PLAIN = ZnodeStat(
     czxid=0x1_0000_0002,
@@ -22,7 +22,8 @@ PLAIN = ZnodeStat(
 
 def test_only_znodes_with_an_owner_are_ephemeral() -> None:
     kinds = [
-        kind_of(PLAIN._replace(ephemeralOwner=owner)) for owner in (0, 0x1000_0A5B_C3D0_0001, -0x7FFF_FFFF_FFFF_FF00)
+        describe_kind(PLAIN._replace(ephemeralOwner=owner))
+        for owner in (0, 0x1000_0A5B_C3D0_0001, -0x7FFF_FFFF_FFFF_FF00)
     ]
     assert [kind.partition(":")[0] for kind in kinds] == ["persistent", "ephemeral", "ephemeral"]
 
@@ -34,4 +35,4 @@ def test_numbers_of_changes_and_children_are_described_in_words() -> None:
 
 
 def test_negative_zxid_is_converted_to_unsigned() -> None:
-    assert zxid(-1) == Zxid("0xffffffffffffffff", 0xFFFF_FFFF, 0xFFFF_FFFF)
+    assert split_zxid(-1) == Zxid("0xffffffffffffffff", 0xFFFF_FFFF, 0xFFFF_FFFF)

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from zkdash.znodes.data_view import CURRENT_MATCH_STYLE, TextPosition, show
+from zkdash.znodes.data_view import CURRENT_MATCH_STYLE, TextPosition, build_data_view
 from zkdash.znodes.diff import describe_changed_lines
 from zkdash.znodes.syntax import COMMENT, CONSTANT, KEY, MAX_CHARS, TEXT, add_colours
 
 
 async def looks_of(data: bytes, find: str = "") -> dict[str, str]:
     """Return the look of each piece of text, after checking that colours have left the text as it was."""
-    plain = show(data, None, TextPosition(find=find))
-    sheets = plain.sheet, (await add_colours(plain)).sheet
+    plain = build_data_view(data, None, TextPosition(find=find))
+    sheets = plain.page, (await add_colours(plain)).page
     assert sheets[0] is not None
     assert sheets[1] is not None
     before, after = (["".join(span.text for span in line.spans) for line in sheet.lines] for sheet in sheets)
     assert before == after
-    return {span.text: span.look for line in sheets[1].lines for span in line.spans if span.look}
+    return {span.text: span.style for line in sheets[1].lines for span in line.spans if span.style}
 
 
 @pytest.mark.parametrize(

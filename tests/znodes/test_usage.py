@@ -6,7 +6,7 @@ import pytest
 
 from zkdash.znodes import usage
 from zkdash.znodes.treemap import squarify
-from zkdash.znodes.usage import Top, Usage
+from zkdash.znodes.usage import Ranking, Usage
 
 
 def seen(root: str = "/") -> Usage:
@@ -27,39 +27,39 @@ def seen(root: str = "/") -> Usage:
 @pytest.mark.parametrize("root", ["/", "/r", "/r/s"])
 def test_children_add_up_to_the_whole(root: str) -> None:
     usage = seen(root)
-    shown = usage.largest()
+    shown = usage.find_largest_children()
     assert [(one.name, one.znodes, one.bytes, one.ephemerals) for one in shown] == [
         ("a", 2, 110, 1),
         ("b", 1, 50, 0),
         ("c<>", 3, 10, 2),
     ]
     assert (usage.total.znodes, usage.total.bytes, usage.total.ephemerals) == (7, 171, 3)
-    rest = usage.rest(shown)
+    rest = usage.sum_other_children(shown)
     assert (rest.znodes, rest.bytes, rest.ephemerals) == (0, 0, 0)
-    assert [one.name for one in usage.largest("znodes")] == ["c<>", "a", "b"]
-    assert usage.most_ephemerals()[0] == (2, root.rstrip("/") + "/c<>")
+    assert [one.name for one in usage.find_largest_children("znodes")] == ["c<>", "a", "b"]
+    assert usage.rank_parents_by_ephemerals()[0] == (2, root.rstrip("/") + "/c<>")
     assert [one.has_children for one in shown] == [True, False, True]
 
 
 def test_a_znode_with_very_many_children_keeps_the_large_ones(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(usage, "KEPT", 10)
+    monkeypatch.setattr(usage, "MAX_TRACKED_CHILDREN", 10)
     totals = Usage("/")
     totals.see("/", 0, 1000, False)
     for number in range(1000):
         totals.see(f"/n{number}", 5000 if number == 3 else number % 7, 0, True)
-    assert totals.largest()[0].name == "n3"
-    assert len(totals.largest()) <= 10
-    assert totals.number == 1000
-    rest = totals.rest(totals.largest())
-    assert rest.znodes + sum(one.znodes for one in totals.largest()) == 1000
-    assert rest.bytes + sum(one.bytes for one in totals.largest()) == totals.total.bytes
+    assert totals.find_largest_children()[0].name == "n3"
+    assert len(totals.find_largest_children()) <= 10
+    assert totals.child_count == 1000
+    rest = totals.sum_other_children(totals.find_largest_children())
+    assert rest.znodes + sum(one.znodes for one in totals.find_largest_children()) == 1000
+    assert rest.bytes + sum(one.bytes for one in totals.find_largest_children()) == totals.total.bytes
 
 
 def test_largest_values_are_kept_in_order() -> None:
-    top = Top(3)
+    top = Ranking(3)
     for number, path in [(1, "/a"), (9, "/b"), (5, "/c"), (5, "/d"), (2, "/e")]:
-        top.see(number, path)
-    assert top.sorted() == [(9, "/b"), (5, "/c"), (5, "/d")]
+        top.add(number, path)
+    assert top.list_largest_first() == [(9, "/b"), (5, "/c"), (5, "/d")]
 
 
 @pytest.mark.parametrize("numbers", [[1], [5, 3, 2, 1, 1], [1000, 1], [1] * 60, [10, 0, 0], [7, 5, 3, 3, 2, 1, 0]])

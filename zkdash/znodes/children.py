@@ -21,19 +21,19 @@ from zkdash.znodes.pages import (
     Page,
     Sort,
     Version,
+    compile_filter,
     find_page_after,
     find_page_around,
     find_page_at,
-    matcher,
 )
 from zkdash.znodes.patterns import BadPattern
 from zkdash.znodes.reader import ClusterReader
-from zkdash.znodes.sorting import Sorter, Sorting, SortingProgress, Unsorted
-from zkdash.znodes.stat import ZnodeSummary, decoded_url, look
+from zkdash.znodes.sorting import Sorter, Sorting, SortingProgress, UnsortedChildren
+from zkdash.znodes.stat import ZnodeSummary, decoded_url, summarise_znode
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
 from zkdash.zookeeper.bulk_reads import StatsOfPaths
 
-MAX_SORTED = 1_000_000
+MAX_CHILDREN_SORTED_BY_STAT = 1_000_000
 """The maximum number of children that can be sorted by anything but name, which requires reading every child."""
 MIN_NAMES_FOR_THREAD = 20_000
 STATS_S = 0.5
@@ -44,7 +44,7 @@ MAX_ROWS = 2000
 """The maximum number of rows on all these levels. If there are more, the highest levels are left out."""
 MAX_PREVIEW_CHARS = 60
 """How many characters of the data are shown in a list."""
-MANY = 2000
+MAX_SORTED_IMMEDIATELY = 2000
 """With more children than this, the first page is selected before all of them are sorted."""
 
 
@@ -57,8 +57,8 @@ class ChildrenPage:
     """
 
     page: Page
-    looks: Mapping[str, ZnodeSummary] = field(default_factory=dict)
-    trouble: str = ""
+    summaries: Mapping[str, ZnodeSummary] = field(default_factory=dict)
+    problem: str = ""
     progress: SortingProgress | None = None
     sorted_at: int | None = None
 
@@ -78,12 +78,12 @@ class ChildrenLister(Service):
         await self.reader.stop()
         await self._sorter.stop()
 
-    async def list(
+    async def read_page_with_summaries(
         self, cluster: ClusterReader, path: str, query: ChildrenQuery, known_stat: ZnodeStat | None = None
     ) -> ChildrenPage:
         """Return a page of the children of `path` with a summary of each. Raises the same as `read_page`."""
         listing = await self.page(cluster, path, query, known_stat=known_stat)
-        return replace(listing, looks=await summarise_children(cluster, path, listing.page.names))
+        return replace(listing, summaries=await summarise_children(cluster, path, listing.page.names))
 
     async def page(
         self,
@@ -101,11 +101,11 @@ class ChildrenLister(Service):
             page, _ = await self.reader.page(cluster, path, query.after, limit, known_stat=known_stat)
             return ChildrenPage(page)
 
-        names, stat = await self.reader.names(cluster, path, known_stat)
+        names, stat = await self.reader.read_names(cluster, path, known_stat)
         try:
             matching_names = await _filter_names(names, query)
         except BadPattern as error:
-            listing = ChildrenPage(find_page_at((), skip=0), trouble=str(error))
+            listing = ChildrenPage(find_page_at((), skip=0), problem=str(error))
         else:
             listing = await self._sort_children(
                 cluster, path, query, names=matching_names, version=_to_version(stat), limit=limit
@@ -130,31 +130,31 @@ class ChildrenLister(Service):
             return ChildrenPage(find_page_at(names[::-1], query.skip, limit))
 
         page_by_name = find_page_at(names, query.skip, limit)
-        if len(names) > MAX_SORTED:
+        if len(names) > MAX_CHILDREN_SORTED_BY_STAT:
             problem = (
                 f"Sorted by name. Sorting by {sort.column} would require reading all {len(names):,} children, and "
-                f"zkdash reads at most {MAX_SORTED:,} for that. Filter them first."
+                f"zkdash reads at most {MAX_CHILDREN_SORTED_BY_STAT:,} for that. Filter them first."
             )
-            return ChildrenPage(page_by_name, trouble=problem)
+            return ChildrenPage(page_by_name, problem=problem)
 
         cache_key = (cluster.key, path, query.filter, query.match, sort)
         try:
-            result = await self._sorter.get(
+            result = await self._sorter.sort_or_report_progress(
                 cache_key, version, Sorting(cluster=cluster, path=path, names=names, sort=sort)
             )
         except ClusterUnavailable as error:
-            return ChildrenPage(page_by_name, trouble=f"Not sorted: {error}.")
+            return ChildrenPage(page_by_name, problem=f"Not sorted: {error}.")
 
         if isinstance(result, SortingProgress):
             return ChildrenPage(page_by_name, progress=result)
-        return ChildrenPage(find_page_at(result.names, query.skip, limit), sorted_at=result.at)
+        return ChildrenPage(find_page_at(result.names, query.skip, limit), sorted_at=result.read_at)
 
 
 async def _filter_names(names: tuple[str, ...], query: ChildrenQuery) -> tuple[str, ...]:
     """Return the names that match the filter. Raises BadPattern."""
     if not query.filter:
         return names
-    is_match = matcher(query)
+    is_match = compile_filter(query)
     if len(names) < MIN_NAMES_FOR_THREAD:
         return tuple(filter(is_match, names))
     return await asyncio.to_thread(lambda: tuple(filter(is_match, names)))
@@ -171,7 +171,7 @@ async def summarise_children(cluster: ClusterReader, path: str, names: Sequence[
     summaries = {}
     for name, child_path in path_by_name.items():
         preview = preview_value(details.values[child_path]) if child_path in details.values else ""
-        summaries[name] = look(name, details.stats.get(child_path), summarise_url(name) or preview)
+        summaries[name] = summarise_znode(name, details.stats.get(child_path), summarise_url(name) or preview)
     return summaries
 
 
@@ -209,13 +209,13 @@ async def add_summaries(cluster: ClusterReader, levels: Sequence[TreeLevel]) -> 
     details = await _read_stats(cluster, list(itertools.chain.from_iterable(paths_of_levels)))
 
     def summarise(path: str) -> ZnodeSummary:
-        summary = look(paths.last_name(path), details.stats.get(path))
+        summary = summarise_znode(paths.last_name(path), details.stats.get(path))
         return replace(summary, is_refused=path in details.refused)
 
     summarised_levels = []
     for level, child_paths in zip(levels, paths_of_levels, strict=True):
         summaries = {path: summarise(path) for path in child_paths}
-        summarised_levels.append(replace(level, looks=summaries))
+        summarised_levels.append(replace(level, summaries=summaries))
     return tuple(summarised_levels)
 
 
@@ -230,19 +230,19 @@ async def _read_stats(cluster: ClusterReader, znode_paths: Sequence[str]) -> Sta
 
 @dataclass(frozen=True, slots=True)
 class TreeLevel:
-    """An expanded znode of the tree with a page of its children; `readable` is False without read permission.
+    """An expanded znode of the tree with a page of its children; `is_readable` is False without read permission.
 
     `summaries` has the children's summaries by path.
     """
 
     path: str
     page: Page
-    readable: bool = True
-    looks: Mapping[str, ZnodeSummary] = field(default_factory=dict)
+    is_readable: bool = True
+    summaries: Mapping[str, ZnodeSummary] = field(default_factory=dict)
 
-    def look(self, path: str) -> ZnodeSummary:
+    def get_summary(self, path: str) -> ZnodeSummary:
         """Return the summary of a child, based on its name alone if there is no other data."""
-        return self.looks.get(path) or look(path, None)
+        return self.summaries.get(path) or summarise_znode(path, None)
 
 
 class ChildrenReader:
@@ -250,9 +250,9 @@ class ChildrenReader:
 
     def __init__(self, cache: ListingCache | None = None) -> None:
         self.cache = cache if cache is not None else ListingCache()
-        self._unsorted: dict[Hashable, Unsorted] = {}
+        self._unsorted: dict[Hashable, UnsortedChildren] = {}
 
-    async def names(
+    async def read_names(
         self, cluster: ClusterReader, path: str, known_stat: ZnodeStat | None = None
     ) -> tuple[tuple[str, ...], ZnodeStat]:
         """Return all children of a znode, sorted by name, and its stat. Raises NoNodeError, NoAuthError,
@@ -261,8 +261,8 @@ class ChildrenReader:
         `known_stat` is its stat, if it has just been read. Checking the cache then needs no request.
         """
         names, stat = await self._read_children(cluster, path, known_stat)
-        if isinstance(names, Unsorted):
-            names = await names.in_order()
+        if isinstance(names, UnsortedChildren):
+            names = await names.wait_until_sorted()
         return names, stat
 
     async def page(
@@ -280,10 +280,10 @@ class ChildrenReader:
         all of them are sorted.
         """
         children, stat = await self._read_children(cluster, path, known_stat)
-        if isinstance(children, Unsorted):
+        if isinstance(children, UnsortedChildren):
             if not (after or prefix):
-                return await children.first(limit), stat
-            children = await children.in_order()
+                return await children.select_first_page(limit), stat
+            children = await children.wait_until_sorted()
         return find_page_after(children, after, limit, prefix), stat
 
     async def stop(self) -> None:
@@ -292,7 +292,7 @@ class ChildrenReader:
 
     async def _read_children(
         self, cluster: ClusterReader, path: str, known_stat: ZnodeStat | None = None
-    ) -> tuple[tuple[str, ...] | Unsorted, ZnodeStat]:
+    ) -> tuple[tuple[str, ...] | UnsortedChildren, ZnodeStat]:
         """Return the sorted names, from the cache if it's still valid. With very many, sorting may be in progress."""
         key = (cluster.key, path)
         if key in self.cache or key in self._unsorted:
@@ -306,10 +306,10 @@ class ChildrenReader:
                 return cached, stat
 
         names, stat = await cluster.children(path)
-        if len(names) > MANY:
+        if len(names) > MAX_SORTED_IMMEDIATELY:
             if (outdated := self._unsorted.pop(key, None)) is not None:
-                outdated.let_go()
-            self._unsorted[key] = Unsorted(names, _to_version(stat), partial(self._cache_sorted, key))
+                outdated.cancel_delayed_sorting()
+            self._unsorted[key] = UnsortedChildren(names, _to_version(stat), partial(self._cache_sorted, key))
             return self._unsorted[key], stat
 
         sorted_names = tuple(sorted(names))
@@ -317,7 +317,7 @@ class ChildrenReader:
             self.cache.put(key, _to_version(stat), sorted_names)
         return sorted_names, stat
 
-    def _cache_sorted(self, key: Hashable, unsorted: Unsorted, names: tuple[str, ...]) -> None:
+    def _cache_sorted(self, key: Hashable, unsorted: UnsortedChildren, names: tuple[str, ...]) -> None:
         if self._unsorted.get(key) is unsorted:
             del self._unsorted[key]
             self.cache.put(key, unsorted.version, names)
@@ -341,9 +341,9 @@ class ChildrenReader:
 
     async def _read_level(self, cluster: ClusterReader, path: str, child_name: str) -> TreeLevel:
         try:
-            names, _ = await self.names(cluster, path)
+            names, _ = await self.read_names(cluster, path)
         except NoAuthError:
-            return TreeLevel(path, find_page_after((child_name,)), readable=False)
+            return TreeLevel(path, find_page_after((child_name,)), is_readable=False)
         return TreeLevel(path, find_page_around(names, child_name))
 
     async def find_existing_ancestor(self, cluster: ClusterReader, path: str) -> str:

@@ -34,20 +34,20 @@ def commands(servers: str, path: str, version: int) -> tuple[ShellCommand, ...]:
     Commands that change or delete the znode fail if its data has changed since.
     """
     return (
-        *shell("Read it", servers, "get", "-s", path),
-        *shell("List its children", servers, "ls", path),
-        python("Read it with Python", servers, f"print(zk.get({path!r}))"),
-        *shell("Change it", servers, "set", "-v", f"{version}", path, "NEW DATA"),
-        *shell("Delete it", servers, "delete", "-v", f"{version}", path),
+        *build_zkcli_command("Read it", servers, "get", "-s", path),
+        *build_zkcli_command("List its children", servers, "ls", path),
+        build_kazoo_command("Read it with Python", servers, f"print(zk.get({path!r}))"),
+        *build_zkcli_command("Change it", servers, "set", "-v", f"{version}", path, "NEW DATA"),
+        *build_zkcli_command("Delete it", servers, "delete", "-v", f"{version}", path),
     )
 
 
-def shell(description: str, servers: str, *arguments: str) -> tuple[ShellCommand, ...]:
+def build_zkcli_command(description: str, servers: str, *arguments: str) -> tuple[ShellCommand, ...]:
     """Return a command for zkCli.sh. There is none for arguments with control characters."""
-    return pasteable(ShellCommand(description, shlex.join(["zkCli.sh", "-server", servers, *arguments])))
+    return keep_if_safe_to_paste(ShellCommand(description, shlex.join(["zkCli.sh", "-server", servers, *arguments])))
 
 
-def pasteable(command: ShellCommand) -> tuple[ShellCommand, ...]:
+def keep_if_safe_to_paste(command: ShellCommand) -> tuple[ShellCommand, ...]:
     """Return the command unless it contains control characters.
 
     A terminal takes them for keystrokes, such as Ctrl+C, even within quotes: the rest would run as another command.
@@ -55,14 +55,14 @@ def pasteable(command: ShellCommand) -> tuple[ShellCommand, ...]:
     return () if CONTROL_CHARACTERS.search(command.text) else (command,)
 
 
-def python(description: str, servers: str, code: str) -> ShellCommand:
+def build_kazoo_command(description: str, servers: str, code: str) -> ShellCommand:
     """Return a line of Python that calls kazoo's client `zk`."""
     return ShellCommand(
         description, f"from kazoo.client import KazooClient; zk = KazooClient({servers!r}); zk.start(); {code}"
     )
 
 
-def search_commands(search: Search, connection_strings: Sequence[str]) -> tuple[ShellCommand, ...]:
+def build_search_commands(search: Search, connection_strings: Sequence[str]) -> tuple[ShellCommand, ...]:
     """Return commands that find the same znodes in `connection_strings`, each given as a connection string with the
     root path.
 
@@ -73,7 +73,7 @@ def search_commands(search: Search, connection_strings: Sequence[str]) -> tuple[
         list_command += f" | grep -E{'' if search.case else 'i'} {shlex.quote(pattern)}"
     description = "Find the names" if pattern else "List all names"
     return (
-        *pasteable(
+        *keep_if_safe_to_paste(
             ShellCommand(
                 f"{description} with zkCli.sh",
                 f"for servers in {shlex.join(connection_strings)}; do {list_command}; done",

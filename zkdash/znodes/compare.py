@@ -16,11 +16,11 @@ from kazoo.security import ACL
 from zkdash.common.paths import is_within, to_relative_path
 from zkdash.common.worker import Failed, Unavailable, run_limited_async
 from zkdash.znodes import stat
-from zkdash.znodes.diff import Diff, diff
+from zkdash.znodes.diff import Diff, compare_values
 from zkdash.znodes.jobs import Job, Phase, ReadSubtree, ResultFile, describe_failure
 from zkdash.znodes.patterns import MatchMode, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
-from zkdash.znodes.stat import SEQUENTIAL, is_ephemeral, next_sequence_number
+from zkdash.znodes.stat import SEQUENTIAL, compute_next_sequence_number, is_ephemeral
 from zkdash.znodes.walk import DENIED, TreeWalk, WalkedZnode
 from zkdash.zookeeper import ClusterUnavailable, ReplyTooLarge
 from zkdash.zookeeper.crawl import CrawlProgress
@@ -42,7 +42,7 @@ class DifferenceKind(enum.StrEnum):
 @dataclass(frozen=True, slots=True)
 class IgnoreRules:
     """What to ignore. `paths` are patterns relative to the two roots; a match is ignored with its subtree. `fields`
-    are JSON fields, see `diff`. If `acl` or `ephemerals` is False, ACLs or ephemeral znodes are ignored.
+    are JSON fields, see `compare_values`. If `acl` or `ephemerals` is False, those are ignored.
     """
 
     paths: tuple[str, ...] = ()
@@ -56,7 +56,7 @@ class CompareSide(ReadSubtree):
     """One of the two subtrees, and the progress of reading it."""
 
     total: int | None = None
-    seen: int = 0
+    read_count: int = 0
     gone: int = 0
     elapsed_s: float = 0.0
     walk: TreeWalk | None = None
@@ -68,23 +68,23 @@ class CompareSide(ReadSubtree):
     @property
     def progress(self) -> CrawlProgress:
         return CrawlProgress(
-            znodes=self.seen,
+            znodes=self.read_count,
             failed=self.denied + self.too_large,
             gone=self.gone,
             total=self.total,
             elapsed_s=self.elapsed_s,
         )
 
-    def count(self, earlier: CompareSide) -> None:
+    def update_counts(self, earlier: CompareSide) -> None:
         """Set the counts to those of earlier walks (`earlier`) plus those of the current one."""
         if self.walk is None:
             return
-        self.seen = earlier.seen + self.walk.seen
+        self.read_count = earlier.read_count + self.walk.seen
         self.denied = earlier.denied + self.walk.denied
         self.too_large = earlier.too_large + self.walk.too_large
         self.gone = earlier.gone + self.walk.gone
 
-    def absolute(self, relative_path: str) -> str:
+    def to_absolute_path(self, relative_path: str) -> str:
         """Convert a path relative to the root to a path in the cluster."""
         if self.root == "/":
             return relative_path
@@ -106,7 +106,7 @@ class Counts:
 Pair = tuple[str, WalkedZnode | None, WalkedZnode | None]
 
 
-async def merge(
+async def merge_walks(
     left_walk: AsyncIterator[WalkedZnode], right_walk: AsyncIterator[WalkedZnode], left: CompareSide, right: CompareSide
 ) -> AsyncIterator[Pair]:
     """Merge two walks by path. Yields (relative path, left znode, right znode), with None for a missing znode."""
@@ -199,7 +199,7 @@ class CompareJob(Job):
         try:
             left_walk = self._walk_side(self.left)
             right_walk = self._walk_side(self.right)
-            async for path, left, right in merge(left_walk, right_walk, self.left, self.right):
+            async for path, left, right in merge_walks(left_walk, right_walk, self.left, self.right):
                 await self._compare_znodes(path, left, right)
                 self._last_path = path
                 self.left.elapsed_s = self.right.elapsed_s = earlier_s + time.monotonic() - began
@@ -222,7 +222,7 @@ class CompareJob(Job):
 
     async def _walk_side(self, side: CompareSide) -> AsyncIterator[WalkedZnode]:
         reads = side.cluster.bulk()
-        resume_after = side.absolute(self._last_path) if self._last_path else ""
+        resume_after = side.to_absolute_path(self._last_path) if self._last_path else ""
         earlier = replace(side)
         side.phase = Phase.RUNNING
         side.trouble = ""
@@ -232,14 +232,14 @@ class CompareJob(Job):
             if side.total is None:
                 side.total = await reads.count_subtree(side.root)
             side.walk = TreeWalk(reads, side.root, data=True, acls=self._rules.acl, after=resume_after)
-            async for batch in side.walk.batches():
+            async for batch in side.walk.read_batches():
                 side.waits = False
-                side.count(earlier)
+                side.update_counts(earlier)
                 self.increase()
                 for znode in batch:
                     yield znode
                 await asyncio.sleep(0)
-            side.count(earlier)  # includes znodes that were deleted after the last batch
+            side.update_counts(earlier)  # includes znodes that were deleted after the last batch
             side.phase = Phase.DONE
         except Exception as error:
             if isinstance(error, NoNodeError) and resume_after:
@@ -259,7 +259,7 @@ class CompareJob(Job):
         if left is None or right is None:
             self._add_one_sided(path, DifferenceKind.ADDED if left is None else DifferenceKind.REMOVED)
             return
-        if left.trouble or right.trouble:
+        if left.read_error or right.read_error:
             self._add_unreadable(path, left, right)
         elif changes := await self._find_changes(left, right):
             self.counts.changed += 1
@@ -287,10 +287,10 @@ class CompareJob(Job):
 
     def _add_unreadable(self, path: str, left: WalkedZnode, right: WalkedZnode) -> None:
         self.counts.unreadable += 1
-        sides = [name for name, znode in (("left", left), ("right", right)) if znode.trouble]
-        reason = left.trouble or right.trouble
+        sides = [name for name, znode in (("left", left), ("right", right)) if znode.read_error]
+        reason = left.read_error or right.read_error
         self._add_record({"path": path, "what": DifferenceKind.UNREADABLE, "sides": sides, "why": reason})
-        if DENIED in (left.trouble, right.trouble):
+        if DENIED in (left.read_error, right.read_error):
             self._skipped_subtree = path  # its subtree is unknown on at least one side
 
     async def _find_changes(self, left: WalkedZnode, right: WalkedZnode) -> dict[str, Any]:
@@ -310,14 +310,14 @@ class CompareJob(Job):
         if _describe_type(left.stat) != _describe_type(right.stat):
             changes["type"] = {"left": _describe_type(left.stat), "right": _describe_type(right.stat)}
 
-        numbers = {"left": next_sequence_number(left.stat), "right": next_sequence_number(right.stat)}
+        numbers = {"left": compute_next_sequence_number(left.stat), "right": compute_next_sequence_number(right.stat)}
         if numbers["left"] != numbers["right"] and await self._sequence_matters(left, right):
             changes["sequence"] = numbers
         return changes
 
     async def _diff_values(self, left: bytes | None, right: bytes | None) -> Diff | None:
         try:
-            return await run_limited_async(diff, left, right, self._rules.fields)
+            return await run_limited_async(compare_values, left, right, self._rules.fields)
         except Unavailable:
             return Diff("large", note="zkdash couldn't compare the lines just now. Compare again.")
         except Failed:

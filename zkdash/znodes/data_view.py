@@ -27,7 +27,7 @@ from zkdash.znodes.formats import (
     Representation,
     UnpackedLayer,
 )
-from zkdash.znodes.formats.registry import FORMATS, HEX, STORED, body, detect, open_packings
+from zkdash.znodes.formats.registry import FORMATS, HEX, STORED, body, detect, unpack_layers
 from zkdash.znodes.formats.text import CHARSETS, depends_on_charset, is_plain
 
 PAGE_CHARS = 256 * 1024
@@ -38,7 +38,7 @@ MAX_STYLED_PIECES = 5_000
 """The maximum number of styled pieces on a page. Beyond that, invisible characters are still shown, but not styled."""
 HEX_SEARCH = re.compile(r"0x((?:[0-9a-f]{2}\s*)+)", re.IGNORECASE)
 OFFSET_CHARS = 8
-UNMARKED = ""
+NO_STYLE = ""
 INVISIBLE_STYLE = "unseen"
 MATCH_STYLE = "found"
 CURRENT_MATCH_STYLE = "found found--current"
@@ -54,7 +54,7 @@ Charset = enum.StrEnum("Charset", {value.upper(): value for value in ("auto", *C
 Charset.__doc__ = "How text is decoded, as the URL spells it."
 
 
-def for_json(data: bytes | None) -> tuple[str | None, Literal["utf-8", "base64"] | None]:
+def encode_for_json(data: bytes | None) -> tuple[str | None, Literal["utf-8", "base64"] | None]:
     """Return the data and its encoding for the API: UTF-8 as text, otherwise base64; (None, None) without data."""
     if data is None:
         return None, None
@@ -69,7 +69,7 @@ class Span:
     """A part of a line and its style, one of the four constants above or a colour of `syntax.py`."""
 
     text: str
-    look: str = UNMARKED
+    style: str = NO_STYLE
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +118,7 @@ class TextPage:
     matches: TextMatches | None = None
 
     @property
-    def whole(self) -> bool:
+    def is_only_page(self) -> bool:
         """Whether all of the data fits on this page."""
         return self.previous is None and self.next is None
 
@@ -167,7 +167,7 @@ class _Hits:
         )
 
 
-def sheet(body: Lines | Dump, position: TextPosition = TextPosition()) -> TextPage:
+def find_page(body: Lines | Dump, position: TextPosition = TextPosition()) -> TextPage:
     """Return the page that contains the position."""
     if isinstance(body, Lines):
         return _find_text_page(body.text, position)
@@ -283,14 +283,14 @@ def _to_lines(text: str, highlights: list[_Highlight], *, first_line: int, begin
 
 def _to_spans(line: str, highlights: list[_Highlight], style_budget: int) -> tuple[Span, ...]:
     """Split a line at the matches and make invisible characters visible. Up to `style_budget` of these are styled."""
-    end_of_line = _Highlight(len(line), len(line), UNMARKED)
+    end_of_line = _Highlight(len(line), len(line), NO_STYLE)
     spans: list[Span] = []
     offset = 0
     for highlight in (*highlights, end_of_line):
         styled_pieces, styled_chars = split_at_invisible(
             line[offset : highlight.start], max(style_budget - len(spans), 0)
         )
-        spans += [Span(piece.text, INVISIBLE_STYLE if piece.marked else UNMARKED) for piece in styled_pieces]
+        spans += [Span(piece.text, INVISIBLE_STYLE if piece.marked else NO_STYLE) for piece in styled_pieces]
 
         if unstyled := line[offset + styled_chars : highlight.start]:
             spans.append(Span(_make_visible(unstyled)))
@@ -329,8 +329,8 @@ def _find_dump_page(dump: Dump, position: TextPosition) -> TextPage:
 
     style_by_row = _find_row_styles(hits, hit_length=len(needle))
     lines = []
-    for row, text in enumerate(dump.rows(start, end), start // ROW_BYTES):
-        span = Span(text[OFFSET_CHARS + 2 :], style_by_row.get(row, UNMARKED))
+    for row, text in enumerate(dump.format_rows(start, end), start // ROW_BYTES):
+        span = Span(text[OFFSET_CHARS + 2 :], style_by_row.get(row, NO_STYLE))
         lines.append(TextLine(anchor=f"L{row + 1}", label=text[:OFFSET_CHARS], spans=(span,)))
 
     return TextPage(
@@ -380,13 +380,13 @@ class DataView:
 
     kind: str
     size: int
-    opened: tuple[UnpackedLayer, ...] = ()
+    layers: tuple[UnpackedLayer, ...] = ()
     readings: tuple[Representation, ...] = ()
     has_charset: bool = False
     view: str = ""
     note: str = ""
     facts: Facts | None = None
-    sheet: TextPage | None = None
+    page: TextPage | None = None
 
     @property
     def charsets(self) -> tuple[tuple[str, str], ...]:
@@ -397,15 +397,17 @@ class DataView:
         return (("auto", "Automatic"), *choices)
 
 
-async def show_async(data: bytes | None, view: str | None, position: TextPosition, charset: str = "") -> DataView:
+async def build_data_view_async(
+    data: bytes | None, view: str | None, position: TextPosition, charset: str = ""
+) -> DataView:
     """Like `build_data_view`, but in a process with limits if it may take long. Data that exceeds them is shown as a
     hex dump.
     """
     if data is None or _is_quick(data):
-        return show(data, view, position, charset)
+        return build_data_view(data, view, position, charset)
 
     try:
-        data_view, content = await run_limited_async(_decoded, data, view, charset)
+        data_view, content = await run_limited_async(_decode_view, data, view, charset)
     except Failed as error:
         hex_only = Representation(view=HEX.view, title=HEX.title, noun=HEX.noun, guess=Guess(Confidence.CERTAIN))
         data_view = DataView(kind=HEX.noun, size=len(data), readings=(hex_only,), view=HEX.view)
@@ -417,14 +419,14 @@ def _is_quick(data: bytes) -> bool:
     return len(data) < MAX_QUICK_BYTES and data.isascii() and is_plain(data)
 
 
-def show(data: bytes | None, view: str | None, position: TextPosition, charset: str = "") -> DataView:
+def build_data_view(data: bytes | None, view: str | None, position: TextPosition, charset: str = "") -> DataView:
     """Render the part of the data at `position` in the requested view, or in the best one if that isn't available."""
     if data is None:
         return DataView(kind="no value", size=0)
     if not data:
         return DataView(kind="empty value", size=0)
 
-    data_view, content = _decoded(data, view, charset)
+    data_view, content = _decode_view(data, view, charset)
     return _add_body(position, data_view, content)
 
 
@@ -432,17 +434,17 @@ def _add_body(position: TextPosition, data_view: DataView, content: Body) -> Dat
     note = " ".join(filter(None, (data_view.note, content.note)))
     if isinstance(content, Facts):
         return replace(data_view, note=note, facts=content)
-    return replace(data_view, note=note, sheet=sheet(content, position))
+    return replace(data_view, note=note, page=find_page(content, position))
 
 
-def _decoded(data: bytes, view: str | None, charset: str) -> tuple[DataView, Body]:
+def _decode_view(data: bytes, view: str | None, charset: str) -> tuple[DataView, Body]:
     """Return the data in a view, still without a page of it."""
     detected = detect(data, charset)
     chosen_view = _choose_view(detected, view)
     data_view = DataView(
-        kind=detected.chain,
+        kind=detected.description,
         size=len(data),
-        opened=detected.opened,
+        layers=detected.layers,
         readings=detected.readings,
         has_charset=depends_on_charset(detected.content.data),
         view=chosen_view,
@@ -451,31 +453,35 @@ def _decoded(data: bytes, view: str | None, charset: str) -> tuple[DataView, Bod
     return data_view, body(detected, chosen_view)
 
 
-def as_text(data: bytes, view: str | None, charset: str = "") -> str:
+def to_text(data: bytes, view: str | None, charset: str = "") -> str:
     """Return all data as text in the given view, for copying. A hex dump is limited to the first MiB.
 
     This may block.
     """
     try:
-        return _as_text(data, view, charset) if _is_quick(data) else run_limited(_as_text, data, view, charset)
+        return (
+            _decode_to_text(data, view, charset)
+            if _is_quick(data)
+            else run_limited(_decode_to_text, data, view, charset)
+        )
     except Failed:
-        return "\n".join(Dump(data).rows(0, MAX_COPIED_BYTES))
+        return "\n".join(Dump(data).format_rows(0, MAX_COPIED_BYTES))
 
 
-def _as_text(data: bytes, view: str | None, charset: str) -> str:
+def _decode_to_text(data: bytes, view: str | None, charset: str) -> str:
     detected = detect(data, charset)
     content: Body = body(detected, _choose_view(detected, view))
     if isinstance(content, Facts):
         return "".join(f"{row.label}: {row.value}\n" for row in content.rows)
     if isinstance(content, Dump):
-        return "\n".join(content.rows(0, MAX_COPIED_BYTES))
+        return "\n".join(content.format_rows(0, MAX_COPIED_BYTES))
     return content.text
 
 
-def opened(data: bytes) -> bytes:
+def decompress(data: bytes) -> bytes:
     """Return the data, decompressed (within the limits) if it's compressed. This blocks."""
     try:
-        _, content, _ = run_limited(open_packings, data)
+        _, content, _ = run_limited(unpack_layers, data)
     except Failed:
         return data
     return content

@@ -13,7 +13,7 @@ from typing import Any
 
 from zkdash.common.words import count
 from zkdash.znodes.formats import Lines
-from zkdash.znodes.formats.json import is_json, pretty
+from zkdash.znodes.formats.json import indent_json, is_json
 from zkdash.znodes.formats.registry import body, detect
 
 MAX_BYTES = 256 * 1024
@@ -40,7 +40,7 @@ class Diff:
     note: str = ""
 
 
-def diff(left: bytes | None, right: bytes | None, ignored_fields: Collection[str] = ()) -> Diff | None:
+def compare_values(left: bytes | None, right: bytes | None, ignored_fields: Collection[str] = ()) -> Diff | None:
     """Return the diff of two values, or None if they are equal. JSON fields are ignored by name or path (a.b)."""
     if left == right:
         return None
@@ -86,10 +86,10 @@ class _Readable:
 
 def _to_readable(value: bytes) -> _Readable:
     detected = detect(value)
-    plain = detected.content.plain
-    compression_prefix = "".join(f"{layer.name}: " for layer in detected.opened)
+    plain = detected.content.likely_text
+    compression_prefix = "".join(f"{layer.name}: " for layer in detected.layers)
     if plain is not None and is_json(plain):
-        return _Readable(f"{compression_prefix}JSON", text=pretty(plain) or plain, json=plain)
+        return _Readable(f"{compression_prefix}JSON", text=indent_json(plain) or plain, json=plain)
     if plain is not None:
         return _Readable(f"{compression_prefix}text", text=plain)
 
@@ -174,7 +174,7 @@ class Difference:
     more: bool
 
 
-def difference(before: str, after: str) -> Difference:
+def compare_texts(before: str, after: str) -> Difference:
     """Return the line changes from `before` to `after`."""
     old_lines = before.splitlines()
     new_lines = after.splitlines()

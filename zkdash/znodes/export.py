@@ -20,9 +20,9 @@ from urllib.parse import quote
 import orjson
 
 from zkdash.znodes import stat
-from zkdash.znodes.data_view import for_json
+from zkdash.znodes.data_view import encode_for_json
 from zkdash.znodes.jobs import ResultFile
-from zkdash.znodes.masking import masked_by
+from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.stat import hex_id
 from zkdash.znodes.walk import TreeWalk, WalkedZnode
 from zkdash.zookeeper import ClusterUnavailable
@@ -32,7 +32,7 @@ SAFE_IN_FILE_NAMES = " !#$&'()+,-=@[]^_`{}~.;"
 EARLIEST_ZIP_DATE = (1980, 1, 1, 0, 0, 0)
 ZipDate = tuple[int, int, int, int, int, int]
 INDEX_LINES_PER_WRITE = 1000
-MAX_ZIPPED = 200_000
+MAX_ZIPPED_ZNODES = 200_000
 """The maximum number of znodes in a zip file, because its index stays in memory until the end."""
 
 
@@ -50,10 +50,10 @@ async def export(
         async for batch in _read_batches(reads, walk, wait_s):
             if not has_written_header:
                 has_written_header = True
-                yield writer.begin()
-            yield await asyncio.to_thread(writer.nodes, batch)
+                yield writer.write_header()
+            yield await asyncio.to_thread(writer.write_znodes, batch)
         missing = {"denied": walk.denied, "too_large": walk.too_large, "gone": walk.gone}
-        yield await asyncio.to_thread(writer.end, missing)
+        yield await asyncio.to_thread(writer.write_footer, missing)
     finally:
         writer.close()
 
@@ -67,10 +67,10 @@ async def export_known(
     """
     writer = WRITERS[options.format](options)
     try:
-        yield writer.begin()
-        yield await asyncio.to_thread(writer.nodes, znodes)
+        yield writer.write_header()
+        yield await asyncio.to_thread(writer.write_znodes, znodes)
         missing = {"children_of": list(incomplete_parents)} if incomplete_parents else {}
-        yield await asyncio.to_thread(writer.end, missing)
+        yield await asyncio.to_thread(writer.write_footer, missing)
     finally:
         writer.close()
 
@@ -78,7 +78,7 @@ async def export_known(
 async def _read_batches(reads: BulkReads, walk: TreeWalk, wait_s: float) -> AsyncIterator[list[WalkedZnode]]:
     while True:
         try:
-            async for batch in walk.batches():
+            async for batch in walk.read_batches():
                 yield batch
         except ClusterUnavailable:
             if not walk.seen or not await reads.wait_until_connected(wait_s):
@@ -94,17 +94,17 @@ class JsonWriter:
         self._options = options
         self._is_first_batch = True
 
-    def begin(self) -> bytes:
+    def write_header(self) -> bytes:
         header = orjson.dumps({"cluster": self._options.cluster, "path": self._options.path})
         return header.removesuffix(b"}") + b',"znodes":[\n'
 
-    def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
+    def write_znodes(self, batch: Sequence[WalkedZnode]) -> bytes:
         lines = b",\n".join([orjson.dumps(znode_to_record(znode, self._options)) for znode in batch])
         separator = b"" if self._is_first_batch else b",\n"
         self._is_first_batch = False
         return separator + lines
 
-    def end(self, missing: Mapping[str, object]) -> bytes:
+    def write_footer(self, missing: Mapping[str, object]) -> bytes:
         return b'\n],"missing":' + orjson.dumps(missing) + b"}\n"
 
     def close(self) -> None:
@@ -128,13 +128,13 @@ class YamlWriter:
         self._options = options
         self._dump_yaml = partial(yaml.dump, Dumper=Dumper)
 
-    def begin(self) -> bytes:
+    def write_header(self) -> bytes:
         return self._dump({"cluster": self._options.cluster, "path": self._options.path}) + b"znodes:\n"
 
-    def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
+    def write_znodes(self, batch: Sequence[WalkedZnode]) -> bytes:
         return self._dump([znode_to_record(znode, self._options) for znode in batch]) if batch else b""
 
-    def end(self, missing: Mapping[str, object]) -> bytes:
+    def write_footer(self, missing: Mapping[str, object]) -> bytes:
         return self._dump({"missing": missing})
 
     def close(self) -> None:
@@ -154,17 +154,17 @@ class ZipWriter:
         self._zip = zipfile.ZipFile(self._sink, "w", zipfile.ZIP_DEFLATED)
         self._index = ResultFile()
 
-    def begin(self) -> bytes:
+    def write_header(self) -> bytes:
         return b""
 
-    def nodes(self, batch: Sequence[WalkedZnode]) -> bytes:
+    def write_znodes(self, batch: Sequence[WalkedZnode]) -> bytes:
         for znode in batch:
             record = znode_to_record(znode, self._options)
             if not znode.value:
                 self._index.add(record)
                 continue
 
-            name = file_name(znode)
+            name = to_zip_entry_name(znode)
             self._write_file(name, znode.value, _to_zip_date(znode))
             metadata = {key: value for key, value in record.items() if key in ("acl", "stat", "masked")}
             self._index.add({"path": znode.path, "file": name} | metadata)
@@ -176,10 +176,10 @@ class ZipWriter:
         info.external_attr = 0o600 << 16  # the file's permissions
         self._zip.writestr(info, content)
 
-    def end(self, missing: Mapping[str, object]) -> bytes:
+    def write_footer(self, missing: Mapping[str, object]) -> bytes:
         with self._zip.open(zipfile.ZipInfo("znodes.jsonl", EARLIEST_ZIP_DATE), "w", force_zip64=True) as file:
             for start in range(0, len(self._index), INDEX_LINES_PER_WRITE):
-                file.write(self._index.lines(start, INDEX_LINES_PER_WRITE))
+                file.write(self._index.read_lines(start, INDEX_LINES_PER_WRITE))
             file.write(orjson.dumps({"missing": missing}, option=orjson.OPT_APPEND_NEWLINE))
         self._zip.close()
         return self._sink.take()
@@ -208,7 +208,7 @@ class _ByteSink(io.RawIOBase):
         return content
 
 
-def file_name(znode: WalkedZnode) -> str:
+def to_zip_entry_name(znode: WalkedZnode) -> str:
     """Return the name in a zip file: the path, in which characters that some systems don't allow are %-encoded. If the
     znode has children, `/%data` is appended.
     """
@@ -246,7 +246,7 @@ WRITERS: dict[ExportFormat, type[JsonWriter] | type[YamlWriter] | type[ZipWriter
     ExportFormat.YAML: YamlWriter,
     ExportFormat.ZIP: ZipWriter,
 }
-TYPES = {format: f"application/{format}" for format in ExportFormat}
+CONTENT_TYPES = {format: f"application/{format}" for format in ExportFormat}
 
 
 @dataclass(frozen=True, slots=True)
@@ -269,16 +269,16 @@ class ExportOptions:
 def znode_to_record(znode: WalkedZnode, options: ExportOptions) -> dict[str, Any]:
     """Return the exported record of a znode, without password hashes in ACLs."""
     record: dict[str, Any] = {"path": znode.path}
-    if znode.trouble:
-        return record | {"trouble": znode.trouble}
-    record["data"], encoding = for_json(znode.value)
+    if znode.read_error:
+        return record | {"trouble": znode.read_error}
+    record["data"], encoding = encode_for_json(znode.value)
     if encoding == "base64":
         record["encoding"] = encoding
-    if masking_rules := masked_by(znode.value):
+    if masking_rules := list_applied_rules(znode.value):
         record["masked"] = len(masking_rules)
     if options.acl and znode.acls is not None:
         entries = stat.describe_acl(znode.acls)
-        record["acl"] = [{"scheme": entry.scheme, "id": entry.id, "may": list(entry.may)} for entry in entries]
+        record["acl"] = [{"scheme": entry.scheme, "id": entry.id, "may": list(entry.permissions)} for entry in entries]
     if options.stat and znode.stat is not None:
         record["stat"] = znode.stat._asdict() | {"ephemeralOwner": hex_id(znode.stat.ephemeralOwner)}
     return record

@@ -18,7 +18,7 @@ from zkdash.common.paths import to_relative_path
 from zkdash.common.services import Service
 from zkdash.common.tasks import TimedCache
 from zkdash.znodes.reader import ClusterReader
-from zkdash.znodes.stat import is_ephemeral, kind_of
+from zkdash.znodes.stat import describe_kind, is_ephemeral
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.addresses import server_name
 from zkdash.zookeeper.admin import (
@@ -60,7 +60,7 @@ class Holders(Service):
         stat = await cluster.stat(path)
         if stat is None:
             raise NoNodeError
-        kind = kind_of(stat)
+        kind = describe_kind(stat)
         if not is_ephemeral(stat.ephemeralOwner):
             return HolderReport(path=path, kind=kind)
 

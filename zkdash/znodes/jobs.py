@@ -63,8 +63,8 @@ class Job(Version, ABC):
         self.began_at = now_ms()
         self.ended_at: int | None = None
         self.viewers = 0
-        self.unseen = False
-        self.stop_when_left = False
+        self.was_abandoned = False
+        self.stop_after_last_viewer = False
         self._task: asyncio.Task[None] | None = None
         self._restart_after_stop = False
         self.timer: asyncio.TimerHandle | None = None
@@ -95,8 +95,8 @@ class Job(Version, ABC):
             return
         self.phase = Phase.RUNNING
         self.trouble = ""
-        self.unseen = False
-        self.stop_when_left = False
+        self.was_abandoned = False
+        self.stop_after_last_viewer = False
         self.ended_at = None
         self._task = asyncio.get_running_loop().create_task(self._run())
 
@@ -104,7 +104,7 @@ class Job(Version, ABC):
         """Stop the job. If that's for lack of viewers, it continues when somebody opens it again."""
         if self._task is None:
             return
-        self.unseen = for_lack_of_viewers
+        self.was_abandoned = for_lack_of_viewers
         self._restart_after_stop = False
         self._task.cancel()
         await asyncio.wait([self._task])
@@ -127,7 +127,7 @@ class Job(Version, ABC):
             self._restart_after_stop = False
             self.increase()
 
-    async def ended(self) -> None:
+    async def wait_until_ended(self) -> None:
         """Wait until the job has ended."""
         while not self.phase.ended:
             await self.wait_for_change(self.number)
@@ -152,53 +152,53 @@ class Jobs:
         """Return the job for `key`, or None. Its results may be outdated."""
         return self._jobs.get(key)
 
-    def open(self, key: Hashable, create_job: Callable[[], J]) -> J:
+    def find_or_start(self, key: Hashable, create_job: Callable[[], J]) -> J:
         """Return the job for `key`, and start it if necessary. It stops after a short time without viewers."""
         job = self._jobs.get(key)
         if job is None:
             job = self._jobs[key] = create_job()
             job.start()
             self._forget_excess_jobs()
-        elif job.unseen or job.can_recover:
+        elif job.was_abandoned or job.can_recover:
             job.start()
         if not job.viewers:
             self._start_grace_timer(key, job)
         return job  # type: ignore[return-value]  # each key belongs to one type of job
 
-    def join(self, job: Job) -> None:
+    def add_viewer(self, job: Job) -> None:
         """Add a viewer."""
         job.viewers += 1
         self._cancel_timer(job)
 
-    def leave(self, key: Hashable, job: Job) -> None:
+    def remove_viewer(self, key: Hashable, job: Job) -> None:
         """Remove a viewer."""
         job.viewers -= 1
         if job.viewers:
             return
-        if job.stop_when_left:
+        if job.stop_after_last_viewer:
             add_task(self._cleanup_tasks, job.stop())
         self._start_grace_timer(key, job)
 
     @contextlib.contextmanager
     def viewing(self, key: Hashable, create_job: Callable[[], J]) -> Iterator[J]:
         """Open the job for `key`, and count as one of its viewers until the `with` block ends."""
-        job = self.open(key, create_job)
-        self.join(job)
+        job = self.find_or_start(key, create_job)
+        self.add_viewer(job)
         try:
             yield job
         finally:
-            self.leave(key, job)
+            self.remove_viewer(key, job)
 
-    def stop_for_me(self, key: Hashable) -> None:
+    def stop_unless_viewed(self, key: Hashable) -> None:
         """Stop the job for one viewer: it ends once it has no other viewers."""
         job = self._jobs.get(key)
         if job is None:
             return
-        job.stop_when_left = True
+        job.stop_after_last_viewer = True
         if not job.viewers:
             add_task(self._cleanup_tasks, job.stop())
 
-    def again(self, key: Hashable) -> None:
+    def restart_if_ended(self, key: Hashable) -> None:
         """Restart a finished job for all its viewers."""
         job = self._jobs.get(key)
         if job is not None and job.phase.ended:
@@ -207,7 +207,7 @@ class Jobs:
             job.began_at = now_ms()
             job.start()
 
-    def wake(self) -> None:
+    def wake_viewers(self) -> None:
         """Wake up all callers that wait for a change of any job."""
         for job in self._jobs.values():
             job.increase()
@@ -295,7 +295,7 @@ class CompressedCandidate(NamedTuple):
 
 
 @dataclass(slots=True)
-class Part(ReadSubtree):
+class ClusterCrawl(ReadSubtree):
     """A crawl of one cluster that can be continued."""
 
     disconnected: bool = False
@@ -304,18 +304,18 @@ class Part(ReadSubtree):
     hits: int = 0
     unopened: int = 0
     """The number of values that weren't decompressed: the search had reached its limit, or it failed."""
-    rest: Frontier | None = None
+    frontier: Frontier | None = None
     """What remains to be read."""
-    packed: list[CompressedCandidate] = field(default_factory=list)
+    compressed_candidates: list[CompressedCandidate] = field(default_factory=list)
     """What has been read, but not decompressed yet."""
-    before: CrawlProgress = NO_PROGRESS
-    now: CrawlProgress = NO_PROGRESS
+    earlier_progress: CrawlProgress = NO_PROGRESS
+    current_progress: CrawlProgress = NO_PROGRESS
 
     @property
     def progress(self) -> CrawlProgress:
         """The progress, including earlier runs. `total` is the one that was counted first."""
-        earlier = self.before
-        current = self.now
+        earlier = self.earlier_progress
+        current = self.current_progress
         return CrawlProgress(
             znodes=earlier.znodes + current.znodes,
             failed=earlier.failed + current.failed,
@@ -332,7 +332,7 @@ class CrawlJob(Job):
         super().__init__()
         self.root = root
         self._needs_data = data
-        self.parts = tuple(Part(cluster, root) for cluster in clusters)
+        self.parts = tuple(ClusterCrawl(cluster, root) for cluster in clusters)
 
     @property
     def can_recover(self) -> bool:
@@ -341,13 +341,13 @@ class CrawlJob(Job):
         return any(part.disconnected and part.cluster.status.state is State.CONNECTED for part in self.parts)
 
     def reset(self) -> None:
-        self.parts = tuple(Part(part.cluster, part.root) for part in self.parts)
+        self.parts = tuple(ClusterCrawl(part.cluster, part.root) for part in self.parts)
 
-    async def take(self, part: Part, batch: Batch) -> None:
+    async def process_batch(self, part: ClusterCrawl, batch: Batch) -> None:
         """Process a batch."""
         raise NotImplementedError
 
-    async def catch_up(self, part: Part) -> None:
+    async def finish_batch(self, part: ClusterCrawl) -> None:
         """Finish processing a batch that was interrupted when the job stopped."""
 
     async def work(self) -> None:
@@ -362,9 +362,9 @@ class CrawlJob(Job):
         self.phase = Phase.FAILED if failed_parts else Phase.DONE
         self.trouble = "; ".join(f"{part.name}: {part.trouble}" for part in failed_parts)
 
-    async def _crawl_part(self, part: Part) -> None:
-        part.before = part.progress
-        part.now = NO_PROGRESS
+    async def _crawl_part(self, part: ClusterCrawl) -> None:
+        part.earlier_progress = part.progress
+        part.current_progress = NO_PROGRESS
         part.trouble = ""
         part.disconnected = False
         part.waits = part.cluster.is_crawled
@@ -372,17 +372,17 @@ class CrawlJob(Job):
         self.increase()
 
         try:
-            await self.catch_up(part)
-            if part.rest is None:
-                part.rest = part.cluster.frontier(self.root, data=self._needs_data)
+            await self.finish_batch(part)
+            if part.frontier is None:
+                part.frontier = part.cluster.frontier(self.root, data=self._needs_data)
             async with contextlib.aclosing(
-                part.cluster.crawl(self.root, data=self._needs_data, resume=part.rest)
+                part.cluster.crawl(self.root, data=self._needs_data, resume=part.frontier)
             ) as batches:
                 async for batch in batches:
                     await self._on_batch(part, batch)
             part.phase = Phase.DONE
         except CrawlStopped as stop:
-            part.now = stop.progress
+            part.current_progress = stop.progress
             part.phase = Phase.FAILED
             part.trouble = f"{stop.reason}."
             part.disconnected = stop.disconnected
@@ -392,9 +392,9 @@ class CrawlJob(Job):
             part.disconnected = isinstance(error, ClusterUnavailable)
             if not part.progress.znodes:
                 # Start over next time. The counts would reveal whether the znode is hidden or missing.
-                part.rest = None
-                part.before = NO_PROGRESS
-                part.now = NO_PROGRESS
+                part.frontier = None
+                part.earlier_progress = NO_PROGRESS
+                part.current_progress = NO_PROGRESS
         part.waits = False
         self.increase()
 
@@ -406,11 +406,11 @@ class CrawlJob(Job):
             if failed_path == self.root and isinstance(error, NoAuthError):
                 raise NoAuthError
 
-    async def _on_batch(self, part: Part, batch: Batch) -> None:
+    async def _on_batch(self, part: ClusterCrawl, batch: Batch) -> None:
         part.waits = False
         part.phase = Phase.RUNNING
-        is_first_batch = part.now is NO_PROGRESS and part.before == NO_PROGRESS
-        part.now = batch.progress
+        is_first_batch = part.current_progress is NO_PROGRESS and part.earlier_progress == NO_PROGRESS
+        part.current_progress = batch.progress
         if is_first_batch and not batch.paths:
             self._raise_if_root_is_unreadable(batch)
 
@@ -419,7 +419,7 @@ class CrawlJob(Job):
         part.too_large += len(batch.failed) - denied
         if batch.paths:
             part.at = batch.paths[-1]
-            await self.take(part, batch)
+            await self.process_batch(part, batch)
         self.increase()
 
 
@@ -443,7 +443,7 @@ class ResultFile:
         self._file.write(line)
         self._line_offsets.append(self._line_offsets[-1] + len(line))
 
-    def lines(self, start: int, count: int) -> bytes:
+    def read_lines(self, start: int, count: int) -> bytes:
         """Return up to `count` records from position `start` on, as lines of JSON."""
         start_offset = self._line_offsets[min(start, len(self))]
         end_offset = self._line_offsets[min(start + count, len(self))]
@@ -451,9 +451,9 @@ class ResultFile:
         self._file.seek(start_offset)
         return self._file.read(end_offset - start_offset)
 
-    def records(self, start: int, count: int) -> list[dict[str, Any]]:
+    def read_records(self, start: int, count: int) -> list[dict[str, Any]]:
         """Return the same records as `read_lines`, parsed."""
-        return [orjson.loads(line) for line in self.lines(start, count).splitlines()]
+        return [orjson.loads(line) for line in self.read_lines(start, count).splitlines()]
 
     def close(self) -> None:
         """Delete the file."""

@@ -38,7 +38,7 @@ class Sort(enum.StrEnum):
         return self.removeprefix("-")
 
     @property
-    def down(self) -> bool:
+    def is_descending(self) -> bool:
         """Whether the order is descending."""
         return self.startswith("-")
 
@@ -47,12 +47,12 @@ class Sort(enum.StrEnum):
         """Whether sorting requires the stat of every child."""
         return self.column != "name"
 
-    def other_way(self) -> Sort:
+    def reverse_direction(self) -> Sort:
         """Return the reverse sort order for the same column."""
-        return Sort(self.column if self.down else f"-{self}")
+        return Sort(self.column if self.is_descending else f"-{self}")
 
 
-KEYS: dict[str, Callable[[ZnodeStat], int]] = {
+SORT_KEY_BY_COLUMN: dict[str, Callable[[ZnodeStat], int]] = {
     "created": lambda stat: stat.ctime,
     "modified": lambda stat: stat.mtime,
     "size": lambda stat: stat.dataLength,
@@ -87,7 +87,7 @@ class ChildrenQuery:
     skip: int = 0
 
 
-def matcher(query: ChildrenQuery) -> Callable[[str], bool]:
+def compile_filter(query: ChildrenQuery) -> Callable[[str], bool]:
     """Return a function that tests whether a name matches the filter. Raises patterns.BadPattern.
 
     Only prefixes are case-sensitive. The other modes also match the URL encoded in a name, because pages show that URL.

@@ -143,12 +143,12 @@ def _describe_error(error: Exception) -> str:
     return f"Not a regular expression: {message}."
 
 
-def duration_ms(text: str) -> int:
+def parse_duration_ms(text: str) -> int:
     """Parse "90 s", "15min", "2h", "7 d" or "1.5h" to milliseconds. Raises ValueError with the allowed forms."""
     return _parse_amount(text, UNITS_MS, "a number followed by ms, s, min, h, d or w, such as 2h")
 
 
-def size_bytes(text: str) -> int:
+def parse_size_bytes(text: str) -> int:
     """Parse "1000", "10k" or "1.5 MiB" to bytes. Raises ValueError with the allowed forms."""
     return _parse_amount(text, UNITS_BYTES, "a number of bytes, optionally followed by k or M, such as 10k")
 

@@ -17,16 +17,16 @@ ROUNDED_BYTES = 1024
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """A quota limit and its usage in znodes or bytes. Since 3.7, servers refuse writes that exceed a `hard` limit.
+    """A quota limit and its usage in znodes or bytes. Since 3.7, servers refuse writes that exceed a hard limit.
 
-    With `rounded`, the actual usage may be higher than `used`.
+    With `is_rounded`, the actual usage may be higher than `used`.
     """
 
-    what: str
+    unit: str
     used: int
     allowed: int
-    hard: bool
-    rounded: bool = False
+    is_hard: bool
+    is_rounded: bool = False
 
     @property
     def percent(self) -> int:
@@ -36,7 +36,7 @@ class Limit:
     def round_down(self) -> Limit:
         """Return the limit with `used` rounded down to whole KiB. It still shows whether the limit is reached."""
         used = self.used // ROUNDED_BYTES * ROUNDED_BYTES
-        return replace(self, used=max(used, self.allowed) if self.used >= self.allowed else used, rounded=True)
+        return replace(self, used=max(used, self.allowed) if self.used >= self.allowed else used, is_rounded=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ def parse_quota(path: str, limits_value: bytes, stats_value: bytes) -> Quota | N
             continue
         for name in (counter, hard_limit):  # the soft limit has the counter's name
             if allowed.get(name, -1) >= 0:
-                limits.append(Limit(what=unit, used=used[counter], allowed=allowed[name], hard=name == hard_limit))
+                limits.append(Limit(unit=unit, used=used[counter], allowed=allowed[name], is_hard=name == hard_limit))
     return Quota(path, tuple(limits)) if limits else None
 
 
@@ -91,7 +91,7 @@ def _round_if_masked(cluster: ClusterReader, quota: Quota) -> Quota:
     if not cluster.masks(quota.path):
         return quota
     return replace(
-        quota, limits=tuple(limit.round_down() if limit.what == "bytes" else limit for limit in quota.limits)
+        quota, limits=tuple(limit.round_down() if limit.unit == "bytes" else limit for limit in quota.limits)
     )
 
 

@@ -17,8 +17,8 @@ from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL
 
 from zkdash.znodes.masking import mask
-from zkdash.znodes.masking.cache import VALUES, on_masking_thread
-from zkdash.znodes.masking.rules import MaskingRules, rules_of
+from zkdash.znodes.masking.cache import MASKING_CACHE, run_on_masking_thread
+from zkdash.znodes.masking.rules import MaskingRules, compile_rules
 from zkdash.zookeeper import ClusterUnavailable, paths
 from zkdash.zookeeper.addresses import server_name
 from zkdash.zookeeper.bulk_reads import BulkReads, StatsOfPaths, read_stats
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.states import ClusterStatus, Observation, WriteStatus
     from zkdash.zookeeper.watches import Subscription
 
-UNSEEN = ZnodeStat(0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0)
+NAME_ONLY_STAT = ZnodeStat(0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0)
 """The stat of a znode if only its name is visible. It reports one child, so that callers list the children."""
-NOT_YOURS = "access denied"
+ACCESS_DENIED = "access denied"
 MIN_BYTES_FOR_THREAD = 16 * 1024
 MAX_CHECKED_ON_LOOP_BYTES = 512 * 1024
 """Checking this much data for possible secrets takes well below a millisecond."""
@@ -131,7 +131,7 @@ class ClusterReader:
     @cached_property
     def _rules(self) -> MaskingRules | None:
         """The compiled rules; None if nothing is masked. Compiling takes long, so it's only done to read data."""
-        return rules_of(self._masking) if self._masking is not None and self._is_masking else None
+        return compile_rules(self._masking) if self._masking is not None and self._is_masking else None
 
     @cached_property
     def _is_unlimited(self) -> bool:
@@ -157,12 +157,15 @@ class ClusterReader:
     # Reading one znode
 
     async def data(self, path: str) -> tuple[bytes | None, ZnodeStat]:
-        """Return a znode's value with its secrets masked, and its stat; (None, UNSEEN) if only its name is visible."""
+        """Return a znode's value with its secrets masked, and its stat.
+
+        If only its name is visible, that's (None, NAME_ONLY_STAT).
+        """
         await self._require_listed(path)
         if not self.may_see(path):
             if await self._cluster.stat(path) is None:
                 raise NoNodeError
-            return None, UNSEEN
+            return None, NAME_ONLY_STAT
         stored_value, stat = await self._cluster.data(path)
         masked_value = await self.mask(path, stored_value)
         return masked_value, await self._with_visible_child_count(path, with_masked_size(stat, masked_value))
@@ -178,20 +181,20 @@ class ClusterReader:
         """Return a znode's stat, or None if it doesn't exist.
 
         The size of the data is left out if secrets are masked, because it depends on what is masked. If only the name
-        is visible, it's like UNSEEN, and only `children` has the number of children.
+        is visible, it's like NAME_ONLY_STAT, and only `children` has the number of children.
         """
         stat = await self._cluster.stat(path)
         if stat is None or not self.may_list(path):
             return None
         if not self.may_see(path):
-            return UNSEEN._replace(pzxid=stat.pzxid, cversion=stat.cversion, czxid=stat.czxid, mzxid=stat.czxid)
+            return NAME_ONLY_STAT._replace(pzxid=stat.pzxid, cversion=stat.cversion, czxid=stat.czxid, mzxid=stat.czxid)
         return await self._with_visible_child_count(path, self._hide_size(stat))
 
     async def acl(self, path: str) -> tuple[list[ACL], ZnodeStat]:
         """Return a znode's ACL and stat; no ACL if only its name is visible."""
         await self._require_listed(path)
         if not self.may_see(path):
-            return [], UNSEEN
+            return [], NAME_ONLY_STAT
         acls, stat = await self._cluster.acl(path)
         return acls, self._hide_size(stat)
 
@@ -298,7 +301,7 @@ class ClusterReader:
             return value
         if len(value) < MIN_BYTES_FOR_THREAD and not self._rules.may_have_secrets(value):
             return mask(value, path, self._rules)
-        return await VALUES.mask(value, path, self._rules)
+        return await MASKING_CACHE.mask(value, path, self._rules)
 
     async def mask_all(self, paths_and_values: Iterable[tuple[str, bytes | None]]) -> list[bytes | None]:
         """Return the values of many znodes with their secrets masked."""
@@ -311,12 +314,12 @@ class ClusterReader:
         if sum(len(value or b"") for value in values) < MAX_CHECKED_ON_LOOP_BYTES:
             may_be_secret = rules.may_any_have_secrets(rows)
         else:
-            may_be_secret = await on_masking_thread(rules.may_any_have_secrets, rows)
+            may_be_secret = await run_on_masking_thread(rules.may_any_have_secrets, rows)
         if not may_be_secret:
             return values
 
-        rows_by_index = await on_masking_thread(self._select_rows_to_mask, rows)
-        masked_values = await VALUES.mask_all(list(rows_by_index.values()), rules)
+        rows_by_index = await run_on_masking_thread(self._select_rows_to_mask, rows)
+        masked_values = await MASKING_CACHE.mask_all(list(rows_by_index.values()), rules)
         for index, masked_value in zip(rows_by_index, masked_values, strict=True):
             values[index] = masked_value
         return values
@@ -393,7 +396,7 @@ class VisibleBulkReads(BulkReads):
         answers = self._report_hidden_as_missing(znode_paths, await super().data(znode_paths))
         if not self._sees_all:
             answers = [
-                answer if self._may_pass_on(path, answer) else (None, UNSEEN)
+                answer if self._may_pass_on(path, answer) else (None, NAME_ONLY_STAT)
                 for path, answer in zip(znode_paths, answers, strict=True)
             ]
 
@@ -420,7 +423,7 @@ class VisibleBulkReads(BulkReads):
         for index, answer in enumerate(answers):
             if isinstance(answer, tuple):
                 value, stat = answer
-                if stat is not UNSEEN:
+                if stat is not NAME_ONLY_STAT:
                     answers[index] = value, await self._reader._with_visible_child_count(znode_paths[index], stat)
 
     async def acls(self, znode_paths: Sequence[str]) -> Sequence[list[ACL] | Exception]:

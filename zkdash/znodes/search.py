@@ -13,8 +13,8 @@ from kazoo.protocol.states import ZnodeStat
 from zkdash.common.clock import now_ms
 from zkdash.common.worker import Failed, run_limited
 from zkdash.znodes import patterns
-from zkdash.znodes.formats.registry import may_be_packed, open_packings
-from zkdash.znodes.jobs import CompressedCandidate, CrawlJob, Part, ResultFile
+from zkdash.znodes.formats.registry import may_be_packed, unpack_layers
+from zkdash.znodes.jobs import ClusterCrawl, CompressedCandidate, CrawlJob, ResultFile
 from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import hex_id
@@ -25,7 +25,7 @@ from zkdash.zookeeper.protocol import UNSIGNED_64
 FIELDS = ("name", "name_as", "data", "data_as", "case", "owner", "newer", "older", "age", "larger", "smaller", "root")
 EXCERPT_CONTEXT_BYTES = 60
 """How many bytes are shown before and after a match."""
-OPENED_BYTES = 2 * 1024**3
+MAX_DECOMPRESSED_BYTES = 2 * 1024**3
 """How many bytes one search decompresses in total. After that, values are only searched as stored."""
 
 
@@ -54,7 +54,7 @@ class Search:
     root: str = "/"
 
     @property
-    def asks(self) -> bool:
+    def has_criteria(self) -> bool:
         """Whether any search criteria are set."""
         return bool(self.name or self.needs_data)
 
@@ -114,11 +114,11 @@ def parse_search(typed: Mapping[str, str]) -> ParsedSearch:
         data_as=reader.parse("data_as", MatchMode, mode_names) or MatchMode.TEXT,
         case=typed.get("case", "") == "1",
         owner=reader.parse("owner", _parse_session, "a session ID such as 0x1000a2b3c4d0000"),
-        newer=reader.parse("newer", patterns.duration_ms),
-        older=reader.parse("older", patterns.duration_ms),
+        newer=reader.parse("newer", patterns.parse_duration_ms),
+        older=reader.parse("older", patterns.parse_duration_ms),
         age=reader.parse("age", Age, ", ".join(Age)) or Age.MODIFIED,
-        larger=reader.parse("larger", patterns.size_bytes),
-        smaller=reader.parse("smaller", patterns.size_bytes),
+        larger=reader.parse("larger", patterns.parse_size_bytes),
+        smaller=reader.parse("smaller", patterns.parse_size_bytes),
     )
     try:
         search = replace(search, root=paths.from_text(typed.get("root", "").strip() or "/"))
@@ -146,49 +146,49 @@ class Matcher:
         self._since = now_ms - search.newer if search.newer is not None else None
         self._until = now_ms - search.older if search.older is not None else None
 
-    def names(self, znode_paths: list[str]) -> list[int]:
+    def select_by_name(self, znode_paths: list[str]) -> list[int]:
         """Return the indexes of the paths whose name matches. Text with a slash is matched against the whole path."""
         if self._matches_name is None:
             return list(range(len(znode_paths)))
         names = znode_paths if self._matches_whole_path else [path.rpartition("/")[2] for path in znode_paths]
         return [index for index, name in enumerate(names) if self._matches_name(name)]
 
-    def rest(self, value: bytes | None, stat: ZnodeStat) -> dict[str, Any] | None:
+    def match_stored(self, value: bytes | None, stat: ZnodeStat) -> dict[str, Any] | None:
         """Match a znode's data and stat, without decompressing. Returns the details of the match, or None."""
-        details = self.stat(stat)
+        details = self.match_stat(stat)
         if details is None or self._find_in_data is None:
             return details
         span = self._find_in_data(value) if value else None
         if value is None or span is None:
             return None
-        return details | {"excerpt": excerpt(value, *span)}
+        return details | {"excerpt": build_excerpt(value, *span)}
 
-    def may_be_inside(self, value: bytes | None, stat: ZnodeStat) -> bool:
+    def may_match_decompressed(self, value: bytes | None, stat: ZnodeStat) -> bool:
         """Return whether the value may contain a match in compressed data, so that it's worth decompressing."""
         if self._find_in_data is None or not value:
             return False
-        return may_be_packed(value) and self.stat(stat) is not None
+        return may_be_packed(value) and self.match_stat(stat) is not None
 
-    def inside(self, value: bytes, stat: ZnodeStat) -> tuple[dict[str, Any] | None, int]:
+    def match_decompressed(self, value: bytes, stat: ZnodeStat) -> tuple[dict[str, Any] | None, int]:
         """Match a znode's decompressed data and its stat. This may take about 10 ms. Raises Failed.
 
         Returns the details of the match or None, and how many bytes were decompressed.
         """
-        layers, content, _ = run_limited(open_packings, value)
+        layers, content, _ = run_limited(unpack_layers, value)
         decompressed_bytes = sum(layer.size for layer in layers)
         if not layers or self._find_in_data is None:
             return None, decompressed_bytes
 
-        details = self.stat(stat)
+        details = self.match_stat(stat)
         span = self._find_in_data(content)
         if details is None or span is None:
             return None, decompressed_bytes
 
-        details["excerpt"] = excerpt(content, *span)
+        details["excerpt"] = build_excerpt(content, *span)
         details["packed"] = [layer.name for layer in layers]
         return details, decompressed_bytes
 
-    def stat(self, stat: ZnodeStat) -> dict[str, Any] | None:
+    def match_stat(self, stat: ZnodeStat) -> dict[str, Any] | None:
         """Return the details of a match that come from the stat; None if the stat doesn't match."""
         search = self._search
         if search.owner is not None and stat.ephemeralOwner & UNSIGNED_64 != search.owner:
@@ -214,7 +214,7 @@ class Matcher:
         }
 
 
-def excerpt(value: bytes, start: int, end: int) -> dict[str, str]:
+def build_excerpt(value: bytes, start: int, end: int) -> dict[str, str]:
     r"""Return a match with some context. Bytes that aren't UTF-8 are shown as \xNN."""
     end = min(end, start + 4 * EXCERPT_CONTEXT_BYTES)
     context_start = max(0, start - EXCERPT_CONTEXT_BYTES)
@@ -247,52 +247,52 @@ class SearchJob(CrawlJob):
         super().__init__(clusters, search.root, data=search.needs_data)
         self.search = search
         self.hits = ResultFile()
-        self.opened_bytes = 0
+        self.decompressed_bytes = 0
         self._matcher = Matcher(search, self.began_at)
 
     def reset(self) -> None:
         super().reset()
         self.hits.close()
         self.hits = ResultFile()
-        self.opened_bytes = 0
+        self.decompressed_bytes = 0
         self._matcher = Matcher(self.search, now_ms())
 
-    async def take(self, part: Part, batch: Batch) -> None:
+    async def process_batch(self, part: ClusterCrawl, batch: Batch) -> None:
         matcher = self._matcher
-        for index in matcher.names(list(batch.paths)):
+        for index in matcher.select_by_name(list(batch.paths)):
             path = batch.paths[index]
             hit: dict[str, Any] = {"cluster": part.name, "path": path, "children": batch.children[index]}
             if self.search.needs_data:
                 value = batch.data[index]
                 stat = batch.stats[index]
-                details = matcher.rest(value, stat)
+                details = matcher.match_stored(value, stat)
                 if details is None:
-                    if value and matcher.may_be_inside(value, stat):
-                        part.packed.append(CompressedCandidate(hit, value, stat))
+                    if value and matcher.may_match_decompressed(value, stat):
+                        part.compressed_candidates.append(CompressedCandidate(hit, value, stat))
                     continue
                 hit |= details
             self._add_hit(part, hit)
-        await self.catch_up(part)
+        await self.finish_batch(part)
 
-    async def catch_up(self, part: Part) -> None:
-        while part.packed:
-            if self.opened_bytes >= OPENED_BYTES:
-                part.unopened += len(part.packed)
-                part.packed.clear()
+    async def finish_batch(self, part: ClusterCrawl) -> None:
+        while part.compressed_candidates:
+            if self.decompressed_bytes >= MAX_DECOMPRESSED_BYTES:
+                part.unopened += len(part.compressed_candidates)
+                part.compressed_candidates.clear()
                 return
-            hit, value, stat = part.packed[0]
+            hit, value, stat = part.compressed_candidates[0]
             try:
-                details, decompressed_bytes = await asyncio.to_thread(self._matcher.inside, value, stat)
+                details, decompressed_bytes = await asyncio.to_thread(self._matcher.match_decompressed, value, stat)
             except Failed:
                 details = None
                 decompressed_bytes = 0
                 part.unopened += 1  # it may contain a match
-            del part.packed[0]
-            self.opened_bytes += decompressed_bytes
+            del part.compressed_candidates[0]
+            self.decompressed_bytes += decompressed_bytes
             if details is not None:
                 self._add_hit(part, hit | details)
 
-    def _add_hit(self, part: Part, hit: dict[str, Any]) -> None:
+    def _add_hit(self, part: ClusterCrawl, hit: dict[str, Any]) -> None:
         self.hits.add(hit)
         part.hits += 1
 

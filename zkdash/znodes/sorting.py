@@ -17,23 +17,23 @@ from typing import Any, TypeVar
 
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import cancel
-from zkdash.znodes.pages import KEYS, ListingCache, Page, Sort, Version, sort_by_sequence
+from zkdash.znodes.pages import SORT_KEY_BY_COLUMN, ListingCache, Page, Sort, Version, sort_by_sequence
 from zkdash.znodes.reader import ClusterReader, DataAnswer
 from zkdash.zookeeper import paths
 
 T = TypeVar("T")
-PART = 10_000
-SAMPLES = 100
+ITEMS_PER_STEP = 10_000
+SAMPLES_PER_STEP = 100
 """How many samples of each part are used to determine where to split."""
 SORTED_TTL_S = 30.0
 AT_ONCE_S = 1.0
 """How long a page waits for sorting to finish before it shows the progress instead."""
 ABANDON_AFTER_S = 10.0
 """Sorting stops if nobody has asked for its progress for this long."""
-OnSorted = Callable[["Unsorted", tuple[str, ...]], None]
-LATER_S = 0.2
+OnSorted = Callable[["UnsortedChildren", tuple[str, ...]], None]
+SORT_DELAY_S = 0.2
 """How long sorting is delayed, so that it doesn't slow down the first page."""
-AT_ONCE = 150_000
+MAX_NAMES_ON_LOOP = 150_000
 """Selecting the first page of up to this many names takes about 5 ms, no longer than starting a thread."""
 
 
@@ -41,16 +41,18 @@ def sort_in_steps(items: Sequence[T], key: Callable[[T], Any] | None = None) -> 
     """Return the same as `sorted`, but in short steps."""
     # Parts are sorted one by one, and then all are split at the same pivots. The pieces between two pivots make up a
     # bucket of about the size of a part, and the sorted buckets follow each other.
-    if len(items) <= PART:
+    if len(items) <= ITEMS_PER_STEP:
         return sorted(items, key=key)  # type: ignore[type-var,arg-type]  # like sorted, raises if not comparable
 
     sort_key: Callable[[T], Any] = key if key is not None else lambda item: item
-    parts = [sorted(items[start : start + PART], key=sort_key) for start in range(0, len(items), PART)]
+    parts = [
+        sorted(items[start : start + ITEMS_PER_STEP], key=sort_key) for start in range(0, len(items), ITEMS_PER_STEP)
+    ]
 
     sample_keys: list[Any] = []
     for part in parts:
-        sample_keys += map(sort_key, part[:: PART // SAMPLES])
-    pivots = sorted(sample_keys)[SAMPLES::SAMPLES]
+        sample_keys += map(sort_key, part[:: ITEMS_PER_STEP // SAMPLES_PER_STEP])
+    pivots = sorted(sample_keys)[SAMPLES_PER_STEP::SAMPLES_PER_STEP]
 
     boundaries_of_parts = []
     for part in parts:
@@ -68,11 +70,11 @@ def sort_in_steps(items: Sequence[T], key: Callable[[T], Any] | None = None) -> 
 
 
 @dataclass(frozen=True, slots=True)
-class Sorted:
-    """Sorted names. `at` is the time (UTC ms) when zkdash started to read the sort keys."""
+class SortedChildren:
+    """Sorted names. `read_at` is the time (UTC ms) when zkdash started to read the sort keys."""
 
     names: tuple[str, ...]
-    at: int
+    read_at: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,14 +93,14 @@ class Sorting:
     path: str
     names: tuple[str, ...]
     sort: Sort
-    done: int = 0
+    read_count: int = 0
     asked_at: float = field(default_factory=time.monotonic)
 
-    async def run(self) -> Sorted | None:
+    async def run(self) -> SortedChildren | None:
         """Return the sorted names, or None if nobody is waiting for them any more. Raises ClusterUnavailable."""
         reads = self.cluster.bulk()
-        measure = KEYS[self.sort.column]
-        sign = -1 if self.sort.down else 1
+        measure = SORT_KEY_BY_COLUMN[self.sort.column]
+        sign = -1 if self.sort.is_descending else 1
         began = now_ms()
 
         def to_sort_key(answer: DataAnswer) -> int:
@@ -108,21 +110,21 @@ class Sorting:
             return sign * measure(stat)
 
         keys = array("q")
-        while self.done < len(self.names):
+        while self.read_count < len(self.names):
             if time.monotonic() - self.asked_at > ABANDON_AFTER_S:
                 return None
-            batch = self.names[self.done : self.done + reads.size]
+            batch = self.names[self.read_count : self.read_count + reads.size]
             answers = await reads.data([paths.join(self.path, name) for name in batch])
             keys.extend(map(to_sort_key, answers))
-            self.done += len(batch)
-        return Sorted(await asyncio.to_thread(self._sort_names, keys), began)
+            self.read_count += len(batch)
+        return SortedChildren(await asyncio.to_thread(self._sort_names, keys), began)
 
     def _sort_names(self, keys: array[int]) -> tuple[str, ...]:
         """Sort the names by their keys, and by name if the keys are equal."""
         order = sort_in_steps(range(len(keys)), keys.__getitem__)
         names: list[str] = []
-        for start in range(0, len(order), PART):
-            names += map(self.names.__getitem__, order[start : start + PART])
+        for start in range(0, len(order), ITEMS_PER_STEP):
+            names += map(self.names.__getitem__, order[start : start + ITEMS_PER_STEP])
         return tuple(names)
 
 
@@ -132,20 +134,22 @@ class Sorter:
     def __init__(self) -> None:
         self._cache = ListingCache(ttl_s=SORTED_TTL_S)
         self._read_at_by_key: dict[Hashable, int] = {}
-        self._running: dict[Hashable, tuple[Sorting, asyncio.Task[Sorted | None]]] = {}
+        self._running: dict[Hashable, tuple[Sorting, asyncio.Task[SortedChildren | None]]] = {}
 
     async def stop(self) -> None:
         """Cancel all sorting."""
         await cancel(*(task for _, task in self._running.values()))
 
-    async def get(self, key: Hashable, version: Version, sorting: Sorting) -> Sorted | SortingProgress:
+    async def sort_or_report_progress(
+        self, key: Hashable, version: Version, sorting: Sorting
+    ) -> SortedChildren | SortingProgress:
         """Return the sorted names if they are cached or ready soon, otherwise the progress of `sorting`.
 
         Raises ClusterUnavailable.
         """
         cached_names = self._cache.get(key, version)
         if cached_names is not None:
-            return Sorted(cached_names, at=self._read_at_by_key[key])
+            return SortedChildren(cached_names, read_at=self._read_at_by_key[key])
 
         if key not in self._running:
             task = asyncio.create_task(self._sort_and_cache(key, version, sorting))
@@ -156,10 +160,10 @@ class Sorter:
         await asyncio.wait((task,), timeout=AT_ONCE_S)
         result = task.result() if task.done() and not task.cancelled() else None
         if result is None:
-            return SortingProgress(done=running.done, total=len(running.names))
+            return SortingProgress(done=running.read_count, total=len(running.names))
         return result
 
-    async def _sort_and_cache(self, key: Hashable, version: Version, sorting: Sorting) -> Sorted | None:
+    async def _sort_and_cache(self, key: Hashable, version: Version, sorting: Sorting) -> SortedChildren | None:
         try:
             result = await sorting.run()
         finally:
@@ -168,17 +172,17 @@ class Sorter:
         if result is not None:
             self._cache.put(key, version, result.names)
             self._forget_times_of_evicted()
-            self._read_at_by_key[key] = result.at
+            self._read_at_by_key[key] = result.read_at
         return result
 
     def _forget_times_of_evicted(self) -> None:
         self._read_at_by_key = {key: at for key, at in self._read_at_by_key.items() if key in self._cache}
 
 
-class Unsorted:
+class UnsortedChildren:
     """The unsorted children of a znode at a `version`. `on_sorted` is called with this object and the sorted names.
 
-    Sorting runs on a thread, after LATER_S or as soon as somebody needs it.
+    Sorting runs on a thread, after SORT_DELAY_S or as soon as somebody needs it.
     """
 
     def __init__(self, names: Sequence[str], version: Version, on_sorted: OnSorted) -> None:
@@ -186,12 +190,12 @@ class Unsorted:
         self._names = names
         self._on_sorted = on_sorted
         self._task: asyncio.Task[tuple[str, ...]] | None = None
-        self._timer = asyncio.get_running_loop().call_later(LATER_S, self._start_sorting)
+        self._timer = asyncio.get_running_loop().call_later(SORT_DELAY_S, self._start_sorting)
 
-    async def first(self, limit: int) -> Page:
+    async def select_first_page(self, limit: int) -> Page:
         """Return the first page without sorting the rest."""
         total = len(self._names)
-        if total <= AT_ONCE:
+        if total <= MAX_NAMES_ON_LOOP:
             first_names = heapq.nsmallest(limit, self._names)
         else:
             first_names = await asyncio.to_thread(heapq.nsmallest, limit, self._names)
@@ -205,17 +209,17 @@ class Unsorted:
             previous=None,
         )
 
-    async def in_order(self) -> tuple[str, ...]:
+    async def wait_until_sorted(self) -> tuple[str, ...]:
         """Return all names, sorted."""
         return await asyncio.shield(self._start_sorting())
 
-    def let_go(self) -> None:
+    def cancel_delayed_sorting(self) -> None:
         """Cancel sorting if it hasn't started yet."""
         self._timer.cancel()
 
     async def stop(self) -> None:
         """Cancel sorting."""
-        self.let_go()
+        self.cancel_delayed_sorting()
         if self._task is not None:
             await cancel(self._task)
 

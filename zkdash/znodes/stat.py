@@ -29,20 +29,20 @@ def decoded_url(name: str) -> str:
 class AclEntry:
     """An ACL entry that grants `grantee` these `permissions`. `scheme` and `id` are as stored, without secrets."""
 
-    who: str
-    may: tuple[str, ...]
+    grantee: str
+    permissions: tuple[str, ...]
     scheme: str
     id: str
 
     @property
     def sentence(self) -> str:
         """The entry as a sentence, such as "Anyone may read, write and administer"."""
-        if not self.may:
-            return f"{self.who} has no permissions."
-        *others, last = self.may
+        if not self.permissions:
+            return f"{self.grantee} has no permissions."
+        *others, last = self.permissions
         if others:
-            return f"{self.who} may {', '.join(others)} and {last}."
-        return f"{self.who} may {last}."
+            return f"{self.grantee} may {', '.join(others)} and {last}."
+        return f"{self.grantee} may {last}."
 
 
 def describe_acl(acls: Iterable[ACL]) -> tuple[AclEntry, ...]:
@@ -53,7 +53,10 @@ def describe_acl(acls: Iterable[ACL]) -> tuple[AclEntry, ...]:
 def _describe_entry(scheme: str, identity: str, permissions: int) -> AclEntry:
     identity = _remove_secret(scheme, identity)
     return AclEntry(
-        who=_describe_identity(scheme, identity), may=_describe_permissions(permissions), scheme=scheme, id=identity
+        grantee=_describe_identity(scheme, identity),
+        permissions=_describe_permissions(permissions),
+        scheme=scheme,
+        id=identity,
     )
 
 
@@ -105,7 +108,7 @@ class ZnodeSummary:
     kind: str
     sequential: bool
     stat: ZnodeStat | None
-    start: str = ""
+    preview: str = ""
     is_refused: bool = False
 
     @property
@@ -114,7 +117,7 @@ class ZnodeSummary:
         return None if self.stat is None else self.stat.numChildren
 
     @property
-    def marks(self) -> tuple[str, ...]:
+    def kind_labels(self) -> tuple[str, ...]:
         """The properties that are shown as icons."""
         marks = [self.kind] if self.kind else []
         if self.sequential:
@@ -122,9 +125,9 @@ class ZnodeSummary:
         return tuple(marks)
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         """The summary as text: "ephemeral, sequential, 3 children"."""
-        parts = list(self.marks)
+        parts = list(self.kind_labels)
         if self.is_refused:
             parts.append("no access")
         if self.children is not None:
@@ -132,10 +135,10 @@ class ZnodeSummary:
         return ", ".join(parts)
 
 
-def look(name: str, stat: ZnodeStat | None, preview: str = "") -> ZnodeSummary:
+def summarise_znode(name: str, stat: ZnodeStat | None, preview: str = "") -> ZnodeSummary:
     """Summarise a znode from its name, its stat and the start of its data."""
     kind = "ephemeral" if stat is not None and is_ephemeral(stat.ephemeralOwner) else ""
-    return ZnodeSummary(kind=kind, sequential=bool(SEQUENTIAL.search(name)), stat=stat, start=preview)
+    return ZnodeSummary(kind=kind, sequential=bool(SEQUENTIAL.search(name)), stat=stat, preview=preview)
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,12 +150,12 @@ class Zxid:
     counter: int
 
 
-def kind_of(stat: ZnodeStat) -> str:
+def describe_kind(stat: ZnodeStat) -> str:
     """Return whether a znode is persistent or ephemeral, in words."""
     return "ephemeral: lives as long as its session" if is_ephemeral(stat.ephemeralOwner) else "persistent"
 
 
-def next_sequence_number(stat: ZnodeStat) -> int:
+def compute_next_sequence_number(stat: ZnodeStat) -> int:
     """Return the number of a znode's next sequential child: how many children of any kind have been created in it.
 
     `cversion` counts both creations and deletions, and overflows.
@@ -161,7 +164,7 @@ def next_sequence_number(stat: ZnodeStat) -> int:
     return twice_created % (1 << 32) // 2
 
 
-def zxid(value: int) -> Zxid:
+def split_zxid(value: int) -> Zxid:
     """Split a transaction ID, which is a signed number in ZooKeeper's protocol."""
     unsigned = value & UNSIGNED_64
     return Zxid(hex=f"0x{unsigned:x}", epoch=unsigned >> 32, counter=unsigned & 0xFFFF_FFFF)

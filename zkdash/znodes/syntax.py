@@ -9,7 +9,7 @@ from functools import lru_cache
 from itertools import groupby
 
 from zkdash.common.worker import Failed, Unavailable, run_limited
-from zkdash.znodes.data_view import UNMARKED, DataView, Span, TextLine
+from zkdash.znodes.data_view import NO_STYLE, DataView, Span, TextLine
 
 LEXERS = {"json": "json", "msgpack": "json", "cbor": "json", "yaml": "yaml", "xml": "xml", "properties": "properties"}
 """The name of Pygments' lexer for each view that has colours."""
@@ -35,35 +35,35 @@ MAX_QUICK_JSON_CHARS = 2048
 async def add_colours(view: DataView) -> DataView:
     """Return the data with syntax colours; without them if its format has none, or a limit is exceeded."""
     lexer = LEXERS.get(view.view)
-    if lexer is None or view.sheet is None:
+    if lexer is None or view.page is None:
         return view
-    lines = view.sheet.lines
+    lines = view.page.lines
     length = sum(len(span.text) for line in lines for span in line.spans)
     if length > MAX_CHARS:
         return view
 
     if lexer == "json" and length <= MAX_QUICK_JSON_CHARS:
-        lines = coloured(lines, lexer)
+        lines = colour_lines(lines, lexer)
     else:
         try:
             lines = await asyncio.to_thread(_colour_within_limits, lines, lexer)
         except Unavailable:
             return view
-    return replace(view, sheet=replace(view.sheet, lines=lines))
+    return replace(view, page=replace(view.page, lines=lines))
 
 
 @lru_cache(16)
 def _colour_within_limits(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
     """Colour the lines in a limited process. Cached, because an open page is rendered every few seconds."""
     try:
-        return run_limited(coloured, lines, lexer)
+        return run_limited(colour_lines, lines, lexer)
     except Unavailable:
         raise
     except Failed:
         return lines
 
 
-def coloured(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
+def colour_lines(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
     """Return the lines with colours. Matches and invisible characters keep their own style."""
     text = "".join("".join(span.text for span in line.spans) + "\n" for line in lines)
     styles = _find_character_styles(text, lexer)
@@ -74,7 +74,7 @@ def coloured(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
         spans: list[Span] = []
         for span in line.spans:
             end = start + len(span.text)
-            spans += _split_by_style(span.text, styles[start:end]) if span.look == UNMARKED else [span]
+            spans += _split_by_style(span.text, styles[start:end]) if span.style == NO_STYLE else [span]
             start = end
         coloured_lines.append(replace(line, spans=tuple(spans)))
         start += len("\n")
@@ -85,7 +85,7 @@ def coloured(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...]:
 def _find_character_styles(text: str, lexer: str) -> list[str]:
     from pygments.lexers import get_lexer_by_name  # not needed until somebody styles at data
 
-    styles = [UNMARKED] * len(text)
+    styles = [NO_STYLE] * len(text)
     for start, token_type, token in get_lexer_by_name(lexer).get_tokens_unprocessed(text):
         styles[start : start + len(token)] = [_find_token_style(token_type)] * len(token)
     return styles
@@ -93,7 +93,7 @@ def _find_character_styles(text: str, lexer: str) -> list[str]:
 
 @lru_cache(256)
 def _find_token_style(token_type: object) -> str:
-    return next((style for prefix, style in STYLE_BY_TOKEN_PREFIX if str(token_type).startswith(prefix)), UNMARKED)
+    return next((style for prefix, style in STYLE_BY_TOKEN_PREFIX if str(token_type).startswith(prefix)), NO_STYLE)
 
 
 def _split_by_style(text: str, styles: Sequence[str]) -> list[Span]:

@@ -1,7 +1,7 @@
 """The space used by a subtree.
 
 A crawl visits znodes in no particular order, so the totals of each child are kept until it ends. If there are more
-than KEPT, the smallest are combined, starting with leaf znodes.
+than MAX_TRACKED_CHILDREN, the smallest are combined, starting with leaf znodes.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from operator import itemgetter
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.bus import Topic
-from zkdash.znodes.jobs import CrawlJob, Part, Phase
+from zkdash.znodes.jobs import ClusterCrawl, CrawlJob, Phase
 from zkdash.znodes.reader import ClusterReader
-from zkdash.znodes.stat import SEQUENTIAL, is_ephemeral, next_sequence_number
+from zkdash.znodes.stat import SEQUENTIAL, compute_next_sequence_number, is_ephemeral
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.crawl import Batch
 
-KEPT = 20_000
+MAX_TRACKED_CHILDREN = 20_000
 MAX_LISTED_CHILDREN = 100
 MIN_CROWDED_CHILDREN = 3_000
 MIN_CROWDED_CREATIONS = 1 << 30
@@ -68,7 +68,7 @@ class UsageJob(CrawlJob):
     def close(self) -> None:
         """Do nothing."""
 
-    async def take(self, part: Part, batch: Batch) -> None:
+    async def process_batch(self, part: ClusterCrawl, batch: Batch) -> None:
         usage = self.usage
         for path, stat in zip(batch.paths, batch.stats, strict=True):
             usage.see(
@@ -82,13 +82,13 @@ class UsageJob(CrawlJob):
             for part in self.parts:
                 self._publish(part)
 
-    def _publish(self, part: Part) -> None:
+    def _publish(self, part: ClusterCrawl) -> None:
         counted = CountedSubtree(
             cluster=part.cluster.name,
             root=self.root,
             crowded=tuple(self.usage.crowded.values()),
             is_seen=partial(_can_see_all_children, part.cluster),
-            largest={path: size for size, path in self.usage.data.sorted()},
+            largest={path: size for size, path in self.usage.data_ranking.list_largest_first()},
             is_whole=self.root == "/" and part.cluster.may_see_all(),
             unread=part.denied + part.too_large,
         )
@@ -141,21 +141,21 @@ def _sort_ranking(ranking: Iterable[tuple[int, str]]) -> list[tuple[int, str]]:
     return sorted(by_path, key=itemgetter(0), reverse=True)
 
 
-class Top:
+class Ranking:
     """Keeps the largest numbers and their paths."""
 
     def __init__(self, size: int = RANKING_SIZE) -> None:
         self._size = size
         self._heap: list[tuple[int, str]] = []
 
-    def see(self, number: int, path: str) -> None:
+    def add(self, number: int, path: str) -> None:
         """Add a number if it's among the largest so far."""
         if len(self._heap) < self._size:
             heapq.heappush(self._heap, (number, path))
         elif number > self._heap[0][0]:
             heapq.heapreplace(self._heap, (number, path))
 
-    def sorted(self) -> list[tuple[int, str]]:
+    def list_largest_first(self) -> list[tuple[int, str]]:
         """Return (number, path), largest first, and sorted by path if numbers are equal."""
         return _sort_ranking(self._heap)
 
@@ -169,8 +169,8 @@ class Usage:
     own_bytes: int = 0
     others: SubtreeTotals = field(init=False)
     others_count: int = 0
-    data: Top = field(default_factory=Top)
-    children: Top = field(default_factory=Top)
+    data_ranking: Ranking = field(default_factory=Ranking)
+    children_ranking: Ranking = field(default_factory=Ranking)
     crowded: dict[str, CrowdedParent] = field(default_factory=dict)
     _totals_by_child: dict[str, SubtreeTotals] = field(default_factory=dict)
     _ephemerals_by_parent: dict[str, int] = field(default_factory=dict)
@@ -185,9 +185,9 @@ class Usage:
         self.total.bytes += size
         self.total.ephemerals += ephemeral
         if size:
-            self.data.see(size, path)
+            self.data_ranking.add(size, path)
         if children:
-            self.children.see(children, path)
+            self.children_ranking.add(children, path)
         if ephemeral:
             self._count_ephemeral(paths.parent(path) or "/")
 
@@ -207,7 +207,7 @@ class Usage:
         subtree.ephemerals += ephemeral
         if name_end < 0:  # it's the child itself
             subtree.has_children = children > 0
-        if len(self._totals_by_child) > KEPT:
+        if len(self._totals_by_child) > MAX_TRACKED_CHILDREN:
             self._combine_smaller_half()
 
     def track_crowding(self, path: str, stat: ZnodeStat) -> None:
@@ -218,11 +218,11 @@ class Usage:
             parent.numbered |= SEQUENTIAL.search(name) is not None
             parent.newest_at = max(parent.newest_at, stat.ctime)
 
-        next_number = next_sequence_number(stat)
+        next_number = compute_next_sequence_number(stat)
         if stat.numChildren >= MIN_CROWDED_CHILDREN or next_number >= MIN_CROWDED_CREATIONS:
             self.crowded[path] = CrowdedParent(path, next_number, stat.ctime)
 
-    def largest(self, unit: str = "bytes") -> list[SubtreeTotals]:
+    def find_largest_children(self, unit: str = "bytes") -> list[SubtreeTotals]:
         """Return up to MAX_LISTED_CHILDREN of the largest children by "bytes", "znodes" or "ephemerals"."""
         return heapq.nsmallest(
             MAX_LISTED_CHILDREN,
@@ -230,7 +230,7 @@ class Usage:
             key=lambda subtree: (-getattr(subtree, unit), subtree.name),
         )
 
-    def rest(self, listed_children: Iterable[SubtreeTotals]) -> SubtreeTotals:
+    def sum_other_children(self, listed_children: Iterable[SubtreeTotals]) -> SubtreeTotals:
         """Return the combined totals of all children that aren't in `listed_children`, without the root's own data."""
         total = self.total
         rest = SubtreeTotals("", max(total.znodes - 1, 0), total.bytes - self.own_bytes, total.ephemerals)
@@ -241,11 +241,11 @@ class Usage:
         return rest
 
     @property
-    def number(self) -> int:
+    def child_count(self) -> int:
         """The number of children counted. Combined children may be counted more than once."""
         return len(self._totals_by_child) + self.others_count
 
-    def most_ephemerals(self) -> list[tuple[int, str]]:
+    def rank_parents_by_ephemerals(self) -> list[tuple[int, str]]:
         """Return the parents with the largest numbers of ephemeral znodes: (number, parent path)."""
         ranking = [(count, parent) for parent, count in self._ephemerals_by_parent.items()]
         return _sort_ranking(ranking)[:RANKING_SIZE]
@@ -253,8 +253,8 @@ class Usage:
     def _count_ephemeral(self, parent: str) -> None:
         counts = self._ephemerals_by_parent
         counts[parent] = counts.get(parent, 0) + 1
-        if len(counts) > KEPT:
-            larger_half = heapq.nlargest(KEPT // 2, counts, key=counts.__getitem__)
+        if len(counts) > MAX_TRACKED_CHILDREN:
+            larger_half = heapq.nlargest(MAX_TRACKED_CHILDREN // 2, counts, key=counts.__getitem__)
             self._ephemerals_by_parent = {path: counts[path] for path in larger_half}
 
     def _combine_smaller_half(self) -> None:
@@ -263,7 +263,7 @@ class Usage:
             self._totals_by_child.values(),
             key=lambda subtree: (subtree.has_children, max(subtree.bytes, subtree.znodes)),
         )
-        for subtree in smallest_first[: KEPT // 2]:
+        for subtree in smallest_first[: MAX_TRACKED_CHILDREN // 2]:
             self.others.add(subtree)
             self.others_count += 1
             del self._totals_by_child[subtree.name]

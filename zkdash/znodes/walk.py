@@ -17,14 +17,14 @@ from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL
 
 from zkdash.znodes import sorting
-from zkdash.znodes.reader import NOT_YOURS, UNSEEN
+from zkdash.znodes.reader import ACCESS_DENIED, NAME_ONLY_STAT
 from zkdash.zookeeper import ReplyTooLarge, paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 
 DENIED = "no read permission"
 MAX_ENTRIES_AHEAD = 2000
 """How many znodes may be read ahead."""
-AHEAD_BYTES = 4 << 20
+MAX_BYTES_AHEAD = 4 << 20
 """Once this much data has been read ahead, only the znode that is needed next is read."""
 MAX_BATCH_BYTES = 1 << 20
 """A batch ends as soon as its data reaches this size."""
@@ -40,7 +40,7 @@ class WalkedZnode:
     value: bytes | None = None
     stat: ZnodeStat | None = None
     acls: list[ACL] | None = None
-    trouble: str = ""
+    read_error: str = ""
 
 
 @dataclass(slots=True, eq=False)
@@ -60,7 +60,7 @@ class _Entry:
 
 
 async def _sort_names(names: list[str]) -> list[str]:
-    if len(names) <= sorting.PART:
+    if len(names) <= sorting.ITEMS_PER_STEP:
         return sorted(names)
     return await asyncio.to_thread(sorting.sort_in_steps, names)
 
@@ -86,7 +86,7 @@ class TreeWalk:
         self.too_large = 0
         self.gone = 0
 
-    async def batches(self) -> AsyncIterator[list[WalkedZnode]]:
+    async def read_batches(self) -> AsyncIterator[list[WalkedZnode]]:
         """Yield the znodes in order. Raises ClusterUnavailable, and for the root also NoNodeError and NoAuthError.
 
         After ClusterUnavailable, calling it again continues where it stopped.
@@ -101,7 +101,7 @@ class TreeWalk:
             if self.seen:
                 return  # it was deleted while the cluster wasn't available
             raise NoNodeError
-        if root_entry.znode.trouble == DENIED:
+        if root_entry.znode.read_error == DENIED:
             raise NoAuthError
 
         while stack:
@@ -139,15 +139,15 @@ class TreeWalk:
     def _count_returned(self, znode: WalkedZnode) -> None:
         self.seen += 1
         self.at = znode.path
-        if znode.trouble == DENIED:
+        if znode.read_error == DENIED:
             self.denied += 1
-        elif znode.trouble and znode.trouble != NOT_YOURS:
+        elif znode.read_error and znode.read_error != ACCESS_DENIED:
             self.too_large += 1
 
     def _find_next_to_read(self, stack: Sequence[_Entry]) -> Iterator[_Entry]:
         """Yield as many entries as one request can read, in the order in which they are needed."""
         remaining = 1
-        if self._bytes_ahead < AHEAD_BYTES:
+        if self._bytes_ahead < MAX_BYTES_AHEAD:
             remaining = max(1, min(self._reads.size, MAX_ENTRIES_AHEAD - self._entries_ahead))
 
         for ancestor in reversed(stack):
@@ -195,8 +195,8 @@ class TreeWalk:
             value, entry.znode.stat = answer
             entry.znode.value = value
             self._bytes_ahead += len(value or b"")
-            if entry.znode.stat is UNSEEN:
-                entry.znode.trouble = NOT_YOURS
+            if entry.znode.stat is NAME_ONLY_STAT:
+                entry.znode.read_error = ACCESS_DENIED
             if not entry.znode.stat.numChildren:
                 entry.child_names = []
 
@@ -236,8 +236,8 @@ class TreeWalk:
                 entry.is_deleted = True
             self.gone += 1
         elif isinstance(error, NoAuthError):
-            entry.znode.trouble = DENIED
+            entry.znode.read_error = DENIED
         elif isinstance(error, ReplyTooLarge):
-            entry.znode.trouble = f"{error}"
+            entry.znode.read_error = f"{error}"
         else:
             raise error

@@ -87,14 +87,14 @@ def test_a_long_value_is_kept_as_its_beginning_and_a_hash() -> None:
         Change("prod", "/a", Operation.SET, 1, **value_to_columns(value))
         for value in (b"x" * MAX_VALUE_BYTES, b"x" * (MAX_VALUE_BYTES + 1), None)
     )
-    assert whole.is_whole
-    assert (long.is_whole, long.size, len(long.value or b""), len(long.hash)) == (
+    assert whole.is_value_complete
+    assert (long.is_value_complete, long.size, len(long.value or b""), len(long.hash)) == (
         False,
         MAX_VALUE_BYTES + 1,
         MAX_VALUE_BYTES,
         64,
     )
-    assert (none.has_value, none.value) == (True, None)
+    assert (none.was_value_recorded, none.value) == (True, None)
 
 
 def test_change_is_unchanged_after_storing() -> None:
@@ -117,26 +117,26 @@ def test_ephemeral_znode_was_created_by_its_owner(now: ReadZnode, session: int |
 
 def test_flood_ends_after_a_minute() -> None:
     flood = RateLimit(2)
-    assert [flood.passes("/a", 0) for _ in range(3)] == [True, True, False]
-    assert flood.passes("/b", 0)
-    assert flood.passes("/a", 60_000)
+    assert [flood.try_acquire("/a", 0) for _ in range(3)] == [True, True, False]
+    assert flood.try_acquire("/b", 0)
+    assert flood.try_acquire("/a", 60_000)
 
 
 def test_new_children_beyond_the_limit_wait_for_the_sample_or_are_counted() -> None:
     sample: FrequentChanges[str] = FrequentChanges()
-    assert not any(sample.create(f"/a/{number}", "", 5) for number in range(MAX_CHILDREN_PER_MINUTE))
+    assert not any(sample.try_hold_creation(f"/a/{number}", "", 5) for number in range(MAX_CHILDREN_PER_MINUTE))
     assert sample.due_at == math.inf
-    assert sample.create("/a/stays", "kept", 6)
-    assert sample.create("/a/goes", "", 7)
-    assert sample.delete("/a/goes", was_recorded=False)
-    assert not sample.delete("/a/1", was_recorded=True)
-    assert sample.held == {"/a/stays": "kept"}
-    (counted,) = sample.counted.changes("prod", 9)
+    assert sample.try_hold_creation("/a/stays", "kept", 6)
+    assert sample.try_hold_creation("/a/goes", "", 7)
+    assert sample.try_count_deletion("/a/goes", was_recorded=False)
+    assert not sample.try_count_deletion("/a/1", was_recorded=True)
+    assert sample.held_by_path == {"/a/stays": "kept"}
+    (counted,) = sample.child_counts.to_changes("prod", 9)
     assert (counted.path, counted.operation, counted.writes, counted.since) == ("/a", "children", 1, 6)
     assert sample.due_at < math.inf
     following = sample.start_next()
-    assert following.held == {}
-    assert following.create("/a/next", "", 8)
+    assert following.held_by_path == {}
+    assert following.try_hold_creation("/a/next", "", 8)
 
 
 async def test_busy_client_is_found_by_a_transaction_that_is_asked_for_later(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -151,9 +151,9 @@ async def test_busy_client_is_found_by_a_transaction_that_is_asked_for_later(mon
         )
 
     monkeypatch.setattr(writers, "_list_connections", ask)
-    assert await writers.find({5, 6}) == {}
-    assert {zxid: one.session for zxid, one in (await writers.find({7, 8})).items()} == {7: 0x1B}
-    assert {zxid: one.session for zxid, one in (await writers.find({9})).items()} == {9: 0x1B}
+    assert await writers.find_by_zxid({5, 6}) == {}
+    assert {zxid: one.session for zxid, one in (await writers.find_by_zxid({7, 8})).items()} == {7: 0x1B}
+    assert {zxid: one.session for zxid, one in (await writers.find_by_zxid({9})).items()} == {9: 0x1B}
 
 
 def test_last_deleted_child_is_found_by_parent() -> None:

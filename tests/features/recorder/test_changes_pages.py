@@ -120,7 +120,11 @@ async def test_people_with_partial_access_see_changes_without_clients(site: Site
     assert container is not None
     listed = await read_changes(site.find(RECORDER), container, ChangesQuery("prod"))
     assert [one.change.path for one in listed.changes] == ["/mine/a"]
-    assert (listed.clients, listed.changes[0].change.client, listed.changes[0].change.session) == (False, "", None)
+    assert (listed.may_see_clients, listed.changes[0].change.client, listed.changes[0].change.session) == (
+        False,
+        "",
+        None,
+    )
     assert b"sesame" not in (listed.changes[0].change.value or b"")
 
 
@@ -151,7 +155,7 @@ async def test_a_recorder_that_fails_is_named_wherever_its_changes_are_expected(
     caplog.set_level("INFO")
     site.add(config_of("fails", record=("/config",)))
     recorder = site.find(RECORDER)._running["fails"].recorders[0]
-    recorder.trouble = "zkdash may not read /config."
+    recorder.problem = "zkdash may not read /config."
     for _ in range(3):
         site.bus.PubSub.publish("Application.tick!")
     listed = await site.text("/clusters/fails/changes")
@@ -162,7 +166,7 @@ async def test_a_recorder_that_fails_is_named_wherever_its_changes_are_expected(
     assert ("may not read /config" in restored, "name it in the option record" in restored) == (True, False)
     assert "may not read /config" in await site.text("/clusters/fails")
     assert 'zkdash_recorder_trouble{cluster="fails"} 1.0' in await site.text("/metrics")
-    recorder.trouble = ""
+    recorder.problem = ""
     site.bus.PubSub.publish("Application.tick!")
     assert [one.message for one in caplog.records if one.name == "zkdash.recorder.service"] == [
         "Not all changes of znodes are recorded.",
@@ -208,15 +212,15 @@ async def test_pruned_changes_move_the_start_of_the_list(site: Site) -> None:
     day = 86_400_000
     await record(site, change("/a", Operation.SEEN, b"1", NOW - 99 * day))
     await record(site, change("/a", Operation.SET, b"2", NOW - 98 * day), change("/a", Operation.SET, b"3", NOW - 5000))
-    await site.find(RECORDER).tidy()
-    found = await site.find(RECORDER).find("prod", path="/a")
+    await site.find(RECORDER).apply_retention()
+    found = await site.find(RECORDER).find_changes("prod", path="/a")
     assert [one.value for one in found] == [b"3", b"2"]
     site.platform.config = replace(site.platform.config, store=replace(site.platform.config.store, record_bytes=300))
-    await site.find(RECORDER).tidy()
-    assert [one.value for one in await site.find(RECORDER).find("prod", path="/a")] == [b"3"]
+    await site.find(RECORDER).apply_retention()
+    assert [one.value for one in await site.find(RECORDER).find_changes("prod", path="/a")] == [b"3"]
     assert "Nothing is recorded before" in await site.find(RECORDER).unknown_at("prod", "/", NOW - 6000)
     assert await site.find(RECORDER).unknown_at("prod", "/", NOW) == ""
-    await site.find(RECORDER).tidy()
+    await site.find(RECORDER).apply_retention()
 
 
 async def test_a_parent_whose_children_were_counted_keeps_its_last_state(site: Site) -> None:
@@ -226,8 +230,8 @@ async def test_a_parent_whose_children_were_counted_keeps_its_last_state(site: S
         ("/a", b"1")
     ]
     async with site.platform.store.begin() as connection:
-        assert await queries.prune(connection, NOW, 100) == 1  # removes the record of the number of children
-        assert [row["path"] for row in await queries.find_existing(connection, "prod", "/a")] == ["/a"]
+        assert await queries.prune_changes(connection, NOW, 100) == 1  # removes the record of the number of children
+        assert [row["path"] for row in await queries.find_existing_znodes(connection, "prod", "/a")] == ["/a"]
 
 
 async def test_past_with_only_counted_children_is_marked_incomplete(site: Site) -> None:
@@ -251,7 +255,7 @@ async def test_past_with_only_counted_children_is_marked_incomplete(site: Site) 
     await record(site, change("/a", Operation.CHILDREN, at=NOW - 6000, writes=200))
     assert [await incomplete(ago) for ago in (6500, 5500, 500)] == [False, True, True]
     async with site.platform.store.begin() as connection:
-        assert await queries.prune(connection, NOW, 100) == 1
+        assert await queries.prune_changes(connection, NOW, 100) == 1
     assert await incomplete(500)
     await record(site, change("/a", Operation.DELETE, at=NOW - 400))
     assert [await incomplete(ago) for ago in (500, 300)] == [True, False]

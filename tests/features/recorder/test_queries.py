@@ -21,10 +21,10 @@ async def test_changes_are_found_by_subtree_and_recorded_once(store: Store) -> N
         async with store.begin() as connection:
             await queries.add(connection, [change_to_row(one) for one in made])
     async with store.connect() as connection:
-        stored = [change_from_row(row) for row in await queries.find(connection, "prod", path="/a", limit=9)]
+        stored = [change_from_row(row) for row in await queries.find_changes(connection, "prod", path="/a", limit=9)]
         before = await queries.find_previous(connection, [one.id for one in stored])
         then = await queries.find_last_changes(connection, "prod", below="/a", at=8)
-        known = await queries.find_existing(connection, "prod", "/")
+        known = await queries.find_existing_znodes(connection, "prod", "/")
         size = await queries.estimate_size(connection)
     assert [(one.path, str(one.operation)) for one in stored] == [
         ("/a/b", "delete"), ("/a", "set"), ("/a/b", "create"), ("/a", "set"),
@@ -42,11 +42,11 @@ async def test_pruning_moves_the_start_of_the_recording(store: Store) -> None:
         await queries.close_gaps(connection, "prod", "/", 1)
         rows = [change_to_row(change("/a", Operation.SET, at, b"x", at)) for at in (2, 4, 6)]
         await queries.add(connection, rows)
-        assert await queries.prune(connection, 5, 10) == 1
-        (gap,) = await queries.gaps(connection, "prod", 0, 10)
+        assert await queries.prune_changes(connection, 5, 10) == 1
+        (gap,) = await queries.find_gaps(connection, "prod", 0, 10)
         assert (gap["since"], gap["until"]) == (0, 4)
-        assert await queries.forget_values(connection, 10) == 2
-        assert await queries.forget_values(connection, 10) == 0
+        assert await queries.delete_oldest_values(connection, 10) == 2
+        assert await queries.delete_oldest_values(connection, 10) == 0
 
 
 async def test_children_that_were_only_counted_are_unknown_until_their_parent_is_read_again(store: Store) -> None:
@@ -65,5 +65,5 @@ async def test_children_that_were_only_counted_are_unknown_until_their_parent_is
             await queries.open_gap(connection, "prod", path, 15)
             await queries.close_gaps(connection, "prod", path, until)
         assert await counted("/", 29, 30) == [["/a/b"], []]
-        assert await queries.prune(connection, 50, 10) == 1
+        assert await queries.prune_changes(connection, 50, 10) == 1
         assert await counted("/", 4, 29) == [[], ["/a/b"]]

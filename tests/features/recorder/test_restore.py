@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.features.recorder.restore import change_commands, compare, past_znodes, python_script, shell_script
+from zkdash.features.recorder.restore import build_change_commands, compare, past_znodes, python_script, shell_script
 
 
 def change(id: int, path: str, value: bytes | None = b"old", **more: object) -> Change:
@@ -53,7 +53,7 @@ def test_a_parent_whose_data_is_lost_is_created_for_its_children() -> None:
     masked = "password=••••••".encode()
     then = [change(1, "/a", masked), change(2, "/a/b"), change(3, "/a/b/c", masked), change(4, "/kept", masked)]
     differences = compare([*then, change(5, "/kept/d")], [change(6, "/kept", b"new")])
-    assert {one.path: (one.obstacle, one.without_data) for one in differences} == {
+    assert {one.path: (one.obstacle, one.no_data_reason) for one in differences} == {
         "/a": ("", "parts of its data are masked"),
         "/a/b": ("", ""),
         "/a/b/c": ("parts of its data are masked", ""),
@@ -71,7 +71,7 @@ def test_a_parent_whose_data_is_lost_is_created_for_its_children() -> None:
 def test_a_parent_that_was_only_counted_is_created_for_its_children() -> None:
     then = [change(1, "/top/a"), change(2, "/top/a/counted/b/c"), gone(3, "/top/a/gone")]
     differences = compare(then, [gone(4, "/top/a"), gone(5, "/top/a/counted/b/c")])
-    assert [(one.path, one.obstacle, one.without_data) for one in differences] == [
+    assert [(one.path, one.obstacle, one.no_data_reason) for one in differences] == [
         ("/top/a", "", ""),
         ("/top/a/counted", "", "its data isn't known"),
         ("/top/a/counted/b", "", "its data isn't known"),
@@ -107,14 +107,14 @@ def test_znode_paths_in_script_comments_are_escaped() -> None:
 def test_past_subtree_marks_incomplete_data() -> None:
     found = past_znodes([*THEN, change(6, "/cut", hash="x"), change(7, "/unknown", None, size=None)])
     assert [one.path for one in found][:3] == ["/a", "/a/b", "/a-b"]
-    assert {one.path: one.trouble for one in found if one.trouble} == {
+    assert {one.path: one.read_error for one in found if one.read_error} == {
         "/cut": "only its beginning was kept", "/unknown": "its data isn't known",
     }  # fmt: skip
 
 
 def test_commands_undo_a_change_unless_it_has_changed_since() -> None:
     def undo(one: Change, before: Change | None) -> list[str]:
-        found = [command.text for command in change_commands(one, before, "zk1:2181", "/base")]
+        found = [command.text for command in build_change_commands(one, before, "zk1:2181", "/base")]
         return [text for text in found if " get " not in text and "zk.get" not in text]
 
     kazoo = "from kazoo.client import KazooClient; zk = KazooClient('zk1:2181'); zk.start(); "
@@ -135,6 +135,6 @@ def test_commands_undo_a_change_unless_it_has_changed_since() -> None:
 
 
 def test_the_acl_of_a_changed_znode_can_be_read() -> None:
-    found = change_commands(change(4, "/a", operation=Operation.ACL), None, "zk1:2181", "/base")
+    found = build_change_commands(change(4, "/a", operation=Operation.ACL), None, "zk1:2181", "/base")
     assert found[0].text == "zkCli.sh -server zk1:2181 getAcl /base/a"
     assert "zk.get_acls('/base/a')" in found[1].text

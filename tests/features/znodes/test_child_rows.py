@@ -9,7 +9,7 @@ from markupsafe import escape
 
 from zkdash.features.znodes.view import render_child_rows
 from zkdash.znodes.children import preview_value
-from zkdash.znodes.stat import look
+from zkdash.znodes.stat import summarise_znode
 
 AT = 1_767_225_600_000
 STAT = ZnodeStat(1, 1, AT, AT, 0, 3, 0, 0, 1234, 5, 1)
@@ -17,7 +17,7 @@ HOSTILE = "<b>\"'&\u202e"
 
 
 def rows(name: str, stat: ZnodeStat | None) -> str:
-    return str(render_child_rows("/clusters/p&q/znodes", [name], {name: look(name, stat)}))
+    return str(render_child_rows("/clusters/p&q/znodes", [name], {name: summarise_znode(name, stat)}))
 
 
 def test_names_of_children_are_escaped() -> None:
@@ -64,7 +64,7 @@ def test_unknown_values_are_shown_as_a_dash() -> None:
 
 def test_children_are_listed_in_the_given_order() -> None:
     names = ["b", "a", "c"]
-    drawn = str(render_child_rows("/z", names, {name: look(name, None) for name in names}))
+    drawn = str(render_child_rows("/z", names, {name: summarise_znode(name, None) for name in names}))
     assert [drawn.index(f">{name}</a>") for name in names] == sorted(drawn.index(f">{name}</a>") for name in names)
     assert drawn.count("<tr>") == 3
 
@@ -75,7 +75,7 @@ def test_long_data_ends_with_an_ellipsis_and_long_texts_are_shown_in_full_when_h
     assert (len(start), start[-1], preview_value(b"x" * 60)) == (60, "…", "x" * 60)
     assert preview_value(b"{" + b" " * 300 + b"}") == "{…"
     name = "configuration-of-the-<checkout>"
-    drawn = str(render_child_rows("/z", [name], {name: replace(look(name, STAT), start=start)}))
+    drawn = str(render_child_rows("/z", [name], {name: replace(summarise_znode(name, STAT), preview=start)}))
     assert f'data-whole="{escape(name)}">{escape(name)}</a>' in drawn
     assert f'data-whole="{escape(start)}">{escape(start)}</td>' in drawn
     assert "data-whole" not in rows("one", STAT)

@@ -9,7 +9,7 @@ from typing import Any
 from unittest.mock import Mock
 
 from tests.support.deadlines import patience_s
-from zkdash.features.znodes.crawls import CRAWLS, MAX_AUTOMATIC_RESUMES, Crawls, crawl_updates
+from zkdash.features.znodes.crawls import CRAWLS, MAX_AUTOMATIC_RESUMES, Crawls, build_live_updates
 from zkdash.znodes.jobs import Job, Phase
 
 
@@ -38,7 +38,7 @@ async def test_a_crawl_that_causes_outages_does_not_continue_forever() -> None:
     query: Any = SimpleNamespace(key="harmful", create_job=lambda: job)
     crawls = Crawls(Mock())
     request: Any = SimpleNamespace(app={CRAWLS: crawls})
-    follow = crawl_updates(lambda _: query).follow
+    follow = build_live_updates(lambda _: query).follow
     assert follow is not None
     async with aclosing(follow(request)) as updates, asyncio.timeout(patience_s()):
         while job.runs <= MAX_AUTOMATIC_RESUMES:

@@ -41,12 +41,12 @@ async def test_znode_is_read_again_if_the_server_was_too_slow() -> None:
     changes.report_gap()  # as after the watch was set
     async with asyncio.timeout(patience_s()):
         await znode.version.wait_for_change(0)
-        trouble = znode.news.trouble
+        trouble = znode.notice.read_error
         await znode.version.wait_for_change(1)
     znode.stop()
-    assert (trouble, znode.news.trouble) == ("prod doesn't answer", "")
-    assert znode.now is not None
-    assert znode.now.value == b"new"
+    assert (trouble, znode.notice.read_error) == ("prod doesn't answer", "")
+    assert znode.snapshot is not None
+    assert znode.snapshot.value == b"new"
 
 
 @pytest.mark.parametrize(

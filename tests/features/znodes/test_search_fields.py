@@ -21,7 +21,7 @@ from zkdash.features.znodes.search import SearchQuery
 from zkdash.web.core.rendering import fragment
 from zkdash.znodes import jobs, patterns, search
 from zkdash.znodes.patterns import MatchMode
-from zkdash.znodes.search import Age, Matcher, Search, SearchJob, excerpt, parse_search
+from zkdash.znodes.search import Age, Matcher, Search, SearchJob, build_excerpt, parse_search
 from zkdash.zookeeper.crawl import Batch
 
 NOW = 1_000_000_000
@@ -34,7 +34,7 @@ def stat(**facts: int) -> ZnodeStat:
 
 
 def fits(search: Search, value: bytes | None = b"", **facts: int) -> bool:
-    return Matcher(search, NOW).rest(value, stat(**facts)) is not None
+    return Matcher(search, NOW).match_stored(value, stat(**facts)) is not None
 
 
 async def test_search_text_in_the_url_matches_names(tmp_path: Path) -> None:
@@ -61,19 +61,19 @@ def test_all_search_errors_are_reported_together() -> None:
 
 
 def test_search_without_criteria_is_empty() -> None:
-    assert not parse_search({"root": "/a", "case": "1", "name_as": "glob"}).search.asks
+    assert not parse_search({"root": "/a", "case": "1", "name_as": "glob"}).search.has_criteria
 
 
 @pytest.mark.parametrize("text", ["", "1y", "x", "1 2", "-5s", "1e3s", "9" * 13])
 def test_durations_need_a_number_and_a_unit(text: str) -> None:
     with pytest.raises(ValueError, match="a number"):
-        patterns.duration_ms(text)
+        patterns.parse_duration_ms(text)
 
 
 def test_text_with_a_slash_is_searched_in_the_whole_path() -> None:
-    assert Matcher(Search(name="b/C"), NOW).names(["/a/b/c", "/a/bc", "/b/c/d"]) == [0, 2]
-    assert Matcher(Search(name="b"), NOW).names(["/a/b", "/b/a"]) == [0]
-    assert Matcher(Search(name="b$", name_as=MatchMode.REGEX), NOW).names(["/a/b", "/b/a"]) == [0]
+    assert Matcher(Search(name="b/C"), NOW).select_by_name(["/a/b/c", "/a/bc", "/b/c/d"]) == [0, 2]
+    assert Matcher(Search(name="b"), NOW).select_by_name(["/a/b", "/b/a"]) == [0]
+    assert Matcher(Search(name="b$", name_as=MatchMode.REGEX), NOW).select_by_name(["/a/b", "/b/a"]) == [0]
 
 
 def test_age_and_size_limits_are_applied() -> None:
@@ -87,7 +87,7 @@ def test_age_and_size_limits_are_applied() -> None:
 
 
 def test_excerpt_shows_the_context_of_a_match() -> None:
-    shown: dict[str, Any] = excerpt(b"x" * 100 + b"\xff!" + b"y" * 100, 100, 102)
+    shown: dict[str, Any] = build_excerpt(b"x" * 100 + b"\xff!" + b"y" * 100, 100, 102)
     assert shown == {"before": "…" + "x" * 60, "match": "\\xff!", "behind": "y" * 60 + "…"}
 
 
@@ -99,33 +99,37 @@ def test_compressed_data_is_searched_as_displayed(pack: Callable[[bytes], bytes]
     matcher = Matcher(parse_search({"data": wanted, "larger": "10"}).search, 0)
     text = b"hay " * 20 + b"needle" + b" hay" * 20
     for depth, value in enumerate((pack(text), gzip.compress(pack(text))), 1):
-        assert matcher.rest(value, stat(dataLength=100)) is None
-        assert matcher.may_be_inside(value, stat(dataLength=100))
-        excerpt, size = matcher.inside(value, stat(dataLength=100))
+        assert matcher.match_stored(value, stat(dataLength=100)) is None
+        assert matcher.may_match_decompressed(value, stat(dataLength=100))
+        excerpt, size = matcher.match_decompressed(value, stat(dataLength=100))
         assert excerpt is not None
         assert size >= len(text)
         assert (excerpt["excerpt"]["match"], len(excerpt["packed"])) == (wanted, depth)
-    assert matcher.inside(pack(b"hay " * 20), stat(dataLength=100)) == (None, 80)
-    assert not matcher.may_be_inside(text, stat(dataLength=100))
+    assert matcher.match_decompressed(pack(b"hay " * 20), stat(dataLength=100)) == (None, 80)
+    assert not matcher.may_match_decompressed(text, stat(dataLength=100))
 
 
 @pytest.mark.slow
 def test_searching_a_decompression_bomb_stops_at_the_limit() -> None:
     bomb = gzip.compress(b"needle" + bytes(50_000_000) + b"haystack")
-    excerpt, size = Matcher(parse_search({"data": "needle"}).search, 0).inside(bomb, stat(dataLength=100))
+    excerpt, size = Matcher(parse_search({"data": "needle"}).search, 0).match_decompressed(bomb, stat(dataLength=100))
     assert excerpt is not None
     assert size == 4 * 1024 * 1024
     assert excerpt["excerpt"]["match"] == "needle"
-    assert Matcher(parse_search({"data": "haystack"}).search, 0).inside(bomb, stat(dataLength=100))[0] is None
+    assert (
+        Matcher(parse_search({"data": "haystack"}).search, 0).match_decompressed(bomb, stat(dataLength=100))[0] is None
+    )
 
 
 async def test_value_that_could_not_be_unpacked_counts_as_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(search, "open_packings", get_killed)
+    monkeypatch.setattr(search, "unpack_layers", get_killed)
     container: Any = SimpleNamespace(name="prod", label="prod", config=None)
     job = SearchJob(parse_search({"data": "needle"}).search, (container,))
     value = gzip.compress(b"needle" * 20)
 
-    await job.take(job.parts[0], Batch(["/a"], [0], [value], [stat(dataLength=len(value))], (), jobs.NO_PROGRESS))
+    await job.process_batch(
+        job.parts[0], Batch(["/a"], [0], [value], [stat(dataLength=len(value))], (), jobs.NO_PROGRESS)
+    )
     assert (job.parts[0].hits, job.parts[0].unopened) == (0, 1)
     job.close()
 
@@ -133,7 +137,7 @@ async def test_value_that_could_not_be_unpacked_counts_as_skipped(monkeypatch: p
 async def test_total_unpacked_size_of_a_search_is_limited(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(search, "OPENED_BYTES", 10 * 1024 * 1024)
+    monkeypatch.setattr(search, "MAX_DECOMPRESSED_BYTES", 10 * 1024 * 1024)
     container: Any = SimpleNamespace(name="prod", label="prod", config=None)
     query = SearchQuery(parse_search({"data": "needle"}), (container,))
     job = SearchJob(query.parsed.search, query.clusters)
@@ -141,8 +145,8 @@ async def test_total_unpacked_size_of_a_search_is_limited(
     stats = [stat(dataLength=len(bomb))] * 10
     for first in (0, 10):
         paths = [f"/n{number}" for number in range(first, first + 10)]
-        await job.take(job.parts[0], Batch(paths, [0] * 10, [bomb] * 10, stats, (), jobs.NO_PROGRESS))
-    assert (job.parts[0].hits, job.parts[0].unopened, job.opened_bytes) == (3, 17, 12 * 1024 * 1024)
+        await job.process_batch(job.parts[0], Batch(paths, [0] * 10, [bomb] * 10, stats, (), jobs.NO_PROGRESS))
+    assert (job.parts[0].hits, job.parts[0].unopened, job.decompressed_bytes) == (3, 17, 12 * 1024 * 1024)
     assert "17 compressed values skipped" in fragment("znodes/_search_run.html", query=query, job=job, total=3)
     assert summarize_search(job)["unopened"] == 17
     job.close()

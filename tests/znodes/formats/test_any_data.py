@@ -83,7 +83,7 @@ def any_data() -> st.SearchStrategy[bytes]:
 @given(any_data())
 def test_detecting_and_rendering_never_fail(data: bytes) -> None:
     recognised = detect(data)
-    assert recognised.best.words
+    assert recognised.best.description
     assert "hex" in views(recognised)
     for reading in recognised.readings:
         shown = body(recognised, reading.view)

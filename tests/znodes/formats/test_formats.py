@@ -10,9 +10,9 @@ import pytest
 
 from tests.support.replay import tree
 from tests.support.znode_data import HBASE, JAVA, text_of, views
-from zkdash.znodes.data_view import sheet
+from zkdash.znodes.data_view import find_page
 from zkdash.znodes.formats import Confidence, Facts, Lines
-from zkdash.znodes.formats.json import pretty
+from zkdash.znodes.formats.json import indent_json
 from zkdash.znodes.formats.registry import body, detect
 from zkdash.znodes.formats.text import CHARSETS
 
@@ -86,7 +86,7 @@ def rows_of(data: bytes, view: str = "") -> dict[str, str]:
     ids=lambda value: ascii(value)[:40],
 )
 def test_format_is_detected_from_the_data(data: bytes, words: str) -> None:
-    assert detect(data).best.words == words
+    assert detect(data).best.description == words
 
 
 def test_formats_are_ordered_by_likelihood() -> None:
@@ -123,7 +123,7 @@ def test_text_in_another_charset_is_read_as_it_was_written() -> None:
 
 
 def test_bytes_that_are_not_utf8_do_not_hide_the_text_around_them() -> None:
-    page = sheet(body(detect(b"\x00\x81 words \xff"), "text"))
+    page = find_page(body(detect(b"\x00\x81 words \xff"), "text"))
     assert "".join(span.text for span in page.lines[0].spans) == "\\x00\\x81 words \\xff"
 
 
@@ -156,7 +156,7 @@ def test_xml_is_indented_where_white_space_has_no_meaning() -> None:
 def test_xml_that_declares_entities_is_not_expanded() -> None:
     laughs = b'<!DOCTYPE a [<!ENTITY x "ha"><!ENTITY y "&x;&x;&x;">]><a>&y;</a>'
     recognised = detect(laughs)
-    assert recognised.best.words == "looks like XML, with entities"
+    assert recognised.best.description == "looks like XML, with entities"
     assert text_of(laughs) == laughs.decode()
     assert "root:" not in text_of(b'<!DOCTYPE a [<!ENTITY x SYSTEM "file:///etc/passwd">]><a>&x;</a>')
 
@@ -234,7 +234,7 @@ def test_data_of_applications_is_readable(name: str, path: str, shown: str) -> N
     ],
 )
 def test_short_arrays_of_numbers_stay_on_one_line(text: str, shown: str) -> None:
-    assert pretty(text) == shown
+    assert indent_json(text) == shown
 
 
 def test_protobuf_is_shown_by_field_numbers_with_nesting() -> None:

@@ -14,10 +14,10 @@ from tests.fuzz.targets import TOKENS, tokens
 from zkdash.common.worker import run_limited
 from zkdash.config.masking import MaskingConfig
 from zkdash.znodes import data_view
-from zkdash.znodes.data_view import UNDECODED, TextPosition, as_text, opened, show_async
+from zkdash.znodes.data_view import UNDECODED, TextPosition, build_data_view_async, decompress, to_text
 from zkdash.znodes.formats import Lines
 from zkdash.znodes.formats.registry import body, detect
-from zkdash.znodes.masking import TOO_MUCH, mask, masked_by
+from zkdash.znodes.masking import TOO_MANY_CANDIDATES, list_applied_rules, mask
 from zkdash.znodes.masking.cache import MaskedValues
 from zkdash.znodes.masking.rules import MaskingRules
 
@@ -56,7 +56,7 @@ async def test_decompressed_data_in_a_text_is_limited_for_the_whole_value() -> N
     line = b"x: " + base64.b64encode(gzip.compress(b"password " + bytes(4 << 20), mtime=0)) + b"\n"
     began = time.process_time()
     shown = mask(line * 20, "/a", RULES)
-    assert masked_by(shown) == (TOO_MUCH,)
+    assert list_applied_rules(shown) == (TOO_MANY_CANDIDATES,)
     assert time.process_time() - began < 2, "measured 0.2 s; with a limit for each line, 14 s"
     small = b"x: " + base64.b64encode(gzip.compress(b"password=hunter2", mtime=0)) + b"\n"
     assert b"H4sI" not in await MaskedValues().mask(small * 20, "/a", RULES), "each line is still checked"
@@ -71,14 +71,14 @@ async def test_data_that_exceeds_the_limits_is_shown_as_stored_and_masked_as_a_w
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     value = b"\xff password=x"
-    for name in ("_decoded", "_as_text", "open_packings"):
+    for name in ("_decode_view", "_decode_to_text", "unpack_layers"):
         monkeypatch.setattr(data_view, name, fail)
     monkeypatch.setattr("zkdash.znodes.masking.cache.mask", fail)
-    shown = await show_async(value, None, TextPosition())
+    shown = await build_data_view_async(value, None, TextPosition())
     assert (shown.view, shown.note, len(shown.readings)) == ("hex", UNDECODED, 1)
-    assert as_text(value, None).startswith("00000000  ff 20 70")
-    assert opened(value) == value
-    assert masked_by(await MaskedValues().mask(value, "/a", RULES)) == (TOO_MUCH,)
+    assert to_text(value, None).startswith("00000000  ff 20 70")
+    assert decompress(value) == value
+    assert list_applied_rules(await MaskedValues().mask(value, "/a", RULES)) == (TOO_MANY_CANDIDATES,)
 
 
 @pytest.mark.slow

@@ -57,7 +57,7 @@ def test_compressed_data_is_unpacked_and_recognised(packing: str) -> None:
     name, pack = PACKINGS[packing]
     stored = pack(JSON)
     recognised = detect(stored)
-    assert recognised.chain == f"{name} → JSON"
+    assert recognised.description == f"{name} → JSON"
     assert (recognised.content.data, recognised.note) == (JSON, "")
     assert [reading.view for reading in recognised.readings] == ["json", "text", "hex", STORED]
     assert body(recognised, STORED) == Dump(stored)
@@ -70,17 +70,17 @@ def test_compressed_data_is_unpacked_and_recognised(packing: str) -> None:
 def test_unpacking_returns_the_original_data(packing: str, data: bytes) -> None:
     _name, pack = PACKINGS[packing]
     recognised = detect(pack(data))
-    if recognised.opened:  # snappy blocks are recognised only if they contain text, and the data may be compressed
-        assert data.startswith(recognised.content.data) or len(recognised.opened) > 1
+    if recognised.layers:  # snappy blocks are recognised only if they contain text, and the data may be compressed
+        assert data.startswith(recognised.content.data) or len(recognised.layers) > 1
     else:
         assert packing == "snappy block" or not data
 
 
 def test_nested_compression_is_unpacked() -> None:
     inner = zlib.compress(zstd.compress(JSON))
-    assert detect(gzip.compress(inner)).chain == "gzip → zlib → zstd → JSON"
+    assert detect(gzip.compress(inner)).description == "gzip → zlib → zstd → JSON"
     four = detect(lz4.frame.compress(gzip.compress(inner)))
-    assert four.chain == "lz4 → gzip → zlib → bytes"
+    assert four.description == "lz4 → gzip → zlib → bytes"
     assert four.note == "The content is compressed again. zkdash decompresses at most 3 layers."
 
 
@@ -103,8 +103,8 @@ def test_decompression_stops_at_the_limit(name: str) -> None:
     recognised = detect(bomb)
     assert time.process_time() - before < 5  # takes minutes if the time isn't linear
     size = len(recognised.content.data)
-    assert 64 * 1024 <= size <= LIMITS.opened_bytes
-    assert recognised.opened[-1].end is End.LIMIT
+    assert 64 * 1024 <= size <= LIMITS.decompressed_bytes
+    assert recognised.layers[-1].end is End.LIMIT
     assert f"decompressed up to {size:,} bytes; there is more." in recognised.note
 
 
@@ -115,7 +115,7 @@ def test_truncated_or_damaged_data_is_partly_decompressed(packing: str) -> None:
     text = b"".join(b"line %d of a long text\n" % (number * number) for number in range(30_000))
     stored = pack(text)
     half = detect(stored[: len(stored) // 2])
-    assert half.opened[0].end in (End.CUT, End.DAMAGED)
+    assert half.layers[0].end in (End.CUT, End.DAMAGED)
     assert text.startswith(half.content.data)
     assert len(half.content.data) > 10_000
     assert "as far as possible" in half.note
@@ -130,7 +130,7 @@ def test_compression_header_without_data_shows_the_bytes() -> None:
 
 def test_text_that_starts_like_compressed_data_stays_text() -> None:
     for text in (b"x^2 + y^2 = z^2, said somebody", b"h\x81 not at all", b"x\x9c"):
-        assert detect(text).opened == ()
+        assert detect(text).layers == ()
 
 
 def test_frame_requiring_too_much_memory_is_refused() -> None:
@@ -138,7 +138,7 @@ def test_frame_requiring_too_much_memory_is_refused() -> None:
     options = {parameter.window_log: 27, parameter.enable_long_distance_matching: 1, parameter.compression_level: 1}
     frame = zstd.ZstdCompressor(options=options)
     recognised = detect(frame.compress(bytes(300 * 1024)) + frame.flush())
-    assert recognised.opened == ()
+    assert recognised.layers == ()
 
 
 @pytest.mark.slow
@@ -171,4 +171,4 @@ def test_damaged_data_never_makes_unpacking_fail(packing: str, data: bytes, at: 
 @given(st.binary(max_size=60))
 def test_data_without_a_magic_number_is_not_decompressed(data: bytes) -> None:
     if not may_be_packed(data):
-        assert all(packing.open(data) is None for packing in registry.PACKINGS)
+        assert all(packing.unpack(data) is None for packing in registry.PACKINGS)

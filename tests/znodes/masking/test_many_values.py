@@ -6,11 +6,11 @@ import pytest
 
 from zkdash.common.worker import Failed
 from zkdash.config import MaskingConfig
-from zkdash.znodes.masking import HIDDEN, mask, masked_by
+from zkdash.znodes.masking import MARK_BYTES, list_applied_rules, mask
 from zkdash.znodes.masking.cache import MaskedValues
-from zkdash.znodes.masking.rules import rules_of
+from zkdash.znodes.masking.rules import compile_rules
 
-RULES = rules_of(MaskingConfig())
+RULES = compile_rules(MaskingConfig())
 BINARY = b"\x00\xff\x8a\x01 password: 6f1c7d4e3f0b"
 ROWS = [("/a", b"10.0.0.7:9092"), ("/b", b'{"password": "hunter2"}'), ("/c", BINARY), ("/d", b"\x8a" + BINARY)]
 
@@ -38,5 +38,5 @@ async def test_value_that_exceeds_the_limits_costs_only_itself(monkeypatch: pyte
 
     monkeypatch.setattr("zkdash.znodes.masking.cache.run_limited_async", run)
     masked = await MaskedValues().mask_all(ROWS[2:], RULES)
-    assert masked == [HIDDEN, ROWS[3][1]]
-    assert masked_by(masked[0])
+    assert masked == [MARK_BYTES, ROWS[3][1]]
+    assert list_applied_rules(masked[0])

@@ -18,9 +18,9 @@ from zkdash.common.worker import PROCESSES, SLOW_PROCESSES, run_limited_async
 from zkdash.config.masking import MaskingConfig
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.features.recorder.masked_rows import to_masked_rows
-from zkdash.znodes.data_view import NOT_DECODED_NOW, TextPosition, show_async
-from zkdash.znodes.masking import HIDDEN, NOT_CHECKED, mask, masked_by
-from zkdash.znodes.masking.cache import MIN_CACHED_BYTES, THREADS, MaskedValues, on_masking_thread
+from zkdash.znodes.data_view import NOT_DECODED_NOW, TextPosition, build_data_view_async
+from zkdash.znodes.masking import MARK_BYTES, NOT_CHECKED, list_applied_rules, mask
+from zkdash.znodes.masking.cache import MIN_CACHED_BYTES, THREADS, MaskedValues, run_on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.zookeeper.observer import WriteKind, ZnodeWrite
 
@@ -68,7 +68,7 @@ async def test_least_recently_used_value_is_evicted_first(monkeypatch: pytest.Mo
 
 async def test_masking_does_not_delay_other_work() -> None:
     go = threading.Event()
-    masking = [asyncio.create_task(on_masking_thread(go.wait)) for _ in range(50 * THREADS)]
+    masking = [asyncio.create_task(run_on_masking_thread(go.wait)) for _ in range(50 * THREADS)]
     try:
         async with asyncio.timeout(patience_s()):
             assert await asyncio.to_thread(lambda: "signed in") == "signed in"
@@ -98,7 +98,7 @@ async def test_quick_values_do_not_wait_for_expensive_ones(monkeypatch: pytest.M
         async with asyncio.timeout(patience_s()):
             for quick in (b"password=x", b"\xff password=x", value()):
                 assert await values.mask(quick, "/a", RULES) == mask(quick, "/a", RULES)
-            assert (await show_async(b"\xc3\xa4", None, TextPosition())).sheet
+            assert (await build_data_view_async(b"\xc3\xa4", None, TextPosition())).page
         assert not any(task.done() for task in expensive)
     finally:
         gate.rename(tmp_path / "open")
@@ -131,15 +131,15 @@ async def test_passing_failure_is_not_cached(number: int, monkeypatch: pytest.Mo
         patch.setattr("zkdash.znodes.masking.cache._mask_rows", get_killed)
         hidden = await values.mask_all(rows, RULES)
 
-    assert [(masked, masked_by(masked)) for masked in hidden] == [(HIDDEN, (NOT_CHECKED,))] * number
+    assert [(masked, list_applied_rules(masked)) for masked in hidden] == [(MARK_BYTES, (NOT_CHECKED,))] * number
     assert await values.mask_all(rows, RULES) == [mask(stored, path, RULES) for path, stored in rows]
 
 
 async def test_passing_failure_is_neither_recorded_nor_shown_as_a_fact(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zkdash.znodes.masking.cache.mask", get_killed)
-    monkeypatch.setattr("zkdash.znodes.data_view._decoded", get_killed)
+    monkeypatch.setattr("zkdash.znodes.data_view._decode_view", get_killed)
     write = ZnodeWrite(WriteKind.CREATE, "/a", value=value("recorded"))
 
     (row,) = await to_masked_rows([(Change("prod", "/a", Operation.CREATE, 1), write)], RULES)
     assert (row["value"], row["size"]) == (None, None)
-    assert (await show_async(b"\xff", None, TextPosition())).note == NOT_DECODED_NOW
+    assert (await build_data_view_async(b"\xff", None, TextPosition())).note == NOT_DECODED_NOW

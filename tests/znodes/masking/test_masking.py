@@ -37,7 +37,7 @@ from tests.support.config import Configured
 from tests.support.systems import SECRETS, YARN_KEY, znodes_of_systems
 from zkdash.config.masking import MaskingConfig
 from zkdash.znodes import masking
-from zkdash.znodes.masking import TOO_MUCH, mask, masked_by
+from zkdash.znodes.masking import TOO_MANY_CANDIDATES, list_applied_rules, mask
 from zkdash.znodes.masking.fields import MARK
 from zkdash.znodes.masking.rules import MaskingRules
 
@@ -162,7 +162,7 @@ BINARY = b"\xac\xed\x00\x05sr\x00\x04Conf\x00\x01L\x00\x08passwordt\x00\x12Ljava
 def test_secrets_in_compressed_and_binary_data_are_masked(value: bytes) -> None:
     shown = mask(value, "/a", RULES)
     assert SECRET.encode() not in shown.replace(b"\0", b"")
-    assert masked_by(shown) or shown is value  # data that can't be decompressed reveals nothing
+    assert list_applied_rules(shown) or shown is value  # data that can't be decompressed reveals nothing
     assert SECRET not in gzip_opened(shown)
 
 
@@ -214,7 +214,7 @@ def test_configured_paths_and_patterns_are_masked() -> None:
     )
     assert masked("id cz123 password=x", "/a", own) == f"id cz{MARK} password=x"
     assert masked("Geheim: x", "/a", own) == f"Geheim: {MARK}"
-    assert masked_by(mask(b"id cz123", "/a", own)) == (r"cz(\d+)",)
+    assert list_applied_rules(mask(b"id cz123", "/a", own)) == (r"cz(\d+)",)
 
 
 SECRET_TEXTS = [
@@ -462,7 +462,7 @@ def test_value_with_more_possible_secrets_than_can_be_checked_is_masked_as_a_who
     monkeypatch.setattr(masking, "MAX_CHECKS", 1000)
     for value in ("password=x\n" * 1000, json.dumps([f"password={number}" for number in range(1000)])):
         shown = mask(value.encode(), "/a", RULES)
-        assert (bytes(shown), masked_by(shown)) == (MARK.encode(), (TOO_MUCH,))
+        assert (bytes(shown), list_applied_rules(shown)) == (MARK.encode(), (TOO_MANY_CANDIDATES,))
 
 
 @cache

@@ -7,12 +7,12 @@ from typing import Annotated, Literal
 from aiohttp import web
 
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.features.recorder.pages import FILTERS, RECORDER, ShownChange, read_changes, read_changes_query
+from zkdash.features.recorder.pages import FILTERABLE_OPERATIONS, RECORDER, ChangeRow, parse_changes_query, read_changes
 from zkdash.features.recorder.service import RecorderService
 from zkdash.web.api import Fields, Flag, Id, Keywords, Limit, SessionId, Time, ZnodePath, get, read_limit
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import require_cluster
-from zkdash.znodes.data_view import for_json
+from zkdash.znodes.data_view import encode_for_json
 from zkdash.znodes.reader import ClusterReader
 
 
@@ -116,7 +116,7 @@ class ChangesQuery(Fields):
 
     path: ZnodePath
     only: Flag
-    operation: list[Annotated[str, Keywords(enum=list(FILTERS))]]
+    operation: list[Annotated[str, Keywords(enum=list(FILTERABLE_OPERATIONS))]]
     before: Id
     limit: Limit
 
@@ -130,7 +130,7 @@ async def list_changes(request: web.Request) -> Changes:
     parameters = Query(request)
     parameters.flag("only")  # rejects an invalid value
     cluster = require_cluster(request)
-    query, problems = read_changes_query(cluster.name, request.query)
+    query, problems = parse_changes_query(cluster.name, request.query)
     if problems:
         raise web.HTTPBadRequest(text=" ".join(problems.values()))
 
@@ -149,7 +149,7 @@ def _describe_recording(recorder: RecorderService, cluster: ClusterReader) -> Re
     server = ""
     problems = []
     if cluster.may_see_all():
-        server = recorder.listening(cluster.name)
+        server = recorder.get_observed_server(cluster.name)
         problems = recorder.trouble(cluster.name)
 
     return Recording(
@@ -160,7 +160,7 @@ def _describe_recording(recorder: RecorderService, cluster: ClusterReader) -> Re
     )
 
 
-def to_change_json(row: ShownChange) -> ChangeJson:
+def to_change_json(row: ChangeRow) -> ChangeJson:
     """Return a change as JSON."""
     value_before = None
     if row.before is not None and row.before.operation is not Operation.DELETE:
@@ -177,7 +177,7 @@ def to_change_json(row: ShownChange) -> ChangeJson:
 
 
 def _to_changed_value(change: Change) -> ChangedValue | None:
-    if not change.has_value:
+    if not change.was_value_recorded:
         return None
-    data, encoding = for_json(change.value)
+    data, encoding = encode_for_json(change.value)
     return ChangedValue(data=data, encoding=encoding, size=change.size, sha256=change.hash or None)

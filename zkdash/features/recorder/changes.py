@@ -37,7 +37,7 @@ class Operation(enum.StrEnum):
     """The ACL was set: `value` is the new ACL, and `version` is the ACL's version."""
 
 
-CHANGES = (Operation.CREATE, Operation.SET, Operation.DELETE, Operation.ACL, Operation.CHILDREN)
+CHANGING_OPERATIONS = (Operation.CREATE, Operation.SET, Operation.DELETE, Operation.ACL, Operation.CHILDREN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,14 +68,14 @@ class Change:
     id: int = 0
 
     @property
-    def has_value(self) -> bool:
+    def was_value_recorded(self) -> bool:
         """Whether the value after the change is known. A known value may be None: the znode has no data."""
         return self.size is not None
 
     @property
-    def is_whole(self) -> bool:
+    def is_value_complete(self) -> bool:
         """Whether the complete value is known."""
-        return self.has_value and not self.hash
+        return self.was_value_recorded and not self.hash
 
 
 def change_to_row(change: Change) -> dict[str, Any]:
@@ -118,7 +118,7 @@ class ReadZnode:
     stat: ZnodeStat
 
     @property
-    def known(self) -> KnownZnode:
+    def state(self) -> KnownZnode:
         return KnownZnode(self.stat.mzxid, self.stat.version, find_ephemeral_owner(self.stat))
 
 
@@ -206,7 +206,7 @@ def derive_missed_steps(before: KnownZnode | None, after: ReadZnode, newest_zxid
 
 def step_to_change(cluster: str, path: str, step: Step, at: int) -> Change:
     """Return the change for a step that was seen at a time (UTC ms)."""
-    state = KnownZnode() if step.znode_after is None else step.znode_after.known
+    state = KnownZnode() if step.znode_after is None else step.znode_after.state
     # Only its owner can have created an ephemeral znode. Others may have written to it later.
     is_written_by_owner = step.operation is Operation.CREATE and state.version == 0
     return Change(

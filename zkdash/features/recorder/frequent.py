@@ -32,7 +32,7 @@ class RateLimit:
         self._minute = 0
         self._counts: Counter[str] = Counter()
 
-    def passes(self, name: str, now: int) -> bool:
+    def try_acquire(self, name: str, now: int) -> bool:
         """Count an occurrence at a time (UTC ms). Returns False if it exceeds the limit."""
         if now // MINUTE_MS != self._minute:
             self._minute = now // MINUTE_MS
@@ -52,15 +52,15 @@ class CountedChildren:
     def __contains__(self, parent: str) -> bool:
         return parent in self._deleted_by_parent or parent in self._remaining_by_parent
 
-    def create(self, parent: str) -> None:
+    def add_creation(self, parent: str) -> None:
         """Count a new child that isn't recorded and may still exist."""
         self._remaining_by_parent[parent] += 1
 
-    def forget(self, parent: str) -> None:
+    def add_short_lived_child(self, parent: str) -> None:
         """Count a child that was deleted before it was recorded."""
         self._deleted_by_parent[parent] += 1
 
-    def delete(self, parent: str) -> bool:
+    def try_add_deletion(self, parent: str) -> bool:
         """Count the deletion of an unrecorded child. Returns False if no such child is left."""
         if not self._remaining_by_parent[parent]:
             del self._remaining_by_parent[parent]
@@ -69,7 +69,7 @@ class CountedChildren:
         self._deleted_by_parent[parent] += 1
         return True
 
-    def changes(self, cluster: str, now: int) -> list[Change]:
+    def to_changes(self, cluster: str, now: int) -> list[Change]:
         """Return the counts of children up to now (UTC ms) as changes."""
         changes = []
         for parent, count in self._deleted_by_parent.items():
@@ -87,11 +87,11 @@ class FrequentChanges(Generic[T]):
     """
 
     def __init__(self, measure_bytes: Callable[[T], int] = lambda _: 0) -> None:
-        self.held: dict[str, T] = {}
-        self.new: set[str] = set()
+        self.held_by_path: dict[str, T] = {}
+        self.held_new_paths: set[str] = set()
         """Held new children. Those deleted before the sample is due are only counted."""
-        self.counted = CountedChildren(since=0)
-        self.size = 0
+        self.child_counts = CountedChildren(since=0)
+        self.held_bytes = 0
         self.due_at = math.inf
         """When the sample is due (monotonic clock); infinite if nothing is held or counted."""
 
@@ -106,44 +106,47 @@ class FrequentChanges(Generic[T]):
         next_sample._creation_limit = self._creation_limit
         return next_sample
 
-    def is_frequent(self, path: str, now: int) -> bool:
+    def must_hold_write(self, path: str, now: int) -> bool:
         """Count a write at a time (UTC ms). Returns whether it must be held because there are too many."""
-        return path in self.held or not self._write_limit.passes(path, now)
+        return path in self.held_by_path or not self._write_limit.try_acquire(path, now)
 
     def hold(self, path: str, change: T, now: int) -> None:
         """Hold a change back, replacing the one already held for this path."""
         self._schedule_sample(now)
-        if path in self.held:
-            self.size -= self._measure_bytes(self.held[path])
-        self.size += self._measure_bytes(change)
-        self.held[path] = change
+        if path in self.held_by_path:
+            self.held_bytes -= self._measure_bytes(self.held_by_path[path])
+        self.held_bytes += self._measure_bytes(change)
+        self.held_by_path[path] = change
 
-    def create(self, path: str, change: T, now: int) -> bool:
+    def try_hold_creation(self, path: str, change: T, now: int) -> bool:
         """Hold or count a new child if its parent gets too many. Returns False if the child should be recorded now."""
         parent = paths.parent(path) or "/"
-        if self._creation_limit.passes(parent, now):
+        if self._creation_limit.try_acquire(parent, now):
             return False
 
-        has_room = len(self.new) < MAX_NEW_CHILDREN and self.size + self._measure_bytes(change) <= MAX_HELD_BYTES
+        has_room = (
+            len(self.held_new_paths) < MAX_NEW_CHILDREN
+            and self.held_bytes + self._measure_bytes(change) <= MAX_HELD_BYTES
+        )
         if has_room:
-            self.new.add(path)
+            self.held_new_paths.add(path)
             self.hold(path, change, now)
         else:
             self._schedule_sample(now)
-            self.counted.create(parent)
+            self.child_counts.add_creation(parent)
         return True
 
-    def delete(self, path: str, *, was_recorded: bool) -> bool:
+    def try_count_deletion(self, path: str, *, was_recorded: bool) -> bool:
         """Count a deleted child if its creation was held or counted. Returns False if it wasn't."""
         parent = paths.parent(path) or "/"
-        if path in self.new:
-            self.new.remove(path)
-            self.size -= self._measure_bytes(self.held.pop(path))
-            self.counted.forget(parent)
+        if path in self.held_new_paths:
+            self.held_new_paths.remove(path)
+            self.held_bytes -= self._measure_bytes(self.held_by_path.pop(path))
+            self.child_counts.add_short_lived_child(parent)
             return True
-        return not was_recorded and self.counted.delete(parent)
+        return not was_recorded and self.child_counts.try_add_deletion(parent)
 
     def _schedule_sample(self, now: int) -> None:
         if self.due_at == math.inf:
             self.due_at = time.monotonic() + SAMPLE_S
-            self.counted.since = now
+            self.child_counts.since = now

@@ -26,8 +26,8 @@ from zkdash.features.recorder.masked_rows import to_masked_rows
 from zkdash.features.recorder.subtree import (
     RETRY_DELAY_S,
     Recorder,
-    forget_deleted,
     record_differences,
+    remove_deleted_znodes,
 )
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import Row, to_storable_text
@@ -105,7 +105,7 @@ class ListeningRecorder(Recorder):
         """The first transaction in the sample; 0 if it's empty."""
 
     @property
-    def trouble(self) -> str:  # type: ignore[override]  # it's computed from several attributes
+    def problem(self) -> str:  # type: ignore[override]  # it's computed from several attributes
         return self._record_error or self._listen_error or self._read_error
 
     async def run(self) -> None:
@@ -122,14 +122,14 @@ class ListeningRecorder(Recorder):
             self.on_recorded()
             await asyncio.sleep(RETRY_DELAY_S)
 
-    async def open_gap(self) -> None:
+    async def record_gap_start(self) -> None:
         has_recorded = self._stored_zxid != 0
         if has_recorded and self._received_at is not None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(GAP_STORE_TIMEOUT_S):
                     await self._store_gap_starts(since=self._received_at)
 
-    async def lost_connection(self) -> None:
+    async def on_connection_lost(self) -> None:
         """Do nothing: transactions don't arrive through zkdash's session."""
 
     async def _load_recorded_state(self) -> None:
@@ -138,7 +138,7 @@ class ListeningRecorder(Recorder):
         async def read_position_and_znodes(connection: Connection) -> tuple[Row | None, list[Row]]:
             znode_rows = []
             for root in self._roots:
-                znode_rows += await queries.find_existing(connection, self._cluster_name, root)
+                znode_rows += await queries.find_existing_znodes(connection, self._cluster_name, root)
             return await queries.find_position(connection, self._cluster_name), znode_rows
 
         position, znode_rows = await self._run_in_store(read_position_and_znodes)
@@ -277,7 +277,7 @@ class ListeningRecorder(Recorder):
             self._batch_is_full.clear()
 
             unsaved_changes = await self._drain_queue()
-            if self._sample.due_at <= time.monotonic() or self._sample.size > MAX_HELD_BYTES:
+            if self._sample.due_at <= time.monotonic() or self._sample.held_bytes > MAX_HELD_BYTES:
                 unsaved_changes += self._take_sample()
             # The queue is empty, so this records everything that was received.
             await self._save_changes(unsaved_changes, self._received_zxid)
@@ -333,15 +333,15 @@ class ListeningRecorder(Recorder):
 
         path = write.path
         znode = KnownZnode(transaction.zxid, write.version, change.owner)
-        if write.kind is WriteKind.CREATE and self._sample.create(path, (change, write), now):
+        if write.kind is WriteKind.CREATE and self._sample.try_hold_creation(path, (change, write), now):
             self._first_held_zxid = self._first_held_zxid or transaction.zxid
-            if path in self._sample.new:
+            if path in self._sample.held_new_paths:
                 self._known_znodes[path] = znode
             return
 
         if write.kind is not WriteKind.ACL:
             self._known_znodes[path] = znode
-        if write.kind is WriteKind.SET and self._sample.is_frequent(path, now):
+        if write.kind is WriteKind.SET and self._sample.must_hold_write(path, now):
             self._first_held_zxid = self._first_held_zxid or transaction.zxid
             self._sample.hold(path, (self._merge_with_held(change), write), now)
         else:
@@ -370,27 +370,27 @@ class ListeningRecorder(Recorder):
         path = change.path
         was_known = self._known_znodes.pop(path, None) is not None
 
-        has_held_changes = path in self._sample.held or path in self._sample.counted
-        if has_held_changes and path not in self._sample.new:
+        has_held_changes = path in self._sample.held_by_path or path in self._sample.child_counts
+        if has_held_changes and path not in self._sample.held_new_paths:
             yield from self._take_sample()  # they happened before the deletion
-        if not self._sample.delete(path, was_recorded=was_known):
+        if not self._sample.try_count_deletion(path, was_recorded=was_known):
             yield change, None
 
     def _merge_with_held(self, change: Change) -> Change:
         """Return a change that also stands for the one that is held for its znode, if there is one."""
-        if change.path not in self._sample.held:
+        if change.path not in self._sample.held_by_path:
             return change
 
-        earlier, _ = self._sample.held[change.path]
+        earlier, _ = self._sample.held_by_path[change.path]
         change = replace(change, writes=change.writes + earlier.writes)
-        if change.path in self._sample.new:
+        if change.path in self._sample.held_new_paths:
             return replace(change, operation=Operation.CREATE, since=earlier.since or earlier.at)
         return change
 
     def _take_sample(self) -> list[ChangeWithData]:
         """Return the held changes: frequent writes, new children that still exist, and the counts of other children."""
-        changes = list(self._sample.held.values())
-        changes += [(change, None) for change in self._sample.counted.changes(self._cluster_name, self.now())]
+        changes = list(self._sample.held_by_path.values())
+        changes += [(change, None) for change in self._sample.child_counts.to_changes(self._cluster_name, self.now())]
         self._start_next_sample()
         return changes
 
@@ -406,7 +406,7 @@ class ListeningRecorder(Recorder):
             return
 
         sessions = {change.session for change, _ in changes if change.session is not None}
-        address_by_session = await self.writers.clients(sessions)
+        address_by_session = await self.writers.find_addresses(sessions)
         rows = await to_masked_rows(changes, self.get_masking_rules())
         for row, (change, _) in zip(rows, changes, strict=True):
             row["client"] = to_storable_text(address_by_session.get(change.session or 0, ""))
@@ -485,7 +485,7 @@ class ListeningRecorder(Recorder):
 
         async def forget(connection: Connection) -> None:
             for root in self._roots:
-                await queries.forget_gap(connection, self._cluster_name, root)
+                await queries.delete_open_gap(connection, self._cluster_name, root)
 
         await self._run_in_store(forget)
         self.on_recorded()
@@ -497,7 +497,7 @@ class ListeningRecorder(Recorder):
         """
 
         async def open_gaps(connection: Connection) -> tuple[dict[str, int], int]:
-            await queries.forget_position(connection, self._cluster_name)
+            await queries.delete_position(connection, self._cluster_name)
             newest_zxid = await queries.find_newest_zxid(connection, self._cluster_name)
             return await self._insert_missing_gaps(since, connection), newest_zxid
 
@@ -546,7 +546,7 @@ class ListeningRecorder(Recorder):
         await self._wait_until_caught_up()
         for transaction in self._iter_queued_transactions():
             missing_paths -= {write.path for write in transaction.writes or () if write.kind is WriteKind.DELETE}
-        deletions = forget_deleted(
+        deletions = remove_deleted_znodes(
             self._cluster_name, self._known_znodes, missing_paths, since=gap_start, at=self.now()
         )
         await self._save_changes(deletions)

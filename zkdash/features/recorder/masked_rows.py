@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from zkdash.features.recorder.changes import ChangeWithData, Operation, change_to_row, value_to_columns
-from zkdash.znodes.masking import NOT_CHECKED, masked_by
-from zkdash.znodes.masking.cache import VALUES, on_masking_thread
+from zkdash.znodes.masking import NOT_CHECKED, list_applied_rules
+from zkdash.znodes.masking.cache import MASKING_CACHE, run_on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules
 
 MASKING_BATCH_SIZE = 50
@@ -16,9 +16,9 @@ MASKING_BATCH_SIZE = 50
 
 async def to_masked_rows(changes: Sequence[ChangeWithData], rules: MaskingRules) -> list[dict[str, Any]]:
     """Return the changes as rows, with secrets masked in their values."""
-    by_index = await on_masking_thread(_find_values_to_mask, changes, rules)
-    masked_values = await VALUES.mask_all(list(by_index.values()), rules)
-    return await on_masking_thread(_to_rows, changes, dict(zip(by_index, masked_values, strict=True)))
+    by_index = await run_on_masking_thread(_find_values_to_mask, changes, rules)
+    masked_values = await MASKING_CACHE.mask_all(list(by_index.values()), rules)
+    return await run_on_masking_thread(_to_rows, changes, dict(zip(by_index, masked_values, strict=True)))
 
 
 def _find_values_to_mask(changes: Sequence[ChangeWithData], rules: MaskingRules) -> dict[int, tuple[str, bytes]]:
@@ -41,7 +41,7 @@ def _to_rows(changes: Sequence[ChangeWithData], masked_by_index: dict[int, bytes
         row = change_to_row(change)
         if znode is not None:
             value = masked_by_index.get(index, znode.value)
-            if NOT_CHECKED not in masked_by(value):
+            if NOT_CHECKED not in list_applied_rules(value):
                 row |= value_to_columns(value)
         rows.append(row)
     return rows

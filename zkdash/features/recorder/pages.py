@@ -13,8 +13,8 @@ from markupsafe import Markup
 from multidict import MultiMapping
 
 from zkdash.common.clock import now_ms
-from zkdash.features.recorder.changes import CHANGES, Change, Operation
-from zkdash.features.recorder.restore import change_commands
+from zkdash.features.recorder.changes import CHANGING_OPERATIONS, Change, Operation
+from zkdash.features.recorder.restore import build_change_commands
 from zkdash.features.recorder.service import Gap, RecorderService
 from zkdash.features.recorder.writers import Writer
 from zkdash.web.components.applications import find_application_title, list_owner_roles
@@ -26,14 +26,14 @@ from zkdash.web.core.urls import url_for_cluster, with_query
 from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes import data_view
 from zkdash.znodes.commands import ShellCommand
-from zkdash.znodes.diff import Difference, difference
+from zkdash.znodes.diff import Difference, compare_texts
 from zkdash.znodes.holders import ServersReport
 from zkdash.znodes.masking.fields import MARK
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import InvalidPath, paths
 
 FIELDS = ("path", "only", "client", "operation", "from", "to", "before")
-FILTERS = (Operation.CREATE, Operation.SET, Operation.DELETE, Operation.ACL)
+FILTERABLE_OPERATIONS = (Operation.CREATE, Operation.SET, Operation.DELETE, Operation.ACL)
 """The operations that the list can be filtered by."""
 RECORDER: web.AppKey[RecorderService] = web.AppKey("recorder")
 PAGE_SIZE = 50
@@ -96,7 +96,7 @@ class ChangesQuery:
         return with_query(f"{url_for_cluster(self.cluster)}/changes", self.parameters(**changes))
 
 
-def read_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[ChangesQuery, dict[str, str]]:
+def parse_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[ChangesQuery, dict[str, str]]:
     """Parse a query string. Invalid fields are left out and described in the second result."""
     problems: dict[str, str] = {}
     path = _parse_path(query.get("path", "/"), problems)
@@ -145,13 +145,15 @@ def _parse_client(text: str, problems: dict[str, str]) -> str:
 
 def _parse_operations(texts: Iterable[str], problems: dict[str, str]) -> tuple[Operation, ...]:
     names = set(",".join(texts).split(",")) - {""}
-    if unknown_names := names - set(FILTERS):
-        problems["operation"] = f"There is no operation {min(unknown_names)!r}. Allowed: {', '.join(FILTERS)}."
-    return tuple(operation for operation in FILTERS if operation in names)
+    if unknown_names := names - set(FILTERABLE_OPERATIONS):
+        problems["operation"] = (
+            f"There is no operation {min(unknown_names)!r}. Allowed: {', '.join(FILTERABLE_OPERATIONS)}."
+        )
+    return tuple(operation for operation in FILTERABLE_OPERATIONS if operation in names)
 
 
 @dataclass(frozen=True, slots=True)
-class ShownChange:
+class ChangeRow:
     """A change as the user may see it. `before` is the znode's previous change, None if it wasn't recorded."""
 
     change: Change
@@ -165,25 +167,27 @@ class ShownChange:
         """Whether the data before is known completely, without masked parts, or other znodes were deleted with it."""
         if self.change.operation is Operation.DELETE:
             return True
-        return self.before is not None and self.before.is_whole and MASK_BYTES not in (self.before.value or b"")
+        return (
+            self.before is not None and self.before.is_value_complete and MASK_BYTES not in (self.before.value or b"")
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class ChangeList:
     """Changes and recording gaps, newest first."""
 
-    items: tuple[ShownChange | Gap, ...]
+    items: tuple[ChangeRow | Gap, ...]
     more: bool
-    clients: bool
+    may_see_clients: bool
 
     @property
-    def changes(self) -> list[ShownChange]:
-        return [item for item in self.items if isinstance(item, ShownChange)]
+    def changes(self) -> list[ChangeRow]:
+        return [item for item in self.items if isinstance(item, ChangeRow)]
 
     @property
-    def lacks_clients(self) -> bool:
+    def has_unknown_clients(self) -> bool:
         """Whether the list has a change that was recorded live, but whose client is unknown."""
-        return self.clients and any(_is_client_unknown(row.change) for row in self.changes)
+        return self.may_see_clients and any(_is_client_unknown(row.change) for row in self.changes)
 
     @property
     def gaps(self) -> list[Gap]:
@@ -212,12 +216,12 @@ async def read_changes(
         previous = previous_by_id.get(change.id)
         if previous is not None:
             previous = await _redact(cluster, previous, may_see_clients)
-        rows.append(ShownChange(redacted, previous))
+        rows.append(ChangeRow(redacted, previous))
 
     since, until = _find_listed_period(query, changes, has_more)
-    gaps = await recorder.gaps(cluster.name, since, until + 1)
+    gaps = await recorder.find_gaps(cluster.name, since, until + 1)
     gaps = [gap for gap in gaps if _subtrees_overlap(gap.path, query.path) and cluster.may_list(gap.path)]
-    return ChangeList(items=tuple(merge_with_gaps(rows, gaps)), more=has_more, clients=may_see_clients)
+    return ChangeList(items=tuple(merge_with_gaps(rows, gaps)), more=has_more, may_see_clients=may_see_clients)
 
 
 async def _find_visible_changes(
@@ -228,7 +232,7 @@ async def _find_visible_changes(
     if cluster.may_see_clients():
         filters["session"] = query.session
         filters["client"] = query.client if query.session is None else ""
-        changes = await recorder.find(cluster.name, **filters, before=query.before, limit=limit + 1)
+        changes = await recorder.find_changes(cluster.name, **filters, before=query.before, limit=limit + 1)
         return [change for change in changes if _is_visible(cluster, change)]
 
     # Many changes may be hidden from this user, so keep reading until the page is full.
@@ -236,7 +240,9 @@ async def _find_visible_changes(
     before_id = query.before
     read_count = 0
     while len(visible_changes) <= limit and read_count < MAX_READ_CHANGES:
-        batch = await recorder.find(cluster.name, **filters, before=before_id, limit=max(limit + 1, READ_BATCH_SIZE))
+        batch = await recorder.find_changes(
+            cluster.name, **filters, before=before_id, limit=max(limit + 1, READ_BATCH_SIZE)
+        )
         if not batch:
             break
         visible_changes += [change for change in batch if _is_visible(cluster, change)]
@@ -247,7 +253,9 @@ async def _find_visible_changes(
 
 def _to_change_filter(query: ChangesQuery) -> dict[str, Any]:
     """Return the filters that everybody may use, which are those that say nothing about clients."""
-    default_operations = () if query.only else CHANGES  # only the history of one znode includes its initial state
+    default_operations = (
+        () if query.only else CHANGING_OPERATIONS
+    )  # only the history of one znode includes its initial state
     return {
         "path": query.path,
         "alone": query.only,
@@ -293,9 +301,9 @@ async def _redact(cluster: ClusterReader, change: Change, may_see_clients: bool)
     return replace(change, client="", session=None, owner=None)
 
 
-def merge_with_gaps(rows: Sequence[ShownChange], gaps: Sequence[Gap]) -> list[ShownChange | Gap]:
+def merge_with_gaps(rows: Sequence[ChangeRow], gaps: Sequence[Gap]) -> list[ChangeRow | Gap]:
     """Merge changes and gaps, newest first. Changes discovered at the end of a gap are listed below it."""
-    merged: list[ShownChange | Gap] = []
+    merged: list[ChangeRow | Gap] = []
     remaining_gaps = sorted(gaps, key=lambda gap: (gap.until is None, gap.until or 0, gap.since))
     for row in rows:
         while remaining_gaps and (remaining_gaps[-1].until is None or remaining_gaps[-1].until >= row.change.at):
@@ -304,12 +312,12 @@ def merge_with_gaps(rows: Sequence[ShownChange], gaps: Sequence[Gap]) -> list[Sh
     return [*merged, *reversed(remaining_gaps)]
 
 
-def _group_gaps(items: Iterable[ShownChange | Gap]) -> list[ShownChange | list[Gap]]:
+def _group_gaps(items: Iterable[ChangeRow | Gap]) -> list[ChangeRow | list[Gap]]:
     """Combine simultaneous gaps in several subtrees, because one lost connection causes them all."""
-    combined: list[ShownChange | list[Gap]] = []
+    combined: list[ChangeRow | list[Gap]] = []
     for item in items:
         previous = combined[-1] if combined else None
-        if isinstance(item, ShownChange):
+        if isinstance(item, ChangeRow):
             combined.append(item)
         elif isinstance(previous, list) and _are_simultaneous(item, previous[-1]):
             previous.append(item)
@@ -329,10 +337,10 @@ def may_be_masked(change: Change) -> bool:
     return bool(change.hash) or MASK_BYTES in (change.value or b"")
 
 
-def explain_change(row: ShownChange) -> ShownChange:
+def explain_change(row: ChangeRow) -> ChangeRow:
     """Add the difference from the previous value, or a note that says why there is none."""
     change = row.change
-    previous = row.before if row.before is not None and row.before.has_value else None
+    previous = row.before if row.before is not None and row.before.was_value_recorded else None
 
     if change.operation is Operation.CHILDREN:
         if change.since is None:
@@ -344,7 +352,7 @@ def explain_change(row: ShownChange) -> ShownChange:
             return replace(row, note="Its last value isn't known.")
         return _add_difference(row, old_value=previous.value, new_value=b"", source=previous)
 
-    if not change.has_value:
+    if not change.was_value_recorded:
         return replace(row, note="Its value isn't known: it had changed again before zkdash could read it.")
     if previous is not None and change.operation in (Operation.SET, Operation.ACL):
         return _add_difference(row, old_value=previous.value, new_value=change.value, source=change)
@@ -355,13 +363,11 @@ def explain_change(row: ShownChange) -> ShownChange:
     return row
 
 
-def _add_difference(
-    row: ShownChange, *, old_value: bytes | None, new_value: bytes | None, source: Change
-) -> ShownChange:
+def _add_difference(row: ChangeRow, *, old_value: bytes | None, new_value: bytes | None, source: Change) -> ChangeRow:
     """Add the changed lines. `source` is the change that the displayed value comes from."""
-    old_text = data_view.as_text(old_value, view=None) if old_value else ""
-    new_text = data_view.as_text(new_value, view=None) if new_value else ""
-    text_difference = difference(old_text, new_text)
+    old_text = data_view.to_text(old_value, view=None) if old_value else ""
+    new_text = data_view.to_text(new_value, view=None) if new_value else ""
+    text_difference = compare_texts(old_text, new_text)
     if any(line.sign != " " for line in text_difference.lines):
         note = "Only the beginning of the value was kept." if source.hash else ""
         return replace(row, difference=text_difference, note=note)
@@ -380,7 +386,7 @@ async def render_list(app: web.Application, cluster: ClusterReader, query: Chang
     recorder = app[RECORDER]
     change_list = await read_changes(recorder, cluster, query)
     is_unfiltered = query == ChangesQuery(cluster.name)
-    writers = await recorder.top_writers(cluster.name) if is_unfiltered and change_list.clients else []
+    writers = await recorder.find_top_writers(cluster.name) if is_unfiltered and change_list.may_see_clients else []
     return await asyncio.to_thread(_render_list, change_list, writers, cluster, query, app)
 
 
@@ -390,8 +396,7 @@ def _render_list(
     dashboard = app[ZKDASH]
     recorder = app[RECORDER]
     items = [
-        _add_details(item, cluster) if isinstance(item, ShownChange) else item
-        for item in _group_gaps(change_list.items)
+        _add_details(item, cluster) if isinstance(item, ChangeRow) else item for item in _group_gaps(change_list.items)
     ]
 
     recorded_roots = [path for path in cluster.config.record if cluster.may_list(path)]
@@ -400,8 +405,8 @@ def _render_list(
     status = dashboard.ensemble.latest(cluster.name)
     has_several_servers = len(cluster.config.servers) > 1 or (status is not None and status.verdict.servers > 1)
 
-    may_see_clients = change_list.clients
-    missing_answers = recorder.missing_writers(cluster.name) if may_see_clients else ()
+    may_see_clients = change_list.may_see_clients
+    missing_answers = recorder.list_missing_answers(cluster.name) if may_see_clients else ()
     return fragment(
         "recorder/_list.html",
         cluster=cluster,
@@ -416,14 +421,16 @@ def _render_list(
         application_at=lambda path: find_application_title(dashboard.apps.latest(cluster.name), path),
         names_by_session=find_client_names(app, cluster, change_list) if may_see_clients else {},
         recording_problems=problems if may_see_clients else [],
-        observed_server=recorder.listening(cluster.name) if may_see_clients else "",
+        observed_server=recorder.get_observed_server(cluster.name) if may_see_clients else "",
         writers_report=ServersReport(gaps=missing_answers),
     )
 
 
-def _add_details(row: ShownChange, cluster: ClusterReader) -> ShownChange:
+def _add_details(row: ChangeRow, cluster: ClusterReader) -> ChangeRow:
     """Add the difference from the previous value, and the commands that undo the change."""
-    commands = change_commands(row.change, row.before, servers=cluster.connection_string, chroot=cluster.config.path)
+    commands = build_change_commands(
+        row.change, row.before, servers=cluster.connection_string, chroot=cluster.config.path
+    )
     return replace(explain_change(row), commands=commands)
 
 
@@ -445,11 +452,11 @@ def find_client_names(
     return {session: list_owner_roles(applications, owned_paths) for session, owned_paths in paths_by_session.items()}
 
 
-async def index(request: web.Request) -> web.Response:
+async def show_changes(request: web.Request) -> web.Response:
     """GET /clusters/{name}/changes?path=&only=&client=&operation=&from=&to=&before="""
     Query(request, FIELDS)  # rejects unknown parameters
     cluster = require_cluster(request)
-    query, problems = read_changes_query(cluster.name, request.query)
+    query, problems = parse_changes_query(cluster.name, request.query)
     return render(
         request,
         "recorder/page.html",
@@ -457,7 +464,7 @@ async def index(request: web.Request) -> web.Response:
         cluster=cluster,
         query=query,
         problems=problems,
-        operations=FILTERS,
+        operations=FILTERABLE_OPERATIONS,
         typed={key: request.query.get(key, "") for key in ("from", "to", "path", "client")},
         may_see_clients=cluster.may_see_clients(),
         changes="" if problems else await render_list(request.app, cluster, query),

@@ -135,7 +135,7 @@ async def find_counted_parents(connection: Connection, cluster: str, path: str, 
     return list(await connection.scalars(query.distinct().order_by(_change.path)))
 
 
-async def find_existing(connection: Connection, cluster: str, below: str) -> list[Row]:
+async def find_existing_znodes(connection: Connection, cluster: str, below: str) -> list[Row]:
     """Return the last data change of each znode that exists, without its value."""
     last_ids = _select_last_data_change_ids(cluster, below)
     columns = (_change.path, _change.zxid, _change.version, _change.owner, _change.size)
@@ -169,7 +169,7 @@ class ChangeFilter(TypedDict, total=False):
     limit: int
 
 
-async def find(connection: Connection, cluster: str, **filters: Unpack[ChangeFilter]) -> list[Row]:
+async def find_changes(connection: Connection, cluster: str, **filters: Unpack[ChangeFilter]) -> list[Row]:
     """Return the changes of a cluster's znodes that match the filter."""
     path = filters.get("path", "/")
     conditions = build_conditions(
@@ -231,7 +231,7 @@ async def estimate_size(connection: Connection) -> int:
     return int(count) * ROW_BYTES + int(size)
 
 
-async def prune(connection: Connection, before: int, limit: int) -> int:
+async def prune_changes(connection: Connection, before: int, limit: int) -> int:
     """Delete up to `limit` changes that were superseded before a time, and older deletions. Returns the number deleted.
 
     The last change of each existing znode is kept. The cluster's initial gaps are extended over the time for which the
@@ -277,7 +277,7 @@ async def _extend_initial_gaps(connection: Connection, pruned_ids: Collection[in
         await connection.execute(update(recorder_gaps).where(*conditions).values(until=complete_since))
 
 
-async def forget_values(connection: Connection, limit: int) -> int:
+async def delete_oldest_values(connection: Connection, limit: int) -> int:
     """Delete the `limit` oldest znode values but keep their change records. Returns the number deleted."""
     oldest_ids = select(_change.id).where(_change.value.is_not(None)).order_by(_change.id).limit(limit)
     unknown_value = {"value": None, "size": None, "hash": ""}
@@ -317,14 +317,14 @@ async def find_last_gap(connection: Connection, cluster: str, path: str) -> Row 
     return await fetch_one(connection, query)
 
 
-async def gaps(connection: Connection, cluster: str, since: int, until: int) -> list[Row]:
+async def find_gaps(connection: Connection, cluster: str, since: int, until: int) -> list[Row]:
     """Return the gaps that overlap a time range, newest first. A gap from 0 is the time before recording."""
     conditions = (_gap.cluster == cluster, _gap.since < until, _gap.until.is_(None) | (_gap.until > since))
     query = select(recorder_gaps).where(*conditions).order_by(_gap.since.desc(), _gap.id.desc())
     return await fetch(connection, query)
 
 
-async def forget_gap(connection: Connection, cluster: str, path: str) -> None:
+async def delete_open_gap(connection: Connection, cluster: str, path: str) -> None:
     """Delete the open gap of a subtree, because no changes were missed."""
     await connection.execute(delete(recorder_gaps).where(_is_open_gap(cluster, path), _gap.since > 0))
 
@@ -346,9 +346,9 @@ async def find_position(connection: Connection, cluster: str) -> Row | None:
 
 
 async def set_position(connection: Connection, cluster: str, paths: str, zxid: int, at: int) -> None:
-    await forget_position(connection, cluster)
+    await delete_position(connection, cluster)
     await connection.execute(insert(recorder_positions).values(cluster=cluster, paths=paths, zxid=zxid, at=at))
 
 
-async def forget_position(connection: Connection, cluster: str) -> None:
+async def delete_position(connection: Connection, cluster: str) -> None:
     await connection.execute(delete(recorder_positions).where(recorder_positions.c.cluster == cluster))

@@ -16,7 +16,7 @@ from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.invisible import escape_invisible
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.znodes.commands import ShellCommand, pasteable, python, shell
+from zkdash.znodes.commands import ShellCommand, build_kazoo_command, build_zkcli_command, keep_if_safe_to_paste
 from zkdash.znodes.masking.fields import MARK
 from zkdash.znodes.walk import WalkedZnode
 from zkdash.zookeeper import paths
@@ -66,28 +66,28 @@ class Restorable:
             return "it didn't exist then, and scripts never delete znodes"
         if then.owner:
             return "it was ephemeral, and only its client can create it"
-        if self._why_data_is_lost and not self.without_data:
+        if self._why_data_is_lost and not self.no_data_reason:
             return self._why_data_is_lost
         if self.since is Since.CHANGED and (self.now is None or self.now.version is None):
             return "its current version isn't known"
         return ""
 
     @property
-    def without_data(self) -> str:
+    def no_data_reason(self) -> str:
         """Why scripts create the znode without data, only as a parent for its children; "" if they don't."""
         return self._why_data_is_lost if self.has_children and self.since is Since.DELETED else ""
 
     @property
     def value(self) -> bytes | None:
         """The data that scripts write to the znode."""
-        return None if self.then is None or self.without_data else self.then.value
+        return None if self.then is None or self.no_data_reason else self.then.value
 
     @property
     def _why_data_is_lost(self) -> str:
         then = self.then
-        if then is None or not then.has_value:
+        if then is None or not then.was_value_recorded:
             return "its data isn't known"
-        if not then.is_whole:
+        if not then.is_value_complete:
             return f"only the beginning of its data was kept ({then.size:,} bytes)"
         if MASK_BYTES in (then.value or b""):
             return "parts of its data are masked"
@@ -104,9 +104,9 @@ def past_znodes(changes: Iterable[Change]) -> list[WalkedZnode]:
         change = existing[path]
         znode = WalkedZnode(
             path=path,
-            value=change.value if change.is_whole else None,
+            value=change.value if change.is_value_complete else None,
             stat=NO_STAT._replace(numChildren=child_counts[path], mtime=change.at),
-            trouble=_describe_missing_data(change),
+            read_error=_describe_missing_data(change),
         )
         znodes.append(znode)
     return znodes
@@ -125,9 +125,9 @@ def only_counted(parents: Sequence[str]) -> str:
 
 def _describe_missing_data(change: Change) -> str:
     """Return why a znode's data isn't known as a whole; "" if it is."""
-    if change.is_whole:
+    if change.is_value_complete:
         return ""
-    return "only its beginning was kept" if change.has_value else "its data isn't known"
+    return "only its beginning was kept" if change.was_value_recorded else "its data isn't known"
 
 
 def compare(past_state: Iterable[Change], current_state: Iterable[Change]) -> list[Restorable]:
@@ -191,12 +191,12 @@ def _find_existing(changes: Iterable[Change]) -> dict[str, Change]:
 
 
 def _have_same_data(old: Change, new: Change) -> bool:
-    if not old.has_value or not new.has_value:
+    if not old.was_value_recorded or not new.was_value_recorded:
         return False
     return (old.value, old.size, old.hash) == (new.value, new.size, new.hash)
 
 
-def change_commands(change: Change, previous: Change | None, servers: str, chroot: str) -> list[ShellCommand]:
+def build_change_commands(change: Change, previous: Change | None, servers: str, chroot: str) -> list[ShellCommand]:
     """Return commands that read a changed znode or undo the change. Undoing fails if the znode has changed again.
 
     `previous` is the change before this one, None if it isn't known. `chroot` is the cluster's path on the servers.
@@ -204,15 +204,15 @@ def change_commands(change: Change, previous: Change | None, servers: str, chroo
     path = paths.server_path(chroot, change.path)
     if change.operation is Operation.ACL:
         return [
-            *shell("Read its ACL", servers, "getAcl", path),
-            python("Read its ACL with Python", servers, f"print(zk.get_acls({path!r}))"),
+            *build_zkcli_command("Read its ACL", servers, "getAcl", path),
+            build_kazoo_command("Read its ACL with Python", servers, f"print(zk.get_acls({path!r}))"),
         ]
     if change.operation is Operation.DELETE:
         return _undo_deletion(Restorable(change.path, Since.DELETED, then=previous, now=None), servers, path)
 
     commands = [
-        *shell("Read it", servers, "get", "-s", path),
-        python("Read it with Python", servers, f"print(zk.get({path!r}))"),
+        *build_zkcli_command("Read it", servers, "get", "-s", path),
+        build_kazoo_command("Read it with Python", servers, f"print(zk.get({path!r}))"),
     ]
     if change.operation is Operation.CREATE and change.version is not None:
         commands += _undo_creation(change.version, servers, path)
@@ -223,8 +223,8 @@ def change_commands(change: Change, previous: Change | None, servers: str, chroo
 
 def _undo_creation(version: int, servers: str, path: str) -> list[ShellCommand]:
     return [
-        *shell("Delete it", servers, "delete", "-v", f"{version}", path),
-        python("Delete it with Python", servers, f"zk.delete({path!r}, version={version})"),
+        *build_zkcli_command("Delete it", servers, "delete", "-v", f"{version}", path),
+        build_kazoo_command("Delete it with Python", servers, f"zk.delete({path!r}, version={version})"),
     ]
 
 
@@ -234,8 +234,8 @@ def _undo_write(znode: Restorable, servers: str, path: str) -> list[ShellCommand
     value = znode.value or b""
     version = znode.now.version
     return [
-        *_append_data(shell("Restore the data before", servers, "set", "-v", f"{version}", path), value),
-        python("Restore it with Python", servers, f"zk.set({path!r}, {value!r}, version={version})"),
+        *_append_data(build_zkcli_command("Restore the data before", servers, "set", "-v", f"{version}", path), value),
+        build_kazoo_command("Restore it with Python", servers, f"zk.set({path!r}, {value!r}, version={version})"),
     ]
 
 
@@ -244,8 +244,8 @@ def _undo_deletion(znode: Restorable, servers: str, path: str) -> list[ShellComm
         return []
     value = znode.value or b""
     return [
-        *_append_data(shell("Create it again, open to everybody", servers, "create", path), value),
-        python("Create it with Python, open to everybody", servers, f"zk.create({path!r}, {value!r})"),
+        *_append_data(build_zkcli_command("Create it again, open to everybody", servers, "create", path), value),
+        build_kazoo_command("Create it with Python, open to everybody", servers, f"zk.create({path!r}, {value!r})"),
     ]
 
 
@@ -260,7 +260,7 @@ def _append_data(commands: Iterable[ShellCommand], value: bytes) -> Iterator[She
     if argument is None:
         return
     for command in commands:
-        yield from pasteable(replace(command, text=f"{command.text} {argument}"))
+        yield from keep_if_safe_to_paste(replace(command, text=f"{command.text} {argument}"))
 
 
 def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str:
@@ -284,7 +284,7 @@ def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str
             lines.append(_comment_on_skipped(znode, plan.obstacle))
         else:
             lines.append(_format_shell_command(znode, plan.argument, servers, chroot))
-        if reminder := _describe_remaining_work(znode, plan.obstacle, plan.without_data):
+        if reminder := _describe_remaining_work(znode, plan.obstacle, plan.no_data_reason):
             reminders.append(f"echo {shlex.quote(reminder)} >&2")
     return "\n".join([*lines, *reminders]) + "\n"
 
@@ -295,23 +295,23 @@ class _ShellPlan:
 
     argument: str = ""
     obstacle: str = ""
-    without_data: str = ""
+    no_data_reason: str = ""
 
 
 def _plan_shell_command(znode: Restorable) -> _ShellPlan:
     if znode.obstacle:
-        return _ShellPlan(obstacle=znode.obstacle, without_data=znode.without_data)
+        return _ShellPlan(obstacle=znode.obstacle, no_data_reason=znode.no_data_reason)
     if KEYSTROKES.search(znode.path):
         skip_reason = "its name has control characters: use the Python script"
-        return _ShellPlan(obstacle=skip_reason, without_data=znode.without_data)
+        return _ShellPlan(obstacle=skip_reason, no_data_reason=znode.no_data_reason)
 
     argument = _to_shell_argument(znode.value)
     if argument is not None:
-        return _ShellPlan(argument=argument, without_data=znode.without_data)
+        return _ShellPlan(argument=argument, no_data_reason=znode.no_data_reason)
 
     reason = "zkCli.sh can't write this data: use the Python script"
     if znode.has_children and znode.now is None:
-        return _ShellPlan(without_data=reason)  # its children need it
+        return _ShellPlan(no_data_reason=reason)  # its children need it
     return _ShellPlan(obstacle=reason)
 
 
@@ -371,7 +371,7 @@ def python_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> st
     lines += _format_transactions(znodes, chroot)
 
     for znode in znodes:
-        if reminder := _describe_remaining_work(znode, znode.obstacle, znode.without_data):
+        if reminder := _describe_remaining_work(znode, znode.obstacle, znode.no_data_reason):
             lines.append(f"print({reminder!r}, file=sys.stderr)")
     return "\n".join(lines) + "\n"
 

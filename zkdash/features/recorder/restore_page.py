@@ -10,7 +10,7 @@ from aiohttp import web
 
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.features.recorder.pages import RECORDER, ShownChange, explain_change, may_be_masked
+from zkdash.features.recorder.pages import RECORDER, ChangeRow, explain_change, may_be_masked
 from zkdash.features.recorder.restore import Restorable, Since, compare, only_counted, python_script, shell_script
 from zkdash.features.recorder.service import RecorderService
 from zkdash.web.core.query import Query
@@ -35,7 +35,7 @@ class _Comparison:
     why_unknown: str = ""
 
 
-async def show(request: web.Request) -> web.Response:
+async def show_restore(request: web.Request) -> web.Response:
     """GET /clusters/{name}/restore?path=&at=&before="""
     query = Query(request, ("path", "at", "before"))
     cluster = require_cluster(request)
@@ -66,7 +66,7 @@ async def show(request: web.Request) -> web.Response:
         total=len(comparison.differences),
         masked=comparison.masked_paths,
         restorable=restorable_count,
-        without_data=[znode for znode in to_restore if znode.without_data],
+        without_data=[znode for znode in to_restore if znode.no_data_reason],
         scripts=_write_scripts(to_restore, cluster) if restorable_count else [],
     )
 
@@ -78,15 +78,15 @@ async def _compare_with_now(recorder: RecorderService, cluster: ClusterReader, p
         return _Comparison(why_unknown=" ".join([why_unknown, *problems]))
 
     past_state, current_state = await asyncio.gather(
-        read(recorder, cluster, path, at), read(recorder, cluster, path, now_ms())
+        read_visible_state(recorder, cluster, path, at), read_visible_state(recorder, cluster, path, now_ms())
     )
-    incomplete_parents = await read_counted(recorder, cluster, path, at, past_state)
+    incomplete_parents = await read_parents_with_unrecorded_children(recorder, cluster, path, at, past_state)
     differences = await asyncio.to_thread(compare, past_state, current_state)
     masked_paths = find_masked_differences(past_state, current_state, {znode.path for znode in differences})
     return _Comparison(differences=differences, masked_paths=masked_paths, incomplete_parents=incomplete_parents)
 
 
-def _explain_differences(znodes: Iterable[Restorable]) -> list[tuple[Restorable, ShownChange]]:
+def _explain_differences(znodes: Iterable[Restorable]) -> list[tuple[Restorable, ChangeRow]]:
     return [(znode, explain_change(_to_change(znode))) for znode in znodes]
 
 
@@ -112,7 +112,7 @@ async def read_requested_time(recorder: RecorderService, cluster: ClusterReader,
     return deletion_time - 1 if deletion is None else deletion.before
 
 
-async def read(recorder: RecorderService, cluster: ClusterReader, path: str, at: int) -> list[Change]:
+async def read_visible_state(recorder: RecorderService, cluster: ClusterReader, path: str, at: int) -> list[Change]:
     """Return the last change of each visible znode at a time (UTC ms). Raises StoreUnavailable."""
     znodes = [znode for znode in await recorder.read_subtree_at(cluster.name, path, at) if cluster.may_see(znode.path)]
     masked_values = await cluster.mask_all((znode.path, znode.value) for znode in znodes)
@@ -139,7 +139,7 @@ def find_masked_differences(
     return masked_paths
 
 
-async def read_counted(
+async def read_parents_with_unrecorded_children(
     recorder: RecorderService, cluster: ClusterReader, path: str, at: int, changes: Collection[Change]
 ) -> list[str]:
     """Return the paths of visible znodes whose children were counted but not recorded. Raises StoreUnavailable."""
@@ -147,11 +147,11 @@ async def read_counted(
     return [parent for parent in parents if cluster.may_see(parent)]
 
 
-def _to_change(znode: Restorable) -> ShownChange:
+def _to_change(znode: Restorable) -> ChangeRow:
     """Convert a difference into a change, so that it can be displayed like one."""
     if znode.now is not None:
         operation = Operation.CREATE if znode.then is None else Operation.SET
-        return ShownChange(replace(znode.now, operation=operation), before=znode.then)
+        return ChangeRow(replace(znode.now, operation=operation), before=znode.then)
     if znode.then is not None:
-        return ShownChange(replace(znode.then, operation=Operation.DELETE), before=znode.then)
+        return ChangeRow(replace(znode.then, operation=Operation.DELETE), before=znode.then)
     raise ValueError("a znode that exists neither then nor now")

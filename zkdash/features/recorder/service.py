@@ -22,11 +22,11 @@ from zkdash.features.recorder.listening import ListeningRecorder
 from zkdash.features.recorder.queries import ChangeFilter
 from zkdash.features.recorder.subtree import Recorder, SubtreeRecorder
 from zkdash.features.recorder.topics import ZNODES_RECORDED
-from zkdash.features.recorder.writers import Writer, Writers, top_writers
+from zkdash.features.recorder.writers import Writer, Writers, rank_writers
 from zkdash.store import BATCH, Store, prune
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import Row, from_row
-from zkdash.znodes.masking.rules import rules_of
+from zkdash.znodes.masking.rules import compile_rules
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.observer import SESSIONS_HEARD, Transaction
@@ -157,7 +157,7 @@ class RecordedChanges:
         """Yield the creations, writes and deletions in a subtree up to a time (UTC ms), newest first."""
         last_id = None
         async with self._store.connect() as connection:
-            while rows := await queries.find(
+            while rows := await queries.find_changes(
                 connection,
                 cluster,
                 path=path,
@@ -191,7 +191,7 @@ class RecordedChanges:
         return ""
 
     async def _read_stored_gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
-        return [from_row(Gap, row) for row in await self._store.read(queries.gaps, cluster, since, until)]
+        return [from_row(Gap, row) for row in await self._store.read(queries.find_gaps, cluster, since, until)]
 
     async def _find_unstored_gaps(self, _cluster: str) -> list[Gap]:
         """Return gaps that aren't stored yet."""
@@ -251,7 +251,7 @@ class RecorderService(Service, RecordedChanges):
         dependencies: dict[str, Any] = {
             "store": self._store,
             "writers": writers,
-            "get_masking_rules": lambda: rules_of(self._config().masking),
+            "get_masking_rules": lambda: compile_rules(self._config().masking),
             "now": now_ms,
             "last_alive": self._events.last_alive,
             "on_recorded": lambda: self._bus.publish(ZNODES_RECORDED, container.name),
@@ -275,7 +275,7 @@ class RecorderService(Service, RecordedChanges):
         async def stop_and_open_gaps() -> None:
             await cancel(*running.tasks)
             for recorder in running.recorders:
-                await recorder.open_gap()
+                await recorder.record_gap_start()
             await running.writers.stop()
 
         add_task(self._cleanup_tasks, stop_and_open_gaps())
@@ -284,11 +284,11 @@ class RecorderService(Service, RecordedChanges):
         running = self._running.get(container.name)
         if running is not None and running.container is container:
             for recorder in running.recorders:
-                add_task(self._cleanup_tasks, recorder.lost_connection())
+                add_task(self._cleanup_tasks, recorder.on_connection_lost())
 
     def _on_tick(self, _message: str) -> None:
         for cluster in self._running:
-            if self.listening(cluster):
+            if self.get_observed_server(cluster):
                 self._publish_sessions(cluster, transactions=())  # tells subscribers that zkdash is still listening
         self._log_changed_problems()
 
@@ -313,9 +313,9 @@ class RecorderService(Service, RecordedChanges):
         running = self._running.get(cluster)
         if running is None:
             return []
-        return [recorder.trouble for recorder in running.recorders if recorder.trouble]
+        return [recorder.problem for recorder in running.recorders if recorder.problem]
 
-    def listening(self, cluster: str) -> str:
+    def get_observed_server(self, cluster: str) -> str:
         """Return the server that sends a cluster's transactions.
 
         It's "" if the cluster is recorded with watches, or if there is no connection.
@@ -333,26 +333,26 @@ class RecorderService(Service, RecordedChanges):
 
         paths_by_session: dict[int, list[str]] = {}
         for recorder in running.recorders:
-            for path, znode in list(recorder.known.items()):
+            for path, znode in list(recorder.known_znodes.items()):
                 if znode.owner is not None and znode.owner in sessions:
                     paths_by_session.setdefault(znode.owner, []).append(path)
         return paths_by_session
 
-    def missing_writers(self, cluster: str) -> tuple[MissingAnswer, ...]:
+    def list_missing_answers(self, cluster: str) -> tuple[MissingAnswer, ...]:
         """Return the servers that didn't list their connections, so that writers may be unknown."""
         running = self._running.get(cluster)
-        return () if running is None else running.writers.gaps
+        return () if running is None else running.writers.missing_answers
 
-    async def find(self, cluster: str, **filters: Unpack[ChangeFilter]) -> list[Change]:
+    async def find_changes(self, cluster: str, **filters: Unpack[ChangeFilter]) -> list[Change]:
         """Return changes, newest first. `session` may be unsigned."""
         filters["session"] = signed(filters.get("session"))
-        return [change_from_row(row) for row in await self._store.read(queries.find, cluster, **filters)]
+        return [change_from_row(row) for row in await self._store.read(queries.find_changes, cluster, **filters)]
 
-    async def top_writers(self, cluster: str) -> list[Writer]:
+    async def find_top_writers(self, cluster: str) -> list[Writer]:
         """Return the clients with the most recorded writes in the last TOP_WRITERS_PERIOD_MS."""
         since = now_ms() - TOP_WRITERS_PERIOD_MS
         write_counts = await self._store.read(queries.count_writes, cluster, since, TOP_WRITERS_MAX_CHANGES)
-        return top_writers(write_counts, MAX_TOP_WRITERS)
+        return rank_writers(write_counts, MAX_TOP_WRITERS)
 
     async def find_previous(self, changes: Collection[Change]) -> dict[int, Change]:
         """Return the change that preceded each of these changes to the same znode, keyed by the later change's id."""
@@ -361,7 +361,7 @@ class RecorderService(Service, RecordedChanges):
         rows = await self._store.read(queries.find_previous, [change.id for change in changes])
         return {later_id: change_from_row(row) for later_id, row in rows.items()}
 
-    async def gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
+    async def find_gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
         """Return the gaps in which changes may have been missed, newest first."""
         gaps = []
         if self.trouble(cluster):
@@ -375,7 +375,7 @@ class RecorderService(Service, RecordedChanges):
             return []
 
         config = running.container.config
-        is_disconnected_observer = config.observer is not None and not self.listening(cluster)
+        is_disconnected_observer = config.observer is not None and not self.get_observed_server(cluster)
         stored_gaps = await self._read_stored_gaps(cluster, since=0, until=now_ms())
 
         gaps = []
@@ -391,18 +391,18 @@ class RecorderService(Service, RecordedChanges):
 
     # Pruning
 
-    async def tidy(self) -> None:
+    async def apply_retention(self) -> None:
         """Delete old changes and, if the rest is too large, superseded ones. Raises StoreUnavailable."""
         config = self._config().store
         cutoff = now_ms() - config.record_days * DAY_MS
-        await prune(self._store, cutoff, queries.prune, queries.prune_gaps)
+        await prune(self._store, cutoff, queries.prune_changes, queries.prune_gaps)
         total_bytes = await self._store.read(queries.estimate_size)
         if total_bytes <= config.record_bytes:
             return
         while total_bytes > config.record_bytes * SHRINK_TO_SHARE:
             async with self._store.begin() as connection:
-                pruned_count = await queries.prune(connection, now_ms(), BATCH)
-                if not pruned_count and not await queries.forget_values(connection, BATCH):
+                pruned_count = await queries.prune_changes(connection, now_ms(), BATCH)
+                if not pruned_count and not await queries.delete_oldest_values(connection, BATCH):
                     return
                 total_bytes = await queries.estimate_size(connection)
 
@@ -410,6 +410,6 @@ class RecorderService(Service, RecordedChanges):
         while True:
             await asyncio.sleep(RETENTION_INTERVAL_S)
             try:
-                await self.tidy()
+                await self.apply_retention()
             except StoreUnavailable as error:
                 L.warning("Old changes of znodes could not be deleted.", struct_data={"why": str(error)})

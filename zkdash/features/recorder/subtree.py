@@ -89,7 +89,7 @@ class Recorder(ABC):
     on_recorded: Callable[[], None]
     server = ""
     """The server that this recorder listens to; "" for none."""
-    trouble = ""
+    problem = ""
     """A description of what isn't recorded and why; empty if everything is recorded."""
 
     def __post_init__(self) -> None:
@@ -97,7 +97,7 @@ class Recorder(ABC):
         self._known_znodes: dict[str, KnownZnode] = {}
 
     @property
-    def known(self) -> Mapping[str, KnownZnode]:
+    def known_znodes(self) -> Mapping[str, KnownZnode]:
         """The recorded znodes that exist, by path."""
         return self._known_znodes
 
@@ -106,11 +106,11 @@ class Recorder(ABC):
         """Record until the cluster is no longer watched."""
 
     @abstractmethod
-    async def lost_connection(self) -> None:
+    async def on_connection_lost(self) -> None:
         """Open a gap if changes arrive through zkdash's session, which was lost."""
 
     @abstractmethod
-    async def open_gap(self) -> None:
+    async def record_gap_start(self) -> None:
         """Open a gap, because recording stops now."""
 
 
@@ -173,14 +173,14 @@ class SubtreeRecorder(Recorder):
         try:
             await self._record_batch(batch, subscription)
         except (ClusterUnavailable, CrawlStopped):
-            await self.open_gap()
+            await self.record_gap_start()
             if self.container.is_connected():  # the server was slow; after a reconnect, the watch reports a gap
                 self._schedule_reread()
         except Exception as error:
             if isinstance(error, StoreUnavailable):
-                self.trouble = f"Changes can't be stored: {error}."
+                self.problem = f"Changes can't be stored: {error}."
             else:
-                self.trouble = "Changes can't be recorded because of an error in zkdash: its log has the details."
+                self.problem = "Changes can't be recorded because of an error in zkdash: its log has the details."
                 L.exception("Changes of znodes could not be recorded.", struct_data={"cluster": self._cluster_name})
             self._progress = Progress.GAP
             self._known_znodes = {}
@@ -210,13 +210,13 @@ class SubtreeRecorder(Recorder):
                 self._complete_until = self.now()
         return True
 
-    async def lost_connection(self) -> None:
+    async def on_connection_lost(self) -> None:
         # A client gives up after two thirds of the session timeout without a message. Changes in that time may have
         # been missed as well.
         silence_ms = round(self.container.status.session_timeout_s * 2000 / 3)
-        await self.open_gap(silence_ms)
+        await self.record_gap_start(silence_ms)
 
-    async def open_gap(self, silence_ms: int = 0) -> None:
+    async def record_gap_start(self, silence_ms: int = 0) -> None:
         """Open a gap, because watching stops now. The server's last message arrived at most `silence_ms` ago."""
         if self._progress is Progress.COMPLETE and self._complete_until is not None:
             self._complete_until = max(self._complete_until, self.now() - silence_ms)
@@ -243,7 +243,7 @@ class SubtreeRecorder(Recorder):
         due_sample = None
         if self._sample.due_at <= time.monotonic():
             due_sample = self._take_sample()
-            kinds_by_path |= due_sample.held
+            kinds_by_path |= due_sample.held_by_path
 
         await self._read_and_record(kinds_by_path, find_last_changed_children(batch), subscription, due_sample)
         if self._progress is not Progress.GAP:
@@ -258,8 +258,8 @@ class SubtreeRecorder(Recorder):
         """Say why the subtree isn't watched. A server that answers late isn't an old one, so try again then."""
         features = await fetch_features(self.container)
         problem = TOO_OLD if features.is_known and not features.persistent_watches else VERSION_UNKNOWN
-        if problem != self.trouble:
-            self.trouble = problem
+        if problem != self.problem:
+            self.problem = problem
             self.on_recorded()
 
         if problem == VERSION_UNKNOWN:
@@ -274,8 +274,8 @@ class SubtreeRecorder(Recorder):
         sample = self._take_sample()  # only its counts are kept, because the read returns newer data
         gap_start = await self._open_gap_and_load()
 
-        self.trouble = ""
-        missing_paths, self.trouble = await record_differences(
+        self.problem = ""
+        missing_paths, self.problem = await record_differences(
             self.container,
             self.root,
             known_znodes=self._known_znodes,
@@ -289,14 +289,16 @@ class SubtreeRecorder(Recorder):
         self._pending_messages = subscription.take()
         missing_paths -= {message.path for message in self._pending_messages if message.kind is ChangeKind.DELETED}
         gap_end = self.now()
-        changes = forget_deleted(self._cluster_name, self._known_znodes, missing_paths, since=gap_start, at=gap_end)
-        changes += [(change, None) for change in sample.counted.changes(self._cluster_name, gap_end)]
+        changes = remove_deleted_znodes(
+            self._cluster_name, self._known_znodes, missing_paths, since=gap_start, at=gap_end
+        )
+        changes += [(change, None) for change in sample.child_counts.to_changes(self._cluster_name, gap_end)]
         await self._store_changes(changes)
 
         if self.container.is_connected():
             async with self.store.begin_recording() as connection:
                 await queries.close_gaps(
-                    connection, self._cluster_name, self.root, until=gap_end, including_initial=not self.trouble
+                    connection, self._cluster_name, self.root, until=gap_end, including_initial=not self.problem
                 )
             self._complete_until = gap_end
             self._progress = Progress.RECORDING
@@ -306,10 +308,10 @@ class SubtreeRecorder(Recorder):
         """Open a gap unless one is already open, and load the known znodes. Returns the gap's start (UTC ms)."""
         async with self.store.begin_recording() as connection:
             gap_start = await self._ensure_open_gap(connection)
-            await queries.forget_position(connection, self._cluster_name)
+            await queries.delete_position(connection, self._cluster_name)
 
             if not self._is_loaded:
-                rows = await queries.find_existing(connection, self._cluster_name, self.root)
+                rows = await queries.find_existing_znodes(connection, self._cluster_name, self.root)
                 self._newest_zxid = await queries.find_newest_zxid(connection, self._cluster_name, self.root)
                 self._known_znodes = rows_to_known_znodes(rows)
                 self._is_loaded = True
@@ -341,18 +343,18 @@ class SubtreeRecorder(Recorder):
         sample = self._sample
         kinds_by_path: dict[str, list[ChangeKind]] = {}
         for kind, path in batch:
-            if kind is ChangeKind.DELETED and path in sample.counted:
+            if kind is ChangeKind.DELETED and path in sample.child_counts:
                 sample.due_at = 0.0  # record the counts now: a restore must know that some children are missing
 
             is_unrecorded = path not in kinds_by_path and path not in self._known_znodes
-            if is_unrecorded and kind is ChangeKind.CREATED and sample.create(path, [kind], now):
+            if is_unrecorded and kind is ChangeKind.CREATED and sample.try_hold_creation(path, [kind], now):
                 continue
-            if is_unrecorded and kind is ChangeKind.DELETED and sample.delete(path, was_recorded=False):
+            if is_unrecorded and kind is ChangeKind.DELETED and sample.try_count_deletion(path, was_recorded=False):
                 continue
 
-            if path in sample.held:
-                sample.held[path].append(kind)
-            elif kind is ChangeKind.CHANGED and sample.is_frequent(path, now):
+            if path in sample.held_by_path:
+                sample.held_by_path[path].append(kind)
+            elif kind is ChangeKind.CHANGED and sample.must_hold_write(path, now):
                 earlier_kinds = kinds_by_path.pop(path, [])
                 sample.hold(path, [*earlier_kinds, kind], now)
             else:
@@ -371,9 +373,9 @@ class SubtreeRecorder(Recorder):
         read_bytes = 0
         while unread_paths:
             if sample is not None and read_bytes > MAX_SAMPLE_BYTES:
-                for path in sample.new.intersection(unread_paths):
-                    sample.counted.create(paths.parent(path) or "/")
-                unread_paths = [path for path in unread_paths if path not in sample.new]
+                for path in sample.held_new_paths.intersection(unread_paths):
+                    sample.child_counts.add_creation(paths.parent(path) or "/")
+                unread_paths = [path for path in unread_paths if path not in sample.held_new_paths]
                 read_bytes = 0
                 continue
 
@@ -384,7 +386,7 @@ class SubtreeRecorder(Recorder):
 
         if sample is None:
             return
-        child_counts = sample.counted.changes(self._cluster_name, self.now())
+        child_counts = sample.child_counts.to_changes(self._cluster_name, self.now())
         if child_counts:
             await self._store_changes([(change, None) for change in child_counts])
             self.on_recorded()
@@ -409,13 +411,13 @@ class SubtreeRecorder(Recorder):
         for path, kinds in chunk.kinds_by_path.items():
             znode = None if path in maybe_replaced else chunk.znodes.get(path)
             steps = derive_steps(kinds, self._known_znodes.get(path), znode)
-            held_since = sample.counted.since if sample is not None and path in sample.new else None
+            held_since = sample.child_counts.since if sample is not None and path in sample.held_new_paths else None
             changes += self._to_changes(path, steps, held_since=held_since, deletion_zxid=deletion_zxids.get(path))
 
             if path in deleted_paths:
                 self._known_znodes.pop(path, None)
             elif znode is not None:
-                self._known_znodes[path] = znode.known
+                self._known_znodes[path] = znode.state
             elif steps:
                 self._known_znodes[path] = KnownZnode()
 
@@ -466,9 +468,9 @@ class SubtreeRecorder(Recorder):
             return
 
         write_zxids = [_get_write_zxid(change) for change, _ in changes]
-        writer_by_zxid = await self.writers.find(set(write_zxids) - {0})
+        writer_by_zxid = await self.writers.find_by_zxid(set(write_zxids) - {0})
         sessions = {change.session for change, _ in changes if change.session is not None}
-        address_by_session = await self.writers.clients(sessions)
+        address_by_session = await self.writers.find_addresses(sessions)
 
         rows = await to_masked_rows(changes, self.get_masking_rules())
         for row, zxid, (change, _) in zip(rows, write_zxids, changes, strict=True):
@@ -531,11 +533,11 @@ async def record_differences(
 
     def find_missed_changes(path: str, znode: ReadZnode) -> Iterator[ChangeWithData]:
         if until_zxid is not None and znode.stat.mzxid > until_zxid:
-            known_znodes.setdefault(path, replace(znode.known, zxid=None))
+            known_znodes.setdefault(path, replace(znode.state, zxid=None))
             return
         for step in derive_missed_steps(known_znodes.get(path), znode, newest_zxid):
             yield missed_step_to_change(container.name, path, step, since=gap_start, at=now()), step.znode_after
-        known_znodes[path] = znode.known
+        known_znodes[path] = znode.state
 
     missing_paths = {path for path in known_znodes if paths.is_within(path, root)}
     unreadable_roots: list[str] = []
@@ -563,7 +565,7 @@ def _is_within_any(path: str, roots: Iterable[str]) -> bool:
     return any(paths.is_within(path, root) for root in roots)
 
 
-def forget_deleted(
+def remove_deleted_znodes(
     cluster: str, known_znodes: dict[str, KnownZnode], deleted_paths: Collection[str], *, since: int, at: int
 ) -> list[ChangeWithData]:
     """Remove znodes that were deleted during a gap from `known_znodes`, and return their deletions."""

@@ -22,8 +22,8 @@ def setup(app: App) -> None:
     site.provide(pages.RECORDER, service)
     section = Section(id="recording", title="Recording of changes", render=pages.render_section)
     site.section(CLUSTER_WARNINGS, section)
-    site.page("/clusters/{name}/changes", pages.index, live=LIVE, shared=Shared.LIVE)
-    site.page("/clusters/{name}/restore", restore_page.show, shared=Shared.SNAPSHOT)
+    site.page("/clusters/{name}/changes", pages.show_changes, live=LIVE, shared=Shared.LIVE)
+    site.page("/clusters/{name}/restore", restore_page.show_restore, shared=Shared.SNAPSHOT)
     site.api(api)
 
     changes_item = MenuItem(

@@ -47,9 +47,9 @@ class Writers:
         self._address_by_session: dict[int, str] = {}
         self._earlier_address_by_session: dict[int, str] = {}
         self._addresses_expire_at = 0.0
-        self.gaps: tuple[MissingAnswer, ...] = ()
+        self.missing_answers: tuple[MissingAnswer, ...] = ()
 
-    async def find(self, zxids: Collection[int]) -> Mapping[int, ClientConnection]:
+    async def find_by_zxid(self, zxids: Collection[int]) -> Mapping[int, ClientConnection]:
         """Return the connections that made these transactions, as far as the servers still know. Never raises."""
         if not zxids:
             return {}
@@ -61,7 +61,7 @@ class Writers:
             self._earlier_writers = writers  # a busy client's last transaction is often one that is asked for next
         return match_writers(candidates, zxids)
 
-    async def clients(self, sessions: Collection[int]) -> Mapping[int, str]:
+    async def find_addresses(self, sessions: Collection[int]) -> Mapping[int, str]:
         """Return the client addresses of these sessions, as far as they are known. Never raises."""
         has_expired = time.monotonic() > self._addresses_expire_at
         has_unknown_session = any(session not in self._address_by_session for session in sessions)
@@ -78,7 +78,7 @@ class Writers:
             return []
         members = await self._holders.members(self._reader)
         answers = await self._holders.everywhere(self._reader, members, Command.CONS)
-        self.gaps = find_missing_answers(members, answers)
+        self.missing_answers = find_missing_answers(members, answers)
         took_s = time.monotonic() - began
         self._paused_until = began + took_s + min(PAUSE_FACTOR * took_s, MAX_PAUSE_S)
 
@@ -121,8 +121,8 @@ class Writer:
 
     client: str
     writes: int
-    place: str
-    children: bool
+    busiest_path: str
+    wrote_to_children: bool
 
 
 class _Target(NamedTuple):
@@ -132,7 +132,7 @@ class _Target(NamedTuple):
     is_children: bool
 
 
-def top_writers(write_counts: Iterable[WriteCount], limit: int) -> list[Writer]:
+def rank_writers(write_counts: Iterable[WriteCount], limit: int) -> list[Writer]:
     """Return the clients with the most writes."""
     targets_by_host: dict[str, Counter[_Target]] = defaultdict(Counter)
     for write_count in write_counts:
@@ -143,7 +143,12 @@ def top_writers(write_counts: Iterable[WriteCount], limit: int) -> list[Writer]:
     for host, writes_by_target in targets_by_host.items():
         busiest, _ = writes_by_target.most_common(1)[0]
         writers.append(
-            Writer(client=host, writes=writes_by_target.total(), place=busiest.path, children=busiest.is_children)
+            Writer(
+                client=host,
+                writes=writes_by_target.total(),
+                busiest_path=busiest.path,
+                wrote_to_children=busiest.is_children,
+            )
         )
     writers.sort(key=lambda writer: (-writer.writes, writer.client))
     return writers[:limit]

@@ -12,8 +12,11 @@ from kazoo.protocol.states import ZnodeStat
 from zkdash.common.clock import format_iso_time
 from zkdash.features.recorder.pages import RECORDER
 from zkdash.features.recorder.restore import only_counted, past_znodes
-from zkdash.features.recorder.restore_page import read as read_recorded
-from zkdash.features.recorder.restore_page import read_counted, read_requested_time
+from zkdash.features.recorder.restore_page import (
+    read_parents_with_unrecorded_children,
+    read_requested_time,
+    read_visible_state,
+)
 from zkdash.features.znodes.pages import LISTER
 from zkdash.features.znodes.view import parse_children_query
 from zkdash.web.api import (
@@ -35,11 +38,11 @@ from zkdash.web.core.audit import authorize_unmasking, write_audit_entry
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.children import ChildrenPage
-from zkdash.znodes.data_view import for_json
-from zkdash.znodes.export import MAX_ZIPPED, TYPES, ExportFormat, ExportOptions, export, export_known
-from zkdash.znodes.masking import masked_by
+from zkdash.znodes.data_view import encode_for_json
+from zkdash.znodes.export import CONTENT_TYPES, MAX_ZIPPED_ZNODES, ExportFormat, ExportOptions, export, export_known
+from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.pages import ChildrenQuery, Match, Sort
-from zkdash.znodes.reader import UNSEEN, ClusterReader
+from zkdash.znodes.reader import NAME_ONLY_STAT, ClusterReader
 from zkdash.zookeeper import paths
 
 MAX_WAIT_S = 3600
@@ -215,13 +218,13 @@ async def get_znode(request: web.Request) -> ZnodeJson:
 
     page = listing.page
     is_sorted_by_name = children_query.sort is Sort.NAME
-    data, encoding = for_json(value)
+    data, encoding = encode_for_json(value)
     return ZnodeJson(
         path=path,
-        stat=None if stat is UNSEEN else stat_to_json(stat),
+        stat=None if stat is NAME_ONLY_STAT else stat_to_json(stat),
         data=data,
         encoding=encoding,
-        masked=len(masked_by(value)),
+        masked=len(list_applied_rules(value)),
         children=[{"name": name} for name in page.names],
         matching=page.matching,
         next=page.next if is_sorted_by_name else None,
@@ -247,9 +250,9 @@ async def _read_sorted_children(
     listing = await request.app[LISTER].page(cluster, path, children_query, limit)
     while listing.progress is not None and not has_disconnected(request):
         listing = await request.app[LISTER].page(cluster, path, children_query, limit)
-    if listing.trouble:
+    if listing.problem:
         await cluster.stat(path)  # raises an error that says why
-        raise web.HTTPBadRequest(text=listing.trouble)
+        raise web.HTTPBadRequest(text=listing.problem)
     return listing
 
 
@@ -342,8 +345,8 @@ async def _stream_recorded_export(
     if why_unknown := await recorder.unknown_at(cluster.name, options.path, at, cluster.may_list):
         raise web.HTTPNotFound(text=why_unknown)
 
-    changes = await read_recorded(recorder, cluster, options.path, at)
-    incomplete_parents = await read_counted(recorder, cluster, options.path, at, changes)
+    changes = await read_visible_state(recorder, cluster, options.path, at)
+    incomplete_parents = await read_parents_with_unrecorded_children(recorder, cluster, options.path, at, changes)
     znodes = past_znodes(changes)
     if not znodes:
         raise web.HTTPNotFound(
@@ -352,7 +355,7 @@ async def _stream_recorded_export(
 
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))
     return await stream(
-        request, TYPES[options.format], export_known(znodes, options, incomplete_parents), options.file_name
+        request, CONTENT_TYPES[options.format], export_known(znodes, options, incomplete_parents), options.file_name
     )
 
 
@@ -360,8 +363,12 @@ async def _stream_live_export(
     request: web.Request, cluster: ClusterReader, options: ExportOptions, wait_s: float
 ) -> web.StreamResponse:
     reads = cluster.bulk()
-    if options.format is ExportFormat.ZIP and (await reads.count_subtree(options.path) or 0) > MAX_ZIPPED:
-        raise web.HTTPBadRequest(text=f"A zip has at most {MAX_ZIPPED:,} znodes: take json or yaml, or a part of it.")
+    if options.format is ExportFormat.ZIP and (await reads.count_subtree(options.path) or 0) > MAX_ZIPPED_ZNODES:
+        raise web.HTTPBadRequest(
+            text=f"A zip has at most {MAX_ZIPPED_ZNODES:,} znodes: take json or yaml, or a part of it."
+        )
 
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))
-    return await stream(request, TYPES[options.format], export(reads, options, wait_s=wait_s), options.file_name)
+    return await stream(
+        request, CONTENT_TYPES[options.format], export(reads, options, wait_s=wait_s), options.file_name
+    )

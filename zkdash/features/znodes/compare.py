@@ -11,7 +11,7 @@ from markupsafe import Markup
 
 from zkdash.common.moments import to_cluster_name
 from zkdash.common.words import listed
-from zkdash.features.znodes.crawls import Fields, crawl_context, parse_page_number, read_result_page
+from zkdash.features.znodes.crawls import Fields, parse_page_number, read_result_page, run_page_crawl
 from zkdash.web.core import urls
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
@@ -210,7 +210,7 @@ def parse_request(request: web.Request) -> CompareQuery | None:
     return query
 
 
-async def index(request: web.Request) -> web.StreamResponse:
+async def show_comparison(request: web.Request) -> web.StreamResponse:
     """GET /compare?left=prod:/a&right=staging:/a&ignore=&fields=&acl=&ephemerals=&page=&run= (see crawl_context)"""
     clusters = visible_to(request).clusters
     fields = Query(request, (*FIELDS, *CLUSTER_FIELDS.values(), "page", "run")).fields()
@@ -231,5 +231,5 @@ async def index(request: web.Request) -> web.StreamResponse:
         problems=problems,
         labels=labels,
         sides=prefill_sides(sides, list(labels)),
-        **await crawl_context(request, query),
+        **await run_page_crawl(request, query),
     )

@@ -46,7 +46,7 @@ class CrawlQuery(Protocol[J]):
         """Return the URL of the page."""
 
 
-async def crawl_context(request: web.Request, query: CrawlQuery[J] | None) -> Mapping[str, Any]:
+async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> Mapping[str, Any]:
     """Run the crawl of a page, and return its template context.
 
     That's its job, its elements, and whether to reload without scripts. The parameter `run` of its URL
@@ -58,28 +58,28 @@ async def crawl_context(request: web.Request, query: CrawlQuery[J] | None) -> Ma
 
     jobs = request.app[CRAWLS].jobs
     if is_update():  # it's rendered again and again, so it only reads
-        current_job = cast(J, jobs.find(query.key) or jobs.open(query.key, query.create_job))
+        current_job = cast(J, jobs.find(query.key) or jobs.find_or_start(query.key, query.create_job))
         return {"job": current_job, "elements": query.render_elements(current_job), "refresh": False}
 
     action = Query(request).text("run")
     if action == "stop":
         return await _stop_crawl(jobs, query)
     if action == "again":
-        jobs.again(query.key)
+        jobs.restart_if_ended(query.key)
         raise web.HTTPSeeOther(query.url())
     if action == "on":
         if (interrupted_job := jobs.find(query.key)) is not None:
             interrupted_job.start()
         raise web.HTTPSeeOther(query.url())
 
-    job = jobs.open(query.key, query.create_job)
+    job = jobs.find_or_start(query.key, query.create_job)
     await _wait_for_end(job, FIRST_RESULTS_TIMEOUT_S)
     return {"job": job, "elements": query.render_elements(job), "refresh": not job.phase.ended}
 
 
 async def _stop_crawl(jobs: Jobs, query: CrawlQuery[J]) -> Mapping[str, Any]:
     """Stop a crawl, and return the context of a page that isn't live, because that would keep the crawl running."""
-    jobs.stop_for_me(query.key)
+    jobs.stop_unless_viewed(query.key)
     job = jobs.find(query.key)
     if job is None:
         return NO_JOB
@@ -101,13 +101,13 @@ def read_result_page(
     page_count = max(1, math.ceil(total / page_size))
     page = min(page_number, page_count)
     start = (page - 1) * page_size
-    return results.records(start, page_size), {"start": start, "total": total, "page": page, "pages": page_count}
+    return results.read_records(start, page_size), {"start": start, "total": total, "page": page, "pages": page_count}
 
 
 async def _wait_for_end(job: Job, seconds: float) -> None:
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(seconds):
-            await job.ended()
+            await job.wait_until_ended()
 
 
 class Crawls(SitePart):
@@ -128,10 +128,10 @@ class Crawls(SitePart):
         await self.jobs.stop()
 
     def _wake(self, *_: object) -> None:
-        self.jobs.wake()
+        self.jobs.wake_viewers()
 
 
-def crawl_updates(parse_query: Callable[[web.Request], CrawlQuery[J] | None]) -> Live:
+def build_live_updates(parse_query: Callable[[web.Request], CrawlQuery[J] | None]) -> Live:
     """Return when to render a crawl's page again. `parse_query` reads the query in its URL."""
 
     def has_job_key(request: web.Request, key: Hashable) -> bool:

@@ -17,7 +17,7 @@ from zkdash.web.api.streams import has_disconnected, stream
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.compare import CompareJob, CompareSide, Counts, DifferenceKind
-from zkdash.znodes.jobs import Job, Part, ResultFile
+from zkdash.znodes.jobs import ClusterCrawl, Job, ResultFile
 from zkdash.znodes.patterns import MatchMode
 from zkdash.znodes.search import Age, SearchJob
 from zkdash.znodes.usage import SubtreeTotals
@@ -348,7 +348,7 @@ def summarize_comparison(job: CompareJob) -> CompareResult:
     )
 
 
-def crawl_to_json(part: Part | CompareSide) -> CrawlOfCluster:
+def crawl_to_json(part: ClusterCrawl | CompareSide) -> CrawlOfCluster:
     """Return the progress of a crawl in one cluster."""
     progress = part.progress
     return CrawlOfCluster.of(
@@ -382,10 +382,10 @@ async def get_usage(request: web.Request) -> UsageJson:
     return UsageJson.of(
         usage.total,
         path=usage.root,
-        children=usage.largest(),
-        most_data=_ranking_to_json(usage.data.sorted()),
-        most_children=_ranking_to_json(usage.children.sorted()),
-        most_ephemerals=_ranking_to_json(usage.most_ephemerals()),
+        children=usage.find_largest_children(),
+        most_data=_ranking_to_json(usage.data_ranking.list_largest_first()),
+        most_children=_ranking_to_json(usage.children_ranking.list_largest_first()),
+        most_ephemerals=_ranking_to_json(usage.rank_parents_by_ephemerals()),
         end=crawl_to_json(job.parts[0]),
     )
 
@@ -404,7 +404,7 @@ async def _stream_results(
         version = job.number
         has_ended = job.phase.ended
         while sent_count < len(get_results()):
-            yield get_results().lines(sent_count, MAX_RECORDS_PER_WRITE)
+            yield get_results().read_lines(sent_count, MAX_RECORDS_PER_WRITE)
             sent_count = min(len(get_results()), sent_count + MAX_RECORDS_PER_WRITE)
         if has_ended:
             break

@@ -24,7 +24,7 @@ from zkdash.features.znodes.view import (
     NOT_LIVE,
     Tab,
     ZnodeQuery,
-    live_page_url,
+    build_live_url,
     read_znode_context,
 )
 from zkdash.features.znodes.watched import ZNODES, ZnodeNotice, ZnodeSnapshot, build_news_context
@@ -63,7 +63,7 @@ class TreeSide(enum.StrEnum):
     MORE = "more"
 
 
-async def show(request: web.Request) -> web.StreamResponse:
+async def show_znode(request: web.Request) -> web.StreamResponse:
     """GET /clusters/{name}/znodes/{path}: the page, only the znode for htmx, or one level of the tree.
 
     `?path=/a/b` (sent by the path bar) redirects to that znode's page; with `complete=1` it returns completions.
@@ -83,12 +83,14 @@ async def show(request: web.Request) -> web.StreamResponse:
         cluster = require_cluster(request, unmask=True)
 
     try:
-        return await _show_znode(request, cluster, path, query)
+        return await _respond_in_requested_form(request, cluster, path, query)
     except NoNodeError:
         return await render_missing(request, cluster, path)
 
 
-async def _show_znode(request: web.Request, cluster: ClusterReader, path: str, query: Query) -> web.Response:
+async def _respond_in_requested_form(
+    request: web.Request, cluster: ClusterReader, path: str, query: Query
+) -> web.Response:
     """Return a znode in the form that the query asks for. Raises NoNodeError."""
     if query.flag("raw"):
         return await download(cluster, path, decompress=query.flag("opened"))
@@ -179,10 +181,10 @@ async def render_update(request: web.Request, cluster: ClusterReader, path: str,
         return await _render_update_of_missing(request, cluster, path, in_node=missing_page == MISSING_NODE)
 
     snapshot, notice = await _find_latest_state(request, cluster, path)
-    if notice.trouble:
+    if notice.read_error:
         mark_outdated()
     news_context = await build_news_context(notice, snapshot, query)
-    if snapshot is None or snapshot.stat is None or notice.deleted or notice.trouble:
+    if snapshot is None or snapshot.stat is None or notice.deleted or notice.read_error:
         return render(request, "znodes/_update.html", stat=None, **news_context)
 
     context = await read_znode_context(
@@ -214,10 +216,10 @@ async def _find_latest_state(
 ) -> tuple[ZnodeSnapshot | None, ZnodeNotice]:
     """Return what the watch knows of a znode, or read it if there is no watch yet."""
     watched = request.app[ZNODES].get(request, path)
-    if watched is not None and watched.now is not None:
-        return watched.now, watched.news
+    if watched is not None and watched.snapshot is not None:
+        return watched.snapshot, watched.notice
 
-    notice = ZnodeNotice() if watched is None else watched.news
+    notice = ZnodeNotice() if watched is None else watched.notice
     try:
         value, znode_stat = await cluster.data(path)
     except NoNodeError:
@@ -263,7 +265,7 @@ async def download(cluster: ClusterReader, path: str, *, decompress: bool) -> we
     if value is None:
         raise web.HTTPNotFound(text="This znode has no data to download.")
     if decompress:
-        value = await asyncio.to_thread(data_view.opened, value)
+        value = await asyncio.to_thread(data_view.decompress, value)
 
     name = UNSAFE_IN_FILE_NAMES.sub("_", paths.last_name(path))[:100].strip(".") or "znode"
     headers = {"Content-Disposition": f'attachment; filename="{name}"', "X-Content-Type-Options": "nosniff"}
@@ -275,7 +277,7 @@ async def send_as_text(cluster: ClusterReader, path: str, query: ZnodeQuery) -> 
     value, _ = await cluster.data(path)
     if value is None:
         raise web.HTTPNotFound(text="This znode has no data.")
-    text = await asyncio.to_thread(data_view.as_text, value, query.view, query.codec)
+    text = await asyncio.to_thread(data_view.to_text, value, query.view, query.codec)
     body = text.encode(errors="replace")
     return web.Response(
         body=body, content_type="text/plain", charset="utf-8", headers={"X-Content-Type-Options": "nosniff"}
@@ -295,7 +297,7 @@ async def render_missing(request: web.Request, cluster: ClusterReader, path: str
         detail = f"The path that is configured for this cluster, {cluster.config.path}, doesn't exist."
 
     in_node = is_partial(request)
-    live_url = live_page_url(cluster.name, path, {"seen": MISSING_NODE if in_node else MISSING})
+    live_url = build_live_url(cluster.name, path, {"seen": MISSING_NODE if in_node else MISSING})
     return render(
         request,
         "znodes/_missing.html" if in_node else "znodes/missing_page.html",
@@ -327,7 +329,7 @@ def _list_links_from_missing(cluster: ClusterReader, path: str, nearest_ancestor
     return links
 
 
-async def follow(request: web.Request) -> AsyncGenerator[None, None]:
+async def follow_znode(request: web.Request) -> AsyncGenerator[None, None]:
     """Yield whenever the znode of an open page has changed."""
     async with aclosing(request.app[ZNODES].follow(request, parse_path(request))) as changes:
         async for _ in changes:

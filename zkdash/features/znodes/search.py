@@ -9,13 +9,13 @@ from typing import Any
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.features.znodes.crawls import Fields, crawl_context, parse_page_number, read_result_page
+from zkdash.features.znodes.crawls import Fields, parse_page_number, read_result_page, run_page_crawl
 from zkdash.features.znodes.view import MAX_FIND_CHARS
 from zkdash.web.core import urls
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.visibility import VisibleClusters, visible_to
-from zkdash.znodes.commands import ShellCommand, search_commands
+from zkdash.znodes.commands import ShellCommand, build_search_commands
 from zkdash.znodes.patterns import MatchMode
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.search import FIELDS as CRITERIA_FIELDS
@@ -87,7 +87,7 @@ def parse_fields(fields: Fields, clusters: VisibleClusters) -> tuple[SearchQuery
     chosen_names = requested_names or visible_names
     if unknown_names := [name for name in chosen_names if name not in visible_names]:
         problems["cluster"] = f"There is no cluster {', '.join(unknown_names)}."
-    if problems or not parsed.search.asks or not chosen_names:
+    if problems or not parsed.search.has_criteria or not chosen_names:
         return None, parsed, problems
 
     query = SearchQuery(
@@ -110,7 +110,7 @@ def parse_request(request: web.Request) -> SearchQuery | None:
     return query
 
 
-async def index(request: web.Request) -> web.StreamResponse:
+async def show_search(request: web.Request) -> web.StreamResponse:
     """GET /search?name=&data=&...&cluster=&page=&run=: the form, and the results if there is a query"""
     clusters = visible_to(request).clusters
     fields = Query(request, URL_PARAMETERS).fields()
@@ -120,7 +120,9 @@ async def index(request: web.Request) -> web.StreamResponse:
 
     commands: tuple[ShellCommand, ...] = ()
     if query is not None:
-        commands = search_commands(parsed.search, [_format_connection_string(cluster) for cluster in query.clusters])
+        commands = build_search_commands(
+            parsed.search, [_format_connection_string(cluster) for cluster in query.clusters]
+        )
 
     chosen_names = parse_cluster_names(fields)
     was_submitted = any(name in fields for name in CRITERIA_FIELDS)
@@ -133,8 +135,8 @@ async def index(request: web.Request) -> web.StreamResponse:
         problems=problems,
         labels={cluster.name: cluster.label for cluster in clusters.with_moments(chosen_names)},
         chosen=chosen_names,
-        is_submitted_empty=was_submitted and not parsed.search.asks,
-        **await crawl_context(request, query),
+        is_submitted_empty=was_submitted and not parsed.search.has_criteria,
+        **await run_page_crawl(request, query),
     )
 
 

@@ -45,7 +45,7 @@ class OpenBranch:
     size: int
 
 
-async def show(request: web.Request) -> web.Response:
+async def show_branches(request: web.Request) -> web.Response:
     """GET /clusters/{name}/tree?branch=&branch=: the present rows of these branches, for an open page of a znode."""
     cluster = require_cluster(request)
     rows_by_branch = {}
@@ -57,7 +57,7 @@ async def show(request: web.Request) -> web.Response:
     return render(request, "znodes/_update_tree.html", cluster=cluster, rows_by_branch=rows_by_branch)
 
 
-async def follow(request: web.Request) -> AsyncGenerator[None, None]:
+async def follow_branches(request: web.Request) -> AsyncGenerator[None, None]:
     """Watch the branches of an open tree, and yield after one of them has changed."""
     changed = Wakeup(later)
     find_cluster = partial(find_current_cluster, request)
@@ -124,7 +124,7 @@ async def read_branch(reader: ChildrenReader, cluster: ClusterReader, branch: Op
     if stat.numChildren > MAX_LIVE_CHILDREN:
         return None
 
-    names, _ = await reader.names(cluster, branch.path)
+    names, _ = await reader.read_names(cluster, branch.path)
     start = bisect_left(names, branch.first)
     after = names[start - 1] if start else ""
     page = find_page_after(names, after, limit=branch.size)

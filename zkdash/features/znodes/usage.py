@@ -11,7 +11,7 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.features.slowness.pages import SLOWNESS
-from zkdash.features.znodes.crawls import crawl_context
+from zkdash.features.znodes.crawls import run_page_crawl
 from zkdash.web.core import urls
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, is_partial, render
@@ -64,7 +64,7 @@ class UsageQuery:
 
     def render_elements(self, job: UsageJob) -> Mapping[str, Markup]:
         usage = job.usage
-        largest_children = usage.largest(self.by)
+        largest_children = usage.find_largest_children(self.by)
         results = fragment(
             "znodes/_usage_results.html",
             query=self,
@@ -72,7 +72,7 @@ class UsageQuery:
             usage=usage,
             largest_children=largest_children,
             boxes=_lay_out_treemap(usage, largest_children[:MAX_TREEMAP_BOXES], self.by),
-            rest=usage.rest(largest_children),
+            rest=usage.sum_other_children(largest_children),
         )
         return {"run": fragment("znodes/_usage_run.html", query=self, job=job, usage=usage), "found": results}
 
@@ -94,7 +94,7 @@ class TreemapBox:
 
 def _lay_out_treemap(usage: Usage, children: list[SubtreeTotals], unit: UsageUnit) -> list[TreemapBox]:
     """Return a box for each of these children, and one for all others."""
-    others = usage.rest(children)
+    others = usage.sum_other_children(children)
     subtrees = sorted([*children, others], key=lambda subtree: getattr(subtree, unit), reverse=True)
     sizes = [getattr(subtree, unit) for subtree in subtrees]
 
@@ -123,7 +123,7 @@ def parse_request(request: web.Request) -> UsageQuery:
     return UsageQuery(cluster=cluster, path=path, by=unit, loads=loads)
 
 
-async def index(request: web.Request) -> web.StreamResponse:
+async def show_usage(request: web.Request) -> web.StreamResponse:
     """GET /clusters/{name}/usage?path=&by=&run= (`run`: see crawl_context)"""
     query = parse_request(request)
     return render(
@@ -133,11 +133,11 @@ async def index(request: web.Request) -> web.StreamResponse:
         cluster=query.cluster,
         path=query.path,
         ancestors=paths.ancestors(query.path),
-        **await crawl_context(request, query),
+        **await run_page_crawl(request, query),
     )
 
 
-async def count(request: web.Request) -> web.Response:
+async def show_count(request: web.Request) -> web.Response:
     """GET /clusters/{name}/count?path=: the number of znodes, read with one request. htmx gets only the number."""
     cluster = require_cluster(request)
     path = paths.from_text(Query(request, ("path",)).text("path", "/"))

@@ -21,7 +21,7 @@ from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes import data_view, stat
 from zkdash.znodes.children import ChildrenLister
 from zkdash.znodes.data_view import Charset, TextPosition, View
-from zkdash.znodes.masking import masked_by
+from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.pages import ChildrenQuery, Match, Sort
 from zkdash.znodes.quotas import read_quotas
 from zkdash.znodes.reader import ClusterReader
@@ -64,35 +64,35 @@ async def read_znode_context(
     acl_entries = None
     quotas = None
     if query.tab is Tab.CHILDREN:
-        listing = await lister.list(cluster, path, query.children, visible_stat)
+        listing = await lister.read_page_with_summaries(cluster, path, query.children, visible_stat)
     elif query.tab is Tab.ACL:
         acls, _ = await cluster.acl(path)
         acl_entries = stat.describe_acl(acls)
     elif query.tab is Tab.STAT:
         quotas = await read_quotas(cluster, path)
 
-    data = await data_view.show_async(value, query.view, query.position, query.codec)
+    data = await data_view.build_data_view_async(value, query.view, query.position, query.codec)
     lines = Markup()
-    if query.tab is Tab.DATA and data.sheet:
+    if query.tab is Tab.DATA and data.page:
         lines = await _render_lines(data, line_notes or {})
 
     return {
         "cluster": cluster,
         "path": path,
         "url": urls.url_for_znode(cluster.name, path),
-        "node_live_url": live_page_url(cluster.name, path, query.parameters()),
+        "node_live_url": build_live_url(cluster.name, path, query.parameters()),
         "ancestors": paths.ancestors(path),
         "query": query,
         "data_parameters": query.data_parameters(),
         "data": data,
-        "masks": masked_by(value),
+        "masks": list_applied_rules(value),
         "can_unmask": cluster.may_unmask(path),
         "unmasked": False,
         "sees_only_name": not cluster.may_see(path),
         "lines": lines,
         "stat": znode_stat,
-        "kind": stat.kind_of(znode_stat),
-        "zxid": stat.zxid,
+        "kind": stat.describe_kind(znode_stat),
+        "zxid": stat.split_zxid,
         "tabs": list_tabs(visible_stat),
         "listing": listing,
         "acls": acl_entries,
@@ -104,14 +104,14 @@ async def read_znode_context(
 
 async def _render_lines(data: data_view.DataView, line_notes: Mapping[int, str]) -> Markup:
     """Render the lines of the data with their colours and notes, in a thread if there are many."""
-    page = (await add_colours(data)).sheet
+    page = (await add_colours(data)).page
     notes = {f"L{line_number}": note for line_number, note in line_notes.items()}
     if page is None or sum(len(line.spans) for line in page.lines) < MIN_SPANS_FOR_THREAD:
         return fragment("znodes/_lines.html", sheet=page, notes=notes)
     return await asyncio.to_thread(fragment, "znodes/_lines.html", sheet=page, notes=notes)
 
 
-def live_page_url(cluster: str, path: str, parameters: Mapping[str, object]) -> str:
+def build_live_url(cluster: str, path: str, parameters: Mapping[str, object]) -> str:
     """Return the URL of a znode's live page, without base_path; NOT_LIVE if the page isn't live."""
     if len(path.encode()) > MAX_LIVE_PATH_BYTES:
         return NOT_LIVE
@@ -255,11 +255,11 @@ def render_child_rows(parent_url: str, names: Iterable[str], summaries: Mapping[
 
 def _render_child_row(parent_url: Markup, child: str, summary: ZnodeSummary) -> str:
     label = render_child_name(child)
-    preview = render_name(summary.start)
+    preview = render_name(summary.preview)
     url = f"{parent_url}/{paths.to_url(child)}"  # an encoded path has no characters that HTML would have to escape
     return (
         f'<tr><th scope="row" class="mono"><a href="{url}" data-step{_render_hover_text(label)}>{label}</a></th>'
-        f"<td>{_render_kind(summary.marks)}</td>"
+        f"<td>{_render_kind(summary.kind_labels)}</td>"
         f'<td class="mono children__start"{_render_hover_text(preview)}>{preview}</td>'
         f"{_render_number_cells(summary)}</tr>"
     )

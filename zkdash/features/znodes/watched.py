@@ -22,8 +22,8 @@ from zkdash.features.znodes.view import ZnodeQuery
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.visibility import Visible, get_permissions_key
 from zkdash.znodes import data_view
-from zkdash.znodes.diff import Difference, describe_changed_lines, difference
-from zkdash.znodes.masking import masked_by
+from zkdash.znodes.diff import Difference, compare_texts, describe_changed_lines
+from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
 from zkdash.zookeeper.facts import ClusterFacts
@@ -105,7 +105,9 @@ async def build_news_context(notice: ZnodeNotice, snapshot: ZnodeSnapshot | None
         data_difference, line_notes = await asyncio.to_thread(
             _compare_values, notice.before.value or b"", snapshot.value or b"", query
         )
-    has_masked_values = any(znode is not None and masked_by(znode.value) for znode in (notice.before, snapshot))
+    has_masked_values = any(
+        znode is not None and list_applied_rules(znode.value) for znode in (notice.before, snapshot)
+    )
     return {
         "news": notice,
         "now": snapshot,
@@ -116,9 +118,9 @@ async def build_news_context(notice: ZnodeNotice, snapshot: ZnodeSnapshot | None
 
 
 def _compare_values(before: bytes, after: bytes, query: ZnodeQuery) -> tuple[Difference, dict[int, str]]:
-    old_text = data_view.as_text(before, query.view, query.codec) if before else ""
-    new_text = data_view.as_text(after, query.view, query.codec) if after else ""
-    return difference(old_text, new_text), describe_changed_lines(old_text, new_text)
+    old_text = data_view.to_text(before, query.view, query.codec) if before else ""
+    new_text = data_view.to_text(after, query.view, query.codec) if after else ""
+    return compare_texts(old_text, new_text), describe_changed_lines(old_text, new_text)
 
 
 async def keep_watching(
@@ -146,8 +148,8 @@ class WatchedZnode:
         self.path = path
         self.viewers = 0
         self.version = Version()
-        self.now: ZnodeSnapshot | None = None
-        self.news = ZnodeNotice()
+        self.snapshot: ZnodeSnapshot | None = None
+        self.notice = ZnodeNotice()
         self._needs_read = asyncio.Event()
         self._lock = asyncio.Lock()
         self._tasks: tuple[asyncio.Task[None], ...] = ()
@@ -159,8 +161,8 @@ class WatchedZnode:
 
     async def wait_for_first_read(self) -> None:
         """Wait for the first read."""
-        if self.now is None:
-            await self.read()
+        if self.snapshot is None:
+            await self.refresh()
 
     def stop(self) -> None:
         """Remove the watch."""
@@ -171,29 +173,29 @@ class WatchedZnode:
         """Schedule another read, because the znode may have changed."""
         self._needs_read.set()
 
-    async def read(self) -> bool:
+    async def refresh(self) -> bool:
         """Update `snapshot` and `notice`. Return whether either has changed."""
         async with self._lock:
-            before = self.now, self.news
+            before = self.snapshot, self.notice
             await self._update()
-            return (self.now, self.news) != before
+            return (self.snapshot, self.notice) != before
 
     async def _update(self) -> None:
         cluster = self._find_cluster()
         if cluster is None:
-            self.news = replace(self.news, trouble="its cluster is no longer configured")
+            self.notice = replace(self.notice, read_error="its cluster is no longer configured")
             return
 
         try:
             self._apply_snapshot(await self._fetch(cluster))
         except READ_ERRORS as error:
-            self.news = replace(self.news, trouble=_describe_read_error(error))
+            self.notice = replace(self.notice, read_error=_describe_read_error(error))
             if is_temporary(error):
                 self.schedule_read()  # no event would cause another read
 
     async def _fetch(self, cluster: ClusterReader) -> ZnodeSnapshot:
         """Read the data only if it has changed."""
-        previous = self.now
+        previous = self.snapshot
         try:
             if previous is not None and previous.stat is not None:
                 stat = await cluster.stat(self.path)
@@ -209,20 +211,20 @@ class WatchedZnode:
             return NO_ZNODE
 
     def _apply_snapshot(self, snapshot: ZnodeSnapshot) -> None:
-        previous = self.now
+        previous = self.snapshot
         if snapshot.stat is None:
-            self.now = previous or snapshot  # the page keeps showing the last data
-            deleted_at = self.news.at if self.news.deleted else now_ms()
-            self.news = ZnodeNotice(at=deleted_at, before=self.news.before, deleted=True)
+            self.snapshot = previous or snapshot  # the page keeps showing the last data
+            deleted_at = self.notice.at if self.notice.deleted else now_ms()
+            self.notice = ZnodeNotice(at=deleted_at, before=self.notice.before, deleted=True)
             return
 
-        self.now = snapshot
+        self.snapshot = snapshot
         previous_stat = None if previous is None else previous.stat
         was_written = previous_stat is not None and previous_stat.mzxid != snapshot.stat.mzxid
-        if was_written or self.news.deleted:
-            self.news = ZnodeNotice(at=now_ms(), before=None if previous_stat is None else previous)
-        elif self.news.trouble:
-            self.news = replace(self.news, trouble="")
+        if was_written or self.notice.deleted:
+            self.notice = ZnodeNotice(at=now_ms(), before=None if previous_stat is None else previous)
+        elif self.notice.read_error:
+            self.notice = replace(self.notice, read_error="")
 
     async def _read_after_changes(self) -> None:
         while True:
@@ -230,7 +232,7 @@ class WatchedZnode:
             self._needs_read.clear()
             began = time.monotonic()
             try:
-                if await self.read():
+                if await self.refresh():
                     self.version.increase()
             except Exception:  # whatever goes wrong with one reading, the page must follow later changes
                 L.exception("Reading a displayed znode failed.", struct_data={"path": self.path})
@@ -248,7 +250,7 @@ class ZnodeNotice:
     at: int = 0
     before: ZnodeSnapshot | None = None
     deleted: bool = False
-    trouble: str = ""
+    read_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ import asyncio
 
 from zkdash.context import App
 from zkdash.features.znodes import api, compare, crawls_api, pages, search, tree, usage
-from zkdash.features.znodes.crawls import CRAWLS, Crawls, crawl_updates
+from zkdash.features.znodes.crawls import CRAWLS, Crawls, build_live_updates
 from zkdash.features.znodes.pages import LISTER
 from zkdash.features.znodes.watched import ZNODES, WatchedZnodes
 from zkdash.web.core import CHILDREN, Live, Shared, menus
@@ -23,14 +23,18 @@ def setup(app: App) -> None:
     site.provide(api.EXPORTS, asyncio.Semaphore(api.MAX_EXPORTS))
 
     for path in ("/clusters/{name}/znodes", "/clusters/{name}/znodes/{path:.*}"):
-        site.page(path, pages.show, live=Live(follow=pages.follow), shared=Shared.LIVE)
-    site.resource("/clusters/{name}/tree", tree.show, live=Live(STATE_TOPICS, follow=tree.follow))
-    site.page("/clusters/{name}/usage", usage.index, live=crawl_updates(usage.parse_request), shared=Shared.SNAPSHOT)
-    site.page("/clusters/{name}/count", usage.count, shared=Shared.SNAPSHOT)
+        site.page(path, pages.show_znode, live=Live(follow=pages.follow_znode), shared=Shared.LIVE)
+    site.resource("/clusters/{name}/tree", tree.show_branches, live=Live(STATE_TOPICS, follow=tree.follow_branches))
+    site.page(
+        "/clusters/{name}/usage", usage.show_usage, live=build_live_updates(usage.parse_request), shared=Shared.SNAPSHOT
+    )
+    site.page("/clusters/{name}/count", usage.show_count, shared=Shared.SNAPSHOT)
     site.page("/clusters/{name}/holder", pages.show_holder, shared=Shared.CLIENTS)
     site.page("/clusters/{name}/watchers", pages.show_watchers, shared=Shared.CLIENTS)
-    site.page("/search", search.index, live=crawl_updates(search.parse_request), shared=Shared.SNAPSHOT)
-    site.page("/compare", compare.index, live=crawl_updates(compare.parse_request), shared=Shared.SNAPSHOT)
+    site.page("/search", search.show_search, live=build_live_updates(search.parse_request), shared=Shared.SNAPSHOT)
+    site.page(
+        "/compare", compare.show_comparison, live=build_live_updates(compare.parse_request), shared=Shared.SNAPSHOT
+    )
     site.api(api)
     site.api(crawls_api)
 

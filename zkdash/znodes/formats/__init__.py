@@ -20,11 +20,11 @@ _PRINTABLE = bytes(byte if 0x20 <= byte < 0x7F else 0x2E for byte in range(256))
 class Limits:
     """Limits for detecting and decoding data. Time and memory are linear in these and in the size of the data."""
 
-    opened_bytes: int = 4 * MIB
+    decompressed_bytes: int = 4 * MIB
     """Output of each layer of compression."""
-    opened_ratio: int = 1100
+    compression_ratio: int = 1100
     """Output bytes per input byte. Deflate can't exceed 1,032; more means a decompression bomb."""
-    opened_depth: int = 3
+    compression_layers: int = 3
     """Nested layers of compression."""
     window_bytes: int = 8 * MIB
     """Memory that a zstd frame may require (RFC 8878 recommends allowing 8 MiB)."""
@@ -44,7 +44,7 @@ class Limits:
     """Fields, records and values that are decoded in binary data."""
     depth: int = 40
     """Nested levels that are decoded and indented."""
-    shown_chars: int = 200
+    value_chars: int = 200
     """Characters shown for each value in binary data."""
 
 
@@ -88,8 +88,8 @@ class Packing:
     """
 
     name: str
-    begins: bytes
-    open: Callable[[bytes], Unpacked | None]
+    start_pattern: bytes
+    unpack: Callable[[bytes], Unpacked | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +111,7 @@ class Content:
     confidence: Confidence = Confidence.POSSIBLE
 
     @property
-    def plain(self) -> str | None:
+    def likely_text(self) -> str | None:
         """The text, if the data is likely to be text."""
         return self.text if self.confidence >= Confidence.LIKELY else None
 
@@ -159,7 +159,7 @@ class Dump:
     data: bytes
     note: str = ""
 
-    def rows(self, start: int, end: int) -> Iterator[str]:
+    def format_rows(self, start: int, end: int) -> Iterator[str]:
         """Yield rows with offset, bytes and printable ASCII, from the row that contains byte `start` up to `end`."""
         for offset in range(start // ROW_BYTES * ROW_BYTES, min(end, len(self.data)), ROW_BYTES):
             row = self.data[offset : offset + ROW_BYTES]
@@ -197,7 +197,7 @@ class Representation:
     guess: Guess
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         """A description: "looks like YAML", or just "JSON" if that's certain."""
         name = f"{self.noun}, {self.guess.detail}" if self.guess.detail else self.noun
         if self.guess.confidence is Confidence.CERTAIN:
@@ -212,7 +212,7 @@ class DetectedData:
     """
 
     stored: bytes
-    opened: tuple[UnpackedLayer, ...]
+    layers: tuple[UnpackedLayer, ...]
     content: Content
     readings: tuple[Representation, ...]
     note: str = ""
@@ -223,6 +223,6 @@ class DetectedData:
         return self.readings[0]
 
     @property
-    def chain(self) -> str:
+    def description(self) -> str:
         """A description of all layers: "gzip → zlib → JSON"."""
-        return " → ".join([*(layer.name for layer in self.opened), self.best.words])
+        return " → ".join([*(layer.name for layer in self.layers), self.best.description])

@@ -14,9 +14,9 @@ from collections.abc import Callable
 from typing import Any, Literal, NamedTuple
 
 from zkdash.znodes.formats import LIMITS, Body, Confidence, Content, Format, Guess, Lines
-from zkdash.znodes.formats.json import pretty
+from zkdash.znodes.formats.json import indent_json
 
-BINARY_JSON = tuple(bytes([code]) for code in (*range(0x80, 0xC0), 0xD8, 0xD9, *range(0xDC, 0xE0)))
+BINARY_JSON_FIRST_BYTES = tuple(bytes([code]) for code in (*range(0x80, 0xC0), 0xD8, 0xD9, *range(0xDC, 0xE0)))
 """The possible first bytes of MessagePack and CBOR data that starts with an object or array."""
 
 
@@ -42,7 +42,7 @@ class NotReadable(Exception):
     """The data is incomplete, has another format or exceeds the limits."""
 
 
-def message_pack_as_json(data: bytes) -> str | None:
+def message_pack_to_json(data: bytes) -> str | None:
     """Return JSON, one line for each document in the data; None if the data isn't MessagePack.
 
     Data that contains no text, or doesn't begin with an object or array, could be anything and is rejected.
@@ -50,13 +50,13 @@ def message_pack_as_json(data: bytes) -> str | None:
     return _to_json(data, _read_message_pack_head)
 
 
-def cbor_as_json(data: bytes) -> str | None:
-    """Return JSON for CBOR, like `message_pack_as_json`."""
+def cbor_to_json(data: bytes) -> str | None:
+    """Return JSON for CBOR, like `message_pack_to_json`."""
     return _to_json(data, _read_cbor_head)
 
 
 def _to_json(data: bytes, read_head: ReadHead) -> str | None:
-    if not data.startswith(BINARY_JSON):
+    if not data.startswith(BINARY_JSON_FIRST_BYTES):
         return None
     reader = _BinaryReader(data, read_head)
     lines = []
@@ -245,10 +245,10 @@ def _make_format(view: str, title: str, as_json: Callable[[bytes], str | None]) 
 
     def show(content: Content) -> Body:
         text = as_json(content.data) or ""
-        return Lines(pretty(text) or text[: LIMITS.text_chars], "Shown as JSON.")
+        return Lines(indent_json(text) or text[: LIMITS.text_chars], "Shown as JSON.")
 
     return Format(view, title, title, guess, show)
 
 
-MESSAGE_PACK = _make_format("msgpack", "MessagePack", message_pack_as_json)
-CBOR = _make_format("cbor", "CBOR", cbor_as_json)
+MESSAGE_PACK = _make_format("msgpack", "MessagePack", message_pack_to_json)
+CBOR = _make_format("cbor", "CBOR", cbor_to_json)

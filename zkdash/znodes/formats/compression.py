@@ -107,7 +107,7 @@ class Decompressor(Protocol):
 
 def compute_output_limit(size: int) -> int:
     """Return the maximum number of output bytes for `size` bytes of input."""
-    return min(LIMITS.opened_bytes, max(ALWAYS_ALLOWED_BYTES, size * LIMITS.opened_ratio))
+    return min(LIMITS.decompressed_bytes, max(ALWAYS_ALLOWED_BYTES, size * LIMITS.compression_ratio))
 
 
 def _unpack_streams(

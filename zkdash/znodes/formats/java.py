@@ -50,7 +50,7 @@ class ClassDesc:
     name: str
     flags: int = 0
     fields: list[tuple[str, str]] = field(default_factory=list)
-    above: ClassDesc | None = None
+    superclass: ClassDesc | None = None
 
     def __str__(self) -> str:
         return self.name
@@ -65,10 +65,12 @@ def show_java(content: Content) -> Body:
     """Return an indented line for each object, field and value, up to the point where the stream is unreadable."""
     reader = JavaReader(content.data)
     try:
-        while reader.at < len(content.data):
-            reader.item(depth=0, label="")
+        while reader.position < len(content.data):
+            reader.read_item(depth=0, label="")
     except Unreadable as reason:
-        return Lines("\n".join(reader.lines), f"Decoded up to byte {reader.at:,} of {len(content.data):,}: {reason}.")
+        return Lines(
+            "\n".join(reader.lines), f"Decoded up to byte {reader.position:,} of {len(content.data):,}: {reason}."
+        )
     return Lines("\n".join(reader.lines))
 
 
@@ -90,17 +92,17 @@ class JavaReader:
     """Reads a stream from its beginning. All methods raise Unreadable at the end of the data or at a limit."""
 
     def __init__(self, data: bytes) -> None:
-        self.at = len(MAGIC)
+        self.position = len(MAGIC)
         self.data = data
         self.lines: list[str] = []
         self._handles: list[ClassDesc | str] = []
         self._items_left = LIMITS.items
         self._chars_left = LIMITS.text_chars
 
-    def item(self, depth: int, label: str) -> int:
+    def read_item(self, depth: int, label: str) -> int:
         """Read one item, add lines that describe it, and return its type code. Raises Unreadable."""
-        code = self.byte()
-        self.spend(depth)
+        code = self._read_byte()
+        self._count_item(depth)
         if code == OBJECT:
             self._read_object(depth, label)
         elif code == ARRAY:
@@ -124,20 +126,20 @@ class JavaReader:
         if code == CLASS:
             return f"class {self._read_new_class(depth)}"
         if code in (CLASS_DESC, PROXY):
-            self.at -= 1
+            self.position -= 1
             return f"description of class {self._read_class_description(depth)}"
         if code in (BLOCK, LONG_BLOCK):
-            return self._read_block(size=self.byte() if code == BLOCK else self.number("i"))
+            return self._read_block(size=self._read_byte() if code == BLOCK else self._read_number("i"))
         if code == EXCEPTION:
             raise Unreadable("an exception was written here")
         raise Unreadable(f"0x{code:02x} isn't a type code")
 
     def _read_block(self, size: int) -> str:
         """Read data that an object has written itself, and return it as strings or else as bytes."""
-        if texts := _read_strings(self.data[self.at : self.at + max(size, 0)]):
-            self.take(size)
-            return ", ".join(f'"{text[: LIMITS.shown_chars]}"' for text in texts)
-        return f"{count(size, 'byte')}: {self.hexadecimal(size)}"
+        if texts := _read_strings(self.data[self.position : self.position + max(size, 0)]):
+            self._read_bytes(size)
+            return ", ".join(f'"{text[: LIMITS.value_chars]}"' for text in texts)
+        return f"{count(size, 'byte')}: {self._read_as_hex(size)}"
 
     def _read_new_class(self, depth: int) -> ClassDesc:
         """Read the class of a new object, and remember the object by the name of its class."""
@@ -153,9 +155,9 @@ class JavaReader:
         hierarchy: list[ClassDesc] = []
         java_class: ClassDesc | None = description
         while java_class is not None:
-            self.spend(depth)  # a class may be its own superclass
+            self._count_item(depth)  # a class may be its own superclass
             hierarchy.append(java_class)
-            java_class = java_class.above
+            java_class = java_class.superclass
 
         for java_class in reversed(hierarchy):
             if java_class.flags & SERIALIZABLE:
@@ -170,22 +172,22 @@ class JavaReader:
 
     def _read_value(self, depth: int, code: str, label: str) -> None:
         if code in PRIMITIVES:
-            self.spend(depth)
-            self._add_line(depth, f"{label}{PRIMITIVES[code].name} {self.primitive(code)}")
+            self._count_item(depth)
+            self._add_line(depth, f"{label}{PRIMITIVES[code].name} {self._read_primitive(code)}")
         else:
-            self.item(depth, label)
+            self.read_item(depth, label)
 
     def _read_annotations(self, depth: int) -> None:
-        while self.item(depth, "") != END_BLOCK:
+        while self.read_item(depth, "") != END_BLOCK:
             pass
 
     def _read_array(self, depth: int, label: str) -> None:
         class_name = self._read_new_class(depth).name  # "[I" or "[Ljava.lang.String;"
-        length = self.number("i")
+        length = self._read_number("i")
         element_code = class_name[1:2]
 
         if element_code == "B":
-            self._add_line(depth, f"{label}byte[{length:,}] {self.hexadecimal(length)}")
+            self._add_line(depth, f"{label}byte[{length:,}] {self._read_as_hex(length)}")
         elif element_code in PRIMITIVES:
             values = self._read_primitives(element_code, length)
             self._add_line(depth, f"{label}{PRIMITIVES[element_code].name}[{length:,}] {values}")
@@ -193,23 +195,23 @@ class JavaReader:
             element_class = class_name[1:].removeprefix("L").rstrip(";")
             self._add_line(depth, f"{label}{element_class}[{length:,}]")
             for index in range(length):
-                self.item(depth + 1, f"[{index}] ")
+                self.read_item(depth + 1, f"[{index}] ")
 
     def _read_primitives(self, code: str, length: int) -> str:
         """Read the values of an array, and return the first ones as text."""
-        end = self.at + length * struct.calcsize(">" + PRIMITIVES[code].struct_format)
-        if not self.at <= end <= len(self.data):
+        end = self.position + length * struct.calcsize(">" + PRIMITIVES[code].struct_format)
+        if not self.position <= end <= len(self.data):
             raise Unreadable("an array is longer than the data")
 
-        listed_count = min(length, LIMITS.shown_chars // 4)
-        values = ", ".join(self.primitive(code) for _ in range(listed_count))
-        self.at = end
+        listed_count = min(length, LIMITS.value_chars // 4)
+        values = ", ".join(self._read_primitive(code) for _ in range(listed_count))
+        self.position = end
         return f"{values}, …" if listed_count < length else values
 
     def _read_class_description(self, depth: int) -> ClassDesc | None:
         """Read the description of a class; None if there is none."""
-        self.spend(depth)
-        code = self.byte()
+        self._count_item(depth)
+        code = self._read_byte()
         if code == NULL:
             return None
         if code == REFERENCE:
@@ -220,28 +222,28 @@ class JavaReader:
         if code == PROXY:
             description = ClassDesc("", SERIALIZABLE)
             self._handles.append(description)
-            description.name = f"proxy for {', '.join(self._read_interface_names())}"[: LIMITS.shown_chars]
+            description.name = f"proxy for {', '.join(self._read_interface_names())}"[: LIMITS.value_chars]
         elif code == CLASS_DESC:
-            description = ClassDesc(self.utf(self.number("H")))
-            self.take(SERIAL_VERSION_BYTES)
+            description = ClassDesc(self._read_utf(self._read_number("H")))
+            self._read_bytes(SERIAL_VERSION_BYTES)
             self._handles.append(description)
-            description.flags = self.byte()
-            description.fields = [self._read_field() for _ in range(self.number("H"))]
+            description.flags = self._read_byte()
+            description.fields = [self._read_field() for _ in range(self._read_number("H"))]
         else:
             raise Unreadable(f"0x{code:02x} was found instead of a class")
         self._read_annotations(depth + 1)
-        description.above = self._read_class_description(depth + 1)
+        description.superclass = self._read_class_description(depth + 1)
         return description
 
     def _read_interface_names(self) -> Iterator[str]:
-        for _ in range(self.number("i")):
-            self.spend(0)
-            yield self.utf(self.number("H"))
+        for _ in range(self._read_number("i")):
+            self._count_item(0)
+            yield self._read_utf(self._read_number("H"))
 
     def _read_field(self) -> tuple[str, str]:
-        self.spend(0)
-        code = chr(self.byte())
-        name = self.utf(self.number("H"))
+        self._count_item(0)
+        code = chr(self._read_byte())
+        name = self._read_utf(self._read_number("H"))
         if code in "[L":
             self._read_string_item()
         elif code not in PRIMITIVES:
@@ -249,18 +251,18 @@ class JavaReader:
         return code, name
 
     def _read_string_item(self) -> str:
-        code = self.byte()
+        code = self._read_byte()
         return str(self._read_reference()) if code == REFERENCE else self._read_string(code)
 
     def _read_string(self, code: int) -> str:
         if code not in (STRING, LONG_STRING):
             raise Unreadable(f"0x{code:02x} was found instead of a string")
-        text = self.utf(self.number("H" if code == STRING else "q"))
+        text = self._read_utf(self._read_number("H" if code == STRING else "q"))
         self._handles.append(f'"{text}"')
         return text
 
     def _read_reference(self) -> ClassDesc | str:
-        index = self.number("i") - FIRST_HANDLE
+        index = self._read_number("i") - FIRST_HANDLE
         if not 0 <= index < len(self._handles):
             raise Unreadable("a reference leads to an unknown object")
         return self._handles[index]
@@ -271,40 +273,40 @@ class JavaReader:
         if self._chars_left < 0:
             raise Unreadable(f"the result has more than {LIMITS.text_chars:,} characters")
 
-    def utf(self, size: int) -> str:
+    def _read_utf(self, size: int) -> str:
         """Return text in modified UTF-8, shortened if it's long; invalid characters are replaced."""
-        text = self.take(size)[: 4 * LIMITS.shown_chars].decode("utf-8", "replace")
-        return text[: LIMITS.shown_chars] + ("…" if len(text) > LIMITS.shown_chars else "")
+        text = self._read_bytes(size)[: 4 * LIMITS.value_chars].decode("utf-8", "replace")
+        return text[: LIMITS.value_chars] + ("…" if len(text) > LIMITS.value_chars else "")
 
-    def primitive(self, code: str) -> str:
+    def _read_primitive(self, code: str) -> str:
         """Read a primitive value and format it like Java does."""
-        value = self.number(PRIMITIVES[code].struct_format)
+        value = self._read_number(PRIMITIVES[code].struct_format)
         if code == "C":
             return repr(chr(value)) if chr(value).isprintable() else f"0x{value:04x}"
         return str(value).lower() if code == "Z" else str(value)
 
-    def number(self, struct_format: str) -> int:
+    def _read_number(self, struct_format: str) -> int:
         """Read a big-endian number. `struct_format` is its `struct` format character."""
-        number: int = struct.unpack(">" + struct_format, self.take(struct.calcsize(">" + struct_format)))[0]
+        number: int = struct.unpack(">" + struct_format, self._read_bytes(struct.calcsize(">" + struct_format)))[0]
         return number
 
-    def hexadecimal(self, size: int) -> str:
+    def _read_as_hex(self, size: int) -> str:
         """Return the next `size` bytes in hexadecimal, shortened if there are many."""
-        first_bytes = self.take(size)[: LIMITS.shown_chars // 4]
+        first_bytes = self._read_bytes(size)[: LIMITS.value_chars // 4]
         return first_bytes.hex(" ") + (" …" if len(first_bytes) < size else "")
 
-    def byte(self) -> int:
+    def _read_byte(self) -> int:
         """Return the next byte."""
-        return self.take(1)[0]
+        return self._read_bytes(1)[0]
 
-    def take(self, size: int) -> bytes:
+    def _read_bytes(self, size: int) -> bytes:
         """Return the next `size` bytes."""
-        if size < 0 or size > len(self.data) - self.at:
+        if size < 0 or size > len(self.data) - self.position:
             raise Unreadable("the data is incomplete")
-        self.at += size
-        return self.data[self.at - size : self.at]
+        self.position += size
+        return self.data[self.position - size : self.position]
 
-    def spend(self, depth: int) -> None:
+    def _count_item(self, depth: int) -> None:
         """Count an item. Raises Unreadable if there are too many items or levels."""
         self._items_left -= 1
         if self._items_left < 0:

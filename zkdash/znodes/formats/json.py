@@ -22,14 +22,14 @@ TOKEN = re.compile(rf'{NUMBER_ARRAY}|"[^"\\]*(?:\\.[^"\\]*)*"|[{{}}\[\],:]|[^\s{
 
 def guess_json(content: Content) -> Guess | None:
     """Recognise valid objects and arrays."""
-    text = content.plain
+    text = content.likely_text
     return Guess(Confidence.CERTAIN) if text and is_json(text) else None
 
 
 def show_json(content: Content) -> Body:
     """Return the text indented by two spaces, or unchanged if it's too long."""
     text = content.text or ""
-    indented = pretty(text)
+    indented = indent_json(text)
     return Lines(text, TOO_LONG_NOTE) if indented is None else Lines(indented)
 
 
@@ -49,7 +49,7 @@ def is_json(text: str) -> bool:
     return True
 
 
-def pretty(text: str) -> str | None:
+def indent_json(text: str) -> str | None:
     """Return valid JSON indented by two spaces; None if the result would be too long.
 
     Arrays of numbers stay on one line if they are short. Levels beyond MAX_INDENT aren't indented further.

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from zkdash.znodes.formats import LIMITS, Body, Confidence, Content, Format, Guess, Lines
-from zkdash.znodes.formats.text import sample
+from zkdash.znodes.formats.text import cut_sample
 
 ENTRY = re.compile(r"[ \t\f]*[\w.\-/$\[\]()@+*]+(?:\\.[\w.\-/$\[\]()@+*]*)*[ \t\f]*([=:]|[ \t\f]|$)")
 COMMENT = re.compile(r"[ \t\f]*[#!]")
@@ -19,13 +19,13 @@ ESCAPES_NOTE = "Escapes are decoded and continued lines are joined."
 
 def guess_properties(content: Content) -> Guess | None:
     """Recognise text in which every line is `key=value`, a comment or empty."""
-    text = content.plain
+    text = content.likely_text
     if text is None or len(text) > LIMITS.text_chars or "=" not in text:
         return None
 
     separators: list[str] = []
     has_java_header = False
-    for line in _find_entry_lines(sample(text, LIMITS.sample_chars)):
+    for line in _find_entry_lines(cut_sample(text, LIMITS.sample_chars)):
         if COMMENT.match(line):
             has_java_header = has_java_header or bool(WRITTEN_BY_JAVA.match(line))
             continue

@@ -97,14 +97,14 @@ def _format_fields(data: memoryview, depth: int, budget: _Budget) -> Iterator[st
         text = _decode_text(value)
         is_nested = not text and _is_nested_message(value, depth, budget)
         if text is not None:
-            ellipsis = "…" if len(text) > LIMITS.shown_chars else ""
-            yield f'{indent}{number}: "{text[: LIMITS.shown_chars]}{ellipsis}"'.replace("\n", "⏎")
+            ellipsis = "…" if len(text) > LIMITS.value_chars else ""
+            yield f'{indent}{number}: "{text[: LIMITS.value_chars]}{ellipsis}"'.replace("\n", "⏎")
         elif is_nested:
             yield f"{indent}{number}: {{"
             yield from _format_fields(value, depth + 1, budget)
             yield f"{indent}}}"
         else:
-            first_bytes = value[: LIMITS.shown_chars // 4]
+            first_bytes = value[: LIMITS.value_chars // 4]
             ellipsis = " …" if len(first_bytes) < len(value) else ""
             yield f"{indent}{number}: {len(value):,} bytes {first_bytes.hex(' ')}{ellipsis}"
 

@@ -37,7 +37,7 @@ END_NOTES = {
     End.DAMAGED: "damaged; decompressed as far as possible",
     End.MORE: "followed by other data, which isn't shown",
 }
-_ANY_PACKING_START = re.compile(b"|".join(b"(?:" + packing.begins + b")" for packing in PACKINGS), re.DOTALL)
+_ANY_PACKING_START = re.compile(b"|".join(b"(?:" + packing.start_pattern + b")" for packing in PACKINGS), re.DOTALL)
 STORED = "stored"
 """The view that shows compressed data as it's stored."""
 HEX = Format(
@@ -57,11 +57,11 @@ def may_be_packed(data: bytes) -> bool:
     return _ANY_PACKING_START.match(data) is not None
 
 
-def open_packings(data: bytes) -> tuple[tuple[UnpackedLayer, ...], bytes, str]:
+def unpack_layers(data: bytes) -> tuple[tuple[UnpackedLayer, ...], bytes, str]:
     """Return the layers of compression, the content, and notes about them."""
     layers: list[UnpackedLayer] = []
     notes: list[str] = []
-    for _ in range(LIMITS.opened_depth):
+    for _ in range(LIMITS.compression_layers):
         name, unpacked = _unpack(data)
         if unpacked is None:
             return tuple(layers), data, " ".join(notes)
@@ -75,14 +75,16 @@ def open_packings(data: bytes) -> tuple[tuple[UnpackedLayer, ...], bytes, str]:
 
     _, further_layer = _unpack(data)
     if further_layer is not None:
-        notes.append(f"The content is compressed again. zkdash decompresses at most {LIMITS.opened_depth} layers.")
+        notes.append(
+            f"The content is compressed again. zkdash decompresses at most {LIMITS.compression_layers} layers."
+        )
     return tuple(layers), data, " ".join(notes)
 
 
 def _unpack(data: bytes) -> tuple[str, Unpacked | None]:
     if may_be_packed(data):
         for packing in PACKINGS:
-            if (unpacked := packing.open(data)) is not None:
+            if (unpacked := packing.unpack(data)) is not None:
                 return packing.name, unpacked
     return "", None
 
@@ -91,14 +93,14 @@ def detect(data: bytes, charset: str = "") -> DetectedData:
     """Detect the format of data, and its charset unless one is given. Never raises; time and memory are linear in the
     data's size and the limits.
     """
-    layers, inner_data, note = open_packings(data)
+    layers, inner_data, note = unpack_layers(data)
     content = decode(inner_data, charset)
 
     representations = _list_representations(content)
     if layers:
         certain = Guess(Confidence.CERTAIN)
         representations.append(Representation(view=STORED, title="Stored", noun="bytes as stored", guess=certain))
-    return DetectedData(stored=data, opened=layers, content=content, readings=tuple(representations), note=note)
+    return DetectedData(stored=data, layers=layers, content=content, readings=tuple(representations), note=note)
 
 
 def _list_representations(content: Content) -> list[Representation]:

@@ -88,7 +88,7 @@ def is_plain(data: bytes) -> bool:
     return _rate_as_text(data) is Confidence.CERTAIN
 
 
-def sample(text: str, max_chars: int) -> str:
+def cut_sample(text: str, max_chars: int) -> str:
     """Return the beginning of the text, cut before an unindented line, so that everything before it is complete."""
     if len(text) <= max_chars:
         return text

@@ -57,7 +57,7 @@ def _find_plausible_times(content: Content) -> list[_EpochTime]:
 
 def _read_numbers_by_source(content: Content) -> dict[str, int]:
     data = content.data
-    if content.plain and len(data) < 100 and (digits := DIGITS.fullmatch(content.plain)):
+    if content.likely_text and len(data) < 100 and (digits := DIGITS.fullmatch(content.likely_text)):
         return {"from digits": int(digits[1])}
     if len(data) == 8 and content.confidence is not Confidence.CERTAIN:
         return {

@@ -24,7 +24,7 @@ def guess_xml(content: Content) -> Guess | None:
     """Recognise documents that expat accepts. Those that declare entities are only rated as likely, and shown
     unchanged.
     """
-    text = content.plain
+    text = content.likely_text
     if text is None or len(text) > LIMITS.text_chars or not text.lstrip("\ufeff \t\r\n").startswith("<"):
         return None
     return _check_with_expat(text)

@@ -6,7 +6,7 @@ import itertools
 import re
 
 from zkdash.znodes.formats import LIMITS, Confidence, Content, Format, Guess
-from zkdash.znodes.formats.text import TEXT, sample
+from zkdash.znodes.formats.text import TEXT, cut_sample
 
 STRUCTURE = re.compile(r"^[ \t]*(?:- |[^\s#:{}\[\],&*!|>'\"%@`=][^:=\n]*:(?:\s|$)|\"[^\"\n]*\":\s)", re.MULTILINE)
 MIN_LINES = 2
@@ -14,10 +14,10 @@ MIN_LINES = 2
 
 def guess_yaml(content: Content) -> Guess | None:
     """Recognise text of several lines whose beginning is a valid YAML mapping or list."""
-    text = content.plain
+    text = content.likely_text
     if text is None or len(text) > LIMITS.text_chars or text.count("\n", 0, LIMITS.sample_chars) < MIN_LINES - 1:
         return None
-    beginning = sample(text, LIMITS.sample_chars)
+    beginning = cut_sample(text, LIMITS.sample_chars)
     has_document_marker = beginning.lstrip("\ufeff").startswith(("---\n", "--- ", "%YAML"))
     structured_lines = list(itertools.islice(STRUCTURE.finditer(beginning), MIN_LINES))
     if not has_document_marker and len(structured_lines) < MIN_LINES:

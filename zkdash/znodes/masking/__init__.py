@@ -11,21 +11,21 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from zkdash.znodes.formats.binary_json import BINARY_JSON, cbor_as_json, message_pack_as_json
+from zkdash.znodes.formats.binary_json import BINARY_JSON_FIRST_BYTES, cbor_to_json, message_pack_to_json
 from zkdash.znodes.formats.json import is_json
-from zkdash.znodes.formats.registry import open_packings
+from zkdash.znodes.formats.registry import unpack_layers
 from zkdash.znodes.formats.text import decode
 from zkdash.znodes.formats.xml import is_xml
-from zkdash.znodes.masking.fields import MARK, NUMBERS, FieldRule, Masked, TooMuchWork, Work
+from zkdash.znodes.masking.fields import MARK, NUMBERS, FieldRule, MaskedText, TooMuchWork, WorkBudget
 from zkdash.znodes.masking.json import mask_json
 from zkdash.znodes.masking.plain_text import mask_plain
 from zkdash.znodes.masking.rules import QUOTA_IN_USE, MaskingRules
-from zkdash.znodes.masking.shapes import holds_archive, holds_private_key
+from zkdash.znodes.masking.shapes import contains_archive, contains_private_key
 from zkdash.znodes.masking.xml import mask_xml
 
-HIDDEN = MARK.encode()
+MARK_BYTES = MARK.encode()
 UNCHECKABLE_ARCHIVE = "compressed data that can't be checked"
-TOO_MUCH = "more possible secrets than zkdash can check"
+TOO_MANY_CANDIDATES = "more possible secrets than zkdash can check"
 NOT_CHECKED = "a check for secrets that failed just now (try again)"
 MAX_CHECKS = 20_000
 """The maximum number of names, texts and hidden lines to check in one value. Checking this many takes up to 1 s."""
@@ -61,35 +61,35 @@ class MaskedValue(bytes):
         return MaskedValue, (bytes(self), self.rules)
 
 
-def masked_by(value: bytes | None) -> tuple[str, ...]:
+def list_applied_rules(value: bytes | None) -> tuple[str, ...]:
     """Return the rule for each hidden part of a value; empty if nothing is hidden."""
     return value.rules if isinstance(value, MaskedValue) else ()
 
 
 def mask(value: bytes, path: str, rules: MaskingRules) -> bytes:
     """Mask the secrets in a value. Returns a `MaskedValue`, or the value itself if it has no secrets."""
-    budget = Work(left=MAX_CHECKS, left_bytes=MAX_DECODED_BYTES + MAX_DECODED_RATIO * len(value))
+    budget = WorkBudget(checks_left=MAX_CHECKS, bytes_left=MAX_DECODED_BYTES + MAX_DECODED_RATIO * len(value))
     try:
-        return mask_within(budget, value, path, rules)
+        return mask_within_budget(budget, value, path, rules)
     except TooMuchWork:
-        return MaskedValue(HIDDEN, [TOO_MUCH])
+        return MaskedValue(MARK_BYTES, [TOO_MANY_CANDIDATES])
 
 
-def mask_within(budget: Work, value: bytes, path: str, rules: MaskingRules) -> bytes:
+def mask_within_budget(budget: WorkBudget, value: bytes, path: str, rules: MaskingRules) -> bytes:
     """Like `mask`, but raises TooMuchWork."""
     if not value or not rules.config.enabled or isinstance(value, MaskedValue):
         return value
     if rules.may_depend_on_path(path):
         if rule := rules.find_rule_of_path(path):
-            return MaskedValue(HIDDEN, [rule])
+            return MaskedValue(MARK_BYTES, [rule])
         if masked := _mask_by_znode_names(value, path, rules, budget):
             return masked
         if path.endswith(QUOTA_IN_USE):
-            return MaskedValue(re.sub(rb"(?<=bytes=)\d+", HIDDEN, value), ["length of masked values"])
+            return MaskedValue(re.sub(rb"(?<=bytes=)\d+", MARK_BYTES, value), ["length of masked values"])
     return _mask_by_content(value, rules, budget)
 
 
-def _mask_by_znode_names(value: bytes, path: str, rules: MaskingRules, budget: Work) -> MaskedValue | None:
+def _mask_by_znode_names(value: bytes, path: str, rules: MaskingRules, budget: WorkBudget) -> MaskedValue | None:
     """Return the masked value if its znode or one above it has a name such as "passwords"; otherwise None.
 
     The fields of JSON and XML are checked one by one, unless one of these znodes has exactly such a name: then all
@@ -101,8 +101,8 @@ def _mask_by_znode_names(value: bytes, path: str, rules: MaskingRules, budget: W
         return None
 
     if not is_json(text):
-        return MaskedValue(HIDDEN, [rule.pattern])
-    masked = mask_json(text, rules, budget, mask_text=Masked, rule_for_all=FieldRule(rule.pattern, NUMBERS))
+        return MaskedValue(MARK_BYTES, [rule.pattern])
+    masked = mask_json(text, rules, budget, mask_text=MaskedText, rule_for_all=FieldRule(rule.pattern, NUMBERS))
     return MaskedValue(masked.text.encode(), masked.rules) if masked.rules else None
 
 
@@ -120,46 +120,48 @@ def _find_rule_of_znode_names(text: str, path: str, rules: MaskingRules) -> Fiel
     return None
 
 
-def _mask_by_content(value: bytes, rules: MaskingRules, budget: Work, depth: int = 0) -> bytes:
+def _mask_by_content(value: bytes, rules: MaskingRules, budget: WorkBudget, depth: int = 0) -> bytes:
     """Decompress a value, and mask it according to its format. Binary data can only be hidden as a whole."""
     if not rules.may_have_secrets(value):
         return value
 
-    layers, data, problem = open_packings(value)
+    layers, data, problem = unpack_layers(value)
     decoded_bytes = sum(layer.size for layer in layers)
     if not decoded_bytes and depth > 0:
         decoded_bytes = len(data)  # it came from base64
-    budget.take_bytes(decoded_bytes)
+    budget.spend_bytes(decoded_bytes)
 
     if layers and problem:
-        return MaskedValue(HIDDEN, [UNCHECKABLE_ARCHIVE])  # it contains data that can't be inspected
-    if not data.isascii() and holds_private_key(data):
-        return MaskedValue(HIDDEN, ["private key"])
-    if not data.isascii() and holds_archive(data):
-        return MaskedValue(HIDDEN, [UNCHECKABLE_ARCHIVE])
+        return MaskedValue(MARK_BYTES, [UNCHECKABLE_ARCHIVE])  # it contains data that can't be inspected
+    if not data.isascii() and contains_private_key(data):
+        return MaskedValue(MARK_BYTES, ["private key"])
+    if not data.isascii() and contains_archive(data):
+        return MaskedValue(MARK_BYTES, [UNCHECKABLE_ARCHIVE])
 
-    if document := message_pack_as_json(data) or cbor_as_json(data):
+    if document := message_pack_to_json(data) or cbor_to_json(data):
         masked = mask_text(document, rules, budget, depth)
         return MaskedValue(masked.text.encode(), masked.rules) if masked.rules else value
     return _mask_text_or_binary(data, rules, budget, depth) or value
 
 
-def _mask_text_or_binary(data: bytes, rules: MaskingRules, budget: Work, depth: int) -> MaskedValue | None:
+def _mask_text_or_binary(data: bytes, rules: MaskingRules, budget: WorkBudget, depth: int) -> MaskedValue | None:
     """Return the masked data; None if it has no secrets."""
     content = decode(data)
-    if content.plain is None:
+    if content.likely_text is None:
         rule = rules.find_rule_in_binary(data)
         if not rule and content.text is not None and _is_mostly_printable(data):
             rule = _first_rule(mask_text(content.text, rules, budget, depth).rules)
-        return MaskedValue(HIDDEN, [rule]) if rule else None
+        return MaskedValue(MARK_BYTES, [rule]) if rule else None
 
     # A binary record with short length fields can look like text.
-    begins_like_record = content.charset != "UTF-8" and data.startswith(BINARY_JSON)
-    if (begins_like_record or CONTROL_CHARACTERS.search(content.plain)) and (rule := rules.find_rule_in_binary(data)):
-        return MaskedValue(HIDDEN, [rule])
+    begins_like_record = content.charset != "UTF-8" and data.startswith(BINARY_JSON_FIRST_BYTES)
+    if (begins_like_record or CONTROL_CHARACTERS.search(content.likely_text)) and (
+        rule := rules.find_rule_in_binary(data)
+    ):
+        return MaskedValue(MARK_BYTES, [rule])
 
-    masked = mask_text(content.plain, rules, budget, depth)
-    if not masked.rules or masked.text == content.plain:
+    masked = mask_text(content.likely_text, rules, budget, depth)
+    if not masked.rules or masked.text == content.likely_text:
         return None
     return MaskedValue(masked.text.encode(errors="surrogateescape"), masked.rules)
 
@@ -173,23 +175,23 @@ def _first_rule(rules: Sequence[str]) -> str:
     return rules[0] if rules else ""
 
 
-def mask_text(text: str, rules: MaskingRules, budget: Work, depth: int = 0) -> Masked:
+def mask_text(text: str, rules: MaskingRules, budget: WorkBudget, depth: int = 0) -> MaskedText:
     """Mask the secrets in a text. Malformed JSON or XML that contains secrets is hidden completely.
 
     Raises TooMuchWork.
     """
     first_char = text.lstrip(BLANK_CHARACTERS)[:1]
-    may_match_json_path = rules.ways and first_char in ("{", "[")
+    may_match_json_path = rules.json_paths and first_char in ("{", "[")
     if not rules.may_have_secrets_in_text(text) and not may_match_json_path:
-        return Masked(text)
-    budget.take()
+        return MaskedText(text)
+    budget.spend_check()
 
     def find_rule_in_decoded(data: bytes) -> str:
         if depth >= MAX_NESTING:
             return UNCHECKABLE_ARCHIVE
-        return _first_rule(masked_by(_mask_by_content(data, rules, budget, depth + 1)))
+        return _first_rule(list_applied_rules(_mask_by_content(data, rules, budget, depth + 1)))
 
-    def mask_nested_text(nested_text: str) -> Masked:
+    def mask_nested_text(nested_text: str) -> MaskedText:
         return mask_text(nested_text, rules, budget, depth + 1)
 
     if first_char not in ("{", "[", "<") or START_OF_SETTINGS.match(text):
@@ -201,7 +203,7 @@ def mask_text(text: str, rules: MaskingRules, budget: Work, depth: int = 0) -> M
             return mask_json(text, rules, budget, mask_nested_text)
 
     masked = mask_plain(text, rules, budget, find_rule_in_decoded)
-    return Masked(MARK, masked.rules[:1]) if masked.rules else masked
+    return MaskedText(MARK, masked.rules[:1]) if masked.rules else masked
 
 
 def _is_json_lines(text: str) -> bool:

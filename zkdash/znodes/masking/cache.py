@@ -14,8 +14,8 @@ from threading import Lock
 from typing import TypeVar
 
 from zkdash.common.worker import Failed, Unavailable, run_limited_async
-from zkdash.znodes.masking import HIDDEN, NOT_CHECKED, TOO_MUCH, MaskedValue, mask, mask_within
-from zkdash.znodes.masking.fields import TooMuchWork, Work
+from zkdash.znodes.masking import MARK_BYTES, NOT_CHECKED, TOO_MANY_CANDIDATES, MaskedValue, mask, mask_within_budget
+from zkdash.znodes.masking.fields import TooMuchWork, WorkBudget
 from zkdash.znodes.masking.rules import MaskingRules
 
 T = TypeVar("T")
@@ -33,7 +33,7 @@ MAX_VALUES_PER_BATCH = 50
 _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="masking")
 
 
-async def on_masking_thread(work: Callable[..., T], *arguments: object) -> T:
+async def run_on_masking_thread(work: Callable[..., T], *arguments: object) -> T:
     """Run `work` on a thread reserved for masking, so that it doesn't delay sign-ins and page rendering.
 
     Everybody's masking needs these threads, so `work` must be quick, and must not wait for a limited process.
@@ -77,7 +77,7 @@ class MaskedValues:
         """Mask many values, given as (path, value)."""
         results: list[bytes | _Unmasked] = []
         while len(results) < len(rows):
-            results += await on_masking_thread(self._mask_slice, rows[len(results) :], rules)
+            results += await run_on_masking_thread(self._mask_slice, rows[len(results) :], rules)
 
         unmasked = [result for result in results if isinstance(result, _Unmasked)]
         masked_by_key = await self._mask_in_processes(unmasked, rules)
@@ -101,7 +101,9 @@ class MaskedValues:
             return value
         if len(value) < MIN_CACHED_BYTES and value.isascii():
             with contextlib.suppress(TooMuchWork):
-                return mask_within(Work(left=MAX_QUICK_CHECKS, left_bytes=len(value)), value, path, rules)
+                return mask_within_budget(
+                    WorkBudget(checks_left=MAX_QUICK_CHECKS, bytes_left=len(value)), value, path, rules
+                )
 
         relevant_path = path if rules.may_depend_on_path(path) else ""
         key = rules, relevant_path, hashlib.sha256(value).digest()
@@ -126,7 +128,7 @@ class MaskedValues:
         try:
             values = await run_limited_async(_mask_rows, [(row.path, row.value) for row in rows], rules)
         except Unavailable:
-            return {row.key: MaskedValue(HIDDEN, [NOT_CHECKED]) for row in rows}
+            return {row.key: MaskedValue(MARK_BYTES, [NOT_CHECKED]) for row in rows}
         except Failed:
             return {}
         return {row.key: self._remember(row, masked) for row, masked in zip(rows, values, strict=True)}
@@ -146,9 +148,9 @@ class MaskedValues:
         try:
             masked = await run_limited_async(mask, row.value, row.path, rules)
         except Unavailable:
-            return MaskedValue(HIDDEN, [NOT_CHECKED])
+            return MaskedValue(MARK_BYTES, [NOT_CHECKED])
         except Failed:
-            masked = MaskedValue(HIDDEN, [TOO_MUCH])
+            masked = MaskedValue(MARK_BYTES, [TOO_MANY_CANDIDATES])
         return self._remember(row, masked)
 
     def _look_up(self, row: _Unmasked) -> bytes | None:
@@ -174,4 +176,4 @@ def _mask_rows(rows: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[b
     return [mask(value, path, rules) for path, value in rows]
 
 
-VALUES = MaskedValues()
+MASKING_CACHE = MaskedValues()

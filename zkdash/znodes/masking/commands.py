@@ -7,7 +7,7 @@ from collections.abc import Generator, Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 
-from zkdash.znodes.masking.fields import Work
+from zkdash.znodes.masking.fields import WorkBudget
 from zkdash.znodes.masking.shapes import SECRETS, to_valid_utf8
 from zkdash.znodes.patterns import compile_re2
 
@@ -43,10 +43,10 @@ _SHELL_WORD = re.compile(rf"""(?:{_QUOTED}(?!,)|\\.|[^\s"'\\|;&)\]])*+{_QUOTED}?
 """A shell word, which may be quoted or contain quotes."""
 
 
-def find_passwords_in_commands(text: str, budget: Work) -> Iterator[tuple[int, int]]:
+def find_passwords_in_commands(text: str, budget: WorkBudget) -> Iterator[tuple[int, int]]:
     """Find the passwords in all commands of a text: (start, end). Raises TooMuchWork."""
     for match in _ARGUMENTS.finditer(to_valid_utf8(text)):
-        budget.take()
+        budget.spend_check()
         yield match.span(match.lastindex or 0)
 
     checked_until = 0
@@ -55,7 +55,9 @@ def find_passwords_in_commands(text: str, budget: Work) -> Iterator[tuple[int, i
             checked_until = yield from _find_passwords_in_options(text, program.start(), budget)
 
 
-def _find_passwords_in_options(text: str, command_start: int, budget: Work) -> Generator[tuple[int, int], None, int]:
+def _find_passwords_in_options(
+    text: str, command_start: int, budget: WorkBudget
+) -> Generator[tuple[int, int], None, int]:
     """Yield the start and end of each password in one command, and return where the command ends."""
     password_option: PasswordOption | None = None
     checked_until = command_start
@@ -68,7 +70,7 @@ def _find_passwords_in_options(text: str, command_start: int, budget: Work) -> G
         if not word[0].startswith("-"):
             password_option = find_password_option(word[0]) or password_option  # one program may run another
         elif password_option is not None:
-            budget.take()
+            budget.spend_check()
             if password_span := _find_password(text, word, password_option):
                 yield password_span
                 _, checked_until = password_span

@@ -36,7 +36,7 @@ AUTHENTICATION_METHODS = re.compile(
     r"|(?:[\w.@-]*:)?[cdrwa]{1,5}(?:\W.*)?",  # an access list of ZooKeeper: "auth::cdrwa", "auth:user:r"
     re.IGNORECASE,
 )
-SETTINGS = frozenset({"auth", "*_auth", "authorization", "encrypt"})
+AUTHENTICATION_FIELDS = frozenset({"auth", "*_auth", "authorization", "encrypt"})
 """Fields that contain a secret or an authentication method. If they contain nested fields, those are checked by their
 own names.
 """
@@ -53,12 +53,14 @@ class FieldRule:
     """
 
     pattern: str
-    ordinary: re.Pattern[str] | None = None
-    opens: bool = False
+    harmless_values: re.Pattern[str] | None = None
+    checks_nested_fields: bool = False
 
     def hides(self, value: str) -> bool:
         """Return whether this rule hides a value, which is given without quotes."""
-        if value.lower() in HARMLESS_VALUES or (self.ordinary is not None and self.ordinary.fullmatch(value)):
+        if value.lower() in HARMLESS_VALUES or (
+            self.harmless_values is not None and self.harmless_values.fullmatch(value)
+        ):
             return False
         return not is_reference(value)
 
@@ -73,7 +75,7 @@ class FieldNames:
             "|".join(f"({translate(pattern)})" for pattern in self._secret_patterns) or r"(?!)"
         )
         self._ordinary_name = re.compile("|".join(map(translate, ordinary_patterns)) or r"(?!)")
-        self.rule = lru_cache(maxsize=20_000)(self._find_rule_uncached)
+        self.find_rule = lru_cache(maxsize=20_000)(self._find_rule_uncached)
 
     def _find_rule_uncached(self, name: str) -> FieldRule | None:
         last_part = re.split(r"[./:]", name)[-1]
@@ -91,19 +93,19 @@ class FieldNames:
         if without_suffix == snake_case_name:
             return None
         rule = self._find_rule_uncached(without_suffix)
-        if rule is not None and rule.pattern in SETTINGS:
+        if rule is not None and rule.pattern in AUTHENTICATION_FIELDS:
             return None  # auth1 is a host
         return rule
 
     def _find_rule_of_spelling(self, spelling: str) -> FieldRule | None:
         pattern = self._find_pattern(spelling)
-        if pattern in SETTINGS:
-            return FieldRule(pattern, AUTHENTICATION_METHODS, opens=True)
+        if pattern in AUTHENTICATION_FIELDS:
+            return FieldRule(pattern, AUTHENTICATION_METHODS, checks_nested_fields=True)
         if pattern:
             return FieldRule(pattern)
 
         singular_pattern = self._find_pattern(spelling[:-1]) if spelling.endswith("s") else ""
-        if singular_pattern and singular_pattern not in SETTINGS:
+        if singular_pattern and singular_pattern not in AUTHENTICATION_FIELDS:
             return FieldRule(singular_pattern, NUMBERS)  # "tokens" may be the tokens themselves or their number
         return None
 
@@ -172,7 +174,7 @@ MARK = "••••••"
 
 
 @dataclass(frozen=True, slots=True)
-class Cut:
+class Redaction:
     """A part of a text to hide, its rule and its replacement. Without a rule, it belongs to the previous cut."""
 
     start: int
@@ -186,34 +188,34 @@ class TooMuchWork(Exception):
 
 
 @dataclass(slots=True)
-class Work:
+class WorkBudget:
     """How many names and texts may still be checked in a value, and how many bytes decoded."""
 
-    left: int
-    left_bytes: int
+    checks_left: int
+    bytes_left: int
 
-    def take(self) -> None:
+    def spend_check(self) -> None:
         """Count one check. Raises TooMuchWork if the limit is exceeded."""
-        self.left -= 1
-        if self.left < 0:
+        self.checks_left -= 1
+        if self.checks_left < 0:
             raise TooMuchWork
 
-    def take_bytes(self, size: int) -> None:
+    def spend_bytes(self, size: int) -> None:
         """Count decoded bytes. Raises TooMuchWork if the limit is exceeded."""
-        self.left_bytes -= size
-        if self.left_bytes < 0:
+        self.bytes_left -= size
+        if self.bytes_left < 0:
             raise TooMuchWork
 
 
 @dataclass(frozen=True, slots=True)
-class Masked:
+class MaskedText:
     """A text with its secrets masked, and the rule that applied to each of them."""
 
     text: str
     rules: tuple[str, ...] = ()
 
 
-def splice(text: str, cuts: Iterable[Cut]) -> Masked:
+def apply_redactions(text: str, cuts: Iterable[Redaction]) -> MaskedText:
     """Replace each cut in a text. The number of lines stays the same.
 
     If cuts overlap, the first and longest wins; if they are equal, the one with the shortest replacement. Adjacent cuts
@@ -240,11 +242,11 @@ def splice(text: str, cuts: Iterable[Cut]) -> Masked:
         ends_with_mark = cut.replacement == MARK
 
     pieces.append(text[done_until:])
-    return Masked("".join(pieces), tuple(rules))
+    return MaskedText("".join(pieces), tuple(rules))
 
 
-def splice_again(masked: Masked, find_secrets: Callable[[str], Iterable[Cut]]) -> Masked:
+def redact_further(masked: MaskedText, find_secrets: Callable[[str], Iterable[Redaction]]) -> MaskedText:
     """Search a masked text for more secrets with `find_secrets`, and mask those too."""
     text = masked.text
-    masked_again = splice(text, [cut for cut in find_secrets(text) if text[cut.start : cut.end] != MARK])
-    return Masked(masked_again.text, masked.rules + masked_again.rules)
+    masked_again = apply_redactions(text, [cut for cut in find_secrets(text) if text[cut.start : cut.end] != MARK])
+    return MaskedText(masked_again.text, masked.rules + masked_again.rules)

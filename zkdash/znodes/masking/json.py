@@ -12,14 +12,14 @@ from typing import NamedTuple
 from zkdash.znodes.masking.commands import find_passwords_in_commands
 from zkdash.znodes.masking.fields import (
     MARK,
-    Cut,
     FieldRule,
-    Masked,
-    Work,
+    MaskedText,
+    Redaction,
+    WorkBudget,
+    apply_redactions,
     is_naming_field,
     is_value_field,
-    splice,
-    splice_again,
+    redact_further,
 )
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.znodes.masking.shapes import PRIVATE_JWK
@@ -29,7 +29,7 @@ MARK_AS_JSON = json.dumps(MARK, ensure_ascii=False)
 BARE_NAME = re.compile(r"[\w.$/@-]+")
 PRIVATE_KEY = FieldRule("private key")
 FLAT_ARRAY = re.compile(r"""\[[^\[\]{}]*+\]""")
-MaskText = Callable[[str], Masked]
+MaskText = Callable[[str], MaskedText]
 Span = tuple[int, int]
 
 
@@ -63,80 +63,80 @@ class Container:
     """An element's name, and its own text if that may be a name."""
     field: tuple[str, FieldRule | None] | None = None
     """The name and the rule of an object's current field. None in arrays and elements, where the order matters."""
-    count: int = 0
+    value_count: int = 0
 
     # {"name": "password", "value": "x"}
-    named: FieldRule | None = None
-    values: list[Span] = dataclasses.field(default_factory=list)
+    rule_from_name_field: FieldRule | None = None
+    value_spans: list[Span] = dataclasses.field(default_factory=list)
 
     # ["password", "x"]
-    first: FieldRule | None = None
-    second: Span = (0, 0)
+    rule_from_first_item: FieldRule | None = None
+    second_item_span: Span = (0, 0)
 
     # ["--password", "x"]
-    next: FieldRule | None = None
+    rule_for_next_item: FieldRule | None = None
 
     # {"kty": "RSA", "d": "x"}
-    is_web_key: bool = False
-    members: list[Span] = dataclasses.field(default_factory=list)
+    is_json_web_key: bool = False
+    private_member_spans: list[Span] = dataclasses.field(default_factory=list)
 
     def take_rule_for_next_value(self, name: str, rule_of_name: FieldRule | None) -> FieldRule | None:
         """Return the rule for the next value, based on its name, the rule for that, and the previous values."""
-        rule_of_option = self.next
-        self.next = None
+        rule_of_option = self.rule_for_next_item
+        self.rule_for_next_item = None
         if rule := rule_of_option or rule_of_name:
             return rule
-        return self.named if self.named is not None and is_value_field(name) else None
+        return self.rule_from_name_field if self.rule_from_name_field is not None and is_value_field(name) else None
 
     def add_value(self, name: str, start: int, end: int) -> None:
         """Remember the position of a value if another one may show that it's a secret."""
-        self.count += 1
+        self.value_count += 1
         if is_value_field(name):
-            self.values.append((start, end))
+            self.value_spans.append((start, end))
         if name in PRIVATE_JWK:
-            self.members.append((start, end))
+            self.private_member_spans.append((start, end))
         elif name == "kty":
-            self.is_web_key = True
-        if self.count == 2:
-            self.second = start, end
+            self.is_json_web_key = True
+        if self.value_count == 2:
+            self.second_item_span = start, end
 
     def check_for_name(self, name: str, text: str, rules: MaskingRules) -> None:
         """Check whether the last value names another one, and remember the rule for that one."""
         is_bare = self.field is None and BARE_NAME.fullmatch(text) is not None
         if is_bare and text.startswith("-"):
-            self.next = rules.find_rule_of_name(text.lstrip("-"))
+            self.rule_for_next_item = rules.find_rule_of_name(text.lstrip("-"))
         elif text and is_naming_field(name):
             rule = rules.find_rule_of_name(text)
-            self.named = self.named or rule
+            self.rule_from_name_field = self.rule_from_name_field or rule
             if self.tag and name == "key":  # in a property list, where keys and values are siblings
-                self.next = rule
-        elif is_bare and self.count == 1:
-            self.first = rules.find_rule_of_name(text)
+                self.rule_for_next_item = rule
+        elif is_bare and self.value_count == 1:
+            self.rule_from_first_item = rules.find_rule_of_name(text)
 
-    def find_late_secrets(self) -> Iterator[LateSecret]:
+    def find_secrets_named_by_siblings(self) -> Iterator[LateSecret]:
         """Return values that turned out to be secret because of another one: {"value": …, "name": "password"}."""
         if self.rule is not None:
             return  # all values are hidden already
 
-        if self.named is not None:
-            yield from (LateSecret(start, end, self.named) for start, end in self.values)
-        elif self.first is not None and self.count == 2:
-            start, end = self.second
-            yield LateSecret(start, end, self.first)
-        if self.is_web_key:
-            yield from (LateSecret(start, end, PRIVATE_KEY) for start, end in self.members)
+        if self.rule_from_name_field is not None:
+            yield from (LateSecret(start, end, self.rule_from_name_field) for start, end in self.value_spans)
+        elif self.rule_from_first_item is not None and self.value_count == 2:
+            start, end = self.second_item_span
+            yield LateSecret(start, end, self.rule_from_first_item)
+        if self.is_json_web_key:
+            yield from (LateSecret(start, end, PRIVATE_KEY) for start, end in self.private_member_spans)
 
 
 def mask_json(
-    text: str, rules: MaskingRules, budget: Work, mask_text: MaskText, rule_for_all: FieldRule | None = None
-) -> Masked:
+    text: str, rules: MaskingRules, budget: WorkBudget, mask_text: MaskText, rule_for_all: FieldRule | None = None
+) -> MaskedText:
     """Mask the secrets in valid JSON. `mask_text` masks the strings in it. Raises TooMuchWork."""
 
-    def find_secrets_across_tokens(masked_text: str) -> list[Cut]:
-        return [*_find_passwords_in_arrays(masked_text, budget), *rules.cut_random_values(masked_text)]
+    def find_secrets_across_tokens(masked_text: str) -> list[Redaction]:
+        return [*_find_passwords_in_arrays(masked_text, budget), *rules.find_random_values(masked_text)]
 
-    cuts = _JsonScanner(text, rules, mask_text, rule_for_all).find_cuts()
-    return splice_again(splice(text, cuts), find_secrets_across_tokens)
+    cuts = _JsonScanner(text, rules, mask_text, rule_for_all).find_redactions()
+    return redact_further(apply_redactions(text, cuts), find_secrets_across_tokens)
 
 
 class _JsonScanner:
@@ -155,8 +155,8 @@ class _JsonScanner:
         self._fields_by_token: dict[str, tuple[str, FieldRule | None]] = {}
         self._late_secrets: list[LateSecret] = []
 
-    def find_cuts(self) -> list[Cut]:
-        cuts: list[Cut] = []
+    def find_redactions(self) -> list[Redaction]:
+        cuts: list[Redaction] = []
         for token in JSON_TOKEN.finditer(self._text):
             if token[1] is not None:  # a colon follows
                 self._stack[-1].field = self._fields_by_token.get(token[0]) or self._parse_name(token)
@@ -179,12 +179,12 @@ class _JsonScanner:
 
     def _close_container(self, end: int) -> None:
         closed = self._stack.pop()
-        self._late_secrets += closed.find_late_secrets()
+        self._late_secrets += closed.find_secrets_named_by_siblings()
         parent = self._stack[-1]
         name, _ = parent.field or ("", None)
         parent.add_value(name, closed.start, end)
 
-    def _read_value(self, token: re.Match[str], cuts: list[Cut]) -> None:
+    def _read_value(self, token: re.Match[str], cuts: list[Redaction]) -> None:
         """Open a container, or add the cuts for a literal."""
         literal = token[0]
         start, end = token.span()
@@ -193,13 +193,15 @@ class _JsonScanner:
 
         rule = parent.rule or parent.take_rule_for_next_value(name, rule_of_name)
         location = parent.location
-        if self._rules.ways and len(self._stack) > 1:
-            location = self._rules.ways.step(location, parent.count if parent.field is None else name)
-            if rule is None and (json_path := self._rules.ways.rule(location)):
+        if self._rules.json_paths and len(self._stack) > 1:
+            location = self._rules.json_paths.extend_location(
+                location, parent.value_count if parent.field is None else name
+            )
+            if rule is None and (json_path := self._rules.json_paths.find_matching_path(location)):
                 rule = FieldRule(json_path)
 
         if literal in "{[":
-            checks_fields_by_name = rule is not None and rule.opens and literal == "{"
+            checks_fields_by_name = rule is not None and rule.checks_nested_fields and literal == "{"
             self._stack.append(Container(start, None if checks_fields_by_name else rule, location))
             return
 
@@ -214,33 +216,33 @@ class _JsonScanner:
     def _may_have_secrets(self, literal: str, start: int, end: int) -> bool:
         return self._hints.overlap(start, end) or self._rules.has_custom_expressions or "\\" in literal
 
-    def _redact_all_literals(self, secret: LateSecret) -> Iterator[Cut]:
+    def _redact_all_literals(self, secret: LateSecret) -> Iterator[Redaction]:
         for token in JSON_TOKEN.finditer(self._text, secret.start, secret.end):
             if token[1] is None and token[0] not in "{}[]":
                 yield from _redact_literal(token.start(), token.end(), token[0], secret.rule)
 
 
-def _find_passwords_in_arrays(text: str, budget: Work) -> Iterator[Cut]:
+def _find_passwords_in_arrays(text: str, budget: WorkBudget) -> Iterator[Redaction]:
     """Find passwords in commands that are arrays: ["curl", "-u", "ada:secret"]."""
     for array in FLAT_ARRAY.finditer(text):
         for start, end in find_passwords_in_commands(array[0].replace("\n", " "), budget):
-            yield Cut(array.start() + start, array.start() + end, "password in a command")
+            yield Redaction(array.start() + start, array.start() + end, "password in a command")
 
 
-def _redact_literal(start: int, end: int, literal: str, rule: FieldRule) -> Iterator[Cut]:
+def _redact_literal(start: int, end: int, literal: str, rule: FieldRule) -> Iterator[Redaction]:
     if rule.hides(literal.strip('"')):
-        yield Cut(start, end, rule.pattern, MARK_AS_JSON)
+        yield Redaction(start, end, rule.pattern, MARK_AS_JSON)
 
 
-def _redact_within_string(start: int, end: int, value: str, mask_text: MaskText) -> Iterator[Cut]:
+def _redact_within_string(start: int, end: int, value: str, mask_text: MaskText) -> Iterator[Redaction]:
     masked = mask_text(value)
     if not masked.rules or masked.text == value:
         return
 
     first_rule, *other_rules = masked.rules
-    yield Cut(start, end, first_rule, json.dumps(masked.text, ensure_ascii=False))
+    yield Redaction(start, end, first_rule, json.dumps(masked.text, ensure_ascii=False))
     for rule in other_rules:
-        yield Cut(end, end, rule, "")  # it only names the rule
+        yield Redaction(end, end, rule, "")  # it only names the rule
 
 
 def _parse_string(literal: str) -> str:

@@ -126,8 +126,8 @@ def find_value(text: str, start: int, end: int, rule: FieldRule) -> Secret | Non
     if space := _match_space_before_value(name):
         if _is_sentence_or_block(name, space.end()):
             return None
-        if _follows_directive(name) or (begins_setting and not rule.ordinary):
-            return unless_ordinary(text, Secret(space.end(), rule))
+        if _follows_directive(name) or (begins_setting and not rule.harmless_values):
+            return drop_if_harmless(text, Secret(space.end(), rule))
 
     return _find_quoted_value(name) or _find_section(name) or _find_value_field(name)
 
@@ -137,11 +137,11 @@ def _find_assigned_value(text: str, name_start: int, assignment: re.Match[str], 
     if is_comment(text, name_start) and is_sentence(text, value_start):
         return None
 
-    if rule.opens:
+    if rule.checks_nested_fields:
         opens_braces = "{" in assignment[0] and END_OF_LINE.match(text, value_start)
         if opens_braces or _is_block_of_fields(text, value_start):
             return None  # the fields in the block are checked by their own names
-    return unless_ordinary(text, Secret(value_start, rule))
+    return drop_if_harmless(text, Secret(value_start, rule))
 
 
 def _is_block_of_fields(text: str, value_start: int) -> bool:
@@ -168,7 +168,7 @@ def _find_value_in_next_cell(name: _Name, separator: re.Match[str]) -> Secret | 
     is_piped_variable = name.text[name.start] == "$"  # "$PASSWORD" | login
     if is_choice_of_names or is_piped_variable:
         return None
-    return unless_ordinary(name.text, Secret(separator.end(), name.rule))
+    return drop_if_harmless(name.text, Secret(separator.end(), name.rule))
 
 
 def _find_value_of_option(name: _Name) -> Secret | None:
@@ -211,14 +211,14 @@ def _follows_directive(name: _Name) -> bool:
 
 def _find_quoted_value(name: _Name) -> Secret | None:
     is_file = name.text[name.start] == "/"  # /etc/passwd isn't a field
-    if name.rule.ordinary or is_file:
+    if name.rule.harmless_values or is_file:
         return None
     words = name.match_following(WORDS_BEFORE_QUOTE)
     return Secret(words.end(), name.rule) if words else None
 
 
 def _find_section(name: _Name) -> Secret | None:
-    if name.rule.ordinary:
+    if name.rule.harmless_values:
         return None
     if name.is_preceded_only_by(BEFORE_SECTION_NAME) and name.match_following(AFTER_SECTION_NAME):
         return Secret(find_line_end(name.text, name.end), name.rule, is_section=True)
@@ -248,7 +248,7 @@ def is_in_naming_field(text: str, start: int) -> bool:
     return field is not None and is_naming_field(field[1])
 
 
-def unless_ordinary(text: str, secret: Secret) -> Secret | None:
+def drop_if_harmless(text: str, secret: Secret) -> Secret | None:
     """Return the secret, or None if the rest of the line is an ordinary value."""
     rest_of_line = text[secret.start : secret.start + MAX_CONTEXT_CHARS].partition("\n")[0].strip().rstrip(",;")
     if EMPTY_STRING.match(rest_of_line):
@@ -261,7 +261,7 @@ def unless_ordinary(text: str, secret: Secret) -> Secret | None:
         return secret  # it may follow on the next lines
 
     first_word = re.split(r"""[\s,;"']""", value, maxsplit=1)[0]
-    is_count = secret.rule.ordinary is NUMBERS and NUMBERS.fullmatch(first_word.rstrip("}"))
+    is_count = secret.rule.harmless_values is NUMBERS and NUMBERS.fullmatch(first_word.rstrip("}"))
     if is_count or is_reference(first_word) or not secret.rule.hides(value):
         return None
     return secret

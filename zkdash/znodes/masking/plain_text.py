@@ -20,16 +20,23 @@ from dataclasses import dataclass, field
 from zkdash.znodes.masking.columns import find_line_end, find_secret_cells
 from zkdash.znodes.masking.commands import find_passwords_in_commands
 from zkdash.znodes.masking.fields import (
-    Cut,
     FieldRule,
-    Masked,
-    Work,
+    MaskedText,
+    Redaction,
+    WorkBudget,
+    apply_redactions,
     extract_prefix,
     is_naming_field,
     is_value_field,
-    splice,
 )
-from zkdash.znodes.masking.named_values import ASSIGNMENT, LINE, Secret, find_value, is_in_naming_field, unless_ordinary
+from zkdash.znodes.masking.named_values import (
+    ASSIGNMENT,
+    LINE,
+    Secret,
+    drop_if_harmless,
+    find_value,
+    is_in_naming_field,
+)
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.znodes.masking.shapes import PRIVATE_JWK
 from zkdash.znodes.masking.sql import find_secrets_in_sql
@@ -47,18 +54,18 @@ FindRule = Callable[[bytes], str]
 """Returns the rule for a secret in data that was decoded from base64; "" if it has none."""
 
 
-def mask_plain(text: str, rules: MaskingRules, budget: Work, find_rule: FindRule) -> Masked:
+def mask_plain(text: str, rules: MaskingRules, budget: WorkBudget, find_rule: FindRule) -> MaskedText:
     """Mask the values of secret fields, tokens, keys and similar secrets in a text. Raises TooMuchWork."""
     cuts = []
     for cut in _find_redactions_in_all_readings(text, rules, budget, find_rule):
-        budget.take()
+        budget.spend_check()
         cuts.append(cut)
-    return splice(text, cuts)
+    return apply_redactions(text, cuts)
 
 
 def _find_redactions_in_all_readings(
-    text: str, rules: MaskingRules, budget: Work, find_rule: FindRule
-) -> Iterator[Cut]:
+    text: str, rules: MaskingRules, budget: WorkBudget, find_rule: FindRule
+) -> Iterator[Redaction]:
     """Search the text as it is, as the content of a quoted string, and with its continued lines joined."""
     yield from _find_redactions(text, rules, budget, find_rule)
     if ESCAPE_IN_STRING.search(text):
@@ -66,7 +73,7 @@ def _find_redactions_in_all_readings(
     if LINE_CONTINUATION.search(text):
         joined = _JoinedLines(text)
         for cut in _find_redactions(joined.text, rules, budget, find_rule):
-            yield from joined.to_original_cuts(cut)
+            yield from joined.to_original_redactions(cut)
 
 
 def _unescape_in_place(escape: re.Match[str]) -> str:
@@ -90,7 +97,7 @@ class _JoinedLines:
         self.text = "".join(original[start:end] for start, end in self._pieces)
         self._joined_starts = [0, *itertools.accumulate(end - start for start, end in self._pieces)]
 
-    def to_original_cuts(self, cut: Cut) -> Iterator[Cut]:
+    def to_original_redactions(self, cut: Redaction) -> Iterator[Redaction]:
         """Convert a cut in the joined text to one for each piece that it touches. Only the first has the rule."""
         rule = cut.rule
         first_index = bisect_right(self._joined_starts, cut.start) - 1
@@ -104,17 +111,17 @@ class _JoinedLines:
 
             if cut.end > self._joined_starts[index + 1]:
                 end += 1  # the backslash is a part of the value
-            yield Cut(start, end, rule, cut.replacement)
+            yield Redaction(start, end, rule, cut.replacement)
             rule = ""
 
 
-def _find_redactions(text: str, rules: MaskingRules, budget: Work, find_rule: FindRule) -> Iterator[Cut]:
-    yield from rules.cut_known_shapes(text)
-    yield from rules.cut_random_values(text)
+def _find_redactions(text: str, rules: MaskingRules, budget: WorkBudget, find_rule: FindRule) -> Iterator[Redaction]:
+    yield from rules.find_known_shapes(text)
+    yield from rules.find_random_values(text)
     for start, end, data in rules.find_base64(text):
-        budget.take()
+        budget.spend_check()
         if rule := find_rule(data):
-            yield Cut(start, end, rule)
+            yield Redaction(start, end, rule)
 
     hidden_until = 0
     for secret in sorted(_find_secrets(text, rules, budget), key=lambda secret: secret.start):
@@ -127,13 +134,13 @@ def _find_redactions(text: str, rules: MaskingRules, budget: Work, find_rule: Fi
             hidden_until = last_line_end + 1
 
 
-def _find_secrets(text: str, rules: MaskingRules, budget: Work) -> Iterator[Secret]:
+def _find_secrets(text: str, rules: MaskingRules, budget: WorkBudget) -> Iterator[Secret]:
     """Find all values that are secret because of their name or their position in a statement."""
     yield from _find_named_secrets(text, rules, budget)
     yield from _find_lines_with_escaped_names(text, rules, budget)
 
     for start, end, column_rule in find_secrets_in_sql(text, rules.find_rule_of_name):
-        budget.take()
+        budget.spend_check()
         yield Secret(start, column_rule or FieldRule("password in SQL"), is_in_call=not end, end=end)
     for start, end in find_passwords_in_commands(text, budget):
         yield Secret(start, FieldRule("password in a command"), end=end)
@@ -142,7 +149,7 @@ def _find_secrets(text: str, rules: MaskingRules, budget: Work) -> Iterator[Secr
             yield Secret(member.end(), FieldRule("private key"))
 
 
-def _find_named_secrets(text: str, rules: MaskingRules, budget: Work) -> Iterator[Secret]:
+def _find_named_secrets(text: str, rules: MaskingRules, budget: WorkBudget) -> Iterator[Secret]:
     """Find the value of each secret name, or the cells below it if it's the heading of a column."""
     has_naming_fields = False
     hidden_until = 0
@@ -153,14 +160,14 @@ def _find_named_secrets(text: str, rules: MaskingRules, budget: Work) -> Iterato
         rule = _find_rule_of_name(text, start, end, rules)
         if rule is None:
             continue
-        budget.take()
+        budget.spend_check()
 
         if start >= max(header_end, table_end) and AFTER_HEADING.match(text, end):
             header_start = text.rfind("\n", 0, start) + 1
             header_end = find_line_end(text, end)
             cells, table_end = find_secret_cells(text, header_start, header_end, rules)
             for cell_start, cell_end, column_rule in cells:
-                budget.take()
+                budget.spend_check()
                 yield Secret(cell_start, column_rule, end=cell_end)
         is_heading = start < header_end < table_end
         if is_heading and text[header_start:start].strip("\"' "):
@@ -215,7 +222,7 @@ class _Record:
             return
         for prefix, start in self.prefixes_and_value_starts:
             belongs_to_name = prefix in ("", "string", self.name_prefix)
-            if belongs_to_name and (secret := unless_ordinary(text, Secret(start, self.rule))):
+            if belongs_to_name and (secret := drop_if_harmless(text, Secret(start, self.rule))):
                 yield secret
 
 
@@ -238,7 +245,7 @@ def _find_values_named_on_other_lines(text: str, rules: MaskingRules) -> Iterato
         yield from record.find_secrets(text)
 
 
-def _find_lines_with_escaped_names(text: str, rules: MaskingRules, budget: Work) -> Iterator[Secret]:
+def _find_lines_with_escaped_names(text: str, rules: MaskingRules, budget: WorkBudget) -> Iterator[Secret]:
     """Find lines with a secret name that contains escapes. The whole line is hidden."""
     checked_until = 0
     for escape in CHARACTER_ESCAPE.finditer(text):
@@ -250,13 +257,13 @@ def _find_lines_with_escaped_names(text: str, rules: MaskingRules, budget: Work)
             yield Secret(line_start, rule)
 
 
-def _find_rule_of_escaped_name(line: str, rules: MaskingRules, budget: Work) -> FieldRule | None:
+def _find_rule_of_escaped_name(line: str, rules: MaskingRules, budget: WorkBudget) -> FieldRule | None:
     """Return the rule of a name with a value that only appears in a line when its escapes are decoded."""
     unescaped_names = Counter(line[start:end] for start, end in rules.find_names(line))
     decoded = html.unescape(CHARACTER_ESCAPE.sub(_decode_escape, line))
 
     for start, end in rules.find_names(decoded):
-        budget.take()
+        budget.spend_check()
         name = decoded[start:end]
         if unescaped_names[name] > 0:
             unescaped_names[name] -= 1
@@ -272,7 +279,7 @@ def _decode_escape(escape: re.Match[str]) -> str:
     return chr(int(hex_digits, 16)) if hex_digits else escape[0]
 
 
-def _redact_lines(text: str, lines: list[tuple[int, int]], rule: FieldRule) -> Iterator[Cut]:
+def _redact_lines(text: str, lines: list[tuple[int, int]], rule: FieldRule) -> Iterator[Redaction]:
     """Yield the cuts that hide a value's lines, without the white space around them, as a single value."""
     rule_name = rule.pattern
     for index, (start, end) in enumerate(lines):
@@ -280,13 +287,13 @@ def _redact_lines(text: str, lines: list[tuple[int, int]], rule: FieldRule) -> I
         if not content or (index > 0 and _is_ordinary_field(text, start, rule)):
             continue
         content_start = text.index(content, start, end)
-        yield Cut(content_start, content_start + len(content), rule_name)
+        yield Redaction(content_start, content_start + len(content), rule_name)
         rule_name = ""
 
 
 def _is_ordinary_field(text: str, line_start: int, rule: FieldRule) -> bool:
     """Return whether a nested line has a value that the rule shows, such as "max: 5" below "tokens:"."""
-    if not rule.ordinary:
+    if not rule.harmless_values:
         return False
     line = LINE.match(text, line_start)
     return line is not None and line["name"] is not None and not rule.hides(line["value"].strip())

@@ -13,14 +13,14 @@ import re2
 from zkdash.common.globs import glob_to_regex
 from zkdash.config.lists import add_unlikely
 from zkdash.config.masking import MaskingConfig
-from zkdash.znodes.formats.binary_json import BINARY_JSON
+from zkdash.znodes.formats.binary_json import BINARY_JSON_FIRST_BYTES
 from zkdash.znodes.formats.registry import may_be_packed
 from zkdash.znodes.masking.commands import COMMANDS_HINT
 from zkdash.znodes.masking.fields import (
-    SETTINGS,
-    Cut,
+    AUTHENTICATION_FIELDS,
     FieldNames,
     FieldRule,
+    Redaction,
     find_longest_word,
     spell_for_binary_search,
 )
@@ -34,9 +34,9 @@ from zkdash.znodes.masking.shapes import (
     SHAPES_HINT,
     SecretShape,
     build_base64_expression,
+    contains_archive,
+    contains_private_key,
     decode_base64,
-    holds_archive,
-    holds_private_key,
     is_random,
     to_valid_utf8,
 )
@@ -90,7 +90,7 @@ class MaskingRules:
         self._possible_name = compile_re2(f"{NAME_CHARACTER}*{keyword_regex}{NAME_CHARACTER}*")
         self._names_in_binary = _compile_names_in_binary(config.fields)
         self._suspect_base64 = _compile_base64_around(base64_keyword_regex)
-        self.ways = JsonPaths(config.json_paths)
+        self.json_paths = JsonPaths(config.json_paths)
 
         # Secrets that are recognised by the path of their znode
         path_patterns = (*SECRETS["key_stores"], *config.paths)
@@ -115,19 +115,19 @@ class MaskingRules:
         return self._hash
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return rules_of, (self.config,)
+        return compile_rules, (self.config,)
 
     def may_have_secrets(self, value: bytes) -> bool:
         """Quickly check whether a value may contain secrets. False means that it definitely contains none."""
         if self._has_anchored_expression or may_be_packed(value):
             return True
-        if self.ways and value.lstrip(BEFORE_JSON)[:1] in (b"{", b"["):
+        if self.json_paths and value.lstrip(BEFORE_JSON)[:1] in (b"{", b"["):
             return True
-        if value.startswith(BINARY_JSON):
+        if value.startswith(BINARY_JSON_FIRST_BYTES):
             return True
         if value.isascii() and b"\0" not in value:
             return self._prefilter.search(value) is not None
-        if holds_private_key(value) or holds_archive(value):
+        if contains_private_key(value) or contains_archive(value):
             return True
         if b"\0" in value:
             return self._prefilter.search(value.replace(b"\0", b"").decode("latin-1")) is not None  # it may be UTF-16
@@ -141,7 +141,7 @@ class MaskingRules:
         """Return whether any of many values may contain a secret. Much faster than checking them one by one."""
         if not self.config.enabled:
             return False
-        if self.ways or self.may_depend_on_path("\n".join(path for path, _ in paths_and_values)):
+        if self.json_paths or self.may_depend_on_path("\n".join(path for path, _ in paths_and_values)):
             return True
 
         values = [value for _, value in paths_and_values if value]
@@ -169,7 +169,7 @@ class MaskingRules:
         """Return the rule that hides the value of the field `name`; None if it isn't secret."""
         if len(name) > MAX_NAME_CHARS:
             return FieldRule("field") if self._possible_name.search(to_valid_utf8(name)) else None
-        return self._field_names.rule(name)
+        return self._field_names.find_rule(name)
 
     def find_names(self, text: str) -> Iterator[tuple[int, int]]:
         """Find possible names of secret fields in a text: (start, end)."""
@@ -195,16 +195,16 @@ class MaskingRules:
 
     def find_rule_in_binary(self, data: bytes) -> str:
         """Return the rule that requires hiding the binary data completely; "" if there is none."""
-        if holds_private_key(data):
+        if contains_private_key(data):
             return "private key"
         for variant in {data, data.replace(b"\0", b"")}:  # it may be UTF-16
             if self._names_in_binary is not None and self._names_in_binary.search(variant):
                 return "field in binary data"
-            if secret := next(self.cut_known_shapes(variant.decode("latin-1")), None):
+            if secret := next(self.find_known_shapes(variant.decode("latin-1")), None):
                 return secret.rule
         return ""
 
-    def cut_known_shapes(self, text: str) -> Iterator[Cut]:
+    def find_known_shapes(self, text: str) -> Iterator[Redaction]:
         """Find secrets that have a known form or match a configured expression."""
         text = to_valid_utf8(text)
         for shape, expression in self._shapes:
@@ -213,19 +213,19 @@ class MaskingRules:
             for match in expression.finditer(text):
                 start, end = _find_secret_span(match)
                 if start < end and (shape.is_secret is None or shape.is_secret(match[0])):
-                    yield Cut(start, end, shape.name)
+                    yield Redaction(start, end, shape.name)
 
-    def cut_random_values(self, text: str) -> Iterator[Cut]:
+    def find_random_values(self, text: str) -> Iterator[Redaction]:
         """Find random-looking values of fields such as "key" or "session", in any format."""
         for match in self._random_value.finditer(to_valid_utf8(text)):
             name = match[1]
             if is_random(match[2]) and not self._field_names.is_ordinary(name) and not PUBLIC_PART.fullmatch(name):
                 start, end = match.span(2)
-                yield Cut(start, end, f"random {name}")
+                yield Redaction(start, end, f"random {name}")
 
 
 @lru_cache(maxsize=16)
-def rules_of(config: MaskingConfig) -> MaskingRules:
+def compile_rules(config: MaskingConfig) -> MaskingRules:
     """Return the compiled rules of a configuration, from a cache if possible."""
     return MaskingRules(config)
 
@@ -248,7 +248,7 @@ def _compile_names_in_binary(field_patterns: Iterable[str]) -> Any:  # re2 has n
     """Compile an expression for the names of secret fields in binary data; None if there are no such names."""
     spellings: set[str] = set()
     for pattern in field_patterns:
-        if pattern not in SETTINGS:
+        if pattern not in AUTHENTICATION_FIELDS:
             spellings.update(spell_for_binary_search(pattern))
     return compile_re2("|".join(sorted(spellings)).encode()) if spellings else None
 
@@ -307,13 +307,13 @@ class JsonPaths:
     def __bool__(self) -> bool:
         return bool(self._expression_by_path)
 
-    def step(self, location: str, name_or_index: str | int) -> str:
+    def extend_location(self, location: str, name_or_index: str | int) -> str:
         """Return a location extended by a step to a member or to an element."""
         prefix = INDEX_PREFIX if isinstance(name_or_index, int) else MEMBER_PREFIX
         name = str(name_or_index)
         return location + prefix + (name if name in self._names_in_paths else OTHER_NAME)
 
-    def rule(self, location: str) -> str:
+    def find_matching_path(self, location: str) -> str:
         """Return the configured JSON path that matches a location; "" for none."""
         for path, expression in self._expression_by_path.items():
             if expression.fullmatch(to_valid_utf8(location)):

@@ -71,12 +71,12 @@ _PEM_KEY = re.compile(rb"PRIVATE KEY")
 _JWK = re.compile(rb'"kty"')
 
 
-def holds_private_key(data: bytes) -> bool:
+def contains_private_key(data: bytes) -> bool:
     """Return whether binary data contains a private key: in DER (PKCS#1, PKCS#8, PKCS#12, SEC 1), or in a key store."""
     return _KEY_BYTES.search(data) is not None
 
 
-def holds_archive(data: bytes) -> bool:
+def contains_archive(data: bytes) -> bool:
     """Return whether binary data contains compressed data, in which field names can't be found."""
     return _ARCHIVE.search(data) is not None
 

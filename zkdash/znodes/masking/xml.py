@@ -9,7 +9,15 @@ from functools import cache
 from xml.sax.saxutils import escape
 
 from zkdash.znodes.formats.xml import TOKEN as XML_TOKEN
-from zkdash.znodes.masking.fields import Cut, FieldRule, Masked, is_naming_field, is_value_field, splice, splice_again
+from zkdash.znodes.masking.fields import (
+    FieldRule,
+    MaskedText,
+    Redaction,
+    apply_redactions,
+    is_naming_field,
+    is_value_field,
+    redact_further,
+)
 from zkdash.znodes.masking.json import PRIVATE_KEY, Container, LateSecret, MaskText, select_outermost
 from zkdash.znodes.masking.rules import MaskingRules
 
@@ -22,17 +30,17 @@ PRIVATE_RSA = frozenset({"P", "Q", "DP", "DQ", "InverseQ", "D"})
 
 
 def _find_rule_of_element(name: str, parent: Container, rules: MaskingRules) -> FieldRule | None:
-    if parent.rule is not None and not parent.rule.opens:
+    if parent.rule is not None and not parent.rule.checks_nested_fields:
         return parent.rule
     if parent.tag == "RSAKeyValue" and name in PRIVATE_RSA:
         return PRIVATE_KEY
     return parent.take_rule_for_next_value(name, rules.find_rule_of_name(name))
 
 
-def mask_xml(text: str, rules: MaskingRules, mask_text: MaskText) -> Masked:
+def mask_xml(text: str, rules: MaskingRules, mask_text: MaskText) -> MaskedText:
     """Mask the secrets in a well-formed XML document."""
-    cuts = _XmlScanner(text, rules, mask_text).find_cuts()
-    return splice_again(splice(text, cuts), rules.cut_random_values)
+    cuts = _XmlScanner(text, rules, mask_text).find_redactions()
+    return redact_further(apply_redactions(text, cuts), rules.find_random_values)
 
 
 class _XmlScanner:
@@ -45,9 +53,9 @@ class _XmlScanner:
         self._hints = rules.find_hints(text)
         self._stack = [Container(start=0, rule=None)]
         self._late_secrets: list[LateSecret] = []
-        self._cuts: list[Cut] = []
+        self._redactions: list[Redaction] = []
 
-    def find_cuts(self) -> list[Cut]:
+    def find_redactions(self) -> list[Redaction]:
         for token in XML_TOKEN.finditer(self._document):
             markup = token[0]
             if markup.startswith("</"):
@@ -61,7 +69,7 @@ class _XmlScanner:
             for token in XML_TOKEN.finditer(self._document, secret.start, secret.end):
                 if _is_character_data(token[0]):
                     self._redact_content(token, secret.rule)
-        return self._cuts
+        return self._redactions
 
     def _open_element(self, token: re.Match[str]) -> None:
         start, end = token.span()
@@ -83,7 +91,7 @@ class _XmlScanner:
         if len(self._stack) == 1:
             return
         closed = self._stack.pop()
-        self._late_secrets += closed.find_late_secrets()
+        self._late_secrets += closed.find_secrets_named_by_siblings()
         parent = self._stack[-1]
         parent.add_value(closed.tag, closed.start, content_end)
         parent.check_for_name(closed.tag, closed.text, self._rules)
@@ -100,7 +108,7 @@ class _XmlScanner:
         start, end = _find_content(token)
         is_escaped = not token[0].startswith("<")
         value = html.unescape(self._document[start:end]) if is_escaped else self._document[start:end]
-        element.text = "" if element.count else value.strip()
+        element.text = "" if element.value_count else value.strip()
         self._redact_within_text(start, end, value, is_escaped=is_escaped)
 
     def _read_attributes(self, tag_start: int, tag_end: int, element_rule: FieldRule | None) -> FieldRule | None:
@@ -112,7 +120,7 @@ class _XmlScanner:
             start = attribute.start(2) + 1
             end = attribute.end(2) - 1
             if rule := self._find_rule_of_attribute(attribute, name, element_rule):
-                self._cuts += _redact_trimmed_range(self._document, start, end, rule)
+                self._redactions += _redact_trimmed_range(self._document, start, end, rule)
                 continue
 
             if is_value_field(name):
@@ -125,7 +133,7 @@ class _XmlScanner:
 
         if rule_from_attribute is not None:
             for start, end in value_spans:
-                self._cuts += _redact_trimmed_range(self._document, start, end, rule_from_attribute)
+                self._redactions += _redact_trimmed_range(self._document, start, end, rule_from_attribute)
         return rule_from_attribute
 
     def _find_rule_of_attribute(
@@ -134,13 +142,18 @@ class _XmlScanner:
         """Return the rule for an attribute's name, or else that of its element unless the attribute only names it."""
         if self._hints.overlap(*attribute.span(1)) and (rule := self._rules.find_rule_of_name(name)):
             return rule
-        if element_rule is None or element_rule.opens or is_naming_field(name) or attribute[1].startswith("xmlns"):
+        if (
+            element_rule is None
+            or element_rule.checks_nested_fields
+            or is_naming_field(name)
+            or attribute[1].startswith("xmlns")
+        ):
             return None
         return element_rule
 
     def _redact_content(self, token: re.Match[str], rule: FieldRule) -> None:
         start, end = _find_content(token)
-        self._cuts += _redact_trimmed_range(self._document, start, end, rule)
+        self._redactions += _redact_trimmed_range(self._document, start, end, rule)
 
     def _may_have_secrets(self, start: int, end: int) -> bool:
         return self._rules.has_custom_expressions or self._hints.overlap(start, end)
@@ -160,11 +173,11 @@ class _XmlScanner:
             end -= len(trailing_space)
             replacement = replacement.strip()
         if "\n" in value:
-            replacement = replacement.replace("\n", " ")  # `splice` keeps the number of lines
+            replacement = replacement.replace("\n", " ")  # the line breaks are added after the replacement
 
         first_rule, *other_rules = masked.rules
-        self._cuts.append(Cut(start, end, first_rule, replacement))
-        self._cuts += [Cut(end, end, rule, "") for rule in other_rules]
+        self._redactions.append(Redaction(start, end, first_rule, replacement))
+        self._redactions += [Redaction(end, end, rule, "") for rule in other_rules]
 
 
 def _is_character_data(token: str) -> bool:
@@ -178,9 +191,9 @@ def _find_content(token: re.Match[str]) -> tuple[int, int]:
     return token.span()
 
 
-def _redact_trimmed_range(document: str, start: int, end: int, rule: FieldRule) -> Iterator[Cut]:
+def _redact_trimmed_range(document: str, start: int, end: int, rule: FieldRule) -> Iterator[Redaction]:
     """Hide a text, except for the white space around it, unless it's an ordinary value."""
     content = document[start:end].strip()
     if rule.hides(content):
         content_start = document.index(content, start, end)
-        yield Cut(content_start, content_start + len(content), rule.pattern)
+        yield Redaction(content_start, content_start + len(content), rule.pattern)

@@ -38,6 +38,7 @@ TESTS = (
     "tests/integration/test_version_mix.py",
     "tests/features/files/test_archive.py",
     "tests/features/files/test_check.py",
+    "tests/features/files/test_ensemble.py",
     "tests/features/files/test_snapshot_command.py",
 )
 """The tests that communicate with servers."""
@@ -79,7 +80,6 @@ POM = """<project xmlns="http://maven.apache.org/POM/4.0.0">
 """
 
 PROVIDED = {
-    "slf4j": "1.7.36",
     "jackson": "2.15.2",
     "jetty_group": "org.eclipse.jetty",
     "jetty_servlet": "jetty-servlet",
@@ -87,7 +87,6 @@ PROVIDED = {
     "netty": "",
 }
 PROVIDED_FROM_3_10 = {
-    "slf4j": "2.0.13",
     "jackson": "2.22.3",
     "jetty_group": "org.eclipse.jetty.ee10",
     "jetty_servlet": "jetty-ee10-servlet",
@@ -100,8 +99,10 @@ PROVIDED_FROM_3_10 = {
 
 def pom_of(version: str) -> str:
     """Return a pom.xml with a version of ZooKeeper, and the libraries with which it was built."""
-    since_3_10 = tuple(map(int, version.split("."))) >= (3, 10)
-    return POM.format(version=version, **(PROVIDED_FROM_3_10 if since_3_10 else PROVIDED))
+    numbers = tuple(map(int, version.split(".")))
+    provided = PROVIDED_FROM_3_10 if numbers >= (3, 10) else PROVIDED
+    slf4j = "2.0.13" if numbers >= (3, 9, 4) else "1.7.36"  # with the wrong one, a server logs nothing
+    return POM.format(version=version, slf4j=slf4j, **provided)
 
 
 def fetch(version: str) -> Path:

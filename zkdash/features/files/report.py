@@ -116,6 +116,8 @@ def _summarize(folder: CheckedFolder) -> str:
         refusal = f"won't start {finding.condition}".rstrip()
         return f"{refusal}: {finding.description}. {_describe_loss(result, finding)}"
 
+    if finding.kind == "not-exact":
+        return f"starts, but may have wrong data: {finding.description}. {_describe_loss(result, finding)}"
     if result.start_zxid is None:
         return f"starts, but with wrong data: {finding.description}. {_describe_loss(result, finding)}"
     if result.start_zxid < result.newest_zxid:
@@ -188,6 +190,8 @@ def _list_details(result: CheckResult | None) -> list[str]:
 def _describe_further_finding(finding: Finding) -> str:
     if finding.effect is Effect.HARMLESS:
         return f"Note: {finding.description}."
+    if finding.kind == "not-exact":
+        return f"If it starts, its data may be wrong: {finding.description}."
     if finding.effect is Effect.LOSES:
         return f"If it starts, data is missing: {finding.description}."
     refusal = f"It won't start {finding.condition}".rstrip()

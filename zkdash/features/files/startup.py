@@ -24,6 +24,7 @@ from zkdash.features.files.logs import Damage, DamageKind
 from zkdash.features.files.missing_acls import fails_on_missing_acl
 from zkdash.features.files.releases import Releases, infer_releases
 from zkdash.features.files.snapshots import END_MARK, Snapshot
+from zkdash.features.files.tree import Tree
 from zkdash.features.files.znodes import MAX_FIELD_BYTES, can_follow, counter_of, epoch_of
 
 MAX_EPOCH_BYTES = 64
@@ -327,10 +328,27 @@ class _Replay:
             self.moment = self._archive.replay(self._file, self.last_zxid)
         except ContradictedMoment:
             yield Finding("wrong-digest", Effect.LOSES, "its tree doesn't match the digest that the leader has logged")
+            return
         except MomentNotKnown as reason:
-            yield Finding("not-exact", Effect.LOSES, str(reason))
-        else:
-            yield from self._check_for_later_transactions()
+            self.moment = self._find_equal_moment()
+            if self.moment is None:
+                yield Finding("not-exact", Effect.LOSES, str(reason))
+                return
+        yield from self._check_for_later_transactions()
+
+    def _find_equal_moment(self) -> Moment | None:
+        """Return the moment that the server ends up with, if an earlier snapshot proves what its own one can't."""
+        if self._snapshot is None:
+            return None
+
+        servers_tree = Tree(self._snapshot)
+        try:
+            moment = self._archive.moment_at(self.last_zxid)
+            for transaction in self._archive.read_transactions(self._first_zxid + 1, self.last_zxid):
+                servers_tree.apply(transaction)
+        except (MomentNotKnown, DamagedFile):
+            return None
+        return moment if servers_tree.digest.matches(moment.tree.digest.utf8_sum) else None
 
     def _judge_gaps(self) -> Iterator[Finding]:
         gap = self._gaps[0]

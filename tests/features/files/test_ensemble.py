@@ -1,0 +1,67 @@
+"""The files of an ensemble that has had ordinary troubles aren't called damaged, and their moments are exact."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.support.server_files import SESSION_TIMEOUT_S, ClientView, connect, read_everything, to_seen_znodes
+from tests.support.zookeeper import Ensemble, ZooKeeperServer
+from zkdash.features.files.archive import Archive
+from zkdash.features.files.check import Outcome, check_files, choose_best
+from zkdash.features.files.errors import MomentNotKnown
+from zkdash.features.files.folders import find_server_files
+
+pytestmark = pytest.mark.zookeeper
+
+
+def write_and_read(server: ZooKeeperServer, parent: str) -> ClientView:
+    """Create and delete znodes below a new parent, and return the whole tree."""
+    with connect(server.address) as client:
+        client.create(parent)
+        results = [client.create_async(f"{parent}/{number}", b"x") for number in range(100)]
+        results += [client.delete_async(f"{parent}/{number}") for number in range(0, 100, 3)]
+        for result in results:
+            result.get()
+        return read_everything(client)
+
+
+def test_files_after_a_lost_disk_and_a_lost_leader(tmp_path: Path) -> None:
+    config = {"maxSessionTimeout": f"{SESSION_TIMEOUT_S * 1000}", "syncLimit": "100"}
+    with Ensemble(folder=tmp_path / "ensemble", config=config, properties={"zookeeper.snapCount": "150"}) as ensemble:
+        first_leader = ensemble.leader()
+        replaced = next(server for server in ensemble.servers if server is not first_leader)
+        views = [write_and_read(first_leader, "/with-all")]
+
+        replaced.kill()
+        shutil.rmtree(replaced.data_folder / "version-2")
+        views.append(write_and_read(first_leader, "/without-one"))
+        replaced.start()
+        views.append(write_and_read(replaced, "/with-all-again"))
+
+        first_leader.kill()
+        ensemble.leader()
+        replaced.wait_ready()
+        views.append(write_and_read(replaced, "/with-another-leader"))
+        ensemble.kill()
+        folders = {
+            server: shutil.copytree(server.data_folder, tmp_path / f"zk{server.number}") for server in ensemble.servers
+        }
+
+    results = {server: check_files(find_server_files(folder)) for server, folder in folders.items()}
+    for result in results.values():
+        assert result.outcome is Outcome.COMPLETE, result.findings
+    assert choose_best(list(results.values())) is not results[first_leader]
+
+    for server, folder in folders.items():
+        archive = Archive(find_server_files(folder))
+        for view in views:
+            try:
+                moment = archive.moment_at(view.zxid)
+            except MomentNotKnown:
+                continue
+            assert to_seen_znodes(moment.tree) == view.znodes, (folder.name, hex(view.zxid))
+        if server is not first_leader:
+            assert to_seen_znodes(archive.last_moment().tree) == views[-1].znodes, folder.name

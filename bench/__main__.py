@@ -25,6 +25,7 @@ NAMES = (
     "arrow_keys",
     "timeline_zoom",
     "search",
+    "snapshots",
     "moment_pages",
     "applications",
     "lost_sessions",

@@ -66,6 +66,9 @@ PROMISES = (
     Promise("from an arrow key in the tree to the next znode's data", "arrow_keys", "wall", "ms"),
     Promise("zooming into the timeline of 300 clusters and 30 days", "timeline_zoom", "wall", "ms"),
     Promise("a search through 111,000 znodes", "search", "end", "s"),
+    Promise("opening a snapshot of a million znodes with all checks, CPU time", "snapshots", "CPU", "s"),
+    Promise("… and for each million of ten million", "snapshots", "CPU", "s", contender="zkdash, ten million"),
+    Promise("the memory for a snapshot of a million znodes, besides the mapped file", "snapshots", "memory", "MiB", 60),
     Promise("a znode's page at a past moment", "moment_pages", "a znode", "ms"),
     Promise("a Kafka with 2,000 topics of 6 partitions, read for the first time", "applications", "first", "s"),
     Promise("… and after a change", "applications", "after a change", "s"),
@@ -107,6 +110,8 @@ class Ratio:
 RATIOS = (
     Ratio("arrow_keys", "wall", "zkdash", "twice the API and a frame", goal=1),
     Ratio("timeline_zoom", "wall", "zkdash, zoom", "first load", goal=2),
+    Ratio("snapshots", "CPU", "zkdash", "SnapshotRecursiveSummary", goal=0.8),
+    Ratio("snapshots", "reading", "zkdash", "skipping through the file", goal=8),
     Ratio("moment_pages", "a znode", "zkdash", "the live cluster", goal=2),
     Ratio("moment_pages", "10,000 children", "zkdash", "the live cluster", goal=2),
     Ratio("moment_pages", "search", "zkdash", "the live cluster", goal=2),

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.server_files import SESSION_TIMEOUT_S, ClientView, connect, read_everything, to_seen_znodes
+from tests.support.until import block_until
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.check import Outcome, check_files, choose_best
@@ -28,6 +29,12 @@ def write_and_read(server: ZooKeeperServer, parent: str) -> ClientView:
         return read_everything(client)
 
 
+def wait_until_logged(server: ZooKeeperServer) -> None:
+    """The others form a quorum, so a server may apply a transaction before its own log has it."""
+    zxid = server.zxid()
+    block_until(lambda: zxid in Archive(find_server_files(server.data_folder)).zxids, "the last transaction in its log")
+
+
 def test_files_after_a_lost_disk_and_a_lost_leader(tmp_path: Path) -> None:
     config = {"maxSessionTimeout": f"{SESSION_TIMEOUT_S * 1000}", "syncLimit": "100"}
     with Ensemble(folder=tmp_path / "ensemble", config=config, properties={"zookeeper.snapCount": "150"}) as ensemble:
@@ -41,6 +48,7 @@ def test_files_after_a_lost_disk_and_a_lost_leader(tmp_path: Path) -> None:
         replaced.start()
         views.append(write_and_read(replaced, "/with-all-again"))
 
+        wait_until_logged(first_leader)
         first_leader.kill()
         ensemble.leader()
         replaced.wait_ready()

@@ -24,8 +24,8 @@ def open_journal(log: MadeUpLog, folder: Path, *, ignores_acls: bool = False) ->
 
 def read_page(journal: Journal, root: str = "/", **filters: object) -> TransactionPage:
     permissions = ZnodePermissions(OPERATOR_OF_ALL, "prod")
-    question = ListTransactions(filters=Filters(**filters), root=root, permissions=permissions, sees_sessions=True)
-    return journal.list_transactions(question)
+    request = ListTransactions(filters=Filters(**filters), root=root, permissions=permissions, sees_sessions=True)
+    return journal.list_transactions(request)
 
 
 def list_paths(page: TransactionPage) -> list[str]:

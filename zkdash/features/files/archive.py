@@ -419,7 +419,7 @@ class Archive:
                 raise MomentNotKnown(f"the server may have received {file.name} instead of transactions")
 
         # Deletions leave no trace in a snapshot, so it takes other evidence that the server had finished it.
-        says_when_it_ended = snapshot.servers_digest is not None
+        says_when_it_ended = snapshot.recorded_digest is not None
         was_written_before_serving = counter_of(snapshot.zxid) == 0
         is_end_of_logs = bool(self.logs) and self._is_last_logged(zxid)
         if not (says_when_it_ended or was_written_before_serving or later_snapshots or is_end_of_logs):

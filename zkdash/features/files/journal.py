@@ -49,29 +49,29 @@ class Journal:
         self._sorted_times = array("q", sorted(self.archive.times))  # clocks can go back
         self.acl_history = AclHistory(self.archive, acl_check, progress)
 
-    def list_transactions(self, question: ListTransactions) -> TransactionPage:
+    def list_transactions(self, request: ListTransactions) -> TransactionPage:
         deletion = None
-        if question.filters.only:
-            rows, older_than = self._list_history(question)
-            deletion = self._find_deletion(rows, question)
+        if request.filters.only:
+            rows, older_than = self._list_history(request)
+            deletion = self._find_deletion(rows, request)
         else:
-            rows, older_than = self._search_backwards(question)
+            rows, older_than = self._search_backwards(request)
 
         return TransactionPage(
             rows=tuple(rows),
             older_than=older_than,
-            periods=self._count_transactions(question.filters),
+            periods=self._count_transactions(request.filters),
             deletion=deletion,
             have_files_changed=_read_modification_times(self.archive.files) != self._modified_at,
         )
 
     # Pages
 
-    def _list_history(self, question: ListTransactions) -> tuple[list[TransactionRow], int | None]:
+    def _list_history(self, request: ListTransactions) -> tuple[list[TransactionRow], int | None]:
         """Return a page of one znode's changes, and the zxid before which the next page begins."""
         rows: list[TransactionRow] = []
-        for change in reversed(self.archive.find_changes(_to_server_path(question.filters.path, question.root))):
-            row = self._to_row(change.transaction._replace(writes=(change.write,)), question)
+        for change in reversed(self.archive.find_changes(_to_server_path(request.filters.path, request.root))):
+            row = self._to_row(change.transaction._replace(writes=(change.write,)), request)
             if row is None:
                 continue
             if len(rows) >= ROWS_PER_PAGE and row.zxid != rows[-1].zxid:
@@ -79,14 +79,14 @@ class Journal:
             rows.append(row)
         return rows, None
 
-    def _search_backwards(self, question: ListTransactions) -> tuple[list[TransactionRow], int | None]:
+    def _search_backwards(self, request: ListTransactions) -> tuple[list[TransactionRow], int | None]:
         """Return a page of transactions, and the zxid before which the next page begins."""
         rows: list[TransactionRow] = []
         deadline = time.monotonic() + MAX_SEARCH_S
-        for transaction in self._read_backwards(question.filters):
+        for transaction in self._read_backwards(request.filters):
             if time.monotonic() > deadline:
                 return rows, transaction.zxid + 1
-            row = self._to_row(transaction, question)
+            row = self._to_row(transaction, request)
             if row is None:
                 continue
             if len(rows) == ROWS_PER_PAGE:
@@ -103,7 +103,7 @@ class Journal:
             if any(map(filters.includes_time, self.archive.times[start:stop])):
                 yield from reversed(list(self.archive.read_transactions(zxids[start], zxids[stop - 1])))
 
-    def _find_deletion(self, history: Sequence[TransactionRow], question: ListTransactions) -> Deletion | None:
+    def _find_deletion(self, history: Sequence[TransactionRow], request: ListTransactions) -> Deletion | None:
         """Return the last deletion in a znode's history, from the transaction with which its session began it.
 
         Clients delete a subtree from its leaves up, so the moment before the znode's own deletion shows it empty.
@@ -112,8 +112,8 @@ class Journal:
         if last_row is None:
             return None
 
-        subtree = _to_server_path(question.filters.path, question.root)
-        without_filters = replace(question, filters=Filters())
+        subtree = _to_server_path(request.filters.path, request.root)
+        without_filters = replace(request, filters=Filters())
         first_row = last_row
         earliest = next(self.archive.read_transactions(last_row.zxid))
         for transaction in self._read_backwards(Filters(before=last_row.zxid)):
@@ -129,17 +129,17 @@ class Journal:
 
     # What a person sees
 
-    def _to_row(self, transaction: Transaction, question: ListTransactions) -> TransactionRow | None:
+    def _to_row(self, transaction: Transaction, request: ListTransactions) -> TransactionRow | None:
         """Return a transaction with its visible changes; None if it's hidden or doesn't match the filters."""
-        filters = question.filters
+        filters = request.filters
         if not filters.includes_time(transaction.time) or not self.acl_history.is_known_at(transaction.zxid):
             return None
         if filters.before is not None and transaction.zxid >= filters.before:
             return None
 
-        changes = [change for write in transaction.writes if (change := self._to_change(write, question))]
+        changes = [change for write in transaction.writes if (change := self._to_change(write, request))]
         asks_for_changes = filters.path != "/" or filters.only or filters.deletions
-        if not changes and (transaction.writes or asks_for_changes or not question.sees_sessions):
+        if not changes and (transaction.writes or asks_for_changes or not request.sees_sessions):
             return None
 
         zxid_before = None
@@ -149,24 +149,24 @@ class Journal:
             zxid=transaction.zxid,
             time=transaction.time,
             kind=transaction.kind,
-            session=transaction.session if question.sees_sessions else None,
+            session=transaction.session if request.sees_sessions else None,
             changes=tuple(changes[:MAX_CHANGES_PER_ROW]),
             further_changes=len(changes[MAX_CHANGES_PER_ROW:]),
             zxid_before=zxid_before,
             may_be_uncommitted=self.archive.may_be_uncommitted(transaction.zxid),
         )
 
-    def _to_change(self, write: Write, question: ListTransactions) -> Change | None:
+    def _to_change(self, write: Write, request: ListTransactions) -> Change | None:
         """Return a write with its path as pages show it; None if it's hidden or doesn't match the filters."""
-        if question.filters.deletions and write.operation is not Operation.DELETE:
+        if request.filters.deletions and write.operation is not Operation.DELETE:
             return None
-        if not is_within(write.path, question.root):
+        if not is_within(write.path, request.root):
             return None
 
-        path = write.path if question.root == "/" else write.path.removeprefix(question.root) or "/"
-        if not is_within(path, question.filters.path) or not question.permissions.sees(path):
+        path = write.path if request.root == "/" else write.path.removeprefix(request.root) or "/"
+        if not is_within(path, request.filters.path) or not request.permissions.sees(path):
             return None
-        if self.acl_history.hides_name(write.path, question.root):
+        if self.acl_history.hides_name(write.path, request.root):
             return None
         return Change(write.operation, encode_text(path).decode(errors="replace"))
 

@@ -45,9 +45,9 @@ class Links:
     def to_moment(self, zxid: int, path: str) -> str:
         """Return the URL of a znode at a moment, or of its comparison with the moment `compare`."""
         if self.compare is not None:
-            earlier, later = map(self.source.name_moment, sorted([zxid, self.compare]))
+            earlier, later = map(self.source.format_moment_name, sorted([zxid, self.compare]))
             return _url_for_comparison(earlier, later, self.filters.path)
-        return url_for_znode(self.source.name_moment(zxid), path)
+        return url_for_znode(self.source.format_moment_name(zxid), path)
 
     def to_moment_before(self, row: TransactionRow) -> str | None:
         """Return the URL of the moment before a transaction; None if the files don't have it."""
@@ -59,7 +59,7 @@ class Links:
         return self.to_moment(row.zxid, _choose_existing_path(row.changes, missing_if=Operation.DELETE))
 
     def to_comparison_with_now(self, zxid: int, path: str) -> str:
-        return _url_for_comparison(self.source.name_moment(zxid), self.source.cluster_name, path)
+        return _url_for_comparison(self.source.format_moment_name(zxid), self.source.cluster_name, path)
 
 
 def _url_for_comparison(left: str, right: str, path: str) -> str:

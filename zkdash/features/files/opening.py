@@ -72,7 +72,7 @@ def find_visible_source(request: web.Request, name: str) -> Source | None:
 
 def is_visible(request: web.Request, source: Source) -> bool:
     """Return whether the visitor may open the files. All of their moments have the same permissions."""
-    return visible_to(request).clusters.sees(source.name_moment(0))
+    return visible_to(request).clusters.sees(source.format_moment_name(zxid=0))
 
 
 def open_worker(request: web.Request, source: Source, zxid: int | None) -> Worker:

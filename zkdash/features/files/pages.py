@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from typing import cast
 
 from aiohttp import web
 from markupsafe import Markup
@@ -19,6 +20,7 @@ from zkdash.features.files.opening import (
     respond_with_failure,
     wait_until_open,
 )
+from zkdash.features.files.service import Worker
 from zkdash.features.files.sources import Source, list_sources
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.query import Query
@@ -27,13 +29,13 @@ from zkdash.web.core.visibility import get_permissions_key, visible_to
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 
-PARAMETERS = ("folder", "path", "only", "deletions", "from", "to", "before", "compare", "at", "again")
+PARAMETERS = ("folder", "path", "only", "deletions", "from", "to", "before", "compare", "at", "reload")
 
 
 async def show(request: web.Request) -> web.Response:
     """GET /files?folder=&path=&only=&deletions=&from=&to=&before=&compare=
 
-    Without `folder`, it lists the folders. `at` leads to the moment at that time, and `again=1` reads the files again.
+    Without `folder`, it lists the folders. `at` leads to the moment at that time, and `reload=1` reads the files again.
     """
     query = Query(request, PARAMETERS)
     if not query.text("folder"):
@@ -45,30 +47,40 @@ async def show(request: web.Request) -> web.Response:
         raise web.HTTPNotFound(text="No files with this name are configured.")
     links = Links(source, _parse_filters(query), compare=_parse_zxid(query, "compare"))
     requested_time = query.time("at")
-    question = _to_question(request, links) if requested_time is None else FindZxid(requested_time)
 
     worker = open_worker(request, source, zxid=None)
-    if query.flag("again"):
+    if query.flag("reload"):
         request.app[WORKERS].close(worker)
         raise web.HTTPSeeOther(links.to_time_line())
 
     with worker.keep_open():
-        waiting_or_failed = await wait_until_open(request, worker)
-        if waiting_or_failed is not None:
-            return waiting_or_failed
-        facts = worker.result
-        answer = await worker.ask(question)
+        progress_or_failure = await wait_until_open(request, worker)
+        if progress_or_failure is not None:
+            return progress_or_failure
+        if requested_time is not None:
+            return await _redirect_to_moment(request, worker, links, requested_time)
+        return await _show_time_line(request, worker, links, query)
 
-    if isinstance(answer, Failure):
-        return respond_with_failure(request, source, answer)
-    if isinstance(answer, int):
-        raise web.HTTPSeeOther(links.to_moment(answer, links.filters.path))
+
+async def _redirect_to_moment(request: web.Request, worker: Worker, links: Links, time_ms: int) -> web.Response:
+    zxid = await worker.ask(FindZxid(time_ms))
+    if isinstance(zxid, Failure):
+        return respond_with_failure(request, links.source, zxid)
+    raise web.HTTPSeeOther(links.to_moment(cast(int, zxid), links.filters.path))
+
+
+async def _show_time_line(request: web.Request, worker: Worker, links: Links, query: Query) -> web.Response:
+    archive_facts = worker.result
+    page = await worker.ask(_build_transactions_request(request, links))
+    if isinstance(page, Failure):
+        return respond_with_failure(request, links.source, page)
+
     return render(
         request,
         "files/time_line.html",
-        source=source,
-        facts=facts,
-        page=answer,
+        source=links.source,
+        facts=archive_facts,
+        page=page,
         filters=links.filters,
         links=links,
         unfiltered_url=replace(links, filters=Filters()).to_time_line(),
@@ -107,9 +119,9 @@ def _parse_zxid(query: Query, parameter: str) -> int | None:
     return int(text, 16)
 
 
-def _to_question(request: web.Request, links: Links) -> ListTransactions:
+def _build_transactions_request(request: web.Request, links: Links) -> ListTransactions:
     source = links.source
-    permissions = ZnodePermissions(get_permissions_key(request), source.name_moment(0))
+    permissions = ZnodePermissions(get_permissions_key(request), source.format_moment_name(zxid=0))
     cluster = visible_to(request).clusters.get(source.cluster_name)
     sees_sessions = permissions.sees_whole("/") if cluster is None else cluster.may_see_clients()
     return ListTransactions(

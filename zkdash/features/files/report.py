@@ -111,7 +111,7 @@ def _summarize(folder: CheckedFolder) -> str:
 
     finding = result.main_finding
     if finding is None:
-        return _summarize_complete(result.last_moment)
+        return _summarize_start_with_all_data(result.last_moment)
     if finding.effect is Effect.REFUSES:
         refusal = f"won't start {finding.condition}".rstrip()
         return f"{refusal}: {finding.description}. {_describe_loss(result, finding)}"
@@ -126,7 +126,7 @@ def _summarize(folder: CheckedFolder) -> str:
     return f"starts, but may be incomplete: {finding.description}."
 
 
-def _summarize_complete(moment: LastMoment | None) -> str:
+def _summarize_start_with_all_data(moment: LastMoment | None) -> str:
     if moment is None:
         return "starts, but zkdash can't tell which moment its tree is."
     if moment.is_confirmed:

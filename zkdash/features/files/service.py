@@ -174,7 +174,7 @@ class Worker:
     def _to_cluster_config(self, zxid: int) -> ClusterConfig:
         cluster = self.source.cluster
         return ClusterConfig(
-            name=self.source.name_moment(zxid),
+            name=self.source.format_moment_name(zxid),
             label=f"{self.source.name} at {zxid:#x}",
             servers=(SERVER,),
             path=self.source.root,

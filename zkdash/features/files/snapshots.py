@@ -51,9 +51,9 @@ MAX_DEPTH = 50_000
 ROWS_PER_STEP = 50_000
 _HASH_BUCKETS = 1024
 _ROW_MASK = 0xFFFFFFFF
-_SEAL_BYTES = LONG.size + len(END_MARK)
-_SEALED_PARTS = ((0,), (0, LONG.size), (0, DIGEST.size), (0, DIGEST.size, LONG.size))
-"""The sizes of what stands before each checksum at the end. Settings turn off the digest and the last zxid."""
+_CHECKSUM_AND_MARK_BYTES = LONG.size + len(END_MARK)
+_ENDING_LAYOUTS = ((0,), (0, LONG.size), (0, DIGEST.size), (0, DIGEST.size, LONG.size))
+"""Each has the size of what stands before each checksum. Settings turn off the digest and the last zxid."""
 _STAT_PIECES = struct.Struct(">8x16s36s8sI")
 """A stored stat as the digest needs it: czxid and mzxid, ctime to owner, pzxid. Then the length of the next path."""
 
@@ -101,7 +101,7 @@ class Snapshot:
         self._depths = _to_characters(depths)
         """A character for each row, whose code is its depth. Searching a text is far quicker than a loop."""
         self.ending = _read_ending(content, self._offsets[-1] + len(END_MARK))
-        self.servers_digest = self.ending.digest
+        self.recorded_digest = self.ending.digest
         self._remove_servers_own_znodes_from_digest()
 
     def _index_znodes(self, offset: int, progress: Progress) -> tuple[array[int], Digest]:
@@ -259,8 +259,8 @@ class Snapshot:
     @cached_property
     def last_seen_zxid(self) -> int:
         """The last transaction that the server is known to have applied before it finished this snapshot."""
-        if self.servers_digest is not None:
-            return max(self.zxid, self.servers_digest.zxid)
+        if self.recorded_digest is not None:
+            return max(self.zxid, self.recorded_digest.zxid)
 
         last_zxid = self.zxid
         for row in range(self.znode_count):
@@ -312,23 +312,23 @@ def _to_characters(depths: array[int]) -> str:
 def _read_ending(content: Content, offset: int) -> Ending:
     """Check the checksums after the znodes, and return what stands between them."""
     reader = FieldReader(content, offset)
-    part_sizes_by_total = {sum(sizes) + len(sizes) * _SEAL_BYTES: sizes for sizes in _SEALED_PARTS}
-    if reader.remaining_bytes not in part_sizes_by_total:
+    layouts_by_length = {sum(sizes) + len(sizes) * _CHECKSUM_AND_MARK_BYTES: sizes for sizes in _ENDING_LAYOUTS}
+    if reader.remaining_bytes not in layouts_by_length:
         raise DamagedFile("its end is cut off or wrong")
 
-    servers_digest = None
+    recorded_digest = None
     checksum = adler32(b"")
     checked_bytes = 0
-    part_sizes = part_sizes_by_total[reader.remaining_bytes]
-    for size in part_sizes:
+    layout = layouts_by_length[reader.remaining_bytes]
+    for size in layout:
         part = reader.read_bytes(size)
         checksum = adler32(memoryview(content)[checked_bytes : reader.offset], checksum)
         checked_bytes = reader.offset
-        if reader.read_bytes(_SEAL_BYTES) != LONG.pack(checksum) + END_MARK:
+        if reader.read_bytes(_CHECKSUM_AND_MARK_BYTES) != LONG.pack(checksum) + END_MARK:
             raise DamagedFile("its checksum is wrong")
 
         if size == DIGEST.size:
             zxid, version, value = DIGEST.unpack(part)
             if zxid > 0 and version == DIGEST_VERSION:
-                servers_digest = SnapshotDigest(zxid, value)
-    return Ending(servers_digest, has_digest_field=DIGEST.size in part_sizes, has_last_zxid=LONG.size in part_sizes)
+                recorded_digest = SnapshotDigest(zxid, value)
+    return Ending(recorded_digest, has_digest_field=DIGEST.size in layout, has_last_zxid=LONG.size in layout)

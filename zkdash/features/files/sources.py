@@ -36,7 +36,7 @@ class Source:
         """The znode that pages show as "/". The paths in grants are relative to it."""
         return self.cluster.path if self.cluster else "/"
 
-    def name_moment(self, zxid: int) -> str:
+    def format_moment_name(self, zxid: int) -> str:
         return str(MomentName(cluster=self.cluster_name, folder=self.name, zxid=zxid))
 
     def to_acl_check(self) -> AclCheck:

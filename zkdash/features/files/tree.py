@@ -31,7 +31,7 @@ class Tree:
         self.zxid = snapshot.zxid
         self.sessions = dict(snapshot.sessions)
         self.digest = copy.copy(snapshot.digest)
-        self.servers_digest = self._find_first_digest()
+        self.recorded_digest = self._find_first_digest()
         """What the server says that the digest is now; None if it doesn't say."""
         self.changed: dict[str, Znode | None] = {}
         """The znodes that transactions have written. None is a deleted one."""
@@ -41,20 +41,20 @@ class Tree:
         self._created_by_owner: dict[int, set[str]] = defaultdict(set)
 
     def _find_first_digest(self) -> int | None:
-        servers_digest = self.snapshot.servers_digest
-        if servers_digest is None or servers_digest.zxid > self.zxid:
+        recorded_digest = self.snapshot.recorded_digest
+        if recorded_digest is None or recorded_digest.zxid > self.zxid:
             return None
-        if servers_digest.zxid == self.zxid or self.digest.matches(servers_digest.value):
-            return servers_digest.value
+        if recorded_digest.zxid == self.zxid or self.digest.matches(recorded_digest.value):
+            return recorded_digest.value
         return None  # it's from an earlier transaction, so it can't contradict the snapshot
 
     @property
     def is_confirmed(self) -> bool:
-        return self.digest.matches(self.servers_digest)
+        return self.digest.matches(self.recorded_digest)
 
     @property
     def is_contradicted(self) -> bool:
-        return self.servers_digest is not None and not self.is_confirmed
+        return self.recorded_digest is not None and not self.is_confirmed
 
     # Reading
 
@@ -148,7 +148,7 @@ class Tree:
         self.zxid = transaction.zxid
         keeps_digest = transaction.kind is TransactionKind.FAILED and transaction.digest is None
         if not keeps_digest:
-            self.servers_digest = transaction.digest
+            self.recorded_digest = transaction.digest
 
     def _find_ephemerals(self, session: int) -> list[str]:
         once_owned = {*self.snapshot.paths_by_owner.get(session, ()), *self._created_by_owner.get(session, ())}

@@ -140,7 +140,7 @@ def write_snapshot(tree: Tree, file: BinaryIO, members: bytes, progress: Progres
     output.seal()
 
     if tree.is_confirmed:
-        output.write(DIGEST.pack(tree.zxid, DIGEST_VERSION, tree.servers_digest))
+        output.write(DIGEST.pack(tree.zxid, DIGEST_VERSION, tree.recorded_digest))
         output.seal()
 
 

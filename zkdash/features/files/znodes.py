@@ -150,8 +150,8 @@ class Digest:
     def remove(self, path: str, znode: Znode) -> None:
         self.add(path, znode, sign=-1)
 
-    def matches(self, servers_digest: int | None) -> bool:
-        return servers_digest in (self.utf8_sum, self.ascii_sum)
+    def matches(self, recorded_digest: int | None) -> bool:
+        return recorded_digest in (self.utf8_sum, self.ascii_sum)
 
 
 class FieldReader:

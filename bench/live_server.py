@@ -18,7 +18,7 @@ from aiohttp import web
 
 from bench import different_pages
 from tests.support.site import running_site
-from zkdash.app import SWITCH_S
+from zkdash.app import THREAD_SWITCH_INTERVAL_S
 from zkdash.common.garbage import GarbageTuner
 from zkdash.web.live.service import LIVE_PAGES
 
@@ -109,7 +109,7 @@ async def main() -> None:
     server = bare(int(kind)) if kind.isdigit() else {"zkdash": zkdash, "busy": busy_zkdash}[kind]()
     loop = asyncio.get_running_loop()
     async with server as (port, change):
-        sys.setswitchinterval(SWITCH_S)  # both as in a real zkdash
+        sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)  # both as in a real zkdash
         GarbageTuner().start()
         print(port, flush=True)
         while await loop.run_in_executor(None, sys.stdin.readline):

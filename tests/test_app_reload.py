@@ -36,10 +36,10 @@ class Reloading:
             access=mock.Mock(), server_rules=mock.Mock(), alerts=mock.Mock(),
             replicas=mock.Mock(is_active=True, difference="", present=()), store=mock.Mock(is_file=True),
         )  # fmt: skip
-        for name in ("apply", "_close_others"):
+        for name in ("apply", "_close_incidents_of_unwatched_clusters"):
             setattr(self.platform, name, partial(getattr(Platform, name), self.platform))
         self.app: Any = SimpleNamespace(
-            _reload=self._read, _initial_config=CONFIG, _bus=self.bus, platform=self.platform, sources=mock.Mock()
+            _load_config=self._read, _initial_config=CONFIG, _bus=self.bus, platform=self.platform, sources=mock.Mock()
         )
         for name in ("_on_hup", "_reload_while_requested", "_reload_config"):
             setattr(self.app, name, partial(getattr(ZkDashApplication, name), self.app))
@@ -88,7 +88,7 @@ async def test_error_while_applying_is_shown_until_a_reload_succeeds() -> None:
 
 async def test_a_sighup_during_the_start_is_processed_after_it() -> None:
     app = Reloading().app
-    app.Loop, app._reloading, app._reload_requested, app._is_started = asyncio.get_running_loop(), None, False, False
+    app.Loop, app._reload_task, app._reload_requested, app._is_started = asyncio.get_running_loop(), None, False, False
     reloads: list[bool] = []
 
     async def start() -> None:
@@ -100,14 +100,14 @@ async def test_a_sighup_during_the_start_is_processed_after_it() -> None:
 
     app._start, app._reload_while_requested = start, reload_configs
     await ZkDashApplication.initialize(app)
-    await app._reloading
+    await app._reload_task
     assert reloads == [True]
 
 
 async def test_file_changed_during_reload_is_read_again() -> None:
     reload = Reloading()
     app = reload.app
-    app.Loop, app._reloading, app._is_started = asyncio.get_running_loop(), None, True
+    app.Loop, app._reload_task, app._is_started = asyncio.get_running_loop(), None, True
     has_read, may_return = threading.Event(), threading.Event()
 
     def read() -> Config:
@@ -116,13 +116,13 @@ async def test_file_changed_during_reload_is_read_again() -> None:
         assert may_return.wait(patience_s())
         return config
 
-    app._reload = read
+    app._load_config = read
     app._on_hup("")
     assert await asyncio.to_thread(has_read.wait, patience_s())
     reload.disk = changed = replace(CONFIG, warnings=("changed",))
     app._on_hup("")
     may_return.set()
-    await app._reloading
+    await app._reload_task
     assert reload.platform.config is changed
 
 

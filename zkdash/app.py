@@ -30,7 +30,7 @@ from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 L = get_logger(__name__)
 
-SWITCH_S = 0.0005
+THREAD_SWITCH_INTERVAL_S = 0.0005
 """How long a busy thread may block the event loop before Python switches threads. Python's default is 5 ms."""
 
 OPEN_FILES_LIMIT = 65_536
@@ -48,12 +48,12 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
     """
 
     def __init__(self, config: Config, reload: Callable[[], Config], verbose: bool = False) -> None:
-        self._reload = reload
-        self._reloading: asyncio.Task[None] | None = None
+        self._load_config = reload
+        self._reload_task: asyncio.Task[None] | None = None
         self._reload_requested = False
         self._is_started = False
         """Whether zkdash has started. Until then, a SIGHUP is postponed."""
-        self._running = RunningServices()
+        self._running_services = RunningServices()
         self._initial_config = config
         self._asked_to_stop = False
 
@@ -101,17 +101,17 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         config = self._initial_config
         log_warnings(config)
         self.platform = Platform(self._bus, config, ClusterService(self))
-        self._running.on_stop(self.platform.stop)
+        self._running_services.on_stop(self.platform.stop)
         await self.platform.start()
 
         # The web server must stop before the clusters. Otherwise, pages would show all clusters as LOST at shutdown.
         server = WebServer(self.platform.site, config.web)
-        await self._running.start(server)
+        await self._running_services.start(server)
 
         self.platform.clusters.apply(config.clusters)
         self.sources = SourceWatch(lambda: self.platform.config, lambda: self._on_hup(""))
-        await self._running.start(GarbageTuner(), self.sources)
-        self._running.on_stop(self.platform.replicas.hand_over)
+        await self._running_services.start(GarbageTuner(), self.sources)
+        self._running_services.on_stop(self.platform.replicas.hand_over)
 
         for url in server.urls:
             sys.stdout.write(f"zkdash: {url}\n")
@@ -129,14 +129,14 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         await self.finalize()
 
     async def finalize(self) -> None:
-        await self._running.stop()
+        await self._running_services.stop()
 
     # SIGHUP, or a changed source of the configuration
 
     def _on_hup(self, message_type: str) -> None:
         self._reload_requested = True
-        if self._is_started and (self._reloading is None or self._reloading.done()):
-            self._reloading = self.Loop.create_task(self._reload_while_requested())
+        if self._is_started and (self._reload_task is None or self._reload_task.done()):
+            self._reload_task = self.Loop.create_task(self._reload_while_requested())
 
     async def _reload_while_requested(self) -> None:
         """Reload the configuration, and again if another reload is requested in the meantime."""
@@ -148,7 +148,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         """Read and apply the configuration. Any error is logged and shown on every page."""
         failed_step = "read"
         try:
-            config = await asyncio.to_thread(self._reload)
+            config = await asyncio.to_thread(self._load_config)
             self.sources.includes = config.includes
 
             failed_step = "applied"
@@ -188,7 +188,7 @@ def log_shortages_briefly(loop: asyncio.AbstractEventLoop) -> None:
     warn = RepeatedWarning(L, "zkdash has run out of a resource.")
     default_handler = loop.get_exception_handler() or asyncio.AbstractEventLoop.default_exception_handler
 
-    def log(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    def handle_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         error = context.get("exception")
         if isinstance(error, OSError) and (shortage := describe_local_shortage(error)):
             warn(error=shortage)
@@ -197,7 +197,7 @@ def log_shortages_briefly(loop: asyncio.AbstractEventLoop) -> None:
         else:
             default_handler(loop, context)
 
-    loop.set_exception_handler(log)
+    loop.set_exception_handler(handle_exception)
 
 
 def raise_open_files_limit() -> None:
@@ -210,7 +210,7 @@ def raise_open_files_limit() -> None:
 
 def run(config: Config, reload: Callable[[], Config], *, verbose: bool = False) -> int:
     """Run zkdash until it's stopped, and return the exit code. Raises StartError if it can't start."""
-    sys.setswitchinterval(SWITCH_S)
+    sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)
     raise_open_files_limit()
     asyncio.set_event_loop(asyncio.new_event_loop())  # asab asks for the current loop, and there is none yet
 

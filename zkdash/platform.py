@@ -66,16 +66,16 @@ class Platform:
         self.clusters = clusters
         self.reload_trouble = ""
         self._replicas_changed_at = 0.0
-        self._running = RunningServices()
+        self._running_services = RunningServices()
         self._running_features = RunningServices()
         self._running_while_active = RunningServices()
 
-        self.ensemble = ensemble_type(bus, self._current_config, clusters, self._hold_alerts)
+        self.ensemble = ensemble_type(bus, self._get_config, clusters, self._hold_alerts)
         self._build_storage()
         self._build_rules()
         self._add_features(features)
 
-    def _current_config(self) -> Config:
+    def _get_config(self) -> Config:
         return self.config
 
     def _is_watched(self, name: str) -> bool:
@@ -86,7 +86,7 @@ class Platform:
         """Build the store, and the services that write to it."""
         self.store = Store(self.config.store.url)
         self.audit = AuditLog(self.store)
-        self.access = AccessService(self.bus, self._current_config, self.store, self.audit)
+        self.access = AccessService(self.bus, self._get_config, self.store, self.audit)
 
         _, web_port = self.config.web.listen[0]
         self.replicas = ReplicaService(self.store, name=f"{socket.gethostname()}:{web_port}", host=self)
@@ -94,15 +94,15 @@ class Platform:
             self.bus,
             self.store,
             now=self.replicas.now,
-            ahead_ms=lambda: self.replicas.ahead_ms,
-            active_replica_error=lambda: self.replicas.trouble,
+            clock_offset_ms=lambda: self.replicas.clock_offset_ms,
+            active_replica_error=lambda: self.replicas.active_replica_error,
         )
         self.alerts = AlertService(
             self.bus,
             self.store,
             self.events,
             self.config.alerts,
-            config=self._current_config,
+            config=self._get_config,
             clusters=self.clusters,
             ensemble=self.ensemble,
             replicas=self.replicas,
@@ -113,7 +113,7 @@ class Platform:
         self.server_states = ServerStateLog(self.bus, self.store, self.clusters, self.ensemble)
         self.history = HistoryService(self.bus, self.store, self.config.store.samples)
 
-        self.retention = Retention(self.bus, self.store, self._current_config, now=self.replicas.now)
+        self.retention = Retention(self.bus, self.store, self._get_config, now=self.replicas.now)
         self.retention.add(events.prune, events.prune_runs, days=lambda config: config.store.keep_events_days)
         self.retention.add(server_history.prune_state_changes, days=lambda config: config.store.keep_events_days)
         self.retention.add(
@@ -124,18 +124,18 @@ class Platform:
         log = RuleLog(
             self.events.record, offline=lambda: self.ensemble.offline, set_pending=self.alerts.set_pending_rules
         )
-        self.rules = RuleEngine(self.bus, self._current_config, self.clusters, log)
+        self.rules = RuleEngine(self.bus, self._get_config, self.clusters, log)
         self.server_rules = ServerRules(self.bus, self.clusters, self.ensemble, self.rules)
-        self.apps = ApplicationService(self.bus, self._current_config, self.clusters)
+        self.apps = ApplicationService(self.bus, self._get_config, self.clusters)
         self.app_rules = ApplicationRules(self.bus, self.clusters, self.apps, self.rules)
         self.znode_rules = ZnodeRules(self.bus, self.clusters, self.apps, self.rules)
-        self.zone_rules = ZoneRules(self.bus, self._current_config, self.clusters, self.replicas, self.rules)
+        self.zone_rules = ZoneRules(self.bus, self._get_config, self.clusters, self.replicas, self.rules)
 
     def _add_features(self, features: Iterable[str]) -> None:
         self.services = Services()
         self.site = create_site(self, self.services)
         self.app = App(
-            config=self._current_config,
+            config=self._get_config,
             bus=self.bus,
             store=self.store,
             clusters=self.clusters,
@@ -162,7 +162,7 @@ class Platform:
 
     async def start(self) -> None:
         """Start all services, but don't watch clusters yet. Raises StartError; call `stop` then, too."""
-        running = self._running
+        running = self._running_services
         await self.store.open()
         running.on_stop(self.store.close)
         await running.start(self.access, self.retention)
@@ -200,11 +200,11 @@ class Platform:
             await self._load_rules()
         if not self.store.is_sqlite:
             relay = Relay(self.bus, self.config.store.url, self.replicas, self.events, self.alerts, self.access)
-            await self._running.start(relay)
+            await self._running_services.start(relay)
             MINUTE.subscribe(self.bus, self._on_minute)
 
     async def stop(self) -> None:
-        await self._running.stop()
+        await self._running_services.stop()
 
     async def _on_site_shutdown(self, _app: web.Application) -> None:
         """Stop the features as soon as the web server stops, because it waits for their websockets to close."""
@@ -220,7 +220,7 @@ class Platform:
 
         self._replicas_changed_at = time.monotonic()
         if self.replicas.is_active:
-            self._close_others()
+            self._close_incidents_of_unwatched_clusters()
 
     def _hold_alerts(self, problem: OwnProblem | None) -> None:
         self.alerts.set_hold(problem)
@@ -234,10 +234,12 @@ class Platform:
     async def become_active(self, was_standby: bool) -> None:
         """Start recording events and sending alerts."""
         self._replicas_changed_at = time.monotonic()
-        caught_up, _ = await asyncio.gather(self.events.start_recording(was_standby=was_standby), self._load_rules())
-        self.rules.forget_resolved(caught_up)
+        unlogged_observations, _ = await asyncio.gather(
+            self.events.start_recording(was_standby=was_standby), self._load_rules()
+        )
+        self.rules.forget_resolved(unlogged_observations)
 
-        self._close_others()  # first, or their reminders would be sent
+        self._close_incidents_of_unwatched_clusters()  # first, or their reminders would be sent
         await self.alerts.start_sending(alongside=was_standby)
 
         await self.history.stop()
@@ -265,7 +267,7 @@ class Platform:
         self.rules.load(from_row(FiringRule, row) for row in rows)
         self.server_rules.forget_quiet_clusters()
 
-    def _close_others(self) -> None:
+    def _close_incidents_of_unwatched_clusters(self) -> None:
         """Close the incidents of clusters that no replica watches any more."""
         if self.replicas.difference or not self.config.kubernetes.is_known:
             return
@@ -276,7 +278,7 @@ class Platform:
 
     def _on_minute(self, _message: str) -> None:
         if self.replicas.is_active:
-            self._close_others()
+            self._close_incidents_of_unwatched_clusters()
 
     @property
     def offline(self) -> str:

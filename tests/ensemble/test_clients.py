@@ -186,7 +186,7 @@ def test_quick_count_of_requests_equals_that_of_the_whole_list() -> None:
         text(Command.CONS, " 10.0.0.2:5(recved=6,sent=1,sid=0x0000000000000004)\n", "keeper"),
         admin(Command.CONS, "zk2", connections=[listed, 1], secure_connections=[listed | {"packets_received": "x"}]),
     ]
-    assert count_received_packets(answers) == ServerAnswers(answers, [], []).count_received()
+    assert count_received_packets(answers) == ServerAnswers(answers, [], []).count_received_packets()
     assert len(count_received_packets(answers)[1]) == 4
 
 

@@ -53,11 +53,11 @@ def names(servers: DiscoveredServers) -> list[str]:
 def test_configured_servers_are_used_if_the_ensemble_lists_none() -> None:
     servers = found(A, B)
     assert facts(servers) == [("10.0.0.1:2181", None, True, False), ("10.0.0.2:2181", None, True, False)]
-    assert servers.voters is None
+    assert servers.voter_count is None
 
 
 def test_servers_are_matched_by_address_and_unlisted_ones_added() -> None:
-    listed = tuple((Member(f"zk{n}", 2181, n, observer=n == 4), f"10.0.0.{n}") for n in (1, 2, 3, 4))
+    listed = tuple((Member(f"zk{n}", 2181, n, is_observer=n == 4), f"10.0.0.{n}") for n in (1, 2, 3, 4))
     servers = found(A, B, listed=listed)
     assert facts(servers) == [
         ("10.0.0.1:2181", 1, True, True),
@@ -66,7 +66,7 @@ def test_servers_are_matched_by_address_and_unlisted_ones_added() -> None:
         ("zk4:2181", 4, False, True),
     ]
     assert [server.peer for server in servers.servers] == [MemberType.PARTICIPANT] * 3 + [MemberType.OBSERVER]
-    assert servers.voters == 3
+    assert servers.voter_count == 3
     assert [target.ip for target in servers.targets["zk3:2181"]] == ["10.0.0.3"]
 
 
@@ -98,7 +98,7 @@ def test_servers_on_one_host_are_distinguished_by_id() -> None:
     numbered = found(*ports, listed=listed, numbers={ports[0]: 3, ports[1]: 2, ports[2]: 1})
     assert [server.number for server in numbered.servers] == [3, 2, 1]
     fewer = found(*ports[:2], listed=listed)
-    assert (len(fewer.servers), fewer.voters) == (2, 3)
+    assert (len(fewer.servers), fewer.voter_count) == (2, 3)
     assert fewer.unnamed == (("1 more of the ensemble, on 127.0.0.1", "their client ports aren't known"),)
 
 
@@ -122,7 +122,7 @@ def test_a_host_with_an_ipv4_and_an_ipv6_address_is_one_server() -> None:
 def test_a_headless_name_is_one_server_until_several_have_answered() -> None:
     before = found(("zk-hs", 2181), names=HEADLESS)
     assert names(before) == ["zk-hs:2181"]
-    assert {target.ip for target in before.doubtful} == set(HEADLESS["zk-hs"])
+    assert {target.ip for target in before.targets_to_identify} == set(HEADLESS["zk-hs"])
     after = found(("zk-hs", 2181), names=HEADLESS, identities=answering(("10.0.0.1",), ("10.0.0.3",)))
     assert names(after) == ["zk-hs:2181 (10.0.0.1)", "zk-hs:2181 (10.0.0.3)"]
 
@@ -139,7 +139,7 @@ def test_members_behind_a_headless_name_have_the_names_in_the_ensembles_list() -
         reached={"zk-1.zk-hs:2181"},
     )
     assert sorted(names(restarting)) == [f"zk-{n}.zk-hs:2181" for n in (1, 2, 3)]
-    assert restarting.unresolved == {"zk-1.zk-hs:2181": "host name not found"}
+    assert restarting.lookup_errors == {"zk-1.zk-hs:2181": "host name not found"}
 
 
 def test_server_configured_twice_is_one_server() -> None:
@@ -155,10 +155,13 @@ def test_member_configured_by_another_address_is_one_server(port: int | None) ->
     listed = tuple((Member(f"fd00::{n}", port, n), f"fd00::{n}") for n in (1, 2, 3))
     reached = {f"[fd00::{n}]:2181" for n in (1, 2, 3)}
     before = found(A, B, C, listed=listed, reached=reached)
-    assert {target.ip for target in before.doubtful} == {A[0], B[0], C[0], "fd00::1", "fd00::2", "fd00::3"}
+    assert {target.ip for target in before.targets_to_identify} == {A[0], B[0], C[0], "fd00::1", "fd00::2", "fd00::3"}
     # Servers that were too slow to be compared are compared again.
     apart = answering(*((ip,) for n in (1, 2, 3) for ip in (f"10.0.0.{n}", f"fd00::{n}")))
-    assert found(A, B, C, listed=listed, reached=reached, identities=apart).doubtful == before.doubtful
+    assert (
+        found(A, B, C, listed=listed, reached=reached, identities=apart).targets_to_identify
+        == before.targets_to_identify
+    )
     same = answering(*((f"10.0.0.{n}", f"fd00::{n}") for n in (1, 2, 3)))
     assert facts(found(A, B, C, listed=listed, reached=reached, identities=same)) == [
         (f"10.0.0.{n}:2181", n, True, True) for n in (1, 2, 3)
@@ -206,7 +209,7 @@ def test_internal_addresses_of_an_ensemble_add_no_servers() -> None:
 def test_members_with_internal_addresses_are_counted_once() -> None:
     listed = tuple((Member(f"zoo{n}", 2181, n), "") for n in (1, 2, 3))
     servers = found(("localhost", 12181), names={"localhost": ("127.0.0.1",)}, listed=listed)
-    assert (names(servers), servers.voters) == (["localhost:12181"], 3)
+    assert (names(servers), servers.voter_count) == (["localhost:12181"], 3)
     assert servers.unnamed == (("2 more of the ensemble (among zoo1, zoo2, zoo3)", "not reachable from zkdash"),)
     # Its AdminServer says which one it is.
     numbered = found(
@@ -228,14 +231,14 @@ def test_a_server_that_the_ensemble_does_not_list_is_no_member(answers: bool) ->
     listed = tuple((Member(f"10.0.0.{n}", 2181, n), f"10.0.0.{n}") for n in (1, 2))
     identities = answering(("10.0.0.1",), ("10.0.0.2",), *([("10.0.0.3",)] if answers else []))
     servers = found(A, B, C, listed=listed, identities=identities)
-    assert (names(servers), servers.voters) == (["10.0.0.1:2181", "10.0.0.2:2181"], 2)
-    assert [*servers.outsiders] == ["10.0.0.3:2181"]
+    assert (names(servers), servers.voter_count) == (["10.0.0.1:2181", "10.0.0.2:2181"], 2)
+    assert [*servers.outsider_endpoints] == ["10.0.0.3:2181"]
 
 
 def test_a_list_without_most_of_the_configured_servers_proves_nothing() -> None:
     """zkdash may have read it from the only configured server of another ensemble."""
     servers = found(A, B, C, listed=((Member("10.0.0.3", 2181, 1), "10.0.0.3"),))
-    assert (len(servers.servers), servers.outsiders) == (3, {})
+    assert (len(servers.servers), servers.outsider_endpoints) == (3, {})
 
 
 def test_removed_members_are_not_mistaken_for_new_ones() -> None:
@@ -243,7 +246,7 @@ def test_removed_members_are_not_mistaken_for_new_ones() -> None:
     listed = tuple((Member(f"10.0.0.{n}", 2181, n), f"10.0.0.{n}") for n in (3, 4, 5))
     servers = found(A, B, C, listed=listed, gone={A: 1, B: 2})
     assert names(servers) == ["10.0.0.3:2181", "10.0.0.4:2181", "10.0.0.5:2181"]
-    assert [*servers.outsiders] == ["10.0.0.1:2181", "10.0.0.2:2181"]
+    assert [*servers.outsider_endpoints] == ["10.0.0.1:2181", "10.0.0.2:2181"]
 
 
 @pytest.mark.parametrize("answers", [True, False])
@@ -252,14 +255,14 @@ def test_a_member_that_answers_at_a_new_address_has_replaced_the_old_one(answers
     listed = tuple((Member(f"zk{n}", None, n), f"10.0.0.{n if n < 3 else 4}") for n in (1, 2, 3))
     servers = found(A, B, C, listed=listed, gone={C: 3}, identities=answering(*([("10.0.0.4",)] if answers else [])))
     assert names(servers) == ["10.0.0.1:2181", "10.0.0.2:2181", "zk3:2181" if answers else "10.0.0.3:2181"]
-    assert [*servers.outsiders] == ["10.0.0.3:2181"] * answers
+    assert [*servers.outsider_endpoints] == ["10.0.0.3:2181"] * answers
 
 
 def test_a_member_that_answers_where_it_is_listed_is_another_server() -> None:
     listed = tuple((Member(f"10.0.0.{n}", 2181, n), f"10.0.0.{n}") for n in (1, 2, 4))
     servers = found(A, B, C, listed=listed, identities=answering(("10.0.0.3",), ("10.0.0.4",)))
     assert facts(servers)[2:] == [("10.0.0.4:2181", 4, False, True)]
-    assert servers.outsiders == {"10.0.0.3:2181": (("10.0.0.3", 2181),)}
+    assert servers.outsider_endpoints == {"10.0.0.3:2181": (("10.0.0.3", 2181),)}
     same = found(A, B, C, listed=listed, identities=answering(("10.0.0.3", "10.0.0.4")))
     assert facts(same)[2:] == [("10.0.0.3:2181", 4, True, True)]
 
@@ -268,7 +271,7 @@ def test_member_with_unresolvable_name_is_listed_as_unreachable() -> None:
     listed = ((Member("10.0.0.1", 2181, 1), "10.0.0.1"), (Member("gone", 2181, 2), ""))
     servers = found(A, listed=listed)
     assert names(servers) == ["10.0.0.1:2181", "gone:2181"]
-    assert servers.unresolved == {"gone:2181": "host name not found"}
+    assert servers.lookup_errors == {"gone:2181": "host name not found"}
 
 
 def test_with_tls_the_client_ports_that_are_listed_are_not_used() -> None:
@@ -285,7 +288,7 @@ async def test_a_configured_server_without_an_address_stays_in_the_list(monkeypa
     config = ClusterConfig("c", (("127.0.0.1", 1), ("no-such-host.invalid", 2181)))
     servers, _ = await discover_servers(config, b"", ServerKnowledge(), ProbeClient())
     assert names(servers) == ["127.0.0.1:1", "no-such-host.invalid:2181"]
-    assert servers.unresolved == {"no-such-host.invalid:2181": "host name not found"}
+    assert servers.lookup_errors == {"no-such-host.invalid:2181": "host name not found"}
 
 
 @pytest.mark.parametrize("line", ["group.1=1:2:3", "weight.1=3"])
@@ -315,17 +318,17 @@ def test_rising_packet_counts_identify_one_server() -> None:
         ("10.0.0.1", "standalone", 9),
         ("::1", "standalone", 10),
     )
-    assert discovered.server_at == {place("10.0.0.1"): place("10.0.0.1"), place("::1"): place("10.0.0.1")}
+    assert discovered.server_by_endpoint == {place("10.0.0.1"): place("10.0.0.1"), place("::1"): place("10.0.0.1")}
     two = asked(
         ("10.0.0.1", "follower", 5), ("::1", "follower", 6), ("10.0.0.1", "follower", 6), ("::1", "follower", 7)
     )
-    assert len(set(two.server_at.values())) == 2
+    assert len(set(two.server_by_endpoint.values())) == 2
 
 
 def test_election_during_the_comparison_adds_no_server() -> None:
     one = asked(("10.0.0.1", "follower", 5), ("::1", "leader", 6), ("10.0.0.1", "leader", 9), ("::1", "leader", 10))
-    assert set(one.server_at.values()) == {place("10.0.0.1")}
-    assert not one.balanced
+    assert set(one.server_by_endpoint.values()) == {place("10.0.0.1")}
+    assert not one.load_balancers
 
 
 async def test_servers_with_equal_packet_counts_are_distinguished() -> None:
@@ -334,21 +337,21 @@ async def test_servers_with_equal_packet_counts_are_distinguished() -> None:
     received = Counter[str]()
 
     class Client(ProbeClient):
-        def word(self, target: CommandTarget, command: Command) -> asyncio.Future[bytes]:
+        def send_four_letter_word(self, target: CommandTarget, command: Command) -> asyncio.Future[bytes]:
             received[target.host] += 1
             answer = asyncio.get_running_loop().create_future()
             answer.set_result(SRVR.replace(b"1234", f"{received[target.host]}".encode()))
             return answer
 
     identities = await identify_servers(Client(), targets)
-    assert identities.server_at == {
+    assert identities.server_by_endpoint == {
         place(f"{ip}{server}"): place(f"10.0.0.{server}") for ip in ("10.0.0.", "fd00::") for server in "123"
     }
 
 
 def test_addresses_with_different_roles_are_different_servers() -> None:
     two = asked(*(("10.0.0.1", "follower", 2 * n) if n % 2 else ("::1", "leader", 2 * n) for n in range(6)))
-    assert len(set(two.server_at.values())) == 2
+    assert len(set(two.server_by_endpoint.values())) == 2
 
 
 async def test_servers_that_are_too_slow_to_be_compared_are_not_counted_twice() -> None:
@@ -357,7 +360,7 @@ async def test_servers_that_are_too_slow_to_be_compared_are_not_counted_twice() 
     answers = itertools.count()
 
     class Client(ProbeClient):
-        def word(self, target: CommandTarget, command: Command) -> asyncio.Future[bytes]:
+        def send_four_letter_word(self, target: CommandTarget, command: Command) -> asyncio.Future[bytes]:
             answer = asyncio.get_running_loop().create_future()
             if (count := next(answers)) < 2 or target is quick:
                 answer.set_result(SRVR.replace(b"1234", f"{count}".encode()))
@@ -366,7 +369,10 @@ async def test_servers_that_are_too_slow_to_be_compared_are_not_counted_twice() 
             return answer
 
     identities = await identify_servers(Client(), [slow, quick])
-    assert (identities.server_at.keys(), identities.unsure) == ({place("fd00::1")}, {place("10.0.0.1")})
+    assert (identities.server_by_endpoint.keys(), identities.uncompared_endpoints) == (
+        {place("fd00::1")},
+        {place("10.0.0.1")},
+    )
     listed = ((Member("fd00::1", 2181, 1), "fd00::1"),)
     assert facts(found(A, listed=listed, identities=identities)) == [("10.0.0.1:2181", 1, True, True)]
 
@@ -374,11 +380,13 @@ async def test_servers_that_are_too_slow_to_be_compared_are_not_counted_twice() 
 def test_known_address_is_not_mistaken_for_another_server() -> None:
     """The ensemble's list comes after zkdash has compared the configured addresses with each other."""
     relay, direct = place("10.0.0.1"), place("fd00::1")
-    identities = Identities({relay: relay}).merge_newer(Identities({direct: direct}, unsure=frozenset({relay})))
+    identities = Identities({relay: relay}).merge_newer(
+        Identities({direct: direct}, uncompared_endpoints=frozenset({relay}))
+    )
     listed = ((Member("fd00::1", 2181, 1), "fd00::1"),)
     assert facts(found(A, listed=listed, identities=identities)) == [("10.0.0.1:2181", 1, True, True)]
     compared = identities.merge_newer(Identities({relay: direct, direct: direct}))
-    assert not compared.unsure
+    assert not compared.uncompared_endpoints
     assert facts(found(A, listed=listed, identities=compared)) == [("10.0.0.1:2181", 1, True, True)]
 
 
@@ -397,19 +405,20 @@ def test_two_addresses_of_one_server_are_never_two_servers(
         identities, heard, reached = Identities(), set[Endpoint](), set[str]()
         for answering in history:
             slow = frozenset({RELAY, DIRECT}.difference(answering)) if is_slow else frozenset[Endpoint]()
-            identities = identities.merge_newer(Identities(dict.fromkeys(answering, RELAY), unsure=slow))
+            identities = identities.merge_newer(Identities(dict.fromkeys(answering, RELAY), uncompared_endpoints=slow))
             heard |= {*answering}
             servers = found(*configured, listed=listed, identities=identities, reached=frozenset(reached))
             counted = {
                 name
                 for name, targets in servers.targets.items()
-                if name not in servers.pending and any((target.ip, target.port) in heard for target in targets)
+                if name not in servers.possible_duplicates
+                and any((target.ip, target.port) in heard for target in targets)
             }
             reached |= counted
             assert len(counted) <= 1, history
         compared = identities.merge_newer(Identities({RELAY: RELAY, DIRECT: RELAY}))
         servers = found(*configured, listed=listed, identities=compared, reached=frozenset(reached))
-        assert (names(servers), servers.pending) == (["10.0.0.1:2181"], frozenset()), history
+        assert (names(servers), servers.possible_duplicates) == (["10.0.0.1:2181"], frozenset()), history
 
 
 def test_servers_found_to_be_different_stay_separate() -> None:
@@ -418,20 +427,24 @@ def test_servers_found_to_be_different_stay_separate() -> None:
     for answering in ([], [RELAY], [DIRECT]):
         identities = identities.merge_newer(Identities({one: one for one in answering}))
         servers = found(A, B, listed=listed, identities=identities)
-        assert (names(servers), [*servers.outsiders], servers.pending) == (["10.0.0.2:2181"], ["10.0.0.1:2181"], set())
+        assert (names(servers), [*servers.outsider_endpoints], servers.possible_duplicates) == (
+            ["10.0.0.2:2181"],
+            ["10.0.0.1:2181"],
+            set(),
+        )
 
 
 def test_servers_without_counters_are_distinguished_by_role_and_address_family() -> None:
     same = asked(
         ("10.0.0.1", "follower", 5), ("::1", "follower", 5), ("10.0.0.1", "follower", 5), ("::1", "follower", 5)
     )
-    assert len(set(same.server_at.values())) == 1
+    assert len(set(same.server_by_endpoint.values())) == 1
     pods = asked(*((f"10.0.0.{n}", "leader" if n == 1 else "follower", 5) for n in (1, 2, 3)))
-    assert len(set(pods.server_at.values())) == 3
+    assert len(set(pods.server_by_endpoint.values())) == 3
 
 
 def test_an_address_with_several_counts_or_roles_is_a_load_balancer() -> None:
     by_count = asked(*(("10.0.0.9", "follower", count) for count in (5, 90, 6, 91)))
     by_role = asked(*(("10.0.0.9", role, None) for role in ("leader", "follower")))
-    assert by_count.balanced == by_role.balanced == {place("10.0.0.9")}
-    assert not asked(*(("10.0.0.9", "follower", count) for count in (5, 6, 7))).balanced
+    assert by_count.load_balancers == by_role.load_balancers == {place("10.0.0.9")}
+    assert not asked(*(("10.0.0.9", "follower", count) for count in (5, 6, 7))).load_balancers

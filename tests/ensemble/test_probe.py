@@ -410,18 +410,18 @@ async def test_alerts_are_held_back_while_all_clusters_are_silent(monkeypatch: p
         await until(lambda: all(probing.view(name).samples for name in "abc"))
         talks.append(say_nothing)
         await until(lambda: all(not s.ok for name in "abc" for s in probing.view(name).samples.values()))
-        probing.service.check_itself(0.0)
+        probing.service.check_for_own_problem(0.0)
         # A single host proves nothing.
         assert probing.held == []
         for name, host in (("a", "127.0.0.2"), ("b", "127.0.0.3")):
-            probe = probing.service._by_cluster[name]._probes[0]
+            probe = probing.service._prober_by_cluster[name]._probes[0]
             probe.target = replace(probe.target, ip=host)
-        probing.service.check_itself(0.0)
+        probing.service.check_for_own_problem(0.0)
         assert probing.held == [probing.service.offline]
         assert probing.service.offline.startswith("zkdash is offline: all 3 clusters are silent")
         talks.append(word(SRVR))
         await until(lambda: any(s.ok for s in probing.view("c").samples.values()))
-        probing.service.check_itself(0.0)
+        probing.service.check_for_own_problem(0.0)
         assert probing.held[-1] is None
         assert probing.bus.heard["Ensemble.offline!"][-1] == ""
 
@@ -481,22 +481,22 @@ async def test_changes_of_a_healthy_ensemble_are_noticed_between_full_probes(mon
 
 async def test_late_event_loop_holds_back_alerts() -> None:
     async with watched() as one:
-        one.service.check_itself(7.0)
+        one.service.check_for_own_problem(7.0)
         assert one.held == ["zkdash is overloaded, or was stopped: it was late by 7 s"]
 
 
 async def test_lack_of_open_files_is_named_though_zkdash_was_late_before(monkeypatch: pytest.MonkeyPatch) -> None:
     async with watched() as probing:
-        probing.service.check_itself(7.0)
+        probing.service.check_for_own_problem(7.0)
         for shortage in ("too many open files", ""):
             monkeypatch.setattr(service, "check_for_file_shortage", lambda shortage=shortage: shortage)
-            probing.service.check_itself(0.0)
+            probing.service.check_for_own_problem(0.0)
         assert probing.held[1:] == ["too many open files", probing.held[0]]
 
 
 def test_expensive_commands_cannot_be_asked_regularly() -> None:
     with pytest.raises(ValueError, match="not for timers"):
-        ProbeClient().word(None, Command.WCHP)  # type: ignore[arg-type]  # it is refused before that
+        ProbeClient().send_four_letter_word(None, Command.WCHP)  # type: ignore[arg-type]  # it is refused before that
 
 
 def test_refused_commands_are_retried_with_growing_delay() -> None:
@@ -521,7 +521,7 @@ class AdminOnly(ProbeClient):
 
     away = slow = False
 
-    async def admin(self, target: CommandTarget, command: Command) -> Any:
+    async def ask_admin_server(self, target: CommandTarget, command: Command) -> Any:
         if self.away:
             raise CommandError(FailureReason.NO_ADMIN_SERVER, "connection refused")
         if self.slow and command is Command.MNTR:
@@ -529,15 +529,15 @@ class AdminOnly(ProbeClient):
         answers = {Command.MNTR: {"server_state": "leader"}, Command.CONF: {"client_port": 1, "server_id": 7}}
         return answers.get(command, {})
 
-    def word(self, target: CommandTarget, command: Command) -> Any:
+    def send_four_letter_word(self, target: CommandTarget, command: Command) -> Any:
         raise CommandError(FailureReason.NOT_ALLOWED, "not in the whitelist")
 
 
 def probe_by(client: ProbeClient, monkeypatch: pytest.MonkeyPatch, now: list[float]) -> Probe:
     target = CommandTarget("zk1", "127.0.0.1", 1, "127.0.0.1", admin="http://127.0.0.1:1/commands")
     probed = Probe("c", Server("zk1", "127.0.0.1", 1), [target], client)
-    monkeypatch.setattr(probed, "_was_ok", True)
-    monkeypatch.setattr(probed, "_refused", RefusedCommands(lambda: now[0]))
+    monkeypatch.setattr(probed, "_was_serving", True)
+    monkeypatch.setattr(probed, "_refused_commands", RefusedCommands(lambda: now[0]))
     return probed
 
 

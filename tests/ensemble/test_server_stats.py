@@ -244,7 +244,7 @@ def test_only_numbers_of_a_server_configuration_are_kept() -> None:
     ],
 )
 def test_transactions_since_the_last_snapshot(snapshot: str | None, zxid: int | None, missing: int | None) -> None:
-    assert parse_server_config({Command.LAST_SNAPSHOT: {"zxid": snapshot}}, zxid).since_snapshot == missing
+    assert parse_server_config({Command.LAST_SNAPSHOT: {"zxid": snapshot}}, zxid).transactions_since_snapshot == missing
 
 
 def test_size_of_snapshots_and_logs_counts_one_directory_once() -> None:
@@ -264,7 +264,7 @@ def test_voters_come_from_the_ensemble_configuration() -> None:
     voters = parse_server_config({Command.VOTING_VIEW: {"current_config": view}}).voters
     assert voters == {1: "server.1=zk1.example:2888;0.0.0.0:2181", 2: "server.2=[fe80::1]:2888", 4: "server.4=zk4:2888"}
     told = parse_dynamic_config("\n".join(voters.values()).encode())
-    assert [(one.host, one.port, one.number, one.observer) for one in told] == [
+    assert [(one.host, one.port, one.number, one.is_observer) for one in told] == [
         ("zk1.example", 2181, 1, False),
         ("fe80::1", None, 2, False),
         ("zk4", None, 4, False),

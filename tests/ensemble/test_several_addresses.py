@@ -28,12 +28,12 @@ async def test_all_addresses_of_a_member_are_probed(monkeypatch: pytest.MonkeyPa
 
     hosts = {server.number: [target.host for target in found.targets[server.name]] for server in found.servers}
     assert hosts == {1: ["zk1b"], 2: ["zk2b"], 3: ["zk3a", "zk3b"]}
-    assert not found.unresolved
+    assert not found.lookup_errors
 
 
 def test_client_address_replaces_the_other_addresses() -> None:
     (member,) = members.parse_dynamic_config(b"server.1=a:2888:3888|b:2888:3888:observer;c:2181")
-    assert (member.hosts, member.observer) == (("c",), True)
+    assert (member.hosts, member.is_observer) == (("c",), True)
 
 
 def test_every_address_is_checked_before_it_can_be_copied() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from zkdash.ensemble.probe import TIMEOUT_REASON
 from zkdash.ensemble.samples import Sample, Server
-from zkdash.ensemble.trial import is_complete
+from zkdash.ensemble.trial import is_probing_complete
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 
@@ -17,7 +17,9 @@ def samples(second: str | None) -> dict[str, Sample]:
     """Return the samples of a serving server and of one that failed for a reason. None means that it has no sample."""
     samples = {"zk1": Sample("c", "zk1", 0, ok=True)}
     if second is not None:
-        refusal = CommandFailure("zk2", Command.SRVR, FailureReason.NEVER_REACHED, second)
+        refusal = CommandFailure(
+            "zk2", Command.SRVR, FailureReason.NEVER_REACHED, second, is_probe_timeout=second == TIMEOUT_REASON
+        )
         samples["zk2"] = Sample("c", "zk2", 0, ok=False, refusal=refusal)
     return samples
 
@@ -35,8 +37,8 @@ def samples(second: str | None) -> dict[str, Sample]:
 def test_slow_server_is_awaited_and_one_that_is_down_is_not(
     latest: str | None, full: str | None, complete: bool
 ) -> None:
-    assert is_complete(EnsembleStatus("c", SERVERS, samples(latest), samples(full))) is complete
+    assert is_probing_complete(EnsembleStatus("c", SERVERS, samples(latest), samples(full))) is complete
 
 
 def test_status_without_servers_is_not_complete() -> None:
-    assert not is_complete(EnsembleStatus("c"))
+    assert not is_probing_complete(EnsembleStatus("c"))

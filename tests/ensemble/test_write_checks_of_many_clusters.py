@@ -19,7 +19,7 @@ class Prober:
     """Counts how often the writes of all clusters are compared."""
 
     def __init__(self, ensemble: WriteStatus) -> None:
-        self.view = SimpleNamespace(writes=WriteStatus())
+        self.status = SimpleNamespace(writes=WriteStatus())
         self.compared, self.updates = 0, 0
         self._ensemble = ensemble
 
@@ -35,7 +35,7 @@ class Prober:
 def check(prober: Prober, writes: WriteStatus) -> None:
     """Let one of the clusters finish a check."""
     service: Any = SimpleNamespace(_by_cluster={"shop": prober})
-    EnsembleService._on_writes(service, "Cluster.writes!", ["shop"], writes)
+    EnsembleService._on_writes_checked(service, "Cluster.writes!", ["shop"], writes)
 
 
 def test_answered_check_does_not_look_at_all_clusters() -> None:
@@ -61,8 +61,8 @@ class Path(ClusterContainer):
             self.ZooKeeper.Client,
             sync_every_s=0,
             commit_every_s=0,
-            changed=self._on_writes,
-            is_due=self._is_checking_writes,
+            on_status_changed=self._on_write_status,
+            should_check=self._is_checking_writes,
         )
 
     def is_connected(self) -> bool:
@@ -71,14 +71,14 @@ class Path(ClusterContainer):
     def found(self, sync: CheckStatus) -> None:
         """Complete a check."""
         assert self._write_checks is not None
-        self._write_checks.set(sync=sync)
+        self._write_checks._update_status(sync=sync)
 
 
 async def test_first_connected_path_checks_writes_for_all() -> None:
     bus = Bus()
     paths = [Path(bus, name) for name in ("shop", "search", "billing")]
     for path in paths:
-        path.sharing_write_checks = paths
+        path.clusters_sharing_write_checks = paths
     shop, search, billing = paths
     assert [path._is_checking_writes() for path in paths] == [True, False, False]
     shop.found(CheckStatus(answered=True, latency_ms=3.0))

@@ -67,7 +67,9 @@ async def hear(data: bytes) -> None:
     client.watches._mode_on_server.update({"/a": WatchMode.PERSISTENT, "/": WatchMode.PERSISTENT_RECURSIVE})
     frames = Frames(lambda: None)
     frames.connection_made(cast(asyncio.BaseTransport, wire))
-    serving = asyncio.ensure_future(frames.serve(connection._dispatch, connection._too_long))
+    serving = asyncio.ensure_future(
+        frames.deliver_until_closed(connection._dispatch_reply, connection._skip_too_long_reply)
+    )
     await asyncio.sleep(0)
     for begin in range(0, len(data), PIECE):
         if wire.aborted:

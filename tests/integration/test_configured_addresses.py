@@ -28,7 +28,7 @@ from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port
 from zkdash.ensemble.server_states import ServerState, to_server_status
 from zkdash.ensemble.verdict import Health
-from zkdash.zookeeper.connection import CLOSES_EVERYTHING
+from zkdash.zookeeper.connection import CLOSES_EVERYTHING_REASON
 from zkdash.zookeeper.service import temporary_container
 from zkdash.zookeeper.states import Signal, Unreachable
 
@@ -135,7 +135,7 @@ async def test_servers_are_not_down_if_zkdash_uses_the_last_allowed_connection(
 async def test_slow_relay_hides_no_server(zookeeper: ZooKeeperServer, proxy: Callable[..., Proxy]) -> None:
     relay = proxy(zookeeper.address)
     async with watched(seen_at(relay.port)) as probing:
-        relay.delay(0.6 * probing.service._by_cluster["c"]._deadline_s)  # in each direction
+        relay.delay(0.6 * probing.service._prober_by_cluster["c"]._round_timeout_s)  # in each direction
         await probing.verdict(lambda verdict: verdict.health is Health.HEALTHY and verdict.standalone)
         seen = len(probing.samples)
         await until(lambda: sum(sample.ok for sample in probing.samples[seen:]) > 3)
@@ -174,8 +174,8 @@ async def slow_relay(target: str) -> AsyncIterator[int]:
 
 async def test_a_server_behind_a_relay_that_delays_connections_is_counted_once(own_server: ZooKeeperServer) -> None:
     async with slow_relay(own_server.address) as port, watched(seen_at(own_server.client_port, port)) as probing:
-        prober = probing.service._by_cluster["c"]
-        await until(lambda: len(prober._servers._last_knowledge.identities.server_at) == 2, patience_s())
+        prober = probing.service._prober_by_cluster["c"]
+        await until(lambda: len(prober._server_search._last_knowledge.identities.server_by_endpoint) == 2, patience_s())
         await probing.verdict(lambda verdict: verdict.health is Health.HEALTHY)
         assert {verdict.serving for verdict in probing.verdicts} <= {0, 1}
         assert [server.name for server in probing.view().servers] == [own_server.address]
@@ -184,7 +184,11 @@ async def test_a_server_behind_a_relay_that_delays_connections_is_counted_once(o
 async def test_a_server_with_too_many_connections_says_which_setting_to_raise(
     quiet_ensemble: Ensemble, connections: contextlib.ExitStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for timeout in ("connection.MIN_ATTEMPT_S", "connection.MAX_ATTEMPT_S", "handshake.ADVICE_S"):
+    for timeout in (
+        "connection.MIN_ATTEMPT_TIMEOUT_S",
+        "connection.MAX_ATTEMPT_TIMEOUT_S",
+        "handshake.DIAGNOSIS_TIMEOUT_S",
+    ):
         monkeypatch.setattr(f"zkdash.zookeeper.{timeout}", patience_s())  # the server may pause
     signals: list[Signal] = []
     server = quiet_ensemble.servers[0]
@@ -192,8 +196,8 @@ async def test_a_server_with_too_many_connections_says_which_setting_to_raise(
         await asyncio.to_thread(connections.enter_context, kazoo_client(server.address))
     async with reading(server.address, signals=signals, connected=False):
         await until(lambda: signals)
-    assert signals[0] == Unreachable(f"{server.address}: {CLOSES_EVERYTHING}")
-    assert "raise maxClientCnxns" in CLOSES_EVERYTHING
+    assert signals[0] == Unreachable(f"{server.address}: {CLOSES_EVERYTHING_REASON}")
+    assert "raise maxClientCnxns" in CLOSES_EVERYTHING_REASON
 
 
 class Page(BaseHTTPRequestHandler):

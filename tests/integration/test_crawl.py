@@ -22,8 +22,8 @@ from tests.support.txnlog import written_since
 from tests.support.until import until
 from tests.support.zookeeper import ZooKeeperServer
 from zkdash.zookeeper import ReplyTooLarge
-from zkdash.zookeeper.crawl import MAX_PIPELINED_REQUESTS, Batch, CrawlStopped, crawl, crawl_client
-from zkdash.zookeeper.features import NONE
+from zkdash.zookeeper.crawl import MAX_PIPELINED_REQUESTS, Batch, CrawlStopped, crawl, crawl_with_client
+from zkdash.zookeeper.features import NO_FEATURES
 from zkdash.zookeeper.frontier import Frontier
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
 from zkdash.zookeeper.states import Connected, Signal
@@ -36,13 +36,15 @@ DATA = pytest.mark.parametrize("data", [False, True], ids=["names", "data"])
 async def reading_by(way: str, hosts: str, **options: object):
     async with reading(hosts, **options) as client:
         if way == "without MultiRead":
-            client.features.refused()
-            assert await client.features.get() == NONE
+            client.features.note_unimplemented()
+            assert await client.features.get() == NO_FEATURES
         yield client
 
 
 async def everything(client: ReadOnlyClient, root: str, **options: object) -> list[Batch]:
-    return [batch async for batch in crawl_client(client, root, "/", **{"rate_limit": None, "data": False} | options)]
+    return [
+        batch async for batch in crawl_with_client(client, root, "/", **{"rate_limit": None, "data": False} | options)
+    ]
 
 
 def paths_of(batches: list[Batch]) -> list[str]:
@@ -137,7 +139,7 @@ async def test_znodes_deleted_during_a_crawl_are_counted(tree: Tree, way: str, d
     async with reading_by(way, tree.server.address) as client:
         seen: list[str] = []
         there = True
-        async with contextlib.aclosing(crawl_client(client, tree.root, "/", data=data)) as batches:
+        async with contextlib.aclosing(crawl_with_client(client, tree.root, "/", data=data)) as batches:
             async for batch in batches:
                 if there and len(seen) > 1:
                     there = False
@@ -171,10 +173,10 @@ async def test_list_of_children_longer_than_jute_maxbuffer_is_read(tree: Tree) -
             transaction.create(f"{tree.root}/{name}{number}", b"")
         transaction.commit()
     async with reading(tree.server.address) as client:
-        signals = client._connection.serial
+        signals = client._connection.connection_number
         assert len(await client.get_children_async(tree.root)) == 6000
         assert len(paths_of(await everything(client, tree.root, data=True))) == 6001
-        assert client._connection.serial == signals
+        assert client._connection.connection_number == signals
 
 
 @BY
@@ -207,7 +209,7 @@ async def test_interrupted_crawls_report_progress_and_resume(own_server: ZooKeep
         made = grow(Tree(own_server, writer, "/t"), 20, 100)
     async with reading(own_server.address) as of_names, reading(own_server.address) as of_data:
         crawls = {
-            client: crawl_client(client, "/t", "/", data=client is of_data, rate_limit=None)
+            client: crawl_with_client(client, "/t", "/", data=client is of_data, rate_limit=None)
             for client in (of_names, of_data)
         }
         seen: dict[ReadOnlyClient, list[str]] = {of_names: [], of_data: []}
@@ -265,7 +267,7 @@ async def test_crawl_that_was_cancelled_while_it_waited_for_its_rate_limit_misse
         with monkeypatch.context() as slow:
             slow.setattr(client.crawls, "pace", wait)
             crawling = asyncio.ensure_future(
-                read_on(crawl_client(client, tree.root, "/", data=False, resume=rest), seen)
+                read_on(crawl_with_client(client, tree.root, "/", data=False, resume=rest), seen)
             )
             await waits.wait()
             crawling.cancel()
@@ -277,7 +279,7 @@ async def test_crawl_that_was_cancelled_while_it_waited_for_its_rate_limit_misse
 async def test_crawls_of_one_cluster_run_one_after_the_other(tree_of_file: Tree, forest: set[str]) -> None:
     tree = tree_of_file
     async with reading(tree.server.address) as client:
-        first = crawl_client(client, tree.root, "/", data=False)
+        first = crawl_with_client(client, tree.root, "/", data=False)
         await anext(first)
         second = asyncio.ensure_future(everything(client, tree.root))
         assert await client.get_children_async(tree.root), "others are not kept waiting"
@@ -297,7 +299,7 @@ async def test_no_more_than_one_batch_is_read_ahead(tree_of_file: Tree) -> None:
     tree = tree_of_file
     async with reading(tree.server.address) as client:
         modern = (await client.features.get()).multi_read
-        async for _ in crawl_client(client, tree.root, "/", data=True, rate_limit=None):
+        async for _ in crawl_with_client(client, tree.root, "/", data=True, rate_limit=None):
             assert len(client._pending) <= (1 if modern else MAX_PIPELINED_REQUESTS)
             await client.get_children_async("/")
             assert len(client._pending) == 0, "who does not ask for more gets no more"
@@ -315,7 +317,7 @@ async def test_memory_does_not_grow_with_the_tree(tree: Tree) -> None:
     async with reading(tree.server.address) as client:
         tracemalloc.start()
         try:
-            async with contextlib.aclosing(crawl_client(client, tree.root, "/", data=False)) as batches:
+            async with contextlib.aclosing(crawl_with_client(client, tree.root, "/", data=False)) as batches:
                 async for _ in batches:
                     pass
             assert tracemalloc.get_traced_memory()[1] < 2_000_000

@@ -16,7 +16,7 @@ from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.bulk_reads import BulkReads
-from zkdash.zookeeper.features import NONE, Features
+from zkdash.zookeeper.features import NO_FEATURES, Features
 from zkdash.zookeeper.protocol import (
     AddWatch,
     GetAllChildrenNumber,
@@ -80,7 +80,7 @@ async def test_bulk_reads_are_the_same_without_multiread(tree: Tree) -> None:
                     await read(("/a", "/a/ä", "/none", secret)) for read in (reads.data, reads.children, reads.acls)
                 ]
                 results.append([[type(one) if isinstance(one, Exception) else one for one in each] for each in answers])
-                container.ZooKeeper.Client.features.refused()
+                container.ZooKeeper.Client.features.note_unimplemented()
             assert results[0] == results[1]
             assert [value for value, _ in results[0][0][:2]] == [b"value", None]
             assert results[0][1][:3] == [["ä"], [], NoNodeError]
@@ -117,11 +117,11 @@ async def test_a_thousand_znodes_in_one_request(tree: Tree) -> None:
 async def test_paths_that_exceed_jute_maxbuffer_together_are_read_in_several_requests(tree: Tree) -> None:
     config = ClusterConfig("c", (("127.0.0.1", tree.server.client_port),), path=tree.root)
     async with temporary_container(config, patience_s()) as container:
-        session = container.connection.serial
+        session = container.connection.connection_number
         answers = await BulkReads(container).data(["/", *(f"/{'x' * 3000}{number}" for number in range(600))])
         assert [type(one) for one in answers[1:]] == [NoNodeError] * 600
         assert not isinstance(answers[0], Exception)
-        assert container.connection.serial == session, "the server hangs up on requests of more than 1 MiB"
+        assert container.connection.connection_number == session, "the server hangs up on requests of more than 1 MiB"
 
 
 @pytest.mark.usefixtures("modern")
@@ -163,8 +163,8 @@ async def test_refused_feature_is_not_tried_again(zookeeper: ZooKeeperServer) ->
     signals: list[Signal] = []
     async with reading(zookeeper.address, signals=signals) as client:
         before = await client.features.get()
-        client.features.refused()
-        assert await client.features.get() == NONE
+        client.features.note_unimplemented()
+        assert await client.features.get() == NO_FEATURES
         if not before.multi_read:
             with pytest.raises(UnimplementedError):
                 await client.ask(MultiRead([]))
@@ -177,7 +177,7 @@ async def test_new_server_at_the_same_address_is_probed_again(own_server: ZooKee
         first = await client.features.get()
         own_server.kill()
         await until(lambda: not client.connected)
-        assert await client.features.get() == NONE
+        assert await client.features.get() == NO_FEATURES
         own_server.start()
         await until(lambda: client.connected, 10)
         assert await client.features.get() == first

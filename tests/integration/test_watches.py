@@ -149,7 +149,7 @@ async def test_ten_viewers_of_one_znode_share_one_watch(tree: Tree, client: Read
         await anext(viewers[0])
     if persistent:
         await until(lambda: watches_on(tree) == 0)
-    assert not client.watches._listeners
+    assert not client.watches._subscriptions_by_path
 
 
 @pytest.mark.main_way
@@ -183,7 +183,7 @@ async def test_slow_subscriber_is_notified_of_a_gap(tree: Tree, client: ReadOnly
         await watching(slow)
         await watching(quick)
         for _ in range(MAX_QUEUED_CHANGES):
-            slow.offer(ZnodeChange(ChangeKind.CHANGED, path))
+            slow.queue_change(ZnodeChange(ChangeKind.CHANGED, path))
         await do(tree.client.set, path, b"1")
         await expect(quick, (ChangeKind.CHANGED, path))
         await expect(slow, (ChangeKind.GAP, path))

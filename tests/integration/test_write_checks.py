@@ -26,7 +26,12 @@ from zkdash.zookeeper import write_checks
 from zkdash.zookeeper.handshake import ConnectFailed
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
 from zkdash.zookeeper.states import CheckStatus, WriteStatus
-from zkdash.zookeeper.write_checks import NO_TRANSACTION, TIMEOUTS_UNTIL_STUCK, WriteChecks, _ask_in_turn
+from zkdash.zookeeper.write_checks import (
+    NO_TRANSACTION_REASON,
+    TIMEOUTS_UNTIL_STUCK,
+    WriteChecks,
+    _ask_servers_until_answered,
+)
 
 pytestmark = pytest.mark.zookeeper
 
@@ -61,9 +66,9 @@ class Checked:
         self.client = client
         self.statuses: list[WriteStatus] = []
         self.checks = WriteChecks(
-            client, sync_every_s=sync_every_s, commit_every_s=commit_every_s, changed=self.statuses.append
+            client, sync_every_s=sync_every_s, commit_every_s=commit_every_s, on_status_changed=self.statuses.append
         )
-        self.checks.connected(True)
+        self.checks.set_connected(True)
 
     @property
     def now(self) -> WriteStatus:
@@ -225,7 +230,7 @@ async def test_local_sessions_prove_no_commit(tmp_path_factory: pytest.TempPathF
     alone.servers[0].dynamic = True  # so that it's a quorum of one
     with alone:
         async with checked(alone.hosts) as one:
-            await until(lambda: one.now.sync.answered and one.now.commits.reason == NO_TRANSACTION, 20)
+            await until(lambda: one.now.sync.answered and one.now.commits.reason == NO_TRANSACTION_REASON, 20)
             assert one.now.commits.answered is None
 
 
@@ -253,7 +258,7 @@ async def test_writes_stay_stuck_when_a_server_hangs_up_instead_of_answering(mon
         return ""
 
     session: Any = SimpleNamespace(reached=True, note_silence=lambda: None, find_frozen=find_frozen)
-    asking = _ask_in_turn(CheckStatus(answered=True), session, request, lambda: None, (0.02,))
+    asking = _ask_servers_until_answered(CheckStatus(answered=True), session, request, lambda: None, (0.02,))
     assert [status.answered async for status in asking] == [False, False]
 
 
@@ -272,7 +277,7 @@ async def test_silence_during_an_election_proves_nothing_once_a_request_is_answe
         return ""
 
     session: Any = SimpleNamespace(reached=True, note_silence=lambda: None, find_frozen=find_frozen, silent=set())
-    asking = _ask_in_turn(CheckStatus(answered=True), session, request, lambda: None, (0.02, 0.02, 30.0))
+    asking = _ask_servers_until_answered(CheckStatus(answered=True), session, request, lambda: None, (0.02, 0.02, 30.0))
     assert [status.answered async for status in asking] == [True]
 
 
@@ -286,7 +291,7 @@ async def test_time_before_the_connection_is_accepted_does_not_count_as_silence(
         return 1.0
 
     session: Any = SimpleNamespace(reached=False, silent=set())
-    asking = _ask_in_turn(CheckStatus(), session, request, lambda: None, (0.02,))
+    asking = _ask_servers_until_answered(CheckStatus(), session, request, lambda: None, (0.02,))
     assert [status.answered async for status in asking] == [True]
 
 

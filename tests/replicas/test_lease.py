@@ -232,8 +232,8 @@ async def test_trouble_of_the_recording_replica_is_known_to_the_others(make: Cal
     await first.start()
     await second.start()
     first.recording_trouble = "the disk is full"
-    await until(lambda: second.replicas.trouble == "first: the disk is full")
-    assert first.replicas.trouble == ""  # its own pages say so anyway
+    await until(lambda: second.replicas.active_replica_error == "first: the disk is full")
+    assert first.replicas.active_replica_error == ""  # its own pages say so anyway
 
 
 async def test_replica_keeps_a_lease_that_it_has_taken_without_an_answer(
@@ -332,7 +332,7 @@ async def test_the_log_keeps_its_time_when_a_replica_with_another_clock_takes_ov
     monkeypatch.setattr(service, "now_ms", lambda: now_ms() + HOUR_MS)
     await second.start()
     assert abs(second.replicas.now() - now_ms()) <= now_ms() - began  # clocks are compared during the starts
-    assert abs(second.replicas.ahead_ms + HOUR_MS) <= now_ms() - began
+    assert abs(second.replicas.clock_offset_ms + HOUR_MS) <= now_ms() - began
 
 
 def test_configuration_fingerprint_excludes_options_of_single_replicas() -> None:

@@ -53,7 +53,7 @@ class Dash:
 @pytest.fixture
 async def pair(postgresql: PostgreSQL, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[Dash, Dash]]:
     """The recording replica and another one."""
-    # After a timeout, a relay would wait for POLL_S.
+    # After a timeout, a relay would wait for POLL_INTERVAL_S.
     monkeypatch.setattr("zkdash.store.notices._TIMEOUT_S", patience_s())
     url = postgresql.new_database()
     first, other = Dash(), Dash()
@@ -68,11 +68,11 @@ async def test_changes_reach_other_replicas_immediately(
     pair: tuple[Dash, Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first, other = pair
-    await until(lambda: first.relay._wake.resting and other.relay._wake.resting)
-    monkeypatch.setattr(relay, "POLL_S", 3600.0)  # so that only a notification can wake it
-    first.relay._wake.wake()
-    other.relay._wake.wake()
-    await until(lambda: all(dash.relay._channel._connection and dash.relay._wake.resting for dash in pair))
+    await until(lambda: first.relay._wakeup.resting and other.relay._wakeup.resting)
+    monkeypatch.setattr(relay, "POLL_INTERVAL_S", 3600.0)  # so that only a notification can wake it
+    first.relay._wakeup.wake()
+    other.relay._wakeup.wake()
+    await until(lambda: all(dash.relay._channel._connection and dash.relay._wakeup.resting for dash in pair))
     first.bus.observe(lost("a"))
     await until(lambda: other.bus.heard["Event.recorded!"] == first.bus.heard["Event.recorded!"] != [])
     await until(lambda: other.alerts.current("a").groups and other.bus.heard["Incident.changed!"])
@@ -95,7 +95,7 @@ async def test_acknowledgements_and_silences_are_read_again_after_listening_was_
     pair: tuple[Dash, Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first, other = pair
-    monkeypatch.setattr(relay, "POLL_S", 0.1)
+    monkeypatch.setattr(relay, "POLL_INTERVAL_S", 0.1)
     first.bus.observe(lost("a"))
     await until(lambda: first.alerts.current("a").groups and other.alerts.current("a").groups)
     await other.relay.stop()
@@ -109,7 +109,7 @@ async def test_events_are_published_once_even_if_a_notice_was_missed(
     pair: tuple[Dash, Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first, other = pair
-    monkeypatch.setattr(relay, "POLL_S", 0.1)
+    monkeypatch.setattr(relay, "POLL_INTERVAL_S", 0.1)
     with away(other.store):
         first.bus.observe(lost("a"))
         await until(lambda: len(first.bus.heard["Event.recorded!"]) == 1)

@@ -10,8 +10,8 @@ from zkdash.replicas.lease import (
     LEASE_S,
     LEASE_TRUST_S,
     SignsOfLife,
-    choose_ahead_ms,
-    slew_ahead_ms,
+    choose_clock_offset_ms,
+    slew_clock_offset_ms,
     update_signs_of_life,
 )
 
@@ -57,11 +57,11 @@ def test_lease_never_expires_while_its_holder_trusts_it() -> None:
 
 
 def test_clocks_are_compared_twice() -> None:
-    assert choose_ahead_ms(0, -30_000, -30_010) == -30_010
-    assert choose_ahead_ms(0, 60_000, 0) == 0  # PostgreSQL's clock was set between two reports
-    assert choose_ahead_ms(0, 60_000, 5) == 0
-    assert choose_ahead_ms(0, 120, 130) == 0
+    assert choose_clock_offset_ms(0, -30_000, -30_010) == -30_010
+    assert choose_clock_offset_ms(0, 60_000, 0) == 0  # PostgreSQL's clock was set between two reports
+    assert choose_clock_offset_ms(0, 60_000, 5) == 0
+    assert choose_clock_offset_ms(0, 120, 130) == 0
 
 
 def test_the_time_of_the_log_approaches_the_clock_of_the_recording_replica() -> None:
-    assert [slew_ahead_ms(one) for one in (30_000, -30_000, 7, 0)] == [29_980, -29_980, 0, 0]
+    assert [slew_clock_offset_ms(one) for one in (30_000, -30_000, 7, 0)] == [29_980, -29_980, 0, 0]

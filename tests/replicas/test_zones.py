@@ -14,7 +14,7 @@ from tests.support.observations import T0, connected, lost
 from tests.support.receiver import receiver
 from zkdash.config.alerts import AlertingConfig
 from zkdash.replicas.rule_service import ZoneRules
-from zkdash.replicas.zones import UNKNOWN, ZoneStates, group_zones_by_state
+from zkdash.replicas.zones import UNKNOWN_STATE, ZoneStates, group_zones_by_state
 from zkdash.rules.engine import RuleLog
 from zkdash.store import Store
 from zkdash.store.incidents import IncidentFilter
@@ -23,7 +23,7 @@ from zkdash.zookeeper.states import Cause, Observation, Severity, State
 
 def test_best_state_in_a_zone_counts() -> None:
     seen = [("a", State.LOST), ("a", State.CONNECTED), ("b", State.LOST), ("b", State.SUSPENDED), ("c", State.LOST)]
-    states = group_zones_by_state([*seen, ("d", UNKNOWN), ("e", State.LOST)])
+    states = group_zones_by_state([*seen, ("d", UNKNOWN_STATE), ("e", State.LOST)])
     assert states == ZoneStates(connected=("a",), suspended=("b",), lost=("c", "e"), unknown=("d",))
     assert states.differ
     assert str(states) == "lost from c and e, connected from a"
@@ -73,7 +73,7 @@ async def test_the_rule_fires_while_zones_disagree_and_resolves_once_every_zone_
     zones["prod"] = ZoneStates(connected=a + b)
     rules._on_tick("")
     assert recorded[1].cause is Cause.RESOLVED
-    assert rules._rules.states_by_cluster == {"prod": {}}
+    assert rules._rule_tracker.states_by_cluster == {"prod": {}}
 
 
 async def test_a_lost_cluster_is_notified_once_enough_zones_have_lost_it(store: Store) -> None:

@@ -21,7 +21,7 @@ from tests.support.until import block_until
 from tests.support.zkdash_process import ZkDashProcess
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.common.clock import now_ms
-from zkdash.timeline.takeover import LATE_MS
+from zkdash.timeline.takeover import MAX_OBSERVATION_DELAY_MS
 
 SEED, OUTAGES = int(os.environ.get("SEED", "7")), int(os.environ.get("OUTAGES", "3"))
 """`make test-all` has more outages."""
@@ -305,8 +305,8 @@ def test_an_outage_that_postgresql_has_lost_is_recorded_again(
 
 def wait_until_recorded(postgresql: PostgreSQL, pair: Pair) -> None:
     """Wait until a replica that takes over needn't add what it has seen so far to the log."""
-    covered_at = now_ms() + LATE_MS
-    time.sleep(LATE_MS / 1000)  # it can't be earlier, and each query starts two processes
+    covered_at = now_ms() + MAX_OBSERVATION_DELAY_MS
+    time.sleep(MAX_OBSERVATION_DELAY_MS / 1000)  # it can't be earlier, and each query starts two processes
     query = "SELECT max(alive_at) FROM runs"
     block_until(lambda: int(postgresql.psql(query, pair.database)) > covered_at, "a sign of life in the log")
 

@@ -96,7 +96,7 @@ async def test_session_continues_on_an_unconfigured_member(members: Ensemble) ->
 
         def is_back() -> bool:
             if container.is_connected() and container.status.server in others:
-                container.connection.distrust("the test ends this connection")
+                container.connection.drop_after_invalid_reply("the test ends this connection")
             return container.is_connected() and container.status.server == configured.address
 
         await until(is_back, patience_s())  # because the configured server is tried first

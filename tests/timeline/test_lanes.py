@@ -80,7 +80,7 @@ def test_later_record_wins_after_clock_was_set_back() -> None:
 
 
 def test_run_with_an_end_in_the_future_ends_now() -> None:
-    assert ProcessRun(1, 0, 500, stopped_at=500).until(100) == 100
+    assert ProcessRun(1, 0, 500, stopped_at=500).end_as_of(100) == 100
 
 
 TIMES = st.integers(-50, 200)
@@ -119,7 +119,7 @@ def test_lane_covers_its_range_and_shows_unwatched_time_as_unknown(
         assert part.state == source.state
         assert source.cause is not Cause.STOPPED
         assert run.started_at <= part.start
-        assert part.end <= run.until(now)
+        assert part.end <= run.end_as_of(now)
 
 
 @pytest.mark.slow

@@ -40,7 +40,7 @@ async def test_last_known_address_is_used_while_the_name_service_fails(
     assert [one.ip for one in await resolve("fails.test", 2181, patience_s())] == ["10.0.0.1"]
     name_service(fail)
     (known,) = await resolve("fails.test", 3181, patience_s())
-    assert (known.ip, known.port, known.outdated) == ("10.0.0.1", 3181, "host name not found")
+    assert (known.ip, known.port, known.lookup_error) == ("10.0.0.1", 3181, "host name not found")
     with pytest.raises(OSError, match="host name not found"):
         await resolve("never-known.test", 2181, patience_s())
 

@@ -142,7 +142,7 @@ version=100000000
 """
     assert parse_dynamic_config(value) == (
         Member("zk1.example", 2181, 1),
-        Member("zk2.example", 2182, 2, observer=True),
+        Member("zk2.example", 2182, 2, is_observer=True),
         Member("10.1.0.3", 2183, 3),
         Member("2001:db8::44", 2184, 4),
         Member("zk5a", 2185, 5, other_hosts=("zk5b",)),

@@ -209,8 +209,8 @@ async def test_faulty_server_delays_the_answer_until_the_deadline_only(
 async def test_http_responses_of_100_mb_are_rejected() -> None:
     async with scripted_server(http_flood) as admin, scripted_server(word(REFUSED_WORD)) as server:
         said = refusal_of(await ask(target(server.port, admin.port), Command.DUMP))
-        assert f"more than {commands.MAX_BYTES >> 20} MiB" in said.reason
-    assert four_letter.MAX_BYTES == 32 << 20
+        assert f"more than {commands.MAX_ANSWER_BYTES >> 20} MiB" in said.reason
+    assert four_letter.MAX_ANSWER_BYTES == 32 << 20
 
 
 def test_settings_are_merged_with_the_words_of_the_list_in_one() -> None:

@@ -112,7 +112,7 @@ async def test_only_the_first_session_is_replaced_if_the_servers_limits_hide_who
         assert timeouts[1:] == [granted]
         check = CheckSession(client, 20.0)
         for _ in range(3):
-            await check.close()
+            await check.measure_close_ms()
         assert timeouts[3:] == [granted] * 3
 
 
@@ -214,7 +214,7 @@ async def test_another_protocol_is_named(first: bytes, protocol_name: str, diagn
 async def test_no_other_reason_is_given_while_a_server_is_slow_to_show_that_it_expects_tls(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(handshake, "ADVICE_S", 0.2)
+    monkeypatch.setattr(handshake, "DIAGNOSIS_TIMEOUT_S", 0.2)
     monkeypatch.setattr(connection, "NO_EXPLANATION_TTL_S", 0.0)
     monkeypatch.setattr(connection, "EXPLANATION_TTL_S", 3600.0)
     handshakes = 0
@@ -230,13 +230,13 @@ async def test_no_other_reason_is_given_while_a_server_is_slow_to_show_that_it_e
 
     async with scripted_server(talk) as server, watching(server.port) as (_, signals):
         await until(lambda: any(handshake.EXPECTS_TLS in str(one) for one in signals))
-    assert not any(connection.CLOSES_EVERYTHING in str(one) for one in signals)
+    assert not any(connection.CLOSES_EVERYTHING_REASON in str(one) for one in signals)
 
 
 async def test_a_relay_that_speaks_tls_but_whose_server_is_down_is_recognised(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connection, "MIN_ATTEMPT_S", patience_s())  # time for its answer to srvr
+    monkeypatch.setattr(connection, "MIN_ATTEMPT_TIMEOUT_S", patience_s())  # time for its answer to srvr
     certificate, key = self_signed(tmp_path)
 
     async def hang_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -250,12 +250,12 @@ async def test_a_relay_that_speaks_tls_but_whose_server_is_down_is_recognised(
         watching(port, tls=tls) as (_, signals),
     ):
         await until(seen(signals, Unreachable))
-        assert signals[0] == Unreachable(f"127.0.0.1:{port}: {connection.CLOSES_EVERYTHING}")
+        assert signals[0] == Unreachable(f"127.0.0.1:{port}: {connection.CLOSES_EVERYTHING_REASON}")
 
 
 @pytest.mark.slow
 async def test_an_http_server_that_waits_for_the_end_of_a_line_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(handshake, "ADVICE_S", patience_s())
+    monkeypatch.setattr(handshake, "DIAGNOSIS_TIMEOUT_S", patience_s())
     with ThreadingHTTPServer(("127.0.0.1", 0), BaseHTTPRequestHandler) as server:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
@@ -407,7 +407,7 @@ async def test_new_session_is_requested_if_servers_keep_rejecting_the_old_one() 
     async with scripted_server(stay_briefly, wiped) as server, watching(server.port) as (client, signals):
         await until(seen(signals, Unreachable))
         assert set(wanted) == {1}
-        client.connection.session_overdue = True
+        client.connection.is_session_overdue = True
         await until(lambda: Connected(2, f"127.0.0.1:{server.port}") in signals)
         assert wanted[-1] == 0
 
@@ -555,9 +555,9 @@ async def test_the_address_of_a_connection_that_has_just_ended_is_unknown() -> N
         await until(seen(signals, Connected))
         frames = client._connection._frames
         assert frames is not None
-        assert frames.peer() == ("127.0.0.1", server.port)
+        assert frames.get_peer_endpoint() == ("127.0.0.1", server.port)
         frames.connection_lost(None)
-        assert frames.peer() is None
+        assert frames.get_peer_endpoint() is None
         client.connection.avoid(frozenset({("127.0.0.1", server.port)}))  # before the connection has noticed
 
 

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from tests.support.deadlines import patience_s
-from zkdash.zookeeper.connection import LATE_TIMER_S, Heartbeat
+from zkdash.zookeeper.connection import MAX_TIMER_DELAY_S, Heartbeat
 
 
 @pytest.mark.realtime
@@ -19,7 +19,7 @@ async def test_ping_is_sent_within_a_third_of_the_timeout_and_silence_is_reporte
 
     def ping() -> None:
         pings.append(time.monotonic())
-        beat.sent()
+        beat.note_request_sent()
 
     beat = Heartbeat(ping, reported.set_result)
     began = time.monotonic()
@@ -40,12 +40,12 @@ async def test_data_that_waited_while_zkdash_was_paused_does_not_end_the_silence
     beat = Heartbeat(lambda: None, lambda _: None)
     beat.start(0.3)
     try:
-        beat.heard()
+        beat.note_data_received()
         assert beat.silence_s() < 0.3
         time.sleep(0.7)  # noqa: ASYNC251 - the process is paused
         if timer_is_first:
-            beat._beat()
-        beat.heard()
+            beat._ping_or_report_silence()
+        beat.note_data_received()
         assert beat.silence_s() >= 0.7
     finally:
         beat.stop()
@@ -53,11 +53,11 @@ async def test_data_that_waited_while_zkdash_was_paused_does_not_end_the_silence
 
 async def test_reply_that_the_session_has_expired_does_not_end_the_silence() -> None:
     """It comes through a new connection, a while after zkdash was paused."""
-    beat = Heartbeat(lambda: beat.sent(), lambda _: None)
+    beat = Heartbeat(lambda: beat.note_request_sent(), lambda _: None)
     beat.start(1.2)
     time.sleep(1.3)  # noqa: ASYNC251 - the process is paused
     await asyncio.sleep(0.01)
     beat.stop()
-    await asyncio.sleep(LATE_TIMER_S + 0.01)
-    beat.heard()
+    await asyncio.sleep(MAX_TIMER_DELAY_S + 0.01)
+    beat.note_data_received()
     assert beat.silence_s() >= 1.2

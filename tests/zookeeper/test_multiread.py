@@ -19,11 +19,11 @@ from tests.support.until import until
 from zkdash.zookeeper import InvalidReply, ReplyTooLarge
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.frames import MAX_FRAMES_PER_TURN, Frames
-from zkdash.zookeeper.frontier import CHILDREN, Frontier
+from zkdash.zookeeper.frontier import GET_CHILDREN, Frontier
 from zkdash.zookeeper.protocol import (
-    END,
-    HEADER,
     INT,
+    MULTI_END,
+    MULTI_HEADER,
     STAT,
     AddWatch,
     GetAllChildrenNumber,
@@ -43,35 +43,35 @@ def text(value: str) -> bytes:
 
 def data_result(value: bytes | None, stat: ZnodeStat = SOME_STAT) -> bytes:
     length = -1 if value is None else len(value)
-    return HEADER.pack(4, False, 0) + INT.pack(length) + (value or b"") + STAT.pack(*stat)
+    return MULTI_HEADER.pack(4, False, 0) + INT.pack(length) + (value or b"") + STAT.pack(*stat)
 
 
 def children_result(*names: str) -> bytes:
-    return HEADER.pack(8, False, 0) + INT.pack(len(names)) + b"".join(map(text, names))
+    return MULTI_HEADER.pack(8, False, 0) + INT.pack(len(names)) + b"".join(map(text, names))
 
 
 def error_result(code: int) -> bytes:
-    return HEADER.pack(-1, False, code) + INT.pack(code)
+    return MULTI_HEADER.pack(-1, False, code) + INT.pack(code)
 
 
 def test_multi_read_is_encoded_as_jute() -> None:
     request = MultiRead([GetData("/a", None), GetChildren("/é", None)])
     assert (request.type, request.serialize()) == (
         22,
-        b"\0\0\0\4\0\xff\xff\xff\xff\0\0\0\2/a\0" + b"\0\0\0\x08\0\xff\xff\xff\xff\0\0\0\3/\xc3\xa9\0" + END,
+        b"\0\0\0\4\0\xff\xff\xff\xff\0\0\0\2/a\0" + b"\0\0\0\x08\0\xff\xff\xff\xff\0\0\0\3/\xc3\xa9\0" + MULTI_END,
     )
 
 
 def test_each_operation_has_its_own_result_or_error() -> None:
     reply = data_result(b"x") + data_result(None) + children_result("b", "é") + error_result(-101) + error_result(-102)
-    value, nothing, names, gone, denied = MultiRead.deserialize(b"head" + reply + END, 4)
+    value, nothing, names, gone, denied = MultiRead.deserialize(b"head" + reply + MULTI_END, 4)
     assert (value, nothing, names) == ((b"x", SOME_STAT), (None, SOME_STAT), ["b", "é"])
     assert isinstance(gone, NoNodeError)
     assert isinstance(denied, NoAuthError)
 
 
 def test_unknown_error_code_raises_zookeeper_error() -> None:
-    (error,) = MultiRead.deserialize(error_result(-4711) + END, 0)
+    (error,) = MultiRead.deserialize(error_result(-4711) + MULTI_END, 0)
     assert isinstance(error, ZookeeperError)
     assert error.code == -4711
 
@@ -102,7 +102,7 @@ replies = st.lists(
         st.integers(-130, 5).map(error_result),
     ),
     max_size=6,
-).map(lambda parts: b"".join(parts) + END)
+).map(lambda parts: b"".join(parts) + MULTI_END)
 
 
 def bent(reply: bytes, at: int, byte: int, cut: int) -> bytes:
@@ -141,16 +141,19 @@ def test_hostile_reply_to_a_crawl_is_parsed_or_raises_invalid_reply(first: bytes
 
 
 def test_list_longer_than_its_reply_is_rejected() -> None:
-    for reply in (HEADER.pack(8, False, 0) + INT.pack(2**31 - 1), HEADER.pack(8, False, 0) + INT.pack(1) + INT.pack(9)):
+    for reply in (
+        MULTI_HEADER.pack(8, False, 0) + INT.pack(2**31 - 1),
+        MULTI_HEADER.pack(8, False, 0) + INT.pack(1) + INT.pack(9),
+    ):
         with pytest.raises(InvalidReply):
-            MultiRead.deserialize(reply + END, 0)
+            MultiRead.deserialize(reply + MULTI_END, 0)
 
 
 @pytest.mark.parametrize("name", [b"a/b", b"a\0b", b"\xff", b""])
 def test_impossible_name_ends_a_crawl(name: bytes) -> None:
     frontier = Frontier("/", "/", data=False)
-    reply = HEADER.pack(CHILDREN, False, 0) + INT.pack(1) + INT.pack(len(name)) + name + END
-    leaf = HEADER.pack(CHILDREN, False, 0) + INT.pack(0) + END
+    reply = MULTI_HEADER.pack(GET_CHILDREN, False, 0) + INT.pack(1) + INT.pack(len(name)) + name + MULTI_END
+    leaf = MULTI_HEADER.pack(GET_CHILDREN, False, 0) + INT.pack(0) + MULTI_END
     with pytest.raises(InvalidReply):
         frontier.process_reply(frontier.take(), reply, 0) and frontier.process_reply(frontier.take(), leaf, 0)
 
@@ -164,7 +167,7 @@ def test_frames_are_the_same_however_the_bytes_arrive(sent: list[bytes], cuts: l
         frames = Frames(lambda: None)
         at, got = 0, []
         if served:
-            serving = asyncio.ensure_future(frames.serve(got.append, lambda head, length: None))
+            serving = asyncio.ensure_future(frames.deliver_until_closed(got.append, lambda head, length: None))
             await asyncio.sleep(0)
         for cut in cuts:
             frames.data_received(stream[at : at + cut])
@@ -186,7 +189,7 @@ async def test_short_frame_after_many_long_ones_is_not_delayed() -> None:
     reader = Frames(lambda: None)
     reader.data_received(b"".join(INT.pack(len(frame)) + frame for frame in frames))
     await until(lambda: not reader._is_continuation_scheduled)
-    assert list(reader._frames) == frames
+    assert list(reader._unread_frames) == frames
 
 
 async def answer_with(wire: Wire, payload: bytes) -> None:
@@ -198,12 +201,12 @@ async def answer_with(wire: Wire, payload: bytes) -> None:
 async def test_invalid_reply_only_closes_the_connection() -> None:
     async def lie(wire: Wire) -> None:
         await wire.welcome()
-        await answer_with(wire, HEADER.pack(8, False, 0) + INT.pack(-5) + b"?")
+        await answer_with(wire, MULTI_HEADER.pack(8, False, 0) + INT.pack(-5) + b"?")
         await wire.answer_pings()
 
     async def tell(wire: Wire) -> None:
         await wire.welcome()
-        await answer_with(wire, children_result("a") + END)
+        await answer_with(wire, children_result("a") + MULTI_END)
         await wire.answer_pings()
 
     signals: list[Signal] = []
@@ -224,7 +227,7 @@ async def test_oversized_reply_is_skipped_and_connection_stays_open(
     async def tell(wire: Wire) -> None:
         await wire.welcome()
         await answer_with(wire, bytes(200_000))
-        await answer_with(wire, children_result("a") + END)
+        await answer_with(wire, children_result("a") + MULTI_END)
         await wire.answer_pings()
 
     signals: list[Signal] = []

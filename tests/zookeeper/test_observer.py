@@ -16,7 +16,7 @@ from zkdash.demo import free_port
 from zkdash.zookeeper import InvalidReply, WriteRefused, observer
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.observer import (
-    OWN_IDS,
+    ZKDASH_SERVER_IDS,
     CannotListen,
     Packet,
     TransactionsMissed,
@@ -29,7 +29,7 @@ from zkdash.zookeeper.observer import (
     serialize_packet,
 )
 
-OWN = OWN_IDS[7]
+OWN = ZKDASH_SERVER_IDS[7]
 EPOCH = 5 << 32
 
 

@@ -50,7 +50,7 @@ async def test_stalled_reply_ends_the_request() -> None:
 
 @pytest.mark.slow
 async def test_long_reply_counts_as_arriving_until_it_stalls(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zkdash.zookeeper.frames.STALLED_S", 60.0)
+    monkeypatch.setattr("zkdash.zookeeper.frames.STALL_TIMEOUT_S", 60.0)
     go_on = asyncio.Event()
     names = [f"child-{number:07}" for number in range(200_000)]
     packed = b"".join(struct.pack("!i", len(name)) + name.encode() for name in names)
@@ -65,14 +65,14 @@ async def test_long_reply_counts_as_arriving_until_it_stalls(monkeypatch: pytest
         await wire.answer_pings()
 
     async with scripted_server(talk) as server, reading(f"127.0.0.1:{server.port}", session_timeout_s=20.0) as client:
-        assert not client.connection.arriving()
+        assert not client.connection.is_receiving_long_reply()
         asked = client.ask(protocol.build_get_children_request("/wide"))
-        await until(client.connection.arriving, what="a long reply is arriving")
-        monkeypatch.setattr("zkdash.zookeeper.frames.STALLED_S", 0.0)
-        assert not client.connection.arriving()
-        monkeypatch.setattr("zkdash.zookeeper.frames.STALLED_S", 60.0)
-        assert client.connection.arriving()
+        await until(client.connection.is_receiving_long_reply, what="a long reply is arriving")
+        monkeypatch.setattr("zkdash.zookeeper.frames.STALL_TIMEOUT_S", 0.0)
+        assert not client.connection.is_receiving_long_reply()
+        monkeypatch.setattr("zkdash.zookeeper.frames.STALL_TIMEOUT_S", 60.0)
+        assert client.connection.is_receiving_long_reply()
         go_on.set()
         frame, at = await asked
         assert protocol.read_children(frame, at)[0] == names
-        assert not client.connection.arriving()
+        assert not client.connection.is_receiving_long_reply()

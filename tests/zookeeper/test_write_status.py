@@ -32,7 +32,7 @@ def test_writes_are_stuck_since_the_first_request_without_an_answer() -> None:
 
 
 def test_lost_connection_proves_nothing_about_writes() -> None:
-    lost = NEW.confirmed(1000, 6.5).unanswered(2000).unknown("connection refused")
+    lost = NEW.confirmed(1000, 6.5).unanswered(2000).as_unknown("connection refused")
     assert (lost.answered, lost.unanswered_since, lost.reason) == (None, None, "connection refused")
     assert lost.confirmed_at == 1000
     assert lost.confirmed(9000, 1.0).reason == ""
@@ -45,7 +45,8 @@ def test_cluster_with_stuck_writes_is_not_healthy() -> None:
     assert (well.health, stuck.health) == (Health.HEALTHY, Health.NO_WRITES)
     assert stuck.sentence == f"nothing can be written; {well.sentence}"
     assert (
-        account_for_stuck_writes(well, WriteStatus(NEW.confirmed(NOW, 5.0), NEW.unknown("connection refused"))) == well
+        account_for_stuck_writes(well, WriteStatus(NEW.confirmed(NOW, 5.0), NEW.as_unknown("connection refused")))
+        == well
     )
 
 

@@ -6,12 +6,12 @@ import asyncio
 import enum
 import ipaddress
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import islice
-from operator import attrgetter, itemgetter
+from operator import itemgetter
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
@@ -34,16 +34,16 @@ if TYPE_CHECKING:
 Number = TypeVar("Number", int, float)
 NEAR_LIMIT = 0.85
 """An address is near its limit if it uses at least this share of maxClientCnxns."""
-KEEP_ALIVE = frozenset({"PING", "SESS"})
+KEEP_ALIVE_OPERATIONS = frozenset({"PING", "SESS"})
 """Requests that open a session or keep it open."""
 MAX_PATHS_PER_SESSION = 20
 """The maximum number of ephemeral znodes per session whose paths are used."""
 REQUEST_COUNTING_S = 1.0
 """How long requests are counted when somebody opens the list of clients, unless they have been counted lately."""
 REQUEST_COUNT_MAX_AGE_MS = 10_000
-Connection = tuple[str, str]
+ConnectionKey = tuple[str, str]
 """(server, "address:port" of the client)."""
-PacketCounts = tuple[int, Mapping[Connection, int]]
+PacketCounts = tuple[int, Mapping[ConnectionKey, int]]
 """The packets received from each connection so far, at a time (UTC ms)."""
 
 
@@ -60,16 +60,25 @@ async def fetch_clients(
         first_count = await asyncio.to_thread(count_received_packets, await ask_for_connections(members.targets))
         await asyncio.to_thread(counts.update_rates, container.name, first_count)
         await asyncio.sleep(REQUEST_COUNTING_S)
-    commands = (Command.CONS, Command.CONF, *((Command.WCHP,) if watches else ()))
-    ephemerals, (connections, limits, *watched) = await asyncio.gather(
+
+    commands = [Command.CONS, Command.CONF]
+    if watches:
+        commands.append(Command.WCHP)
+    dump_answers, other_answers = await asyncio.gather(
         holders.dump(container, members.targets),
         asyncio.gather(*(holders.everywhere(container, members, command) for command in commands)),
     )
-    answers = ServerAnswers(connections, ephemerals, limits, watched[0] if watched else None)
+    answers_by_command = dict(zip(commands, other_answers, strict=True))
+    answers = ServerAnswers(
+        connections=answers_by_command[Command.CONS],
+        ephemerals=dump_answers,
+        limits=answers_by_command[Command.CONF],
+        watches=answers_by_command.get(Command.WCHP),
+    )
 
     def combine() -> ConnectedClients:
-        by_connection = counts.update_rates(container.name, answers.count_received())
-        return build_client_list(answers, find_missing_answers(members, ()), container.config.path, by_connection)
+        request_rates = counts.update_rates(container.name, answers.count_received_packets())
+        return build_client_list(answers, find_missing_answers(members, ()), container.config.path, request_rates)
 
     return await asyncio.to_thread(combine)
 
@@ -81,13 +90,13 @@ async def ask_for_connections(targets: Iterable[CommandTarget]) -> Sequence[Comm
 
 def count_received_packets(answers: Sequence[CommandAnswer | CommandFailure]) -> PacketCounts:
     """Return how many packets each connection has sent, according to the servers' answers to `cons`."""
-    counts: dict[Connection, int] = {}
+    counts: dict[ConnectionKey, int] = {}
     for answer in _drop_failures(answers):
         counts |= {(answer.server, client): packets for client, packets in parse_received_counts(answer)}
     return max((answer.at for answer in _drop_failures(answers)), default=0), counts
 
 
-def compute_request_rates(before: PacketCounts, after: PacketCounts) -> dict[Connection, float]:
+def compute_request_rates(before: PacketCounts, after: PacketCounts) -> dict[ConnectionKey, float]:
     """Return the requests per second of each connection between two counts. New connections count from 0."""
     earlier_at, earlier_counts = before
     later_at, later_counts = after
@@ -162,12 +171,12 @@ class Client:
     def last_requests(self) -> tuple[str, ...]:
         """The type of each connection's last request, except requests that only open a session or keep it open."""
         operations = {session.connection.last_operation for session in self.sessions}
-        return tuple(sorted(operations - KEEP_ALIVE - {""}))
+        return tuple(sorted(operations - KEEP_ALIVE_OPERATIONS - {""}))
 
     @property
     def only_pings(self) -> bool:
         """Whether each connection's last request only opened its session or kept it open."""
-        return all(session.connection.last_operation in KEEP_ALIVE for session in self.sessions)
+        return all(session.connection.last_operation in KEEP_ALIVE_OPERATIONS for session in self.sessions)
 
     @property
     def near_limit(self) -> bool:
@@ -184,15 +193,15 @@ class ServerAnswers:
     watches: Sequence[CommandAnswer | CommandFailure] | None = None
 
     @cached_property
-    def listed(self) -> list[tuple[str, list[ClientConnection]]]:
+    def connections_by_server(self) -> list[tuple[str, list[ClientConnection]]]:
         """Each server with its connections. Parsing them is most of the work, so it's only done once."""
         return [(answer.server, parse_listed_connections(answer)) for answer in _drop_failures(self.connections)]
 
-    def count_received(self) -> PacketCounts:
+    def count_received_packets(self) -> PacketCounts:
         """Return how many packets each connection has sent."""
-        counts: dict[Connection, int] = {}
-        for server, listed in self.listed:
-            for connection in listed:
+        counts: dict[ConnectionKey, int] = {}
+        for server, connections in self.connections_by_server:
+            for connection in connections:
                 if connection.received is not None:
                     counts[server, connection.client] = connection.received
         return max((answer.at for answer in _drop_failures(self.connections)), default=0), counts
@@ -202,14 +211,15 @@ class ServerAnswers:
 class ConnectedClients(ServersReport):
     """The clients of a cluster, grouped by address.
 
-    `away` maps sessions without a listed connection to their number of ephemeral znodes. `server_paths` maps sessions
-    to all of their ephemeral znodes, including those outside `base`, the cluster's path, which must not be shown.
+    `away` maps sessions without a listed connection to their number of ephemeral znodes. `ephemeral_paths_by_session`
+    maps sessions to all of their ephemeral znodes, including those outside `chroot`, the cluster's path, which must not
+    be shown.
     """
 
     clients: tuple[Client, ...]
     limits: Mapping[str, int] = field(default_factory=dict)
-    server_paths: Mapping[int, Sequence[str]] = field(default_factory=dict, repr=False)
-    base: str = "/"
+    ephemeral_paths_by_session: Mapping[int, Sequence[str]] = field(default_factory=dict, repr=False)
+    chroot: str = "/"
     away: Mapping[int, int] = field(default_factory=dict)
     with_watches: bool = False
 
@@ -226,65 +236,71 @@ class ConnectedClients(ServersReport):
         """Return up to MAX_PATHS_PER_SESSION ephemeral znodes of each session, within the cluster's path."""
         paths: list[str] = []
         for session in sessions:
-            owned_paths = self.server_paths.get(session.connection.session, ())
-            inside = filter(None, (to_relative_path(path, self.base) for path in owned_paths))
-            paths += islice(inside, MAX_PATHS_PER_SESSION)
+            owned_paths = self.ephemeral_paths_by_session.get(session.connection.session, ())
+            relative_paths = filter(None, (to_relative_path(path, self.chroot) for path in owned_paths))
+            paths += islice(relative_paths, MAX_PATHS_PER_SESSION)
         return paths
 
 
 def build_client_list(
     answers: ServerAnswers,
-    unknown: Iterable[MissingAnswer],
-    base: str = "/",
-    rates: Mapping[Connection, float] = MappingProxyType({}),
+    unasked_servers: Iterable[MissingAnswer],
+    chroot: str = "/",
+    rates: Mapping[ConnectionKey, float] = MappingProxyType({}),
 ) -> ConnectedClients:
     """Combine the servers' answers into a list of clients.
 
-    `unknown` are servers that couldn't be queried, `base` is the cluster's path, and `rates` are requests per second.
+    `unasked_servers` are servers that couldn't be queried, `chroot` is the cluster's path, and `rates` are requests per
+    second.
     """
     connection_lists = _drop_failures(answers.connections)
     dumps = _drop_failures(answers.ephemerals)
     owned_paths = _group_ephemerals(dumps[0]) if dumps else {}
-    watched = [count_watches(answer) for answer in _drop_failures(answers.watches or ())]
-    watches = sum(watched, Counter[int]()) if watched else None
-    limits = {
-        answer.server: limit
-        for answer in _drop_failures(answers.limits)
-        if (limit := parse_connection_limit(answer)) is not None
-    }
+    watch_counts_per_server = [count_watches(answer) for answer in _drop_failures(answers.watches or ())]
+    watch_counts = sum(watch_counts_per_server, Counter[int]()) if watch_counts_per_server else None
+    limits = _parse_connection_limits(answers.limits)
 
     by_address: dict[str, list[ClientSession]] = defaultdict(list)
-    away = dict(owned_paths)
-    for server, listed in sorted(answers.listed, key=itemgetter(0)):
-        for connection in sorted(listed, key=lambda connection: connection.since or 0):
-            ephemerals = len(owned_paths.get(connection.session, ())) if dumps else None
-            watching = None if watches is None else watches[connection.session]
-            by_address[get_client_address(connection)].append(ClientSession(server, connection, ephemerals, watching))
-            away.pop(connection.session, None)
+    unconnected_owners = dict(owned_paths)
+    for server, connections in sorted(answers.connections_by_server, key=itemgetter(0)):
+        for connection in sorted(connections, key=lambda connection: connection.since or 0):
+            ephemeral_count = len(owned_paths.get(connection.session, ())) if dumps else None
+            watch_count = None if watch_counts is None else watch_counts[connection.session]
+            by_address[get_client_address(connection)].append(
+                ClientSession(server, connection, ephemeral_count, watch_count)
+            )
+            unconnected_owners.pop(connection.session, None)
 
     all_answers = [*answers.connections, *answers.ephemerals, *answers.limits, *(answers.watches or ())]
+    failures = [MissingAnswer.from_failure(answer) for answer in all_answers if isinstance(answer, CommandFailure)]
     return ConnectedClients(
         clients=tuple(
             _summarize_client(address, sessions, limits, rates) for address, sessions in sorted(by_address.items())
         ),
         heard=tuple(answer.server for answer in connection_lists),
-        gaps=(
-            *unknown,
-            *(MissingAnswer.from_failure(failure) for failure in all_answers if isinstance(failure, CommandFailure)),
-        ),
+        gaps=(*unasked_servers, *failures),
         limits=limits,
-        server_paths=owned_paths,
-        base=base,
-        away={session: len(paths) for session, paths in away.items()},
+        ephemeral_paths_by_session=owned_paths,
+        chroot=chroot,
+        away={session: len(paths) for session, paths in unconnected_owners.items()},
         one_port=any(answer.way is Transport.WORD for answer in connection_lists),
-        with_watches=watches is not None,
+        with_watches=watch_counts is not None,
         at=min((answer.at for answer in connection_lists), default=None),
     )
 
 
+def _parse_connection_limits(conf_answers: Iterable[CommandAnswer | CommandFailure]) -> dict[str, int]:
+    limit_by_server = {}
+    for answer in _drop_failures(conf_answers):
+        limit = parse_connection_limit(answer)
+        if limit is not None:
+            limit_by_server[answer.server] = limit
+    return limit_by_server
+
+
 def sort_clients(clients: Iterable[Client], order: ClientSort) -> list[Client]:
     """Sort the clients. Those without a value come last, and those with equal values are sorted by address."""
-    by_address = sorted(clients, key=lambda client: _address_key(client.address))
+    by_address = sorted(clients, key=lambda client: _address_sort_key(client.address))
     match order:
         case ClientSort.ADDRESS:
             return by_address
@@ -292,9 +308,24 @@ def sort_clients(clients: Iterable[Client], order: ClientSort) -> list[Client]:
             return sorted(by_address, key=lambda client: (client.tightest.share, len(client.sessions)), reverse=True)
         case ClientSort.OLDEST:
             return sorted(by_address, key=lambda client: (client.oldest is None, client.oldest or 0))
-    names = {ClientSort.BUSIEST: "rate", ClientSort.WAITING: "queued", ClientSort.LATENCY: "last_latency_ms"}
-    value_of = attrgetter(names.get(order, order.value))
-    return sorted(by_address, key=lambda client: -1 if value_of(client) is None else value_of(client), reverse=True)
+        case ClientSort.BUSIEST:
+            return _sort_highest_first(by_address, lambda client: client.rate)
+        case ClientSort.WAITING:
+            return _sort_highest_first(by_address, lambda client: client.queued)
+        case ClientSort.LATENCY:
+            return _sort_highest_first(by_address, lambda client: client.last_latency_ms)
+        case ClientSort.EPHEMERALS:
+            return _sort_highest_first(by_address, lambda client: client.ephemerals)
+        case ClientSort.WATCHES:
+            return _sort_highest_first(by_address, lambda client: client.watches)
+
+
+def _sort_highest_first(clients: Iterable[Client], get_value: Callable[[Client], float | None]) -> list[Client]:
+    def get_value_or_lowest(client: Client) -> float:
+        value = get_value(client)
+        return -1 if value is None else value
+
+    return sorted(clients, key=get_value_or_lowest, reverse=True)
 
 
 def get_client_address(connection: ClientConnection) -> str:
@@ -310,17 +341,19 @@ def to_zookeeper_notation(address: str) -> str:
 
 
 def _summarize_client(
-    address: str, sessions: list[ClientSession], limits: Mapping[str, int], rates: Mapping[Connection, float]
+    address: str, sessions: list[ClientSession], limits: Mapping[str, int], rates: Mapping[ConnectionKey, float]
 ) -> Client:
     """Sum up the connections of an address, which are sorted by server and age."""
-    at_server = Counter([session.server for session in sessions])
+    count_by_server = Counter([session.server for session in sessions])
     connections = [session.connection for session in sessions]
     # Count a session's znodes only once, even if it has two connections.
-    distinct = {session.connection.session: session for session in sessions}.values()
+    distinct_sessions = {session.connection.session: session for session in sessions}.values()
     return Client(
         address=address,
         sessions=tuple(sessions),
-        servers=tuple([ConnectionCount(server, count, limits.get(server)) for server, count in at_server.items()]),
+        servers=tuple(
+            [ConnectionCount(server, count, limits.get(server)) for server, count in count_by_server.items()]
+        ),
         oldest=min([connection.since for connection in connections if connection.since is not None], default=None),
         received=_sum_known([connection.received for connection in connections]),
         queued=_sum_known([connection.queued for connection in connections]),
@@ -328,8 +361,8 @@ def _summarize_client(
             [connection.last_latency_ms for connection in connections if connection.last_latency_ms is not None],
             default=None,
         ),
-        ephemerals=_sum_known([session.ephemerals for session in distinct]),
-        watches=_sum_known([session.watches for session in distinct]),
+        ephemerals=_sum_known([session.ephemerals for session in distinct_sessions]),
+        watches=_sum_known([session.watches for session in distinct_sessions]),
         rate=_sum_known([rates.get((session.server, session.connection.client)) for session in sessions]),
     )
 
@@ -351,7 +384,7 @@ def _drop_failures(answers: Iterable[CommandAnswer | CommandFailure]) -> list[Co
     return [answer for answer in answers if isinstance(answer, CommandAnswer)]
 
 
-def _address_key(address: str) -> tuple[int, int, str]:
+def _address_sort_key(address: str) -> tuple[int, int, str]:
     try:
         parsed = ipaddress.ip_address(address)
     except ValueError:
@@ -363,19 +396,21 @@ class RequestCounts:
     """The latest count of requests of each cluster's clients."""
 
     def __init__(self) -> None:
-        self._received: dict[str, tuple[PacketCounts, dict[Connection, float]]] = {}
+        self._last_by_cluster: dict[str, tuple[PacketCounts, dict[ConnectionKey, float]]] = {}
         """The last count of each connection's requests, and their rates at that time."""
 
     def has_recent_rates(self, cluster: str) -> bool:
         """Return whether a cluster's requests were counted twice, and lately."""
-        (at, _), rates = self._received.get(cluster, ((0, {}), {}))
-        return bool(rates) and now_ms() - at < REQUEST_COUNT_MAX_AGE_MS
+        (counted_at, _), rates = self._last_by_cluster.get(cluster, ((0, {}), {}))
+        return bool(rates) and now_ms() - counted_at < REQUEST_COUNT_MAX_AGE_MS
 
-    def update_rates(self, cluster: str, count: PacketCounts) -> dict[Connection, float]:
+    def update_rates(self, cluster: str, count: PacketCounts) -> dict[ConnectionKey, float]:
         """Add a count of requests. Return each connection's requests per second since the previous count."""
-        kept, rates = self._received.get(cluster, (count, {}))
-        before, after = sorted((kept, count), key=lambda received: received[0])
-        if 0 < before[0] < after[0]:
+        previous_count, rates = self._last_by_cluster.get(cluster, (count, {}))
+        before, after = sorted((previous_count, count), key=itemgetter(0))  # counts may be added out of order
+        earlier_at, _ = before
+        later_at, _ = after
+        if 0 < earlier_at < later_at:
             rates = compute_request_rates(before, after)
-        self._received[cluster] = after, rates
+        self._last_by_cluster[cluster] = after, rates
         return rates

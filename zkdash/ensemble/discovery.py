@@ -34,8 +34,8 @@ from zkdash.zookeeper.addresses import Address, normalize_host, server_name
 from zkdash.zookeeper.admin import CommandTarget
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.members import (
-    ANY_ADDRESS,
     MAX_TARGETS,
+    WILDCARD_HOSTS,
     Member,
     build_command_targets,
     is_local_only,
@@ -62,7 +62,7 @@ Lookup = Sequence[Address | tuple[str, str]]
 """The addresses of a name, or (name, the reason why there are none)."""
 ListedMember = tuple[Member, Lookup]
 """A member that the ensemble lists, and the addresses of its host."""
-Unnamed = tuple[str, str]
+UnprobedMembers = tuple[str, str]
 """(description, reason) of members that can't be identified or probed."""
 ServerKey = Member | Endpoint
 """What all addresses of one server share: its member, or else the first of its addresses."""
@@ -72,23 +72,24 @@ ServerKey = Member | Endpoint
 class DiscoveredServers:
     """The servers of a cluster.
 
-    `targets` maps each server's name to its addresses, and `unresolved` to the reason why it has none. `unnamed` are
-    (description, reason) of members that can't be identified or probed. `voters` is the number of voting servers
-    according to the ensemble, None if unknown; `majority` is whether all votes have the same weight. `doubtful` are
-    addresses that must be probed to find out which server they belong to. `pending` are the names of servers that
-    haven't been compared with the others yet, and may be duplicates. `outsiders` are configured servers that aren't
-    members of the ensemble, with their addresses, which `outsider_targets` has in the form for commands.
+    `targets` maps each server's name to its addresses, and `lookup_errors` to the reason why it has none. `unnamed` are
+    (description, reason) of members that can't be identified or probed. `voter_count` is the number of voting servers
+    according to the ensemble, None if unknown; `has_majority_quorum` is whether all votes have the same weight.
+    `targets_to_identify` are addresses that must be probed to find out which server they belong to.
+    `possible_duplicates` are the names of servers that haven't been compared with the others yet, and may be
+    duplicates. `outsider_endpoints` are configured servers that aren't members of the ensemble, with their addresses,
+    which `outsider_targets` has in the form for commands.
     """
 
     servers: tuple[Server, ...]
     targets: Mapping[str, tuple[CommandTarget, ...]]
-    unresolved: Mapping[str, str]
-    unnamed: tuple[Unnamed, ...] = ()
-    voters: int | None = None
-    majority: bool = True
-    doubtful: tuple[CommandTarget, ...] = ()
-    pending: frozenset[str] = frozenset()
-    outsiders: Mapping[str, tuple[Endpoint, ...]] = field(default_factory=dict)
+    lookup_errors: Mapping[str, str]
+    unnamed: tuple[UnprobedMembers, ...] = ()
+    voter_count: int | None = None
+    has_majority_quorum: bool = True
+    targets_to_identify: tuple[CommandTarget, ...] = ()
+    possible_duplicates: frozenset[str] = frozenset()
+    outsider_endpoints: Mapping[str, tuple[Endpoint, ...]] = field(default_factory=dict)
     outsider_targets: Mapping[str, Sequence[CommandTarget]] = field(default_factory=dict)
 
 
@@ -96,18 +97,19 @@ class DiscoveredServers:
 class ServerKnowledge:
     """Facts about the servers, learned from their earlier answers.
 
-    `server_ids` are by address, `identities` which server answers at which address, and `reached` the
-    names of servers that have ever answered. `suspects` are addresses that may now belong to a different server.
-    `foreign_servers` are the names of servers of other ensembles. `gone` are the addresses of servers that no longer
-    answer, or were no members lately, with the ids of the members that the ensemble listed there.
+    `server_ids` are by address, `identities` which server answers at which address, and `reached_servers` the
+    names of servers that have ever answered. `suspect_endpoints` are addresses that may now belong to a different
+    server. `foreign_servers` are the names of servers of other ensembles. `gone_member_ids` are the addresses of
+    servers that no longer answer, or were no members lately, with the ids of the members that the ensemble listed
+    there.
     """
 
     server_ids: Mapping[Endpoint, int] = field(default_factory=dict)
     identities: Identities = NO_IDENTITIES
-    reached: Collection[str] = ()
-    suspects: Collection[Endpoint] = ()
+    reached_servers: Collection[str] = ()
+    suspect_endpoints: Collection[Endpoint] = ()
     foreign_servers: Collection[str] = ()
-    gone: Mapping[Endpoint, int] = field(default_factory=dict)
+    gone_member_ids: Mapping[Endpoint, int] = field(default_factory=dict)
 
 
 class ServerSearch:
@@ -124,8 +126,8 @@ class ServerSearch:
         self._dynamic_config = b""
         self._last_member_list = b""
         self._last_knowledge = ServerKnowledge()
-        self._suspects: set[Endpoint] = set()
-        self._member_id_at: dict[Endpoint, int] = {}
+        self._suspect_endpoints: set[Endpoint] = set()
+        self._member_id_by_endpoint: dict[Endpoint, int] = {}
         """The ids of members that have been listed at their configured address, even if they aren't any more."""
         self._silent_since: dict[str, float] = {}
         self._unidentified_since: dict[Endpoint, float] = {}
@@ -144,12 +146,14 @@ class ServerSearch:
         identities = self._last_knowledge.identities
         for name, sample in samples.items():
             endpoint = to_endpoint(targets[name])
-            if endpoint in identities.balanced:
+            if endpoint in identities.load_balancers:
                 continue
             # An address that answers for the first time may be a known server's second address.
-            is_first_answer = sample.ok and endpoint in self._unidentified_since and endpoint not in identities.unsure
+            is_first_answer = (
+                sample.ok and endpoint in self._unidentified_since and endpoint not in identities.uncompared_endpoints
+            )
             if is_first_answer or may_be_from_different_servers(previous.get(name), sample):
-                self._suspects.add(endpoint)
+                self._suspect_endpoints.add(endpoint)
 
     def is_due(self, foreign_servers: Collection[str]) -> bool:
         """Return whether it's time to search again, because addresses or servers may have changed.
@@ -158,7 +162,7 @@ class ServerSearch:
 
         The longer a server has been silent, the less often names are looked up: the interval is a quarter of that time.
         """
-        if self.discovered is None or self._suspects:
+        if self.discovered is None or self._suspect_endpoints:
             return True
         if set(foreign_servers) != set(self._last_knowledge.foreign_servers):
             return True
@@ -193,19 +197,27 @@ class ServerSearch:
 
         self._last_member_list = member_list
         self._last_knowledge = replace(knowledge, identities=identities)
-        self._suspects.difference_update(knowledge.suspects)
+        self._suspect_endpoints.difference_update(knowledge.suspect_endpoints)
         self._remember_result(discovered, identities)
         return discovered
 
     def _add_own_knowledge(self, knowledge: ServerKnowledge) -> ServerKnowledge:
-        gone = self._find_gone_endpoints()
+        gone_endpoints = self._find_gone_endpoints()
         return replace(
             knowledge,
             # Another server may have the id of one that is gone.
-            server_ids={endpoint: number for endpoint, number in knowledge.server_ids.items() if endpoint not in gone},
+            server_ids={
+                endpoint: server_id
+                for endpoint, server_id in knowledge.server_ids.items()
+                if endpoint not in gone_endpoints
+            },
             identities=self._last_knowledge.identities,
-            suspects=frozenset(self._suspects),
-            gone={endpoint: number for endpoint, number in self._member_id_at.items() if endpoint in gone},
+            suspect_endpoints=frozenset(self._suspect_endpoints),
+            gone_member_ids={
+                endpoint: server_id
+                for endpoint, server_id in self._member_id_by_endpoint.items()
+                if endpoint in gone_endpoints
+            },
         )
 
     def _remember_result(self, discovered: DiscoveredServers, identities: Identities) -> None:
@@ -216,9 +228,11 @@ class ServerSearch:
         for server in discovered.servers:
             if server.confirmed and server.number is not None:
                 for target in discovered.targets.get(server.name, ()):
-                    self._member_id_at[to_endpoint(target)] = server.number
+                    self._member_id_by_endpoint[to_endpoint(target)] = server.number
 
-        unidentified = {to_endpoint(target) for target in discovered.doubtful} - identities.identified
+        unidentified = {
+            to_endpoint(target) for target in discovered.targets_to_identify
+        } - identities.identified_endpoints
         self._unidentified_since = {endpoint: self._unidentified_since.get(endpoint, now) for endpoint in unidentified}
 
     def _find_gone_endpoints(self) -> set[Endpoint]:
@@ -231,7 +245,7 @@ class ServerSearch:
         for name, silent_since in self._silent_since.items():
             if silent_since < cutoff:
                 gone.update(to_endpoint(target) for target in self.discovered.targets.get(name, ()))
-        for endpoints in self.discovered.outsiders.values():
+        for endpoints in self.discovered.outsider_endpoints.values():
             gone.update(endpoints)
         return gone
 
@@ -247,14 +261,14 @@ async def discover_servers(
     members = _replace_loopback_hosts(config, parse_dynamic_config(dynamic_config))
     configured_lookups = await asyncio.gather(*(resolve_servers([server]) for server in config.servers))
     member_lookups = await asyncio.gather(*map(resolve_member, members))
-    listed = list(zip(members, member_lookups, strict=True))
+    listed_members = list(zip(members, member_lookups, strict=True))
     majority = uses_majority_quorum(dynamic_config)
 
-    servers = match_servers_with_members(config, configured_lookups, listed, knowledge, majority=majority)
-    if servers.doubtful:
-        new_identities = await identify_servers(client, servers.doubtful, timeout_s)
+    servers = match_servers_with_members(config, configured_lookups, listed_members, knowledge, majority=majority)
+    if servers.targets_to_identify:
+        new_identities = await identify_servers(client, servers.targets_to_identify, timeout_s)
         knowledge = replace(knowledge, identities=knowledge.identities.merge_newer(new_identities))
-        servers = match_servers_with_members(config, configured_lookups, listed, knowledge, majority=majority)
+        servers = match_servers_with_members(config, configured_lookups, listed_members, knowledge, majority=majority)
     return servers, knowledge.identities
 
 
@@ -279,21 +293,21 @@ class _Candidate:
     host: str
     port: int
     addresses: list[Address]
-    configured: bool = True
+    is_configured: bool = True
     lookup_error: str = ""
-    own_name: str = ""
+    explicit_name: str = ""
     """Empty if the name is derived from host and port."""
-    listed: bool = False
+    is_listed: bool = False
     member: Member | None = None
-    peer: MemberType = MemberType.UNKNOWN
-    guessed: bool = False
-    balanced: bool = False
-    confirmed: bool = False
+    member_type: MemberType = MemberType.UNKNOWN
+    is_port_guessed: bool = False
+    is_load_balancer: bool = False
+    is_listed_at_address: bool = False
 
     def assign_member(self, member: Member) -> None:
-        self.listed = True
+        self.is_listed = True
         self.member = member
-        self.peer = _get_member_type(member)
+        self.member_type = _get_member_type(member)
 
     @property
     def host_and_port(self) -> str:
@@ -301,7 +315,7 @@ class _Candidate:
 
     @property
     def name(self) -> str:
-        return self.own_name or self.host_and_port
+        return self.explicit_name or self.host_and_port
 
     @property
     def endpoints(self) -> list[Endpoint]:
@@ -316,20 +330,20 @@ class _Candidate:
             host=self.host,
             port=self.port,
             number=self.member.number if self.member else None,
-            peer=self.peer,
+            peer=self.member_type,
             admin=admin_url,
-            configured=self.configured,
-            listed=self.listed,
-            guessed=self.guessed,
-            balanced=self.balanced,
-            confirmed=self.confirmed,
+            configured=self.is_configured,
+            listed=self.is_listed,
+            guessed=self.is_port_guessed,
+            balanced=self.is_load_balancer,
+            confirmed=self.is_listed_at_address,
         )
 
 
 def match_servers_with_members(
     config: ClusterConfig,
     configured_lookups: Sequence[Lookup],
-    listed: Sequence[ListedMember],
+    listed_members: Sequence[ListedMember],
     knowledge: ServerKnowledge,
     *,
     majority: bool = True,
@@ -339,7 +353,7 @@ def match_servers_with_members(
     They're matched by id, by address and port, by name, or, if the client port is unknown, by host. The remaining ones
     are assumed to be the same servers, except for members that are known to answer at their listed address.
     """
-    matching = _Matching(config, listed, knowledge)
+    matching = _Matching(config, listed_members, knowledge)
     matching.add_configured_servers(configured_lookups)
     matching.match_by_name()
     matching.match_by_host()
@@ -353,24 +367,26 @@ def match_servers_with_members(
 class _Matching:
     """The state of one matching of configured servers with members. Each public method is a step, in this order."""
 
-    def __init__(self, config: ClusterConfig, listed: Sequence[ListedMember], knowledge: ServerKnowledge) -> None:
+    def __init__(
+        self, config: ClusterConfig, listed_members: Sequence[ListedMember], knowledge: ServerKnowledge
+    ) -> None:
         if config.tls is not None:
             # The client ports that the ensemble lists are usually the ones without TLS.
-            listed = [(replace(member, port=None), lookup) for member, lookup in listed]
+            listed_members = [(replace(member, port=None), lookup) for member, lookup in listed_members]
 
         self._config = config
-        self._listed = listed
+        self._listed_members = listed_members
         self._knowledge = knowledge
         self._identities = knowledge.identities
         self._common_port = _find_common_port(config)
 
-        self._unmatched = list(listed)
+        self._unmatched_members = list(listed_members)
         self._candidates: list[_Candidate] = []
         self._outsiders: list[_Candidate] = []
-        self._unnamed: list[Unnamed] = []
-        self._doubtful: list[Address] = []
+        self._unprobed_members: list[UnprobedMembers] = []
+        self._addresses_to_identify: list[Address] = []
         """Addresses that must be probed to find out which server they belong to."""
-        self._member_at: dict[Endpoint, Member] = {}
+        self._member_by_endpoint: dict[Endpoint, Member] = {}
         self._candidate_by_key: dict[ServerKey, _Candidate] = {}
 
     # The configured servers, matched by id or address
@@ -382,11 +398,13 @@ class _Matching:
 
         if self._may_have_duplicates():
             for candidate in self._candidates:
-                self._doubtful += candidate.addresses
+                self._addresses_to_identify += candidate.addresses
 
         # Members may be equal without being the same one.
         matched_ids = {id(candidate.member) for candidate in self._candidates}
-        self._unmatched = [(member, lookup) for member, lookup in self._unmatched if id(member) not in matched_ids]
+        self._unmatched_members = [
+            (member, lookup) for member, lookup in self._unmatched_members if id(member) not in matched_ids
+        ]
 
     def _locate_members(self, configured_lookups: Sequence[Lookup]) -> None:
         """Find the member at each address. The id that a server has reported counts more than the list."""
@@ -394,14 +412,14 @@ class _Matching:
         for lookup in configured_lookups:
             configured.update(to_endpoint(address) for address in _get_addresses(lookup))
 
-        for member, lookup in self._listed:
+        for member, lookup in self._listed_members:
             for endpoint in self._find_member_endpoints(member, _get_ips(lookup), configured):
-                self._member_at.setdefault(endpoint, member)
+                self._member_by_endpoint.setdefault(endpoint, member)
 
-        member_by_id = {member.number: member for member, _ in self._listed}
+        member_by_id = {member.number: member for member, _ in self._listed_members}
         for endpoint, server_id in self._knowledge.server_ids.items():
             if endpoint in configured and server_id in member_by_id:
-                self._member_at[endpoint] = member_by_id[server_id]
+                self._member_by_endpoint[endpoint] = member_by_id[server_id]
 
     def _find_member_endpoints(
         self, member: Member, ips: frozenset[str], configured: Collection[Endpoint]
@@ -412,7 +430,7 @@ class _Matching:
         # Without a port, only a host with a single member and a single port is clear.
         configured_on_host = [(ip, port) for ip, port in configured if ip in ips]
         ports_on_host = {port for _, port in configured_on_host}
-        members_on_host = [other for other, lookup in self._listed if ips & _get_ips(lookup)]
+        members_on_host = [other for other, lookup in self._listed_members if ips & _get_ips(lookup)]
         if len(members_on_host) != 1 or len(ports_on_host) > 1:
             return []
 
@@ -429,7 +447,7 @@ class _Matching:
             return
 
         if self._needs_identification([(address.ip, port) for address in addresses]):
-            self._doubtful += addresses
+            self._addresses_to_identify += addresses
 
         addresses_by_server = self._group_by_server(addresses, port)
         for key, server_addresses in addresses_by_server.items():
@@ -440,14 +458,15 @@ class _Matching:
 
             candidate = _Candidate(host, port, server_addresses)
             if len(addresses_by_server) > 1:
-                candidate.own_name = f"{candidate.host_and_port} ({server_addresses[0].ip})"
+                candidate.explicit_name = f"{candidate.host_and_port} ({server_addresses[0].ip})"
             self._add_configured_candidate(key, candidate)
 
     def _needs_identification(self, endpoints: Sequence[Endpoint]) -> bool:
-        if len(endpoints) > 1 and any(endpoint not in self._member_at for endpoint in endpoints):
+        if len(endpoints) > 1 and any(endpoint not in self._member_by_endpoint for endpoint in endpoints):
             return True
         return any(
-            endpoint in self._knowledge.suspects or endpoint in self._identities.balanced for endpoint in endpoints
+            endpoint in self._knowledge.suspect_endpoints or endpoint in self._identities.load_balancers
+            for endpoint in endpoints
         )
 
     def _group_by_server(self, addresses: list[Address], port: int) -> dict[ServerKey, list[Address]]:
@@ -465,35 +484,37 @@ class _Matching:
 
     def _find_server_key(self, endpoint: Endpoint) -> ServerKey | None:
         """Return None if nothing is known about the server at this address."""
-        if endpoint in self._member_at:
-            return self._member_at[endpoint]
+        if endpoint in self._member_by_endpoint:
+            return self._member_by_endpoint[endpoint]
 
-        server = self._identities.server_at.get(endpoint)
-        for other_endpoint, other_server in self._identities.server_at.items():
-            if other_server == server and other_endpoint in self._member_at:
-                return self._member_at[other_endpoint]
+        server = self._identities.server_by_endpoint.get(endpoint)
+        for other_endpoint, other_server in self._identities.server_by_endpoint.items():
+            if other_server == server and other_endpoint in self._member_by_endpoint:
+                return self._member_by_endpoint[other_endpoint]
         return server
 
     def _add_configured_candidate(self, key: ServerKey, candidate: _Candidate) -> None:
         self._candidates.append(candidate)
         self._candidate_by_key[key] = candidate
-        candidate.balanced = not self._identities.balanced.isdisjoint(candidate.endpoints)
+        candidate.is_load_balancer = not self._identities.load_balancers.isdisjoint(candidate.endpoints)
         if not isinstance(key, Member):
             return
 
         member = key
         candidate.assign_member(member)
         is_port_known = member.port is not None or self._common_port is not None
-        candidate.confirmed = is_port_known and any(endpoint in self._member_at for endpoint in candidate.endpoints)
-        if candidate.own_name and not is_local_only(member.host):
+        candidate.is_listed_at_address = is_port_known and any(
+            endpoint in self._member_by_endpoint for endpoint in candidate.endpoints
+        )
+        if candidate.explicit_name and not is_local_only(member.host):
             # The member's host is a better name than one that several servers share.
-            candidate.own_name = ""
+            candidate.explicit_name = ""
             candidate.host = member.host
 
     def _may_have_duplicates(self) -> bool:
-        if len(self._candidates) < 2 or all(candidate.listed for candidate in self._candidates):
+        if len(self._candidates) < 2 or all(candidate.is_listed for candidate in self._candidates):
             return False
-        identified = self._identities.identified
+        identified = self._identities.identified_endpoints
         return any(not identified.issuperset(candidate.endpoints) for candidate in self._candidates)
 
     # Matching the remaining members
@@ -501,37 +522,37 @@ class _Matching:
     def match_by_name(self) -> None:
         """Match servers and members with the same host name, even if it can't be looked up."""
         still_unmatched = []
-        for member, lookup in self._unmatched:
+        for member, lookup in self._unmatched_members:
             namesakes = [candidate for candidate in self._candidates if _has_same_name(candidate, member)]
-            if len(namesakes) == 1 and not namesakes[0].listed:
+            if len(namesakes) == 1 and not namesakes[0].is_listed:
                 namesakes[0].assign_member(member)
             else:
                 still_unmatched.append((member, lookup))
-        self._unmatched = still_unmatched
+        self._unmatched_members = still_unmatched
 
     def match_by_host(self) -> None:
         """Match members without a known client port with the configured servers on the same host."""
         still_unmatched = []
         members_by_ips: dict[frozenset[str], list[Member]] = {}
-        for member, lookup in self._unmatched:
+        for member, lookup in self._unmatched_members:
             ips = _get_ips(lookup)
             if member.port is None and any(candidate.has_any_ip(ips) for candidate in self._candidates):
                 members_by_ips.setdefault(ips, []).append(member)
             else:
                 still_unmatched.append((member, lookup))
-        self._unmatched = still_unmatched
+        self._unmatched_members = still_unmatched
 
         for ips, members in members_by_ips.items():
-            on_host = [server for server in self._candidates if not server.listed and server.has_any_ip(ips)]
+            on_host = [server for server in self._candidates if not server.is_listed and server.has_any_ip(ips)]
             _assign_members(on_host, members)
             surplus = len(members) - len(on_host)
             if surplus > 0:
-                self._unnamed.append((f"{surplus} more of the ensemble, on {members[0].host}", NO_CLIENT_PORT))
+                self._unprobed_members.append((f"{surplus} more of the ensemble, on {members[0].host}", NO_CLIENT_PORT))
 
     def set_aside_former_members(self) -> None:
         former_endpoints = self._find_former_endpoints()
         for candidate in self._candidates:
-            if not candidate.listed and candidate.endpoints and former_endpoints.issuperset(candidate.endpoints):
+            if not candidate.is_listed and candidate.endpoints and former_endpoints.issuperset(candidate.endpoints):
                 self._outsiders.append(candidate)
 
     def _find_former_endpoints(self) -> set[Endpoint]:
@@ -539,19 +560,19 @@ class _Matching:
 
         A member is replaced if it answers at another address, where the ensemble lists it now.
         """
-        if not self._listed:
+        if not self._listed_members:
             return set()
 
         endpoints_by_id = {}
-        for member, lookup in self._listed:
+        for member, lookup in self._listed_members:
             endpoints_by_id[member.number] = {(ip, member.port or self._common_port) for ip in _get_ips(lookup)}
 
         former_endpoints = set()
-        for endpoint, server_id in self._knowledge.gone.items():
+        for endpoint, server_id in self._knowledge.gone_member_ids.items():
             current_endpoints = endpoints_by_id.get(server_id)
             if current_endpoints is None:
                 former_endpoints.add(endpoint)  # removed
-            elif endpoint not in current_endpoints and current_endpoints & self._identities.server_at.keys():
+            elif endpoint not in current_endpoints and current_endpoints & self._identities.server_by_endpoint.keys():
                 former_endpoints.add(endpoint)  # replaced
         return former_endpoints
 
@@ -562,66 +583,68 @@ class _Matching:
         listed one.
         """
         unlisted = self._get_unlisted_servers()
-        if not unlisted or not self._unmatched:
+        if not unlisted or not self._unmatched_members:
             return
 
         unusable_hosts = self._find_unusable_hosts()
-        without_address = [member for member, _ in self._unmatched if member.host in unusable_hosts]
-        with_address = [(member, lookup) for member, lookup in self._unmatched if member.host not in unusable_hosts]
-        answering, hidden = self._split_into_answering_and_hidden(with_address, unlisted)
+        without_address = [member for member, _ in self._unmatched_members if member.host in unusable_hosts]
+        with_address = [
+            (member, lookup) for member, lookup in self._unmatched_members if member.host not in unusable_hosts
+        ]
+        answering, unreached = self._split_into_answering_and_unreached(with_address, unlisted)
 
         if len(unlisted) == len(without_address):
             _assign_members(unlisted, without_address)
-            self._unmatched = answering + hidden
+            self._unmatched_members = answering + unreached
             return
 
-        members = without_address + [member for member, _ in hidden]
+        members = without_address + [member for member, _ in unreached]
         _assign_members(unlisted, members)
-        self._unmatched = answering
+        self._unmatched_members = answering
 
         # Even a member that answers may be a configured server, if answers were missing in an earlier comparison.
         for candidate in unlisted:
-            self._doubtful += candidate.addresses
+            self._addresses_to_identify += candidate.addresses
         for member, lookup in with_address:
-            self._doubtful += self._get_client_addresses(member, lookup)
+            self._addresses_to_identify += self._get_client_addresses(member, lookup)
 
         surplus = len(members) - len(unlisted)
-        if surplus > 0 and not any(candidate.balanced for candidate in unlisted):
+        if surplus > 0 and not any(candidate.is_load_balancer for candidate in unlisted):
             hosts = ", ".join(dict.fromkeys(member.host for member in members))
-            self._unnamed.append((f"{surplus} more of the ensemble (among {hosts})", NOT_REACHABLE))
+            self._unprobed_members.append((f"{surplus} more of the ensemble (among {hosts})", NOT_REACHABLE))
 
     def _find_unusable_hosts(self) -> set[str]:
         """Return the listed hosts that only mean "this server", such as 0.0.0.0, and can't be used from here.
 
         Several members on loopback are servers on one machine. If zkdash runs there too, it can use these addresses.
         """
-        hosts = [member.host for member, _ in self._listed if is_local_only(member.host)]
+        hosts = [member.host for member, _ in self._listed_members if is_local_only(member.host)]
         if len(hosts) > 1 and any(is_loopback(ip) for ip, _ in _collect_endpoints(self._candidates)):
-            return {host for host in hosts if host in ANY_ADDRESS}
+            return {host for host in hosts if host in WILDCARD_HOSTS}
         return set(hosts)
 
-    def _split_into_answering_and_hidden(
-        self, listed: Iterable[ListedMember], unlisted: Iterable[_Candidate]
+    def _split_into_answering_and_unreached(
+        self, listed_members: Iterable[ListedMember], unlisted: Iterable[_Candidate]
     ) -> tuple[list[ListedMember], list[ListedMember]]:
         # A slow server may be any of the members until it has been compared with them.
-        is_any_server_unsure = not self._identities.unsure.isdisjoint(_collect_endpoints(unlisted))
+        is_any_server_unsure = not self._identities.uncompared_endpoints.isdisjoint(_collect_endpoints(unlisted))
 
         answering = []
-        hidden = []
-        for member, lookup in listed:
+        unreached = []
+        for member, lookup in listed_members:
             if not is_any_server_unsure and self._answers_at_listed_address(member, lookup):
                 answering.append((member, lookup))
             else:
-                hidden.append((member, lookup))
-        return answering, hidden
+                unreached.append((member, lookup))
+        return answering, unreached
 
     def _answers_at_listed_address(self, member: Member, lookup: Lookup) -> bool:
         endpoints = {to_endpoint(address) for address in self._get_client_addresses(member, lookup)}
-        if endpoints & self._identities.unsure:
+        if endpoints & self._identities.uncompared_endpoints:
             return False
 
         name = server_name(member.host, member.port or self._common_port or 0)
-        return name in self._knowledge.reached or not endpoints.isdisjoint(self._identities.server_at)
+        return name in self._knowledge.reached_servers or not endpoints.isdisjoint(self._identities.server_by_endpoint)
 
     def _get_client_addresses(self, member: Member, lookup: Lookup) -> list[Address]:
         port = member.port or self._common_port
@@ -637,18 +660,21 @@ class _Matching:
     def _get_unlisted_servers(self) -> list[_Candidate]:
         """Return the servers that haven't been matched with a member, and don't belong to another ensemble."""
         foreign = self._knowledge.foreign_servers
-        return [server for server in self._get_servers() if not server.listed and server.host_and_port not in foreign]
+        return [
+            server for server in self._get_servers() if not server.is_listed and server.host_and_port not in foreign
+        ]
 
     def set_aside_unlisted_servers(self) -> None:
         """Take the servers that the ensemble doesn't list for outsiders, unless there is any doubt."""
         servers = self._get_servers()
-        unlisted = [server for server in self._get_unlisted_servers() if not server.balanced]
-        if not self._listed:
+        unlisted = [server for server in self._get_unlisted_servers() if not server.is_load_balancer]
+        if not self._listed_members:
             return
-        if any(server.listed and server.member is None for server in servers):
+        if any(server.is_listed and server.member is None for server in servers):
             return  # it's unclear which servers are the listed ones
         if any(
-            self._may_be_duplicate(server) and server.host_and_port in self._knowledge.reached for server in unlisted
+            self._may_be_duplicate(server) and server.host_and_port in self._knowledge.reached_servers
+            for server in unlisted
         ):
             return
         if len(unlisted) > len(servers) / 2:
@@ -658,32 +684,32 @@ class _Matching:
 
     def _may_be_duplicate(self, candidate: _Candidate) -> bool:
         """Return whether an unlisted server hasn't been compared with the listed ones yet."""
-        if candidate.listed:
+        if candidate.is_listed:
             return False
 
-        listed_servers = [server for server in self._candidates if server.listed]
-        has_answered = any(endpoint in self._identities.server_at for endpoint in candidate.endpoints)
+        listed_servers = [server for server in self._candidates if server.is_listed]
+        has_answered = any(endpoint in self._identities.server_by_endpoint for endpoint in candidate.endpoints)
         if listed_servers and not has_answered:
             return True
-        return not self._identities.unsure.isdisjoint(_collect_endpoints([candidate, *listed_servers]))
+        return not self._identities.uncompared_endpoints.isdisjoint(_collect_endpoints([candidate, *listed_servers]))
 
     def add_unconfigured_members(self) -> None:
-        for member, lookup in self._unmatched:
+        for member, lookup in self._unmatched_members:
             port = member.port or self._common_port
             addresses = [Address(address.host, port or 0, address.ip) for address in _get_addresses(lookup)]
             taken_endpoints = _collect_endpoints(self._get_servers())
             is_taken = any(to_endpoint(address) in taken_endpoints for address in addresses)
-            if port is None or member.host in ANY_ADDRESS or is_taken:
-                self._unnamed.append((f"1 more of the ensemble, on {member.host}", NO_CLIENT_PORT))
+            if port is None or member.host in WILDCARD_HOSTS or is_taken:
+                self._unprobed_members.append((f"1 more of the ensemble, on {member.host}", NO_CLIENT_PORT))
                 continue
 
             candidate = _Candidate(
                 host=member.host,
                 port=port,
                 addresses=addresses,
-                configured=False,
+                is_configured=False,
                 lookup_error=_get_lookup_error(lookup),
-                guessed=member.port is None,
+                is_port_guessed=member.port is None,
             )
             candidate.assign_member(member)
             self._candidates.append(candidate)
@@ -707,18 +733,18 @@ class _Matching:
         if len(pending) == len(servers):
             pending = pending[1:]  # they can't all be duplicates
 
-        voter_count = sum(not member.observer for member, _ in self._listed)
-        doubtful_addresses = list(dict.fromkeys(self._doubtful))
+        voter_count = sum(not member.is_observer for member, _ in self._listed_members)
+        doubtful_addresses = list(dict.fromkeys(self._addresses_to_identify))
         return DiscoveredServers(
             servers=tuple(servers),
             targets=targets,
-            unresolved=unresolved,
-            unnamed=tuple(self._unnamed),
-            voters=voter_count or None,
-            majority=majority,
-            doubtful=tuple(build_command_targets(self._config, doubtful_addresses)),
-            pending=frozenset(pending),
-            outsiders={server.name: tuple(server.endpoints) for server in self._outsiders},
+            lookup_errors=unresolved,
+            unnamed=tuple(self._unprobed_members),
+            voter_count=voter_count or None,
+            has_majority_quorum=majority,
+            targets_to_identify=tuple(build_command_targets(self._config, doubtful_addresses)),
+            possible_duplicates=frozenset(pending),
+            outsider_endpoints={server.name: tuple(server.endpoints) for server in self._outsiders},
             outsider_targets={
                 server.name: build_command_targets(self._config, server.addresses) for server in self._outsiders
             },
@@ -761,8 +787,8 @@ def _assign_members(candidates: Sequence[_Candidate], members: Sequence[Member])
     member_types = {_get_member_type(member) for member in members}
     common_type = member_types.pop() if len(member_types) == 1 else MemberType.UNKNOWN
     for candidate in candidates[: len(members)]:
-        candidate.listed = True
-        candidate.peer = common_type
+        candidate.is_listed = True
+        candidate.member_type = common_type
 
 
 def _choose_unique_names(candidates: Sequence[_Candidate]) -> list[str]:
@@ -806,4 +832,4 @@ def _find_common_port(config: ClusterConfig) -> int | None:
 
 
 def _get_member_type(member: Member) -> MemberType:
-    return MemberType.OBSERVER if member.observer else MemberType.PARTICIPANT
+    return MemberType.OBSERVER if member.is_observer else MemberType.PARTICIPANT

@@ -10,7 +10,7 @@ from typing import Any, TypeGuard
 from zkdash.common.spans import DAY_MS
 from zkdash.zookeeper.admin import Command
 
-SETTINGS = (
+COMPARED_SETTINGS = (
     *("tick_time", "init_limit", "sync_limit", "max_client_cnxns", "min_session_timeout", "max_session_timeout"),
     "client_port_listen_backlog",
 )
@@ -27,7 +27,7 @@ _SETTING_BY_CONF_KEY = {
 _MAX_DIGITS = 10
 """The settings are Java's ints."""
 _MAX_SIZE_DIGITS = 18
-VOTERS = "voters"
+VOTERS_SETTING = "voters"
 MAX_DIGESTS = 64
 MAX_VOTERS = 64
 MAX_READING_SKEW_S = 10.0
@@ -42,17 +42,17 @@ class ServerConfig:
     `number` is the server's own id. `settings` are those that should be equal on all servers. `digests` are digests of
     its data at some recent zxids. `voters` are the voting members that it knows, by id, as lines of /zookeeper/config.
 
-    `since_snapshot` is the minimum number of transactions since its last snapshot. `disk_bytes` is the size of its
-    snapshots and transaction logs. `certificate_expiry` (UTC ms) is when its client port's TLS certificate expires.
-    `election_port` is the port where the other servers vote with it. `read_at` (s, monotonic) is when AdminServer was
-    asked. `refuses_conf` is whether its whitelist lacks that word.
+    `transactions_since_snapshot` is the minimum number of transactions since its last snapshot. `disk_bytes` is the
+    size of its snapshots and transaction logs. `certificate_expiry` (UTC ms) is when its client port's TLS certificate
+    expires. `election_port` is the port where the other servers vote with it. `read_at` (s, monotonic) is when
+    AdminServer was asked. `refuses_conf` is whether its whitelist lacks that word.
     """
 
     number: int | None = None
     settings: Mapping[str, str] | None = None
     digests: Mapping[int, str] | None = None
     voters: Mapping[int, str] = field(default_factory=dict)
-    since_snapshot: int | None = None
+    transactions_since_snapshot: int | None = None
     disk_bytes: int | None = None
     certificate_expiry: int | None = None
     election_port: int | None = None
@@ -64,14 +64,14 @@ def parse_server_config(answers: Mapping[Command, Mapping[str, Any]], zxid: int 
     """Parse AdminServer's answers to these commands, each {} if missing. `zxid` is the server's last transaction."""
     configuration = answers.get(Command.CONF, {})
     server_id = configuration.get("server_id")
-    settings = {name: str(configuration[name]) for name in SETTINGS if _is_integer(configuration.get(name))}
+    settings = {name: str(configuration[name]) for name in COMPARED_SETTINGS if _is_integer(configuration.get(name))}
 
     voting_view = answers.get(Command.VOTING_VIEW, {}).get("current_config")
     if not isinstance(voting_view, dict):
         voting_view = {}
     voter_lines = {}
     if 0 < len(voting_view) <= MAX_VOTERS and all(re.fullmatch("[0-9]{1,9}", key) for key in voting_view):
-        settings[VOTERS] = ", ".join(str(voter_id) for voter_id in sorted(map(int, voting_view)))
+        settings[VOTERS_SETTING] = ", ".join(str(voter_id) for voter_id in sorted(map(int, voting_view)))
         voter_lines = _to_config_lines(voting_view)
 
     return ServerConfig(
@@ -79,7 +79,9 @@ def parse_server_config(answers: Mapping[Command, Mapping[str, Any]], zxid: int 
         settings=settings,
         digests=_parse_digests(answers.get(Command.HASH, {}).get("digests")),
         voters=voter_lines,
-        since_snapshot=_count_transactions_since_snapshot(answers.get(Command.LAST_SNAPSHOT, {}).get("zxid"), zxid),
+        transactions_since_snapshot=_count_transactions_since_snapshot(
+            answers.get(Command.LAST_SNAPSHOT, {}).get("zxid"), zxid
+        ),
         disk_bytes=_sum_disk_bytes(answers.get(Command.DIRS, {}), configuration),
         election_port=_parse_election_port(voting_view.get(f"{server_id}")),
     )
@@ -92,7 +94,7 @@ def parse_conf_settings(answer: bytes) -> dict[str, str]:
     return {_SETTING_BY_CONF_KEY[key]: value.decode() for key, value in numbers.items() if key in _SETTING_BY_CONF_KEY}
 
 
-def add_conf_answer(facts: ServerConfig, answer: bytes) -> ServerConfig:
+def add_conf_answer(config: ServerConfig, answer: bytes) -> ServerConfig:
     """Add an answer to the four-letter word `conf`, which has the sizes and the election port without AdminServer."""
     values = {}
     for line in answer.splitlines():
@@ -100,21 +102,21 @@ def add_conf_answer(facts: ServerConfig, answer: bytes) -> ServerConfig:
         values[key] = value
 
     return replace(
-        facts,
-        settings={**(facts.settings or {}), **parse_conf_settings(answer)},
-        disk_bytes=_parse_conf_disk_bytes(values) or facts.disk_bytes,
-        election_port=_parse_conf_election_port(values) or facts.election_port,
+        config,
+        settings={**(config.settings or {}), **parse_conf_settings(answer)},
+        disk_bytes=_parse_conf_disk_bytes(values) or config.disk_bytes,
+        election_port=_parse_conf_election_port(values) or config.election_port,
         refuses_conf=False,
     )
 
 
 def _parse_conf_disk_bytes(values: Mapping[bytes, bytes]) -> int | None:
-    data, log = values.get(b"dataDirSize", b""), values.get(b"dataLogSize", b"")
-    if not all(size.isdigit() and len(size) <= _MAX_SIZE_DIGITS for size in (data, log)):
+    data_bytes, log_bytes = values.get(b"dataDirSize", b""), values.get(b"dataLogSize", b"")
+    if not all(size.isdigit() and len(size) <= _MAX_SIZE_DIGITS for size in (data_bytes, log_bytes)):
         return None
     if values.get(b"dataDir") == values.get(b"dataLogDir"):
-        return int(data)
-    return int(data) + int(log)
+        return int(data_bytes)
+    return int(data_bytes) + int(log_bytes)
 
 
 def _parse_conf_election_port(values: Mapping[bytes, bytes]) -> int | None:
@@ -123,27 +125,30 @@ def _parse_conf_election_port(values: Mapping[bytes, bytes]) -> int | None:
     return int(port) if re.fullmatch(b"[0-9]{1,5}", port) and int(port) <= 0xFFFF else None
 
 
-def _count_transactions_since_snapshot(snapshot: object, zxid: int | None) -> int | None:
-    if zxid is None or not re.fullmatch("[0-9a-f]{1,16}", f"{snapshot}"):
+def _count_transactions_since_snapshot(snapshot_zxid_hex: object, last_zxid: int | None) -> int | None:
+    if last_zxid is None or not re.fullmatch("[0-9a-f]{1,16}", f"{snapshot_zxid_hex}"):
         return None
-    epoch, count = divmod(int(f"{snapshot}", 16), 1 << 32)
-    # Each epoch counts from 0, so after a snapshot from an earlier epoch, only this epoch's transactions are known.
-    return max(zxid % (1 << 32) - (count if epoch == zxid >> 32 else 0), 0)
+
+    snapshot_epoch, snapshot_counter = divmod(int(f"{snapshot_zxid_hex}", 16), 1 << 32)
+    last_epoch, last_counter = divmod(last_zxid, 1 << 32)
+    if snapshot_epoch != last_epoch:
+        return last_counter  # each epoch counts from 0, so only this epoch's transactions are known
+    return max(last_counter - snapshot_counter, 0)
 
 
 def _sum_disk_bytes(sizes: Mapping[str, Any], configuration: Mapping[str, Any]) -> int | None:
-    data, log = sizes.get("datadir_size"), sizes.get("logdir_size")
-    if not _is_integer(data) or not _is_integer(log):
+    data_bytes, log_bytes = sizes.get("datadir_size"), sizes.get("logdir_size")
+    if not _is_integer(data_bytes) or not _is_integer(log_bytes):
         return None
-    return data if configuration.get("data_dir") == configuration.get("data_log_dir") else data + log
+    return data_bytes if configuration.get("data_dir") == configuration.get("data_log_dir") else data_bytes + log_bytes
 
 
-def to_config_metrics(facts: ServerConfig, at: int) -> dict[str, float]:
+def to_config_metrics(config: ServerConfig, at: int) -> dict[str, float]:
     """Return the known facts about a server as metrics at a time (UTC ms)."""
     metrics = {
-        "transactions_since_snapshot": facts.since_snapshot,
-        "disk_bytes": facts.disk_bytes,
-        "certificate_days": None if facts.certificate_expiry is None else (facts.certificate_expiry - at) / DAY_MS,
+        "transactions_since_snapshot": config.transactions_since_snapshot,
+        "disk_bytes": config.disk_bytes,
+        "certificate_days": None if config.certificate_expiry is None else (config.certificate_expiry - at) / DAY_MS,
     }
     return {name: value for name, value in metrics.items() if value is not None}
 
@@ -154,16 +159,16 @@ def _parse_election_port(voter: object) -> int | None:
     return int(address.rpartition(":")[2]) if _ADDRESS.fullmatch(address) else None
 
 
-def _to_config_lines(view: Mapping[str, Any]) -> dict[int, str]:
+def _to_config_lines(voting_view: Mapping[str, Any]) -> dict[int, str]:
     lines: dict[int, str] = {}
-    for number, entry in view.items():
+    for server_id, entry in voting_view.items():
         voter = entry if isinstance(entry, dict) else {}
-        servers = voter.get("server_addresses")
-        server = servers[0] if isinstance(servers, list) and servers else ""
-        clients = voter.get("client_address")
-        if _ADDRESS.fullmatch(f"{server}"):
-            own = f";{clients}" if _ADDRESS.fullmatch(f"{clients}") else ""
-            lines[int(number)] = f"server.{int(number)}={server}{own}"
+        quorum_addresses = voter.get("server_addresses")
+        quorum_address = quorum_addresses[0] if isinstance(quorum_addresses, list) and quorum_addresses else ""
+        client_address = voter.get("client_address")
+        if _ADDRESS.fullmatch(f"{quorum_address}"):
+            client_suffix = f";{client_address}" if _ADDRESS.fullmatch(f"{client_address}") else ""
+            lines[int(server_id)] = f"server.{int(server_id)}={quorum_address}{client_suffix}"
     return lines
 
 
@@ -191,8 +196,8 @@ def find_outdated_voter_lists(configs: Mapping[str, ServerConfig]) -> set[str]:
     """Return the servers whose list of voters differs from the newest one, but was read long before it."""
     readings = {}
     for name, config in configs.items():
-        if config.settings and config.settings.get(VOTERS):
-            readings[name] = (config.read_at, config.settings[VOTERS])
+        if config.settings and config.settings.get(VOTERS_SETTING):
+            readings[name] = (config.read_at, config.settings[VOTERS_SETTING])
 
     newest_read_at, newest_voters = max(readings.values(), default=(0.0, ""))
     return {
@@ -202,29 +207,29 @@ def find_outdated_voter_lists(configs: Mapping[str, ServerConfig]) -> set[str]:
     }
 
 
-def find_config_drift(facts: Mapping[str, ServerConfig]) -> dict[str, dict[str, tuple[str, ...]]]:
+def find_config_drift(configs: Mapping[str, ServerConfig]) -> dict[str, dict[str, tuple[str, ...]]]:
     """Return the settings that differ between servers: setting -> value -> servers.
 
     The voters can change while the servers run, so only lists that were read at the same time are compared.
     """
-    outdated = find_outdated_voter_lists(facts)
+    outdated = find_outdated_voter_lists(configs)
     by_setting: dict[str, dict[str, tuple[str, ...]]] = {}
-    for server, config in facts.items():
+    for server, config in configs.items():
         for name, value in (config.settings or {}).items():
-            if name == VOTERS and server in outdated:
+            if name == VOTERS_SETTING and server in outdated:
                 continue
             values = by_setting.setdefault(name, {})
             values[value] = (*values.get(value, ()), server)
     return {name: values for name, values in by_setting.items() if len(values) > 1}
 
 
-def find_diverged_digests(facts: Mapping[str, ServerConfig]) -> dict[str, tuple[str, ...]]:
+def find_diverged_digests(configs: Mapping[str, ServerConfig]) -> dict[str, tuple[str, ...]]:
     """Group the servers by digest at the last zxid where the digests differ. Return {} if they never differ.
 
     Different digests at the same zxid mean that a server has wrong data.
     """
     by_zxid: dict[int, dict[str, tuple[str, ...]]] = {}
-    for server, config in facts.items():
+    for server, config in configs.items():
         for zxid, digest in (config.digests or {}).items():
             digests = by_zxid.setdefault(zxid, {})
             digests[digest] = (*digests.get(digest, ()), server)

@@ -94,10 +94,10 @@ def choose_first_step(status: EnsembleStatus, advice: str, address: tuple[str, i
         what = f"The log of {names}."
     else:
         what = f"The log of {names}, and the network between the servers."
-    return FirstStep(what, _say_how_many_are_enough(verdict, len(failed)), command)
+    return FirstStep(what, _describe_servers_needed_for_quorum(verdict, len(failed)), command)
 
 
-def _say_how_many_are_enough(verdict: Verdict, failed_count: int) -> str:
+def _describe_servers_needed_for_quorum(verdict: Verdict, failed_count: int) -> str:
     """Return a sentence if only some of the failed servers must come back for a quorum, else ""."""
     missing = (verdict.quorum_size or 0) - count_answering_servers(verdict)
     if not 0 < missing < min(failed_count, len(NUMBER_WORDS)):

@@ -20,7 +20,7 @@ from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin import Command, CommandError, CommandTarget, FailureReason, Transport
 from zkdash.zookeeper.admin.commands import ProbeClient
-from zkdash.zookeeper.admin.four_letter import QuickAnswer, validate_answer
+from zkdash.zookeeper.admin.four_letter import RawSocketAnswer, validate_answer
 from zkdash.zookeeper.admin.stats import parse_mntr, parse_srvr
 from zkdash.zookeeper.members import is_local_only
 
@@ -43,31 +43,31 @@ Endpoint = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A report from the server at an address. `received` is its count of received packets, None if unknown."""
+    """A report from the server at an address. `packets_received` is its count of received packets, None if unknown."""
 
     target: CommandTarget
     role: str = ""
-    received: float | None = None
+    packets_received: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Identities:
     """Which server answers at which address. Addresses that have never answered aren't included.
 
-    `server_at` maps each address to the first address of the same server. `balanced` are addresses of load balancers,
-    where several servers answer in turn. `unsure` are addresses that haven't been compared with all that answer now.
-    `compared` are the pairs of addresses that have answered at the same time.
+    `server_by_endpoint` maps each address to the first address of the same server. `load_balancers` are addresses of
+    load balancers, where several servers answer in turn. `uncompared_endpoints` are addresses that haven't been
+    compared with all that answer now. `compared_pairs` are the pairs of addresses that have answered at the same time.
     """
 
-    server_at: Mapping[Endpoint, Endpoint] = field(default_factory=dict)
-    balanced: frozenset[Endpoint] = frozenset()
-    unsure: frozenset[Endpoint] = frozenset()
-    compared: frozenset[frozenset[Endpoint]] = frozenset()
+    server_by_endpoint: Mapping[Endpoint, Endpoint] = field(default_factory=dict)
+    load_balancers: frozenset[Endpoint] = frozenset()
+    uncompared_endpoints: frozenset[Endpoint] = frozenset()
+    compared_pairs: frozenset[frozenset[Endpoint]] = frozenset()
 
     @property
-    def identified(self) -> set[Endpoint]:
+    def identified_endpoints(self) -> set[Endpoint]:
         """The addresses whose server is known, and has been compared with all others."""
-        return self.server_at.keys() - self.unsure
+        return self.server_by_endpoint.keys() - self.uncompared_endpoints
 
     def merge_newer(self, newer: Identities) -> Identities:
         """Return these identities, updated with newer ones.
@@ -75,52 +75,64 @@ class Identities:
         A server that doesn't answer now keeps its identity, but may be a duplicate of any server with which it was
         never compared.
         """
-        answering = newer.server_at.keys()
+        answering = newer.server_by_endpoint.keys()
 
         # A server is known by its first address, which may be another one now.
-        new_key_by_old = {self.server_at[at]: key for at, key in newer.server_at.items() if at in self.server_at}
-        new_key_by_old.update(newer.server_at)
-        server_at = {endpoint: new_key_by_old.get(key, key) for endpoint, key in self.server_at.items()}
-        server_at.update(newer.server_at)
-        compared = self.compared | {frozenset(pair) for pair in itertools.combinations(answering, 2)}
+        new_key_by_old = {
+            self.server_by_endpoint[endpoint]: key
+            for endpoint, key in newer.server_by_endpoint.items()
+            if endpoint in self.server_by_endpoint
+        }
+        new_key_by_old.update(newer.server_by_endpoint)
+        server_by_endpoint = {
+            endpoint: new_key_by_old.get(key, key) for endpoint, key in self.server_by_endpoint.items()
+        }
+        server_by_endpoint.update(newer.server_by_endpoint)
+        compared = self.compared_pairs | {frozenset(pair) for pair in itertools.combinations(answering, 2)}
 
         def is_unsure(endpoint: Endpoint) -> bool:
-            if endpoint not in server_at or endpoint in self.unsure:
+            if endpoint not in server_by_endpoint or endpoint in self.uncompared_endpoints:
                 return True
-            other_servers = [other for other in answering if server_at[other] != server_at[endpoint]]
+            other_servers = [other for other in answering if server_by_endpoint[other] != server_by_endpoint[endpoint]]
             return any(frozenset((endpoint, other)) not in compared for other in other_servers)
 
-        silent = {*server_at, *newer.unsure} - answering
+        silent = {*server_by_endpoint, *newer.uncompared_endpoints} - answering
         return Identities(
-            server_at=server_at,
-            balanced=(self.balanced - answering) | newer.balanced,
-            unsure=frozenset(filter(is_unsure, silent)),
-            compared=compared,
+            server_by_endpoint=server_by_endpoint,
+            load_balancers=(self.load_balancers - answering) | newer.load_balancers,
+            uncompared_endpoints=frozenset(filter(is_unsure, silent)),
+            compared_pairs=compared,
         )
 
 
 async def identify_servers(
-    client: ProbeClient, targets: Sequence[CommandTarget], answer_s: float = ANSWER_TIMEOUT_S
+    client: ProbeClient, targets: Sequence[CommandTarget], timeout_s: float = ANSWER_TIMEOUT_S
 ) -> Identities:
     """Find out which of these addresses belong to the same server. Raises nothing.
 
-    The timeout for each answer is ANSWER_TIMEOUT_S, or `answer_s` once the connection is established.
+    The timeout for each answer is ANSWER_TIMEOUT_S, or `timeout_s` once the connection is established.
     """
-    slow: set[Endpoint] = set()
-    first_reports = await asyncio.gather(*(_fetch_report(client, target, answer_s, slow) for target in targets))
+    slow_endpoints: set[Endpoint] = set()
+    first_reports = await asyncio.gather(
+        *(_fetch_report(client, target, timeout_s, slow_endpoints) for target in targets)
+    )
     answering = [report.target for report in first_reports if report is not None]
-    reports = await _collect_reports(client, answering, answer_s, slow)
+    reports = await _collect_reports(client, answering, timeout_s, slow_endpoints)
     identities = group_addresses_by_server(reports)
 
     report_counts = Counter(to_endpoint(report.target) for report in reports)
-    reachable = slow.union(map(to_endpoint, answering))
-    unsure = {endpoint for endpoint in reachable if report_counts[endpoint] < PASSES_PER_ROUND} - identities.balanced
-    server_at = {endpoint: key for endpoint, key in identities.server_at.items() if endpoint not in unsure}
-    return Identities(server_at, identities.balanced, frozenset(unsure))
+    reachable = slow_endpoints.union(map(to_endpoint, answering))
+    unsure = {
+        endpoint for endpoint in reachable if report_counts[endpoint] < PASSES_PER_ROUND
+    } - identities.load_balancers
+    server_by_endpoint = {
+        endpoint: key for endpoint, key in identities.server_by_endpoint.items() if endpoint not in unsure
+    }
+    return Identities(server_by_endpoint, identities.load_balancers, frozenset(unsure))
 
 
 async def _collect_reports(
-    client: ProbeClient, targets: Sequence[CommandTarget], answer_s: float, slow: set[Endpoint]
+    client: ProbeClient, targets: Sequence[CommandTarget], timeout_s: float, slow_endpoints: set[Endpoint]
 ) -> list[Report]:
     """Ask the addresses in turn. Further rounds only ask those that still seem to share a server."""
     reports: list[Report] = []
@@ -131,34 +143,34 @@ async def _collect_reports(
             is_first_pass = round_number == pass_number == 0
             order = targets if is_first_pass else random.sample(targets, len(targets))
             for target in order:
-                if (report := await _fetch_report(client, target, answer_s, slow)) is not None:
+                if (report := await _fetch_report(client, target, timeout_s, slow_endpoints)) is not None:
                     reports.append(report)
 
         if time.monotonic() - started_at > ANSWER_TIMEOUT_S:
             break
-        server_at = group_addresses_by_server(reports).server_at
-        address_counts = Counter(server_at.values())
-        sharing_a_server = {endpoint for endpoint, key in server_at.items() if address_counts[key] > 1}
+        server_by_endpoint = group_addresses_by_server(reports).server_by_endpoint
+        address_counts = Counter(server_by_endpoint.values())
+        sharing_a_server = {endpoint for endpoint, key in server_by_endpoint.items() if address_counts[key] > 1}
         targets = [target for target in targets if to_endpoint(target) in sharing_a_server]
     return reports
 
 
 async def _fetch_report(
-    client: ProbeClient, target: CommandTarget, answer_s: float, slow: set[Endpoint]
+    client: ProbeClient, target: CommandTarget, timeout_s: float, slow_endpoints: set[Endpoint]
 ) -> Report | None:
     """Return the server's report; None if it doesn't answer or isn't serving.
 
     If it refuses the commands, the report is empty. A server that accepts the connection but doesn't answer in time is
-    added to `slow`.
+    added to `slow_endpoints`.
     """
     for command, parse_stats in ((Command.SRVR, parse_srvr), (Command.MNTR, parse_mntr)):
-        answer = client.word(target, command)
+        answer = client.send_four_letter_word(target, command)
         try:
             await asyncio.wait({answer}, timeout=ANSWER_TIMEOUT_S)
-            if not answer.done() and isinstance(answer, QuickAnswer) and answer.connected:
-                await asyncio.wait({answer}, timeout=answer_s - ANSWER_TIMEOUT_S)
+            if not answer.done() and isinstance(answer, RawSocketAnswer) and answer.connected:
+                await asyncio.wait({answer}, timeout=timeout_s - ANSWER_TIMEOUT_S)
                 if not answer.done():
-                    slow.add(to_endpoint(target))
+                    slow_endpoints.add(to_endpoint(target))
             if not answer.done():
                 return None
             body = answer.result()
@@ -179,35 +191,37 @@ async def _fetch_report(
 
 def group_addresses_by_server(reports: Sequence[Report]) -> Identities:
     """Group addresses by server, based on their reports, which are sorted by request time. Pure."""
-    by_endpoint: dict[Endpoint, list[Report]] = {}
+    reports_by_endpoint: dict[Endpoint, list[Report]] = {}
     for report in reports:
-        by_endpoint.setdefault(to_endpoint(report.target), []).append(report)
-    balanced = frozenset(endpoint for endpoint in by_endpoint if _are_from_several_servers(by_endpoint[endpoint]))
+        reports_by_endpoint.setdefault(to_endpoint(report.target), []).append(report)
+    balanced = frozenset(
+        endpoint for endpoint in reports_by_endpoint if _are_from_several_servers(reports_by_endpoint[endpoint])
+    )
 
     def is_same_server(endpoint: Endpoint, other: Endpoint) -> bool:
         if endpoint in balanced or other in balanced:
-            have_same_name = by_endpoint[endpoint][0].target.host == by_endpoint[other][0].target.host
+            have_same_name = reports_by_endpoint[endpoint][0].target.host == reports_by_endpoint[other][0].target.host
             return endpoint in balanced and other in balanced and have_same_name
-        if _have_packet_counts(by_endpoint[endpoint]) and _have_packet_counts(by_endpoint[other]):
+        if _have_packet_counts(reports_by_endpoint[endpoint]) and _have_packet_counts(reports_by_endpoint[other]):
             return _may_be_from_one_server(
                 [report for report in reports if to_endpoint(report.target) in (endpoint, other)]
             )
-        return _look_like_dual_stack_host(endpoint, other, by_endpoint)
+        return _look_like_dual_stack_host(endpoint, other, reports_by_endpoint)
 
-    server_at: dict[Endpoint, Endpoint] = {}
-    for endpoint in by_endpoint:
-        earlier_servers = dict.fromkeys(server_at.values())
+    server_by_endpoint: dict[Endpoint, Endpoint] = {}
+    for endpoint in reports_by_endpoint:
+        earlier_servers = dict.fromkeys(server_by_endpoint.values())
         matches = (server for server in earlier_servers if is_same_server(endpoint, server))
-        server_at[endpoint] = next(matches, endpoint)
-    return Identities(server_at, balanced)
+        server_by_endpoint[endpoint] = next(matches, endpoint)
+    return Identities(server_by_endpoint, balanced)
 
 
 def may_be_from_different_servers(before: Sample | None, after: Sample) -> bool:
     """Return whether two successive samples may be from different servers: the role differs, or the count is lower."""
     if before is None or not (before.ok and after.ok and before.way is after.way is Transport.WORD):
         return False
-    name = "packets_received"
-    return before.role is not after.role or after.metrics.get(name, 0.0) < before.metrics.get(name, 0.0)
+    metric = "packets_received"
+    return before.role is not after.role or after.metrics.get(metric, 0.0) < before.metrics.get(metric, 0.0)
 
 
 def to_endpoint(target: CommandTarget | Address) -> Endpoint:
@@ -216,16 +230,18 @@ def to_endpoint(target: CommandTarget | Address) -> Endpoint:
 
 
 def _look_like_dual_stack_host(
-    endpoint: Endpoint, other: Endpoint, by_endpoint: Mapping[Endpoint, Sequence[Report]]
+    endpoint: Endpoint, other: Endpoint, reports_by_endpoint: Mapping[Endpoint, Sequence[Report]]
 ) -> bool:
     """Return whether these are the IPv4 and the IPv6 address of one name, and answer in the same role."""
-    host = by_endpoint[endpoint][0].target.host
-    if by_endpoint[other][0].target.host != host:
+    host = reports_by_endpoint[endpoint][0].target.host
+    if reports_by_endpoint[other][0].target.host != host:
         return False
-    if {report.role for report in by_endpoint[endpoint]} != {report.role for report in by_endpoint[other]}:
+    if {report.role for report in reports_by_endpoint[endpoint]} != {
+        report.role for report in reports_by_endpoint[other]
+    }:
         return False
 
-    host_ips = [ip for (ip, _), reports in by_endpoint.items() if reports[0].target.host == host]
+    host_ips = [ip for (ip, _), reports in reports_by_endpoint.items() if reports[0].target.host == host]
     ipv6_count = sum(":" in ip for ip in host_ips)
     return len(host_ips) == 2 and ipv6_count == 1
 
@@ -238,7 +254,7 @@ def _are_from_several_servers(reports: Sequence[Report]) -> bool:
 
 def _may_be_from_one_server(reports: Sequence[Report]) -> bool:
     """Return whether one server may have sent these reports: the count rises, and the role changes at most once."""
-    counts = [report.received or 0.0 for report in reports]
+    counts = [report.packets_received or 0.0 for report in reports]
     is_count_rising = all(before < after for before, after in itertools.pairwise(counts))
     role_changes = sum(before.role != after.role for before, after in itertools.pairwise(reports))
     return is_count_rising and role_changes <= 1
@@ -246,7 +262,7 @@ def _may_be_from_one_server(reports: Sequence[Report]) -> bool:
 
 def _have_packet_counts(reports: Sequence[Report]) -> bool:
     """Return whether the server counts these requests. Some servers that only imitate ZooKeeper don't."""
-    distinct_counts = {report.received for report in reports}
+    distinct_counts = {report.packets_received for report in reports}
     return None not in distinct_counts and len(distinct_counts) > 1
 
 
@@ -255,11 +271,11 @@ class ForeignServers:
 
     def __init__(self) -> None:
         self.evidence_by_server: dict[str, str] = {}
-        self._seen_at: dict[str, float] = {}
-        self._members: set[str] = set()
+        self._evidence_seen_at: dict[str, float] = {}
+        self._past_members: set[str] = set()
         """Servers that were members at some time. After a removal, their transactions prove nothing."""
-        self._earlier: Mapping[str, Sample] = {}
-        self._earlier_at = -math.inf
+        self._earlier_samples: Mapping[str, Sample] = {}
+        self._earlier_samples_at = -math.inf
 
     def check_samples(
         self, servers: Iterable[Server], samples: Mapping[str, Sample], configs: Mapping[str, ServerConfig]
@@ -268,21 +284,21 @@ class ForeignServers:
         now = time.monotonic()
         servers = tuple(servers)
         earlier_samples: Mapping[str, Sample] = {}
-        if now - self._earlier_at >= MAX_MEMBER_LAG_S:
-            earlier_samples = self._earlier
-            self._earlier = samples
-            self._earlier_at = now
+        if now - self._earlier_samples_at >= MAX_MEMBER_LAG_S:
+            earlier_samples = self._earlier_samples
+            self._earlier_samples = samples
+            self._earlier_samples_at = now
         new_evidence = find_foreign_servers(servers, samples, earlier_samples, configs)
 
         serving = {name for name, sample in samples.items() if sample.ok and name not in new_evidence}
-        self._members |= {server.name for server in servers if server.confirmed and server.name in serving}
-        removed_members = self._members.difference(server.name for server in servers if server.listed)
+        self._past_members |= {server.name for server in servers if server.confirmed and server.name in serving}
+        removed_members = self._past_members.difference(server.name for server in servers if server.listed)
         new_evidence = {name: text for name, text in new_evidence.items() if name not in removed_members}
 
-        self._seen_at |= dict.fromkeys(new_evidence, now)
+        self._evidence_seen_at |= dict.fromkeys(new_evidence, now)
         all_evidence = self.evidence_by_server | new_evidence
         self.evidence_by_server = {
-            name: text for name, text in all_evidence.items() if now - self._seen_at[name] < EVIDENCE_TTL_S
+            name: text for name, text in all_evidence.items() if now - self._evidence_seen_at[name] < EVIDENCE_TTL_S
         }
 
     def mark_servers(self, servers: Iterable[Server]) -> tuple[Server, ...]:
@@ -293,20 +309,20 @@ class ForeignServers:
 def find_foreign_servers(
     servers: Iterable[Server],
     samples: Mapping[str, Sample],
-    earlier: Mapping[str, Sample],
+    earlier_samples: Mapping[str, Sample],
     configs: Mapping[str, ServerConfig],
 ) -> dict[str, str]:
     """Return the servers that don't belong to the cluster's own ensemble: name -> evidence. Pure.
 
-    `earlier` samples are at least MAX_MEMBER_LAG_S old; `configs` are the AdminServers' answers. If the servers form
-    several ensembles, the cluster's own is the one with the most configured servers, then the most servers, then the
-    first.
+    `earlier_samples` samples are at least MAX_MEMBER_LAG_S old; `configs` are the AdminServers' answers. If the servers
+    form several ensembles, the cluster's own is the one with the most configured servers, then the most servers, then
+    the first.
     """
 
     def find_difference(name: str, ensemble: Iterable[str]) -> str:
         for member in ensemble:
             may_be_member = not _have_different_member_lists(configs.get(name), configs.get(member))
-            if evidence := compare_with_member(name, member, samples, earlier, may_be_member=may_be_member):
+            if evidence := compare_with_member(name, member, samples, earlier_samples, may_be_member=may_be_member):
                 return evidence
         return ""
 
@@ -340,25 +356,25 @@ def _have_different_member_lists(config: ServerConfig | None, other_config: Serv
 
 def compare_with_member(
     server: str,
-    other: str,
+    member: str,
     samples: Mapping[str, Sample],
-    earlier: Mapping[str, Sample],
+    earlier_samples: Mapping[str, Sample],
     *,
     may_be_member: bool = False,
 ) -> str:
-    """Return what shows that `server` has other data than the member `other`, or "" if nothing does. Pure.
+    """Return what shows that `server` has other data than the member `member`, or "" if nothing does. Pure.
 
     It takes more evidence if `server` `may_be_member` according to the lists of members.
     """
     if samples[server].role is ServerRole.STANDALONE:
         return "it runs standalone"
-    if samples[other].role is ServerRole.STANDALONE:
-        return f"it is in an ensemble, and {other} runs standalone"
+    if samples[member].role is ServerRole.STANDALONE:
+        return f"it is in an ensemble, and {member} runs standalone"
 
-    is_behind = _is_out_of_step(server, other, samples, earlier, may_be_slow=may_be_member)
-    is_ahead = _is_out_of_step(other, server, samples, earlier, may_be_slow=may_be_member)
+    is_behind = _is_out_of_step(server, member, samples, earlier_samples, may_be_slow=may_be_member)
+    is_ahead = _is_out_of_step(member, server, samples, earlier_samples, may_be_slow=may_be_member)
     if is_behind or is_ahead:
-        return f"its transactions ({samples[server].zxid:#x}) aren't those of {other} ({samples[other].zxid:#x})"
+        return f"its transactions ({samples[server].zxid:#x}) aren't those of {member} ({samples[member].zxid:#x})"
     return ""
 
 
@@ -378,17 +394,22 @@ def _get_quorum_addresses(config: ServerConfig | None) -> dict[int, str]:
 
 
 def _is_out_of_step(
-    behind: str, ahead: str, samples: Mapping[str, Sample], earlier: Mapping[str, Sample], *, may_be_slow: bool
+    lagging_server: str,
+    other_server: str,
+    samples: Mapping[str, Sample],
+    earlier_samples: Mapping[str, Sample],
+    *,
+    may_be_slow: bool,
 ) -> bool:
     """Return whether one server still lacks transactions that the other one had MAX_MEMBER_LAG_S ago.
 
     A leader drops followers that don't keep up, but a stuck follower may report an old zxid for longer. So for a server
     that `may_be_slow`, only an older epoch counts, or that it's behind although it leads.
     """
-    if behind not in earlier or ahead not in earlier:
+    if lagging_server not in earlier_samples or other_server not in earlier_samples:
         return False
-    zxid, earlier_zxid = samples[behind].zxid, earlier[behind].zxid
-    other_zxid, other_earlier_zxid = samples[ahead].zxid, earlier[ahead].zxid
+    zxid, earlier_zxid = samples[lagging_server].zxid, earlier_samples[lagging_server].zxid
+    other_zxid, other_earlier_zxid = samples[other_server].zxid, earlier_samples[other_server].zxid
     if zxid is None or earlier_zxid is None or other_zxid is None or other_earlier_zxid is None:
         return False
 
@@ -400,5 +421,5 @@ def _is_out_of_step(
         return False
 
     is_in_older_epoch = zxid >> 32 < other_earlier_zxid >> 32
-    has_led_throughout = samples[behind].role is earlier[behind].role is ServerRole.LEADER
+    has_led_throughout = samples[lagging_server].role is earlier_samples[lagging_server].role is ServerRole.LEADER
     return not may_be_slow or is_in_older_epoch or has_led_throughout

@@ -20,8 +20,8 @@ def may_send_names(access: AccessConfig, clusters: Collection[str]) -> bool:
         return True
 
     for grant in access.grants:
-        covered = {name for name in names if _matches(name, grant.clusters)}
-        if covered and covered != names:
+        granted_names = {name for name in names if _matches(name, grant.clusters)}
+        if granted_names and granted_names != names:
             return False
     return True
 

@@ -23,12 +23,12 @@ LOOP_DELAY_AFTEREFFECT_S = 10.0
 class Reachability:
     """Whether a cluster's servers answer. A refused connection and "not serving" are answers.
 
-    `answered_at` is the time of the last answer (UTC ms), None if there was none. `silent` is whether no server
+    `answered_at` is the time of the last answer (UTC ms), None if there was none. `is_silent` is whether no server
     answered in the last round. `hosts` are the servers' IP addresses.
     """
 
     answered_at: int | None
-    silent: bool
+    is_silent: bool
     hosts: frozenset[str]
 
 
@@ -53,7 +53,7 @@ def find_own_problem(clusters: Collection[Reachability], *, late_s: float, late_
 
 def find_connectivity_problem(clusters: Collection[Reachability]) -> str:
     """Return why zkdash seems to be offline, or "" if it doesn't."""
-    if len(clusters) < MIN_CLUSTERS or not all(cluster.silent for cluster in clusters):
+    if len(clusters) < MIN_CLUSTERS or not all(cluster.is_silent for cluster in clusters):
         return ""
     if len(frozenset().union(*(cluster.hosts for cluster in clusters))) < MIN_HOSTS:
         return ""
@@ -61,11 +61,10 @@ def find_connectivity_problem(clusters: Collection[Reachability]) -> str:
     answer_times = [cluster.answered_at for cluster in clusters if cluster.answered_at is not None]
     if len(answer_times) < MIN_CLUSTERS and len(answer_times) < len(clusters):
         # Most clusters have never answered. If any has, zkdash isn't offline.
-        return (
-            ""
-            if answer_times
-            else f"zkdash is offline: none of {len(clusters)} clusters has answered since it was started"
-        )
+        if answer_times:
+            return ""
+        return f"zkdash is offline: none of {len(clusters)} clusters has answered since it was started"
+
     # Clusters that had stopped answering earlier don't count.
     last_answer_at = max(answer_times)
     simultaneous = sum(last_answer_at - at <= SIMULTANEOUS_FAILURE_WINDOW_MS for at in answer_times)

@@ -26,42 +26,46 @@ class Outsiders:
     def __init__(self, client: ProbeClient) -> None:
         self.foreign: dict[str, str] = {}
         self._client = client
-        self._earlier: Mapping[str, Sample] = {}
-        self._earlier_at = -math.inf
+        self._earlier_samples: Mapping[str, Sample] = {}
+        self._earlier_samples_at = -math.inf
 
     async def check(self, targets: Mapping[str, Sequence[CommandTarget]], status: EnsembleStatus) -> None:
         """Ask each outsider at its addresses, and compare its answer with the members'. Raises nothing."""
         self.foreign = {name: evidence for name, evidence in self.foreign.items() if name in targets}
         if targets:
-            answers = await asyncio.gather(*(self._ask(status.cluster, name, targets[name]) for name in targets))
+            answers = await asyncio.gather(
+                *(self._fetch_sample(status.cluster, name, targets[name]) for name in targets)
+            )
             self.compare([sample for sample in answers if sample is not None], status, time.monotonic())
 
-    def compare(self, answers: Sequence[Sample], status: EnsembleStatus, now_s: float) -> None:
+    def compare(self, outsider_samples: Sequence[Sample], status: EnsembleStatus, now_s: float) -> None:
         """Update `foreign`. An outsider that hasn't answered stays what it was."""
         verdict = status.verdict
         member = verdict.leader or next(iter((*verdict.followers, *verdict.standalone)), None)
         if member is None:
             return
 
-        samples = {**status.samples, **{sample.server: sample for sample in answers}}
-        is_old_enough = now_s - self._earlier_at >= MAX_MEMBER_LAG_S
-        earlier = self._earlier if is_old_enough else {}
-        for sample in answers:
-            evidence = compare_with_member(sample.server, member, samples, earlier)
+        samples = {**status.samples, **{sample.server: sample for sample in outsider_samples}}
+        is_old_enough = now_s - self._earlier_samples_at >= MAX_MEMBER_LAG_S
+        earlier_samples = self._earlier_samples if is_old_enough else {}
+        for sample in outsider_samples:
+            evidence = compare_with_member(sample.server, member, samples, earlier_samples)
             if evidence:
                 self.foreign[sample.server] = evidence
-            elif sample.server in earlier and member in earlier:
+            elif sample.server in earlier_samples and member in earlier_samples:
                 self.foreign.pop(sample.server, None)
 
         if is_old_enough:
-            self._earlier, self._earlier_at = samples, now_s
+            self._earlier_samples, self._earlier_samples_at = samples, now_s
 
-    async def _ask(self, cluster: str, name: str, targets: Sequence[CommandTarget]) -> Sample | None:
+    async def _fetch_sample(self, cluster: str, name: str, targets: Sequence[CommandTarget]) -> Sample | None:
         """Return the first answer from one of a server's addresses; None if it doesn't serve there."""
         for target in targets:
             try:
                 async with asyncio.timeout(ANSWER_TIMEOUT_S):
-                    stats = parse_srvr(validate_answer("srvr", await self._client.word(target, Command.SRVR)))
+                    stats = parse_srvr(
+                        validate_answer("srvr", await self._client.send_four_letter_word(target, Command.SRVR))
+                    )
             except (CommandError, TimeoutError):
                 continue
             if stats is not None and stats.state != ServerRole.READ_ONLY:

@@ -22,7 +22,7 @@ from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.server_states import ServerState, to_server_state
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin import (
-    NO_ANSWER,
+    NO_ANSWER_FAILURES,
     Command,
     CommandError,
     CommandFailure,
@@ -30,11 +30,12 @@ from zkdash.zookeeper.admin import (
     CommandTarget,
     FailureReason,
     LateAnswer,
+    ProbeTimeout,
     Transport,
     to_command_failure,
 )
 from zkdash.zookeeper.admin.commands import ProbeClient, make_foreign_admin_error
-from zkdash.zookeeper.admin.four_letter import QuickAnswer, validate_answer
+from zkdash.zookeeper.admin.four_letter import RawSocketAnswer, validate_answer
 from zkdash.zookeeper.admin.stats import ServerStats, parse_mntr, parse_monitor, parse_server_stats, parse_srvr
 from zkdash.zookeeper.handshake import explain_wrong_server
 
@@ -45,29 +46,29 @@ CLIENT_PORT_INTERVAL_S = 15.0
 KNOWN_ADMIN_TIMEOUT_S = 0.3
 """The timeout for an AdminServer that has answered before. Then the client port is probed in the same round."""
 ADMIN_TIMEOUT_S = 0.9
-ADMIN_SHARE = 0.6
+ADMIN_TIMEOUT_SHARE = 0.6
 """The share of a full probe's timeout that AdminServer may use. ADMIN_TIMEOUT_S is its timeout (s) in a cheap probe."""
 PROOF_PACKET_COUNT = 3
 """How many packets to a TLS port an AdminServer must count to prove that both belong to the same server."""
-SRVR: Question = (Transport.WORD, Command.SRVR)
-STATS: Question = (Transport.ADMIN, Command.SRVR)
-MNTR: Question = (Transport.WORD, Command.MNTR)
-MONITOR: Question = (Transport.ADMIN, Command.MNTR)
+WORD_SRVR: StatsRequest = (Transport.WORD, Command.SRVR)
+ADMIN_STATS: StatsRequest = (Transport.ADMIN, Command.SRVR)
+WORD_MNTR: StatsRequest = (Transport.WORD, Command.MNTR)
+ADMIN_MONITOR: StatsRequest = (Transport.ADMIN, Command.MNTR)
 CONFIG_COMMANDS = (Command.CONF, Command.VOTING_VIEW, Command.HASH, Command.LAST_SNAPSHOT, Command.DIRS)
 RETRY_DELAYS_S = (10.0, 60.0, 600.0)
 """The delays before a failed command is sent again."""
 DELIBERATE_REFUSALS = frozenset({FailureReason.NOT_ALLOWED, FailureReason.FOREIGN_ADMIN_SERVER})
 """Deliberate refusals: the command is only retried after the longest delay."""
 LASTING_FAILURES = DELIBERATE_REFUSALS | {FailureReason.NO_ADMIN_SERVER, FailureReason.NONSENSE, FailureReason.HUNG_UP}
-Question = tuple[Transport, Command]
+StatsRequest = tuple[Transport, Command]
 T = TypeVar("T", bytes, dict[str, Any])
-LARGE_BYTES, LARGE_METRICS = 256 * 1024, 5000
+MAX_PARSED_ON_LOOP_BYTES, MAX_PARSED_ON_LOOP_METRICS = 256 * 1024, 5000
 PARALLEL_BALANCER_REQUESTS = 5
 """How many requests to send to a load balancer at once: more than the number of servers behind most of them."""
-FAILURES_WITHOUT_ANSWER = {*NO_ANSWER, FailureReason.NEVER_REACHED}
+FAILURES_WITHOUT_ANSWER = {*NO_ANSWER_FAILURES, FailureReason.NEVER_REACHED}
 TIMEOUT_REASON = "no complete answer in time"
 """The reason of a server that may only be slow."""
-SITE_BITS = 16, 48
+SITE_PREFIX_BITS = 16, 48
 """The prefix length that the IP addresses of one site share: IPv4, IPv6."""
 
 
@@ -75,29 +76,35 @@ class Probe:
     """Probes one server, at whichever of its addresses answers. `lookup_error` says why it has no address."""
 
     def __init__(
-        self, cluster: str, server: Server, targets: Sequence[CommandTarget], client: ProbeClient, *, why: str = ""
+        self,
+        cluster: str,
+        server: Server,
+        targets: Sequence[CommandTarget],
+        client: ProbeClient,
+        *,
+        lookup_error: str = "",
     ) -> None:
         self.server = server
         self.targets = tuple(targets)
         self.target = targets[0] if targets else CommandTarget(server.name, server.host, server.port, "")
         """The address that answered last."""
-        self.lookup_error = why
+        self.lookup_error = lookup_error
         self.server_config = ServerConfig()
         self._cluster = cluster
         self._client = client
-        self._refused = RefusedCommands()
+        self._refused_commands = RefusedCommands()
         self._first_failure = CommandError(FailureReason.SILENT, "not asked yet")
         """Why the first attempt of the last cheap probe failed."""
         self.was_reached = False
         """Whether its host has ever accepted a connection. Frozen and slow servers do that, too."""
-        self._was_ok = False
-        self._has_served = self._hangs_up = False
+        self._was_serving = False
+        self._has_ever_served = self._did_hang_up = False
         self._wrong_server_reason = ""
         """Why the port doesn't seem to be ZooKeeper's, if no ZooKeeper server has answered there yet; "" if unknown."""
         self._started_at = 0.0
         self._config_read_at = -math.inf
-        self._admin_is_its_own = not self.target.guessed
-        self._admin_answers = False
+        self._is_admin_url_verified = not self.target.guessed
+        self._does_admin_answer = False
         self._last_srvr_at = -math.inf
         self._zxid: int | None = None
         self._packets_received = 0.0
@@ -105,15 +112,18 @@ class Probe:
     @property
     def refusals(self) -> tuple[CommandFailure, ...]:
         """The commands that this server refuses, with the settings that would allow them."""
-        return self._refused.list_failures(self.target)
+        return self._refused_commands.list_failures(self.target)
 
     @property
-    def known_target(self) -> CommandTarget:
+    def verified_target(self) -> CommandTarget:
         """The address that answered last, without its AdminServer if that may belong to another server."""
-        sure = self.target.tls is None or self._admin_is_its_own  # without TLS, each request compares the ports
-        return self.target if sure else replace(self.target, admin="")
+        is_safe = self.target.tls is None or self._is_admin_url_verified  # without TLS, each request compares the ports
+        return self.target if is_safe else replace(self.target, admin="")
 
     # The cheap probe
+    #
+    # It usually sends `srvr` over a bare socket, without a task, and parses the bytes when it's finished. If the server
+    # refuses that word, or its AdminServer is preferred, a task tries one request after another and returns a sample.
 
     def start_cheap_probe(self) -> asyncio.Future[bytes] | asyncio.Future[Sample] | None:
         """Start with the first usable command. Pass the result to `finish_cheap_probe`, even after a timeout.
@@ -123,217 +133,230 @@ class Probe:
         self._started_at = time.monotonic()
         if self.lookup_error:
             return None
-        questions_to_try = self._list_cheap_questions()
-        several = len(self.targets) > 1 and not self._was_ok
-        if questions_to_try[0] == SRVR:
-            if several:
-                return asyncio.ensure_future(self._ask_all_addresses())
-            return self._client.word(self.target, Command.SRVR)
-        if several:
-            self.target = self.targets[(self.targets.index(self.target) + 1) % len(self.targets)]
-        return asyncio.ensure_future(self._try_questions(questions_to_try))
+        requests = self._list_cheap_requests()
+        is_address_uncertain = len(self.targets) > 1 and not self._was_serving
+        if requests[0] != WORD_SRVR:
+            if is_address_uncertain:
+                self._switch_to_next_address()
+            return asyncio.ensure_future(self._try_requests(requests))
+
+        if is_address_uncertain:
+            return asyncio.ensure_future(self._ask_all_addresses())
+        return self._client.send_four_letter_word(self.target, Command.SRVR)
+
+    def _switch_to_next_address(self) -> None:
+        next_index = (self.targets.index(self.target) + 1) % len(self.targets)
+        self.target = self.targets[next_index]
 
     async def _ask_all_addresses(self) -> bytes:
         """Return the first answer from any address, and use that address from now on. Raises CommandError."""
-        asked = {self._client.word(target, Command.SRVR): target for target in self.targets}
+        target_by_future = {self._client.send_four_letter_word(target, Command.SRVR): target for target in self.targets}
         failures: list[CommandError] = []
-        pending = set(asked)
+        pending = set(target_by_future)
         try:
             while pending:
                 done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
-                for request in done:
+                for future in done:
                     try:
-                        body = request.result()
+                        body = future.result()
                     except CommandError as failure:
                         failures.append(failure)
                     else:
-                        self.target = asked[request]
+                        self.target = target_by_future[future]
                         return body
         finally:
-            for request in asked:
-                self.was_reached |= isinstance(request, QuickAnswer) and request.connected and not request.done()
-                discard_request(request)
+            for future in target_by_future:
+                self.was_reached |= isinstance(future, RawSocketAnswer) and future.connected and not future.done()
+                discard_request(future)
         # A failure after the connection was accepted says more about the server than a refused connection.
         raise next((failure for failure in failures if failure.trouble is not FailureReason.UNREACHABLE), failures[0])
 
-    def finish_cheap_probe(self, asked: asyncio.Future[Any] | None) -> Sample | None:
+    def finish_cheap_probe(self, future: asyncio.Future[Any] | None) -> Sample | None:
         """Return the result, or None if `probe_with_fallbacks` should be tried. A pending task counts as timed out."""
-        if asked is None:
-            return self._note_failure(CommandError(FailureReason.UNREACHABLE, self.lookup_error))
-        if not asked.done():
-            asked.cancel()
-            self.was_reached |= isinstance(asked, QuickAnswer) and asked.connected
+        if future is None:
+            return self._record_failure(CommandError(FailureReason.UNREACHABLE, self.lookup_error))
+        if not future.done():
+            future.cancel()
+            self.was_reached |= isinstance(future, RawSocketAnswer) and future.connected
             return self._make_timeout_sample()
+
         try:
-            answer = asked.result()
+            answer = future.result()
             if isinstance(answer, Sample):
                 return answer
-            answered_at = asked.answered_at if isinstance(asked, QuickAnswer) else 0.0
-            return self._note_success(SRVR, _require_stats(parse_srvr(validate_answer("srvr", answer))), answered_at)
+            answered_at = future.answered_at if isinstance(future, RawSocketAnswer) else 0.0
+            stats = _require_stats(parse_srvr(validate_answer("srvr", answer)))
+            return self._record_success(WORD_SRVR, stats, answered_at)
         except CommandError as failure:
             self._first_failure = failure
-            self._refused.add(SRVR, failure)
-            return None if self._has_fallback(failure) else self._note_failure(failure)
+            self._refused_commands.add(WORD_SRVR, failure)
+            return None if self._has_fallback(failure) else self._record_failure(failure)
 
-    async def probe_with_fallbacks(self, deadline_s: float) -> Sample:
+    async def probe_with_fallbacks(self, timeout_s: float) -> Sample:
         """Repeat the cheap probe with other commands after the first one has failed."""
-        questions_to_try = [question for question in self._list_cheap_questions() if question != SRVR]
+        requests = [request for request in self._list_cheap_requests() if request != WORD_SRVR]
         try:
-            async with asyncio.timeout(deadline_s):
-                return await self._try_questions(questions_to_try, self._first_failure)
+            async with asyncio.timeout(timeout_s):
+                return await self._try_requests(requests, self._first_failure)
         except TimeoutError:
             return self._make_timeout_sample()
 
-    async def ask_other_backends(self, deadline_s: float) -> Sample | None:
+    async def ask_other_backends(self, timeout_s: float) -> Sample | None:
         """Send several requests to a load balancer, and return the first answer; None if there is none."""
-        question = next((question for question in self._list_cheap_questions() if question in (SRVR, MNTR)), SRVR)
-        asked = [
-            asyncio.ensure_future(self._fetch_stats(question, deadline_s)) for _ in range(PARALLEL_BALANCER_REQUESTS)
+        request = next(
+            (request for request in self._list_cheap_requests() if request in (WORD_SRVR, WORD_MNTR)), WORD_SRVR
+        )
+        futures = [
+            asyncio.ensure_future(self._fetch_stats(request, timeout_s)) for _ in range(PARALLEL_BALANCER_REQUESTS)
         ]
         try:
-            for answer in asyncio.as_completed(asked, timeout=deadline_s):
+            for answer in asyncio.as_completed(futures, timeout=timeout_s):
                 with contextlib.suppress(CommandError, TimeoutError):
-                    return self._note_success(question, await answer)
+                    return self._record_success(request, await answer)
         finally:
-            for request in asked:
-                discard_request(request)
+            for future in futures:
+                discard_request(future)
         return None
 
     def make_pending_sample(self) -> Sample:
         """Return the sample of a server that may just be slow, so that its previous status is kept."""
-        refusal = to_command_failure(self.target, Command.SRVR, [CommandError(FailureReason.NOT_ASKED, TIMEOUT_REASON)])
+        refusal = to_command_failure(self.target, Command.SRVR, [ProbeTimeout(FailureReason.NOT_ASKED, TIMEOUT_REASON)])
         return Sample(self._cluster, self.server.name, now_ms(), ok=False, refusal=refusal)
 
     def _make_timeout_sample(self) -> Sample:
         """Return the sample of a server that didn't answer in time."""
-        return self._note_failure(CommandError(FailureReason.SILENT, TIMEOUT_REASON))
+        return self._record_failure(ProbeTimeout(FailureReason.SILENT, TIMEOUT_REASON))
 
-    def _list_cheap_questions(self) -> list[Question]:
-        prefers_admin = self._admin_answers and self._started_at - self._last_srvr_at < CLIENT_PORT_INTERVAL_S
-        questions_to_try = [STATS, SRVR, MNTR] if prefers_admin else [SRVR, STATS, MNTR]
-        return [question for question in questions_to_try if self._may_ask(question)] or [SRVR]
+    def _list_cheap_requests(self) -> list[StatsRequest]:
+        prefers_admin = self._does_admin_answer and self._started_at - self._last_srvr_at < CLIENT_PORT_INTERVAL_S
+        requests = [ADMIN_STATS, WORD_SRVR, WORD_MNTR] if prefers_admin else [WORD_SRVR, ADMIN_STATS, WORD_MNTR]
+        return [request for request in requests if self._may_ask(request)] or [WORD_SRVR]
 
     def _has_fallback(self, failure: CommandError) -> bool:
         if failure.trouble is FailureReason.NOT_SERVING:
             # A leader with leaderServes=no isn't serving on its client port, but its AdminServer reports its role.
-            return self._may_ask(STATS) and self._admin_is_its_own
+            return self._may_ask(ADMIN_STATS) and self._is_admin_url_verified
         # AdminServer still answers when the server accepts no more clients.
         may_answer_otherwise = failure.trouble in (
             FailureReason.NOT_ALLOWED,
             FailureReason.NONSENSE,
             FailureReason.HUNG_UP,
         )
-        return may_answer_otherwise and (self._may_ask(STATS) or self._may_ask(MNTR))
+        return may_answer_otherwise and (self._may_ask(ADMIN_STATS) or self._may_ask(WORD_MNTR))
 
-    async def _try_questions(self, questions: list[Question], failure: CommandError | None = None) -> Sample:
+    async def _try_requests(self, requests: list[StatsRequest], failure: CommandError | None = None) -> Sample:
         """Return the sample from the first answer. `failure` is that of an earlier attempt."""
-        for question in questions:
-            transport, _ = question
+        for request in requests:
+            transport, _ = request
             is_not_serving = failure is not None and failure.trouble is FailureReason.NOT_SERVING
             if is_not_serving and transport is Transport.WORD:
                 break
 
-            admin_timeout_s = KNOWN_ADMIN_TIMEOUT_S if self._admin_answers else ADMIN_TIMEOUT_S
+            admin_timeout_s = KNOWN_ADMIN_TIMEOUT_S if self._does_admin_answer else ADMIN_TIMEOUT_S
             try:
-                return self._note_success(question, await self._fetch_stats(question, admin_timeout_s))
+                return self._record_success(request, await self._fetch_stats(request, admin_timeout_s))
             except CommandError as error:
-                self._refused.add(question, error)
+                self._refused_commands.add(request, error)
                 if transport is Transport.ADMIN:
-                    self._admin_answers = False
+                    self._does_admin_answer = False
                 if error.trouble is FailureReason.NOT_SERVING:
-                    return self._note_failure(error)
+                    return self._record_failure(error)
                 # Why the client port failed is more informative than why AdminServer did.
                 if failure is None or transport is Transport.WORD:
                     failure = error
 
-        return self._note_failure(failure or CommandError(FailureReason.SILENT, "none of its commands can be used"))
+        return self._record_failure(failure or CommandError(FailureReason.SILENT, "none of its commands can be used"))
 
     # The full probe
 
-    async def run_full_probe(self, cheap: Sample, deadline_s: float) -> Sample:
-        """Run a full probe, and return its results combined with the `cheap` sample. Raises nothing."""
-        sample = cheap
-        if cheap.ok and not self.lookup_error:
-            sample = await self._add_all_metrics(cheap, deadline_s)
+    async def run_full_probe(self, cheap_sample: Sample, timeout_s: float) -> Sample:
+        """Run a full probe, and return its results combined with the `cheap_sample` sample. Raises nothing."""
+        sample = cheap_sample
+        if cheap_sample.ok and not self.lookup_error:
+            sample = await self._add_all_metrics(cheap_sample, timeout_s)
 
-        is_zookeeper = sample.ok or self._has_served or sample.role is ServerRole.LOOKING
-        if not is_zookeeper and (self.was_reached or self._hangs_up):
+        is_zookeeper = sample.ok or self._has_ever_served or sample.role is ServerRole.LOOKING
+        if not is_zookeeper and (self.was_reached or self._did_hang_up):
             address = Address(self.target.host, self.target.port, self.target.ip)
             self._wrong_server_reason = await explain_wrong_server(address, uses_tls=self.target.tls is not None)
 
         config_metrics = to_config_metrics(self.server_config, sample.at) if sample.ok else {}
         return replace(sample, metrics={**sample.metrics, **config_metrics}, full=True)
 
-    async def _add_all_metrics(self, cheap: Sample, deadline_s: float) -> Sample:
+    async def _add_all_metrics(self, cheap_sample: Sample, timeout_s: float) -> Sample:
         """Ask AdminServer, or else the client port. Return the sample unchanged if neither answers."""
         started_at = time.monotonic()
-        for question in (MONITOR, MNTR):
-            remaining_s = deadline_s - (time.monotonic() - started_at)
-            if not self._may_ask(question) or remaining_s <= 0:
+        for request in (ADMIN_MONITOR, WORD_MNTR):
+            remaining_s = timeout_s - (time.monotonic() - started_at)
+            if not self._may_ask(request) or remaining_s <= 0:
                 continue
 
-            timeout_s = remaining_s * ADMIN_SHARE if question is MONITOR else remaining_s
-            stats = await self._try_fetch_metrics(question, timeout_s)
+            request_timeout_s = remaining_s * ADMIN_TIMEOUT_SHARE if request is ADMIN_MONITOR else remaining_s
+            stats = await self._try_fetch_metrics(request, request_timeout_s)
             if stats is None:
                 continue
 
-            self._admin_answers = question is MONITOR
-            if self._admin_answers and not self.server_config.read_at:  # it didn't answer when the settings were due
+            self._does_admin_answer = request is ADMIN_MONITOR
+            if (
+                self._does_admin_answer and not self.server_config.read_at
+            ):  # it didn't answer when the settings were due
                 self._config_read_at = -math.inf
-            transport, _ = question
-            return _merge_stats(cheap, transport, stats, took_ms=(time.monotonic() - started_at) * 1000)
-        return cheap
+            transport, _ = request
+            return _merge_stats(cheap_sample, transport, stats, took_ms=(time.monotonic() - started_at) * 1000)
+        return cheap_sample
 
-    async def _try_fetch_metrics(self, question: Question, timeout_s: float) -> ServerStats | None:
+    async def _try_fetch_metrics(self, request: StatsRequest, timeout_s: float) -> ServerStats | None:
         try:
             async with asyncio.timeout(timeout_s):
-                stats = await self._fetch_stats(question, timeout_s)
+                stats = await self._fetch_stats(request, timeout_s)
         except TimeoutError:
-            self._refused.add(question, LateAnswer(FailureReason.NONSENSE, "mntr gave no complete answer in time"))
+            self._refused_commands.add(
+                request, LateAnswer(FailureReason.NONSENSE, "mntr gave no complete answer in time")
+            )
             return None
         except CommandError as failure:
-            self._refused.add(question, failure)
+            self._refused_commands.add(request, failure)
             return None
 
-        self._refused.note_answer(question)
+        self._refused_commands.note_answer(request)
         return stats
 
-    async def read_config(self, deadline_s: float, *, again: bool = False) -> None:
-        """Read rarely changing information, if it's due or `again`. Raises nothing."""
-        due = again or time.monotonic() - self._config_read_at > CONFIG_READ_INTERVAL_S
-        if not due or not self._was_ok:
+    async def read_config(self, timeout_s: float, *, force: bool = False) -> None:
+        """Read rarely changing information, if it's due or `force`. Raises nothing."""
+        is_due = force or time.monotonic() - self._config_read_at > CONFIG_READ_INTERVAL_S
+        if not is_due or not self._was_serving:
             return
         with contextlib.suppress(TimeoutError, CommandError):
-            async with asyncio.timeout(deadline_s):
-                expiry = await self._client.certificate_expiry(self.target)
+            async with asyncio.timeout(timeout_s):
+                expiry = await self._client.fetch_certificate_expiry(self.target)
                 self.server_config = replace(self.server_config, certificate_expiry=expiry)
-                if self._may_ask(MONITOR) or self._refused.was_late(MONITOR):
-                    await self._check_admin()
+                if self._may_ask(ADMIN_MONITOR) or self._refused_commands.was_late(ADMIN_MONITOR):
+                    await self._verify_admin_url()
                     answers = {command: await self._ask_admin_if_supported(command) for command in CONFIG_COMMANDS}
-                    facts = parse_server_config(answers, self._zxid)
-                    self.server_config = replace(facts, certificate_expiry=expiry, read_at=time.monotonic())
+                    config = parse_server_config(answers, self._zxid)
+                    self.server_config = replace(config, certificate_expiry=expiry, read_at=time.monotonic())
                 else:
-                    self.server_config = replace(
-                        self.server_config, disk_bytes=None
-                    )  # an old size must not pass for today's
+                    # An old size must not pass for today's.
+                    self.server_config = replace(self.server_config, disk_bytes=None)
                 self._config_read_at = time.monotonic() + random.uniform(0, CONFIG_READ_INTERVAL_S / 10)  # noqa: S311 - jitter, no secret
                 await self._read_conf()
 
     async def _read_conf(self) -> None:
         try:
-            answer = validate_answer("conf", await self._client.word(self.target, Command.CONF))
+            answer = validate_answer("conf", await self._client.send_four_letter_word(self.target, Command.CONF))
         except CommandError as failure:
             self.server_config = replace(self.server_config, refuses_conf=failure.trouble is FailureReason.NOT_ALLOWED)
         else:
             self.server_config = add_conf_answer(self.server_config, answer)
 
-    async def ask_whether_leader(self, deadline_s: float) -> bool | None:
+    async def ask_whether_leader(self, timeout_s: float) -> bool | None:
         """Return whether the server is the leader, according to its AdminServer (None: unknown). Raises nothing."""
-        if not self._may_ask(MONITOR) or not self._admin_is_its_own:
+        is_admin_server_usable = self._may_ask(ADMIN_MONITOR) and self._is_admin_url_verified
+        if not is_admin_server_usable:
             return None
         try:
-            async with asyncio.timeout(deadline_s):
-                is_leader = (await self._client.admin(self.target, Command.LEADER)).get("is_leader")
+            async with asyncio.timeout(timeout_s):
+                is_leader = (await self._client.ask_admin_server(self.target, Command.LEADER)).get("is_leader")
         except CommandError as failure:
             return False if failure.trouble is FailureReason.NOT_SERVING else None
         except TimeoutError:
@@ -342,22 +365,23 @@ class Probe:
 
     # Sending commands
 
-    def _may_ask(self, question: Question) -> bool:
-        if question[0] is Transport.ADMIN and not self.target.admin:
+    def _may_ask(self, request: StatsRequest) -> bool:
+        transport, _ = request
+        if transport is Transport.ADMIN and not self.target.admin:
             return False
-        return self._refused.may_ask(question)
+        return self._refused_commands.may_ask(request)
 
-    async def _fetch_stats(self, question: Question, admin_timeout_s: float) -> ServerStats:
-        transport, command = question
+    async def _fetch_stats(self, request: StatsRequest, admin_timeout_s: float) -> ServerStats:
+        transport, command = request
         if transport is Transport.WORD:
-            body = validate_answer(command.word, await self._client.word(self.target, command))
+            body = validate_answer(command.word, await self._client.send_four_letter_word(self.target, command))
             return _require_stats(
                 await _parse_without_blocking(parse_srvr if command is Command.SRVR else parse_mntr, body)
             )
         try:
             async with asyncio.timeout(admin_timeout_s):
-                await self._check_admin()
-                answer = await self._client.admin(self.target, command)
+                await self._verify_admin_url()
+                answer = await self._client.ask_admin_server(self.target, command)
         except TimeoutError:
             reason = f"its AdminServer at {self.target.admin} gave no complete answer in time"
             raise LateAnswer(FailureReason.NO_ADMIN_SERVER, reason) from None
@@ -365,28 +389,30 @@ class Probe:
             await _parse_without_blocking(parse_server_stats if command is Command.SRVR else parse_monitor, answer)
         )
 
-    async def _check_admin(self) -> None:
+    async def _verify_admin_url(self) -> None:
         """Check that the AdminServer belongs to this server, because several may share an address."""
-        if self._admin_is_its_own:
+        if self._is_admin_url_verified:
             return
-        port = await self._client.admin_port(self.target)
+        port = await self._client.fetch_client_port_from_admin(self.target)
         if port != self.target.port:
             if self.target.tls is None:
                 raise make_foreign_admin_error(self.target, port)
             if not await self._does_admin_count_our_packets():  # AdminServer doesn't report the TLS port
                 reason = f"the AdminServer at {self.target.admin} is another server's (check [zookeeper] admin)"
                 raise CommandError(FailureReason.FOREIGN_ADMIN_SERVER, reason)
-        self._admin_is_its_own = True
+        self._is_admin_url_verified = True
 
     async def _does_admin_count_our_packets(self) -> bool:
         """Return whether the AdminServer counts the packets that the client port receives. Raises CommandError."""
 
         async def fetch_admin_stats() -> ServerStats | None:
-            return parse_server_stats(await self._client.admin(self.target, Command.SRVR))
+            return parse_server_stats(await self._client.ask_admin_server(self.target, Command.SRVR))
 
         stats = [await fetch_admin_stats()]
         for _ in range(PROOF_PACKET_COUNT):
-            stats.append(parse_srvr(validate_answer("srvr", await self._client.word(self.target, Command.SRVR))))
+            stats.append(
+                parse_srvr(validate_answer("srvr", await self._client.send_four_letter_word(self.target, Command.SRVR)))
+            )
         stats.append(await fetch_admin_stats())
         counts = [answer.metrics.get("packets_received", 0.0) if answer is not None else 0.0 for answer in stats]
         return counts[-2] <= counts[-1] and all(before < after for before, after in itertools.pairwise(counts[:-1]))
@@ -394,7 +420,7 @@ class Probe:
     async def _ask_admin_if_supported(self, command: Command) -> Mapping[str, Any]:
         """Return AdminServer's answer to a command, {} if its version doesn't support it."""
         try:
-            return await self._client.admin(self.target, command)
+            return await self._client.ask_admin_server(self.target, command)
         except CommandRejected:
             return {}
 
@@ -402,10 +428,10 @@ class Probe:
 
     def forget_settings(self) -> None:
         """Try refused commands and read the facts again, because the server may have restarted with other settings."""
-        self._refused.forget()
+        self._refused_commands.forget_all_but_srvr()
         self._config_read_at = -math.inf
 
-    def _note_packets(self, stats: ServerStats) -> None:
+    def _detect_restart_by_packet_count(self, stats: ServerStats) -> None:
         """A lower count suggests a restart between two probes, also of a server that doesn't report its uptime."""
         received = stats.metrics.get("packets_received", self._packets_received)
         if received < self._packets_received and not self.server.balanced:
@@ -414,19 +440,19 @@ class Probe:
 
     # Samples
 
-    def _note_success(self, question: Question, stats: ServerStats, answered_at: float = 0.0) -> Sample:
-        self.was_reached = self._has_served = True
-        if not self._was_ok:
-            self._was_ok = True
-            self._admin_is_its_own = not self.target.guessed
+    def _record_success(self, request: StatsRequest, stats: ServerStats, answered_at: float = 0.0) -> Sample:
+        self.was_reached = self._has_ever_served = True
+        if not self._was_serving:
+            self._was_serving = True
+            self._is_admin_url_verified = not self.target.guessed
             self.forget_settings()
-        self._note_packets(stats)
-        self._refused.note_answer(question)
+        self._detect_restart_by_packet_count(stats)
+        self._refused_commands.note_answer(request)
         self._zxid = stats.zxid
-        if question == SRVR:
+        if request == WORD_SRVR:
             self._last_srvr_at = time.monotonic()
 
-        transport, _ = question
+        transport, _ = request
         return Sample(
             cluster=self._cluster,
             server=self.server.name,
@@ -441,51 +467,55 @@ class Probe:
             took_ms=((answered_at or time.monotonic()) - self._started_at) * 1000,
         )
 
-    def _note_failure(self, failure: CommandError) -> Sample:
-        self._was_ok = self._admin_answers = False
-        self._hangs_up = failure.trouble is FailureReason.HUNG_UP
-        if self._wrong_server_reason and not self._has_served:
+    def _record_failure(self, failure: CommandError) -> Sample:
+        self._was_serving = self._does_admin_answer = False
+        self._did_hang_up = failure.trouble is FailureReason.HUNG_UP
+        if self._wrong_server_reason and not self._has_ever_served:
             failure = CommandError(FailureReason.NONSENSE, self._wrong_server_reason)
         self.was_reached |= failure.trouble not in FAILURES_WITHOUT_ANSWER
-        looking = failure.trouble is FailureReason.NOT_SERVING
+        is_looking = failure.trouble is FailureReason.NOT_SERVING
 
         return Sample(
             cluster=self._cluster,
             server=self.server.name,
             at=now_ms(),
             ok=False,
-            way=Transport.WORD if looking else None,
-            role=ServerRole.LOOKING if looking else ServerRole.UNKNOWN,
+            way=Transport.WORD if is_looking else None,
+            role=ServerRole.LOOKING if is_looking else ServerRole.UNKNOWN,
             refusal=to_command_failure(self.target, Command.SRVR, [failure]),
             took_ms=(time.monotonic() - self._started_at) * 1000,
         )
 
 
-def discard_request(asked: asyncio.Future[Any]) -> None:
+def discard_request(future: asyncio.Future[Any]) -> None:
     """Cancel a request whose answer is no longer needed."""
-    if not asked.cancel() and not asked.cancelled():
-        asked.exception()  # otherwise asyncio logs that the exception was never retrieved
+    if not future.cancel() and not future.cancelled():
+        future.exception()  # otherwise asyncio logs that the exception was never retrieved
 
 
 def mark_never_reached(
-    probes: Sequence[Probe], samples: Mapping[str, Sample], reached: Collection[str]
+    probes: Sequence[Probe], samples: Mapping[str, Sample], reached_servers: Collection[str]
 ) -> list[Sample]:
-    """Return a round's samples, with silent servers that were never `reached` marked as NEVER_REACHED. Pure.
+    """Return a round's samples, with silent servers that were never `reached_servers` marked as NEVER_REACHED. Pure.
 
     They may be serving, but behind mapped ports, NAT or a firewall, or with names that only resolve inside their
     network. The exception is a configured server that refuses or closes connections while others at its site answer:
     it has failed.
     """
-    sites = {
-        guess_network(probe.target.ip, *SITE_BITS) for probe in probes if not is_silent(samples[probe.server.name])
+    answering_sites = {
+        guess_network(probe.target.ip, *SITE_PREFIX_BITS)
+        for probe in probes
+        if not is_silent(samples[probe.server.name])
     }
     marked = []
     for probe in probes:
         sample = samples[probe.server.name]
         refusal = sample.refusal
-        if refusal is not None and is_silent(sample) and probe.server.name not in reached:
-            refuses = to_server_state(sample) in (ServerState.DOWN, ServerState.CLOSING)
-            if not (refuses and probe.server.configured and guess_network(probe.target.ip, *SITE_BITS) in sites):
+        if refusal is not None and is_silent(sample) and probe.server.name not in reached_servers:
+            rejects_connections = to_server_state(sample) in (ServerState.DOWN, ServerState.CLOSING)
+            is_at_answering_site = guess_network(probe.target.ip, *SITE_PREFIX_BITS) in answering_sites
+            has_failed = rejects_connections and probe.server.configured and is_at_answering_site
+            if not has_failed:
                 sample = replace(sample, refusal=replace(refusal, trouble=FailureReason.NEVER_REACHED))
         marked.append(sample)
     return marked
@@ -498,7 +528,7 @@ def is_silent(sample: Sample) -> bool:
 
 async def _parse_without_blocking(parse: Callable[[T], ServerStats | None], answer: T) -> ServerStats | None:
     """Parse an answer, on another thread if there are thousands of top-level znodes with metrics of their own."""
-    is_large = len(answer) > (LARGE_BYTES if isinstance(answer, bytes) else LARGE_METRICS)
+    is_large = len(answer) > (MAX_PARSED_ON_LOOP_BYTES if isinstance(answer, bytes) else MAX_PARSED_ON_LOOP_METRICS)
     return await asyncio.to_thread(parse, answer) if is_large else parse(answer)
 
 
@@ -508,15 +538,15 @@ def _require_stats(stats: ServerStats | None) -> ServerStats:
     return stats
 
 
-def _merge_stats(cheap: Sample, way: Transport, stats: ServerStats, took_ms: float) -> Sample:
+def _merge_stats(cheap_sample: Sample, transport: Transport, stats: ServerStats, took_ms: float) -> Sample:
     return replace(
-        cheap,
+        cheap_sample,
         at=now_ms(),
-        way=way,
+        way=transport,
         role=ServerRole(stats.state),
-        version=stats.version or cheap.version,
-        uptime_ms=cheap.uptime_ms if stats.uptime_ms is None else stats.uptime_ms,
-        metrics={**cheap.metrics, **stats.metrics},
+        version=stats.version or cheap_sample.version,
+        uptime_ms=cheap_sample.uptime_ms if stats.uptime_ms is None else stats.uptime_ms,
+        metrics={**cheap_sample.metrics, **stats.metrics},
         paths=stats.paths,
         took_ms=took_ms,
     )
@@ -525,8 +555,8 @@ def _merge_stats(cheap: Sample, way: Transport, stats: ServerStats, took_ms: flo
 @dataclass(slots=True)
 class _Refusal:
     failure: CommandError
-    tries: int
-    until: float
+    retry_count: int
+    retry_at: float
 
 
 class RefusedCommands:
@@ -534,41 +564,47 @@ class RefusedCommands:
 
     def __init__(self, monotonic: Callable[[], float] = time.monotonic) -> None:
         self._monotonic = monotonic
-        self._by_question: dict[Question, _Refusal] = {}
+        self._refusal_by_request: dict[StatsRequest, _Refusal] = {}
 
-    def may_ask(self, question: Question) -> bool:
+    def may_ask(self, request: StatsRequest) -> bool:
         """Return whether to send a command: it wasn't refused, or it's time to try again."""
-        refusal = self._by_question.get(question)
-        return refusal is None or self._monotonic() >= refusal.until
+        refusal = self._refusal_by_request.get(request)
+        return refusal is None or self._monotonic() >= refusal.retry_at
 
-    def was_late(self, question: Question) -> bool:
+    def was_late(self, request: StatsRequest) -> bool:
         """Return whether a command only failed because its answer took too long. Others may be quicker."""
-        refusal = self._by_question.get(question)
+        refusal = self._refusal_by_request.get(request)
         return refusal is not None and isinstance(refusal.failure, LateAnswer)
 
-    def add(self, question: Question, failure: CommandError) -> None:
+    def add(self, request: StatsRequest, failure: CommandError) -> None:
         """Remember a failed command if it would probably fail again."""
-        if failure.trouble not in LASTING_FAILURES or (question == SRVR and failure.trouble is FailureReason.HUNG_UP):
+        if failure.trouble not in LASTING_FAILURES or (
+            request == WORD_SRVR and failure.trouble is FailureReason.HUNG_UP
+        ):
             return  # a server that hangs up on srvr may answer again at any time
-        before = self._by_question.get(question)
-        tries = before.tries + 1 if before else 0
-        last = len(RETRY_DELAYS_S) - 1
-        delay_s = RETRY_DELAYS_S[last if failure.trouble in DELIBERATE_REFUSALS else min(tries, last)]
-        until = self._monotonic() + delay_s * random.uniform(0.9, 1.1)  # noqa: S311 - jitter, no secret
-        self._by_question[question] = _Refusal(failure, tries, until)
+        previous_refusal = self._refusal_by_request.get(request)
+        retry_count = previous_refusal.retry_count + 1 if previous_refusal else 0
+        last_index = len(RETRY_DELAYS_S) - 1
+        delay_s = RETRY_DELAYS_S[last_index if failure.trouble in DELIBERATE_REFUSALS else min(retry_count, last_index)]
+        retry_at = self._monotonic() + delay_s * random.uniform(0.9, 1.1)  # noqa: S311 - jitter, no secret
+        self._refusal_by_request[request] = _Refusal(failure, retry_count, retry_at)
 
-    def note_answer(self, question: Question) -> None:
+    def note_answer(self, request: StatsRequest) -> None:
         """Forget that a command was refused, because the server has now answered it."""
-        self._by_question.pop(question, None)
+        self._refusal_by_request.pop(request, None)
 
-    def forget(self) -> None:
+    def forget_all_but_srvr(self) -> None:
         """Forget all refusals except those of srvr, because the server may have restarted with other settings."""
-        self._by_question = {key: refusal for key, refusal in self._by_question.items() if key[1] is Command.SRVR}
+        self._refusal_by_request = {
+            request: refusal
+            for request, refusal in self._refusal_by_request.items()
+            if request in (WORD_SRVR, ADMIN_STATS)
+        }
 
     def list_failures(self, target: CommandTarget) -> tuple[CommandFailure, ...]:
         """Return the refused commands, with the settings that would allow them."""
         return tuple(
             to_command_failure(target, command, [refusal.failure])
-            for (transport, command), refusal in self._by_question.items()
+            for (transport, command), refusal in self._refusal_by_request.items()
             if transport is Transport.WORD or command is not Command.SRVR
         )

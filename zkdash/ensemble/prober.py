@@ -60,14 +60,14 @@ BALANCER_FAILURE_WINDOW_MS = 60_000
 """If several requests to a load balancer fail within this time, one of the servers behind it has failed."""
 MOVE_TEST_RETRY_DELAY_S = 60.0
 """How long to wait before testing again whether sessions can move to a member."""
-PROOF_READ_TIMEOUT_S = 1.0
+SESSION_READ_TIMEOUT_S = 1.0
 """The timeout for a read by zkdash's own session, which proves that there is a quorum."""
 SampleCallback = Callable[["EnsembleProber", list[Sample], bool], None]
 """Called after each round with the prober, the samples, and whether the verdict has changed."""
 
 
 CONNECTION_FAILURES = (FailureReason.UNREACHABLE, FailureReason.HUNG_UP)
-NOTHING_DISCOVERED = DiscoveredServers(servers=(), targets={}, unresolved={})
+NOTHING_DISCOVERED = DiscoveredServers(servers=(), targets={}, lookup_errors={})
 
 
 class _VoterLine(NamedTuple):
@@ -91,30 +91,35 @@ NOT_TESTED = _MoveTest(has_passed=False, repeat_at=-math.inf)
 class EnsembleProber:
     """Probes one ensemble in a loop. Several `clusters` may be paths of the same ensemble.
 
-    `view` is the current status; `sampled` is called after each round.
+    `status` is the current status; `on_sampled` is called after each round.
     """
 
     def __init__(
-        self, clusters: Sequence[ClusterContainer], client: ProbeClient, sampled: SampleCallback, *, first_s: float
+        self,
+        clusters: Sequence[ClusterContainer],
+        client: ProbeClient,
+        on_sampled: SampleCallback,
+        *,
+        initial_delay_s: float,
     ) -> None:
         config = clusters[0].config
         self.name = config.name
         self.clusters = clusters
-        self.view = EnsembleStatus(self.name)
+        self.status = EnsembleStatus(self.name)
         self._healthy_status: EnsembleStatus | None = None
-        """The view after the last round if it was healthy. Until something else changes the view, a round in which all
+        """The status after the last round if it was healthy. Until something else changes it, a round in which all
         servers serve as before can't change the verdict.
         """
         self.answered_at: int | None = None
         self._client = client
-        self._on_sampled = sampled
+        self._on_sampled = on_sampled
         self._clock = ClockWatch(self._shift_times)
         self._interval_s = config.probe_every_s
         self._full_interval_s = config.probe_full_every_s
-        self._deadline_s = min(3.0, max(0.5, self._interval_s * 0.75))
-        self._initial_delay_s = first_s
-        self._servers = ServerSearch(client)
-        self._foreign = ForeignServers()
+        self._round_timeout_s = min(3.0, max(0.5, self._interval_s * 0.75))
+        self._initial_delay_s = initial_delay_s
+        self._server_search = ServerSearch(client)
+        self._foreign_servers = ForeignServers()
         self._outsiders = Outsiders(client)
         self._probes: list[Probe] = []
         self._overdue_requests: dict[Probe, asyncio.Future[Any]] = {}
@@ -125,11 +130,11 @@ class EnsembleProber:
         """The time (UTC ms) of each server's last answer, without servers that have never answered."""
         self._last_roles: dict[str, ServerRole] = {}
         """The role that each server had when it last served."""
-        self._session_server: str | None = None
+        self._server_that_answered_read: str | None = None
         """The server that zkdash's session read from in the last round. It only reads if the samples aren't enough."""
         self._was_standalone = False
         """Whether the ensemble was a single standalone server when it last served."""
-        self._leads_by_admin: dict[str, bool] = {}
+        self._is_leader_by_admin: dict[str, bool] = {}
         self._last_uptime_samples: dict[str, Sample] = {}
         self._full_round_task: asyncio.Task[None] | None = None
         self._search_task: asyncio.Task[None] | None = None
@@ -143,20 +148,20 @@ class EnsembleProber:
             cluster.members = None
             cluster.connection.others = ()
         await cancel(*filter(None, (self._task, self._full_round_task, self._search_task, self._move_test_task)))
-        for asked in self._overdue_requests.values():
-            discard_request(asked)
+        for request in self._overdue_requests.values():
+            discard_request(request)
 
     def get_reachability(self) -> Reachability | None:
         """Return the reachability of the ensemble's servers, or None before the first round."""
         self._clock.check_for_jump()
-        if not self.view.samples:
+        if not self.status.samples:
             return None
         hosts = frozenset(probe.target.ip for probe in self._probes)
         return Reachability(self.answered_at, not self.has_any_server_answered(), hosts)
 
     def has_any_server_answered(self) -> bool:
         """Return whether any server answered in the last round."""
-        return any(map(is_host_reachable, self.view.samples.values()))
+        return any(map(is_host_reachable, self.status.samples.values()))
 
     @property
     def writes(self) -> WriteStatus:
@@ -173,13 +178,13 @@ class EnsembleProber:
         def shift_timestamps(times: Mapping[str, int]) -> dict[str, int]:
             return {name: at + by_ms for name, at in times.items()}
 
-        self.view = replace(
-            self.view,
-            samples=shift_samples(self.view.samples),
-            full=shift_samples(self.view.full),
-            first=shift_samples(self.view.first),
-            restarts=shift_timestamps(self.view.restarts),
-            away=shift_timestamps(self.view.away),
+        self.status = replace(
+            self.status,
+            samples=shift_samples(self.status.samples),
+            full=shift_samples(self.status.full),
+            first=shift_samples(self.status.first),
+            restarts=shift_timestamps(self.status.restarts),
+            away=shift_timestamps(self.status.away),
         )
         self._last_answered_at = shift_timestamps(self._last_answered_at)
         self._last_uptime_samples = shift_samples(self._last_uptime_samples)
@@ -192,10 +197,10 @@ class EnsembleProber:
         self._clock.check_for_jump()
         now = now_ms()
         not_from_future = (sample if sample.at <= now else replace(sample, at=now) for sample in samples)
-        return [add_recent_latency(sample, self.view.full.get(sample.server)) for sample in not_from_future]
+        return [add_recent_latency(sample, self.status.full.get(sample.server)) for sample in not_from_future]
 
     @property
-    def _cluster(self) -> ClusterContainer:
+    def _connected_cluster(self) -> ClusterContainer:
         """The first cluster with a connected session, or the first of all if none is connected."""
         return next((cluster for cluster in self.clusters if cluster.is_connected()), self.clusters[0])
 
@@ -209,7 +214,7 @@ class EnsembleProber:
         while True:
             try:
                 is_full_round_due = time.monotonic() >= full_round_due_at
-                if self._servers.discovered is None:
+                if self._server_search.discovered is None:
                     await self._find_servers()
                 elif (is_full_round_due or self._is_search_due()) and _is_finished(self._search_task):
                     self._search_task = self._start_background_task(self._find_servers)
@@ -228,8 +233,8 @@ class EnsembleProber:
             await wait_for_tick(round_due_at)
 
     def _is_search_due(self) -> bool:
-        has_just_connected = not self._servers.has_asked_for_members and self._cluster.is_connected()
-        return has_just_connected or self._servers.is_due(self._foreign.evidence_by_server)
+        has_just_connected = not self._server_search.has_asked_for_members and self._connected_cluster.is_connected()
+        return has_just_connected or self._server_search.is_due(self._foreign_servers.evidence_by_server)
 
     def _schedule_next_round(self, last_due_at: float) -> float:
         """Return when (monotonic) the next round is due. After a slow round, the missed ones are skipped."""
@@ -247,10 +252,10 @@ class EnsembleProber:
         }
         knowledge = ServerKnowledge(
             server_ids,
-            reached=frozenset(self._last_answered_at),
-            foreign_servers=self._foreign.evidence_by_server.keys(),
+            reached_servers=frozenset(self._last_answered_at),
+            foreign_servers=self._foreign_servers.evidence_by_server.keys(),
         )
-        discovered = await self._servers.run(self._cluster, self._merge_voter_lists(), knowledge)
+        discovered = await self._server_search.run(self._connected_cluster, self._merge_voter_lists(), knowledge)
         if discovered is None:
             return
 
@@ -259,35 +264,35 @@ class EnsembleProber:
         self._last_answered_at = {name: at for name, at in self._last_answered_at.items() if name in names}
         self._last_roles = {name: role for name, role in self._last_roles.items() if name in names}
 
-        self.view = replace(self.view, unnamed=discovered.unnamed)
-        self._update_visible_servers(without=discovered.pending)
+        self.status = replace(self.status, unnamed=discovered.unnamed)
+        self._update_visible_servers(hidden_names=discovered.possible_duplicates)
         self._avoid_outsiders()
 
     def _reuse_or_create_probe(self, server: Server, discovered: DiscoveredServers) -> Probe:
         targets = discovered.targets.get(server.name, ())
-        lookup_error = discovered.unresolved.get(server.name, "")
+        lookup_error = discovered.lookup_errors.get(server.name, "")
         for probe in self._probes:
             if probe.server.name == server.name and probe.targets == targets and probe.lookup_error == lookup_error:
                 probe.server = server
                 return probe
-        return Probe(self.name, server, targets, self._client, why=lookup_error)
+        return Probe(self.name, server, targets, self._client, lookup_error=lookup_error)
 
     def _get_server_configs(self, probes: Iterable[Probe]) -> dict[str, ServerConfig]:
         return {probe.server.name: probe.server_config for probe in probes}
 
-    def _update_visible_servers(self, without: Collection[str] = ()) -> None:
-        """Update the servers in `view`. Those in `without` are left out, because they may be duplicates."""
-        servers = self._foreign.mark_servers(
+    def _update_visible_servers(self, hidden_names: Collection[str] = ()) -> None:
+        """Update the servers in `status`. Those in `hidden_names` are left out, because they may be duplicates."""
+        servers = self._foreign_servers.mark_servers(
             probe.server.last_served_as(self._last_roles.get(probe.server.name))
             for probe in self._probes
-            if probe.server.name not in without
+            if probe.server.name not in hidden_names
         )
         names = {server.name for server in servers}
-        self.view = replace(
-            self.view,
+        self.status = replace(
+            self.status,
             servers=servers,
-            samples={name: sample for name, sample in self.view.samples.items() if name in names},
-            full={name: sample for name, sample in self.view.full.items() if name in names},
+            samples={name: sample for name, sample in self.status.samples.items() if name in names},
+            full={name: sample for name, sample in self.status.full.items() if name in names},
         )
 
     def _merge_voter_lists(self) -> bytes:
@@ -316,7 +321,7 @@ class EnsembleProber:
         once if a server turns out to belong to another ensemble.
         """
         probes = self._probes
-        samples = {sample.server: sample for sample in self._prepare_samples(await self._ask_all(probes))}
+        samples = {sample.server: sample for sample in self._prepare_samples(await self._run_cheap_probes(probes))}
         if self._is_still_healthy(samples):
             self._finish_unchanged_round(samples)
             return
@@ -327,7 +332,9 @@ class EnsembleProber:
                 samples[name] = await self._sample_load_balancer(probe, samples[name])
             self._note_answer(probe, samples[name])
         self._last_roles |= {name: sample.role for name, sample in samples.items() if sample.ok}
-        self._servers.note_samples(self.view.samples, samples, {probe.server.name: probe.target for probe in probes})
+        self._server_search.note_samples(
+            self.status.samples, samples, {probe.server.name: probe.target for probe in probes}
+        )
 
         have_foreign_servers_changed = self._detect_foreign_servers(probes, samples)
         if have_foreign_servers_changed and may_repeat and _is_finished(self._search_task):
@@ -336,14 +343,14 @@ class EnsembleProber:
             await self._run_round(may_repeat=False)
             return
 
-        self._update_visible_servers(without=self._find_possible_duplicates(samples))
-        await self._update_with_proof(mark_never_reached(probes, samples, self._last_answered_at))
-        self._healthy_status = self.view if self.view.verdict.health is Health.HEALTHY else None
+        self._update_visible_servers(hidden_names=self._find_possible_duplicates(samples))
+        await self._update_confirming_quorum_by_read(mark_never_reached(probes, samples, self._last_answered_at))
+        self._healthy_status = self.status if self.status.verdict.health is Health.HEALTHY else None
 
     def _is_still_healthy(self, samples: Mapping[str, Sample]) -> bool:
-        if self.view is not self._healthy_status:
+        if self.status is not self._healthy_status:
             return False
-        previous = self.view.samples
+        previous = self.status.samples
         return all(serves_as_before(previous.get(name), sample) for name, sample in samples.items())
 
     def _note_answer(self, probe: Probe, sample: Sample) -> None:
@@ -362,9 +369,11 @@ class EnsembleProber:
 
     def _detect_foreign_servers(self, probes: Sequence[Probe], samples: Mapping[str, Sample]) -> bool:
         """Find out which servers belong to another ensemble. Return whether that has changed."""
-        previous = set(self._foreign.evidence_by_server)
-        self._foreign.check_samples([probe.server for probe in probes], samples, self._get_server_configs(probes))
-        if previous == set(self._foreign.evidence_by_server):
+        previous = set(self._foreign_servers.evidence_by_server)
+        self._foreign_servers.check_samples(
+            [probe.server for probe in probes], samples, self._get_server_configs(probes)
+        )
+        if previous == set(self._foreign_servers.evidence_by_server):
             return False
 
         self._move_tests = {}  # zkdash's session may have been connected to one of them
@@ -375,21 +384,23 @@ class EnsembleProber:
         """Process a round in which all servers serve as before. Of the verdict, only the lag may differ."""
         self.answered_at = now_ms()
         self._last_answered_at |= {name: sample.at for name, sample in samples.items()}
-        verdict = self.view.verdict
+        verdict = self.status.verdict
         if (current_lag := compute_lag(verdict.leader, samples)) != verdict.lag:
             verdict = replace(verdict, lag=current_lag)
-        self.view = self._healthy_status = replace(self.view, samples=samples, verdict=verdict, writes=self.writes)
+        self.status = self._healthy_status = replace(self.status, samples=samples, verdict=verdict, writes=self.writes)
         self._on_sampled(self, list(samples.values()), False)
 
     def _find_possible_duplicates(self, samples: Mapping[str, Sample]) -> list[str]:
         """Return the servers that may be duplicates of others, and so aren't shown yet."""
-        pending = self._servers.discovered.pending if self._servers.discovered else frozenset()
-        duplicates = [name for name in sorted(pending) if name not in samples or samples[name].ok]
-        if any(sample.ok for name, sample in samples.items() if name not in pending):
+        uncompared = (
+            self._server_search.discovered.possible_duplicates if self._server_search.discovered else frozenset()
+        )
+        duplicates = [name for name in sorted(uncompared) if name not in samples or samples[name].ok]
+        if any(sample.ok for name, sample in samples.items() if name not in uncompared):
             return duplicates
         return duplicates[1:]  # no other server answers, so one of these is real
 
-    async def _ask_all(self, probes: Sequence[Probe]) -> list[Sample]:
+    async def _run_cheap_probes(self, probes: Sequence[Probe]) -> list[Sample]:
         """Send a cheap command to all servers at once, and return their samples."""
         overdue = self._overdue_requests
         self._overdue_requests = {}
@@ -397,7 +408,9 @@ class EnsembleProber:
             discard_request(overdue[removed_probe])
 
         requests = {probe: overdue[probe] if probe in overdue else probe.start_cheap_probe() for probe in probes}
-        await _wait_for_requests([request for request in requests.values() if request is not None], self._deadline_s)
+        await _wait_for_requests(
+            [request for request in requests.values() if request is not None], self._round_timeout_s
+        )
 
         samples = []
         needing_fallback = []
@@ -411,7 +424,7 @@ class EnsembleProber:
                 needing_fallback.append(probe)
 
         fallback_samples = await asyncio.gather(
-            *(probe.probe_with_fallbacks(self._deadline_s) for probe in needing_fallback)
+            *(probe.probe_with_fallbacks(self._round_timeout_s) for probe in needing_fallback)
         )
         return samples + fallback_samples
 
@@ -430,7 +443,7 @@ class EnsembleProber:
         ]
         if not sample.ok:
             recent_failures.append(sample)
-            previous = self.view.samples.get(sample.server)
+            previous = self.status.samples.get(sample.server)
             if previous is None or previous.ok:
                 sample = await probe.ask_other_backends(BALANCER_TIMEOUT_S) or sample
         self._balancer_failures[sample.server] = recent_failures if sample.ok else []
@@ -439,30 +452,32 @@ class EnsembleProber:
             sample = replace(sample, refusal=recent_failures[-1].refusal)
         return drop_values_of_single_server(sample)
 
-    async def _find_server_by_reading(self) -> str | None:
+    async def _find_server_that_answers_read(self) -> str | None:
         """Return the server that zkdash's own session can read from, which proves a quorum; None if it can't read.
 
         If the leader doesn't answer syncs, a successful read proves nothing.
         """
-        cluster = self._cluster
+        cluster = self._connected_cluster
         if not cluster.is_connected() or cluster.writes.sync.answered is False:
             return None
         try:
-            async with asyncio.timeout(PROOF_READ_TIMEOUT_S):
+            async with asyncio.timeout(SESSION_READ_TIMEOUT_S):
                 await cluster.ZooKeeper.Client.exists_async("/")
         except (TimeoutError, KazooException, OSError):
             return None
         address = cluster.connection.address
-        named = (probe.server.name for probe in self._probes if address is not None and has_address(probe, address))
-        return next(named, cluster.status.server)
+        matching_names = (
+            probe.server.name for probe in self._probes if address is not None and has_address(probe, address)
+        )
+        return next(matching_names, cluster.status.server)
 
     async def _run_full_round(self) -> None:
         """Run a full probe of all servers, which may take as long as several cheap rounds."""
-        probes = [probe for probe in self._probes if probe.server.name in self.view.samples]
+        probes = [probe for probe in self._probes if probe.server.name in self.status.samples]
         samples = await self._collect_full_samples(probes)
-        self._leads_by_admin = await _ask_admin_servers_who_leads(probes, samples)
-        self._note_processes(samples)
-        await self._update_with_proof(self._add_write_latency(samples))
+        self._is_leader_by_admin = await _ask_admin_servers_who_leads(probes, samples)
+        self._note_restarts_and_refusals(samples)
+        await self._update_confirming_quorum_by_read(self._add_write_latency(samples))
 
         await self._read_server_configs(probes)
         members = self._list_members()
@@ -470,12 +485,12 @@ class EnsembleProber:
             cluster.members = members
 
         self._avoid_outsiders()
-        if self._servers.discovered is not None:
-            await self._check_outsiders(self._servers.discovered)
+        if self._server_search.discovered is not None:
+            await self._check_outsiders(self._server_search.discovered)
 
     async def _collect_full_samples(self, probes: Sequence[Probe]) -> list[Sample]:
         requests = [
-            probe.run_full_probe(self.view.samples[probe.server.name], FULL_PROBE_TIMEOUT_S) for probe in probes
+            probe.run_full_probe(self.status.samples[probe.server.name], FULL_PROBE_TIMEOUT_S) for probe in probes
         ]
         samples = self._prepare_samples(await asyncio.gather(*requests))
         balancers = {probe.server.name for probe in probes if probe.server.balanced}
@@ -486,20 +501,20 @@ class EnsembleProber:
 
         outdated = find_outdated_voter_lists(self._get_server_configs(probes))
         await asyncio.gather(
-            *(probe.read_config(FULL_PROBE_TIMEOUT_S, again=True) for probe in probes if probe.server.name in outdated)
+            *(probe.read_config(FULL_PROBE_TIMEOUT_S, force=True) for probe in probes if probe.server.name in outdated)
         )
-        self.view = replace(self.view, facts=self._get_server_configs(probes))
+        self.status = replace(self.status, facts=self._get_server_configs(probes))
 
     async def _check_outsiders(self, discovered: DiscoveredServers) -> None:
-        before = set(self._outsiders.foreign)
-        await self._outsiders.check(discovered.outsider_targets, self.view)
-        if before != self._outsiders.foreign.keys():
+        foreign_before = set(self._outsiders.foreign)
+        await self._outsiders.check(discovered.outsider_targets, self.status)
+        if foreign_before != self._outsiders.foreign.keys():
             self.update([])
 
-    def _note_processes(self, samples: Iterable[Sample]) -> None:
-        """Update what `view` says about the servers' processes: their restarts, and the commands that they refuse."""
-        restarts = dict(self.view.restarts)
-        first_samples = dict(self.view.first)
+    def _note_restarts_and_refusals(self, samples: Iterable[Sample]) -> None:
+        """Update what `status` says about the servers' processes: their restarts, and the commands that they refuse."""
+        restarts = dict(self.status.restarts)
+        first_samples = dict(self.status.first)
         for sample in samples:
             if sample.uptime_ms is None:
                 continue
@@ -513,9 +528,11 @@ class EnsembleProber:
             self._last_uptime_samples[sample.server] = sample
 
         uptime_reported_at = {name: sample.at for name, sample in self._last_uptime_samples.items()}
-        still_away = {name: at for name, at in self.view.away.items() if uptime_reported_at.get(name, 0) <= at}
+        maybe_restarted = {name: at for name, at in self.status.away.items() if uptime_reported_at.get(name, 0) <= at}
         refusals = {probe.server.name: probe.refusals for probe in self._probes if probe.refusals}
-        self.view = replace(self.view, restarts=restarts, first=first_samples, away=still_away, refusals=refusals)
+        self.status = replace(
+            self.status, restarts=restarts, first=first_samples, away=maybe_restarted, refusals=refusals
+        )
 
     def _forget_server_settings(self, server: str) -> None:
         for probe in self._probes:
@@ -524,12 +541,14 @@ class EnsembleProber:
 
     def _avoid_outsiders(self) -> None:
         """Keep zkdash's sessions away from servers that don't belong to the ensemble."""
-        foreign_servers = [probe for probe in self._probes if probe.server.name in self._foreign.evidence_by_server]
-        places = frozenset(to_endpoint(target) for probe in foreign_servers for target in probe.targets)
-        if self._servers.discovered is not None:
-            places = places.union(*self._servers.discovered.outsiders.values())
+        foreign_servers = [
+            probe for probe in self._probes if probe.server.name in self._foreign_servers.evidence_by_server
+        ]
+        endpoints = frozenset(to_endpoint(target) for probe in foreign_servers for target in probe.targets)
+        if self._server_search.discovered is not None:
+            endpoints = endpoints.union(*self._server_search.discovered.outsider_endpoints.values())
         for cluster in self.clusters:
-            cluster.connection.avoid(places)
+            cluster.connection.avoid(endpoints)
 
     def _offer_unconfigured_members(self) -> None:
         """Let zkdash's sessions use members that aren't configured, in case the configured servers fail.
@@ -538,8 +557,8 @@ class EnsembleProber:
         has shown that sessions can move to it.
         """
         serving = {
-            name for name, sample in self.view.samples.items() if sample.ok
-        } - self._foreign.evidence_by_server.keys()
+            name for name, sample in self.status.samples.items() if sample.ok
+        } - self._foreign_servers.evidence_by_server.keys()
         addresses = [
             Address(probe.target.host, probe.target.port, probe.target.ip)
             for probe in self._probes
@@ -551,11 +570,11 @@ class EnsembleProber:
 
         now = time.monotonic()
         to_test = [address for address in addresses if now > self._move_tests.get(address, NOT_TESTED).repeat_at]
-        if to_test and self._cluster.is_connected() and _is_finished(self._move_test_task):
+        if to_test and self._connected_cluster.is_connected() and _is_finished(self._move_test_task):
             self._move_test_task = self._start_background_task(partial(self._test_session_moves, to_test))
 
     async def _test_session_moves(self, addresses: Sequence[Address]) -> None:
-        results = await asyncio.gather(*map(self._cluster.can_move_to, addresses))
+        results = await asyncio.gather(*map(self._connected_cluster.can_move_to, addresses))
         for address, can_move in zip(addresses, results, strict=True):
             repeat_at = math.inf if can_move else time.monotonic() + MOVE_TEST_RETRY_DELAY_S
             self._move_tests[address] = _MoveTest(has_passed=bool(can_move), repeat_at=repeat_at)
@@ -569,7 +588,7 @@ class EnsembleProber:
                 latencies[metric_name] = check.latency_ms
 
         serving = {sample.server for sample in samples if sample.ok}
-        leader = self.view.verdict.leader
+        leader = self.status.verdict.leader
         chosen_server = leader if leader in serving else min(serving, default=None)
         return [
             replace(sample, metrics={**sample.metrics, **latencies}) if sample.server == chosen_server else sample
@@ -578,26 +597,27 @@ class EnsembleProber:
 
     def _list_members(self) -> Members:
         """Return the servers to query for users' requests, each with one address at which it answers."""
-        samples = self.view.samples
-        unknown = list(self.view.unnamed)
+        samples = self.status.samples
+        unknown = list(self.status.unnamed)
         targets = []
         for probe in self._probes:
             sample = samples.get(probe.server.name)
             if sample is not None and sample.never_reached and sample.refusal is not None:
                 unknown.append((probe.server.name, f"{sample.refusal.trouble} ({sample.refusal.reason})"))
-            elif probe.targets and probe.server.name not in self._foreign.evidence_by_server:
-                targets.append(probe.known_target)
+            elif probe.targets and probe.server.name not in self._foreign_servers.evidence_by_server:
+                targets.append(probe.verified_target)
         return Members(tuple(targets), tuple(unknown))
 
-    async def _update_with_proof(self, samples: Sequence[Sample]) -> None:
+    async def _update_confirming_quorum_by_read(self, samples: Sequence[Sample]) -> None:
         """Process new samples. If they alone don't prove a healthy ensemble, zkdash's session has to read first."""
-        status = self._assess_status(self._keep_usable_samples(samples), session=None)
+        status = self._assess_status(self._keep_usable_samples(samples), session_server=None)
         if status.verdict.health is Health.HEALTHY:
-            self._session_server = None
+            self._server_that_answered_read = None
             self.update(samples, status)
         else:
-            # Keep the last result until the new one is known, because a full probe may end in the meantime.
-            self._session_server = await self._find_server_by_reading()
+            # The server of the last read counts until this one ends, because a full probe may end in the meantime.
+            # The samples are then assessed again, with the new evidence.
+            self._server_that_answered_read = await self._find_server_that_answers_read()
             self.update(samples)
 
     def update(self, samples: Sequence[Sample], status: EnsembleStatus | None = None) -> None:
@@ -606,36 +626,38 @@ class EnsembleProber:
         if any(map(is_host_reachable, samples)):
             self.answered_at = now_ms()
 
-        previous = self.view
-        away = dict(previous.away)
+        previous = self.status
+        last_unavailable_at = dict(previous.away)
         for sample in samples:
             if not sample.full and may_have_restarted(previous.samples.get(sample.server), sample):
-                away[sample.server] = sample.at
+                last_unavailable_at[sample.server] = sample.at
 
-        status = status or self._assess_status(samples, session=self._session_server)
+        status = status or self._assess_status(samples, session_server=self._server_that_answered_read)
         writes = self.writes
         verdict = account_for_stuck_writes(status.verdict, writes)
         if verdict.serving:
             self._was_standalone = bool(verdict.standalone) and verdict.servers == 1
-        self.view = replace(status, verdict=verdict, away=away, writes=writes)
+        self.status = replace(status, verdict=verdict, away=last_unavailable_at, writes=writes)
 
         has_changed = replace(previous.verdict, lag=verdict.lag) != verdict  # the lag changes all the time
         self._on_sampled(self, samples, has_changed)
 
     def _keep_usable_samples(self, samples: Sequence[Sample]) -> list[Sample]:
-        current_servers = {server.name for server in self.view.servers}
+        current_servers = {server.name for server in self.status.servers}
         return [sample for sample in samples if sample.server in current_servers and was_asked(sample)]
 
-    def _assess_status(self, samples: Sequence[Sample], *, session: str | None) -> EnsembleStatus:
+    def _assess_status(self, samples: Sequence[Sample], *, session_server: str | None) -> EnsembleStatus:
         """Return the status of the servers with these new samples, and its verdict.
 
         Cheap and full samples are kept apart: a cheap one may be newer than a full one, but has fewer metrics.
         """
-        cheap = {sample.server: sample for sample in samples if not sample.full}
-        full = {sample.server: sample for sample in samples if sample.full}
-        status = replace(self.view, samples={**self.view.samples, **cheap}, full={**self.view.full, **full})
+        cheap_samples = {sample.server: sample for sample in samples if not sample.full}
+        full_samples = {sample.server: sample for sample in samples if sample.full}
+        status = replace(
+            self.status, samples={**self.status.samples, **cheap_samples}, full={**self.status.full, **full_samples}
+        )
 
-        discovered = self._servers.discovered or NOTHING_DISCOVERED
+        discovered = self._server_search.discovered or NOTHING_DISCOVERED
         names = [server.name for server in status.servers]
         verdict = assess_ensemble(
             status.servers,
@@ -643,13 +665,13 @@ class EnsembleProber:
             now_ms(),
             full=status.full,
             facts={name: status.facts[name] for name in names if name in status.facts},
-            leads=self._leads_by_admin,
-            voters=1 if discovered.voters is None and self._was_standalone else discovered.voters,
-            majority=discovered.majority,
-            session=session,
+            leads=self._is_leader_by_admin,
+            voters=1 if discovered.voter_count is None and self._was_standalone else discovered.voter_count,
+            majority=discovered.has_majority_quorum,
+            session=session_server,
             sessions=self._find_servers_with_sessions(),
             answered=self._last_answered_at,
-            outsiders=tuple(discovered.outsiders),
+            outsiders=tuple(discovered.outsider_endpoints),
             foreign_outsiders=self._outsiders.foreign,
         )
         return replace(status, verdict=verdict)
@@ -702,8 +724,8 @@ def is_host_reachable(sample: Sample) -> bool:
 
 def has_address(probe: Probe, address: Address) -> bool:
     """Return whether an address belongs to this server, by name or IP address: the name may resolve differently now."""
-    place = address.ip, address.port
-    return address.server == probe.server.name or any(to_endpoint(target) == place for target in probe.targets)
+    endpoint = address.ip, address.port
+    return address.server == probe.server.name or any(to_endpoint(target) == endpoint for target in probe.targets)
 
 
 def was_asked(sample: Sample) -> bool:

@@ -21,7 +21,10 @@ async def any_receiver_answers(alerts: Iterable[AlertConfig]) -> bool:
 
 def list_receiver_endpoints(alerts: Iterable[AlertConfig]) -> set[tuple[str, int]]:
     """Return host and port of the receivers that have a URL. One on zkdash's own host proves nothing."""
-    settings = [alert.settings for alert in alerts]
-    texts = (text for receiver in settings for text in (getattr(receiver, "url", ""), *getattr(receiver, "urls", ())))
-    urls = [URL(text) for text in texts if text.startswith("http")]
+    configured_urls: list[str] = []
+    for alert in alerts:
+        configured_urls.append(getattr(alert.settings, "url", ""))
+        configured_urls += getattr(alert.settings, "urls", ())
+
+    urls = [URL(text) for text in configured_urls if text.startswith("http")]
     return {(url.host, url.port) for url in urls if url.host and url.port and not is_local_only(url.host)}

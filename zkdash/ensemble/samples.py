@@ -65,8 +65,8 @@ class Server:
 
     def last_served_as(self, role: ServerRole | None) -> Server:
         """Return the server with its member type set according to its last role, unless it's listed as an observer."""
-        members = ServerRole.LEADER, ServerRole.FOLLOWER, ServerRole.OBSERVER
-        if self.balanced or self.peer is MemberType.OBSERVER or role not in members:
+        member_roles = ServerRole.LEADER, ServerRole.FOLLOWER, ServerRole.OBSERVER
+        if self.balanced or self.peer is MemberType.OBSERVER or role not in member_roles:
             return self
         return replace(self, peer=MemberType.OBSERVER if role is ServerRole.OBSERVER else MemberType.PARTICIPANT)
 
@@ -109,7 +109,7 @@ class Sample:
         return None if self.zxid is None else self.zxid >> 32
 
 
-SHARED_METRICS = ("znode_count", "ephemerals_count", "approximate_data_size")
+ENSEMBLE_WIDE_METRICS = ("znode_count", "ephemerals_count", "approximate_data_size")
 """Values that are the same on every server of an ensemble."""
 
 
@@ -117,7 +117,7 @@ def drop_values_of_single_server(sample: Sample) -> Sample:
     """Return a sample from behind a load balancer, without the values that belong to a single server."""
     if not sample.ok:
         return sample
-    metrics = {name: sample.metrics[name] for name in SHARED_METRICS if name in sample.metrics}
+    metrics = {name: sample.metrics[name] for name in ENSEMBLE_WIDE_METRICS if name in sample.metrics}
     return replace(sample, role=ServerRole.LOAD_BALANCER, zxid=None, uptime_ms=None, metrics=metrics, paths={})
 
 
@@ -150,8 +150,8 @@ def may_have_restarted(before: Sample | None, after: Sample) -> bool:
     """Return whether a server may have restarted between two cheap samples: it isn't serving, or its count is lower."""
     if not after.ok:
         return True
-    was = None if before is None else before.metrics.get("packets_received")
-    return was is not None and after.metrics.get("packets_received", was) < was
+    earlier_count = None if before is None else before.metrics.get("packets_received")
+    return earlier_count is not None and after.metrics.get("packets_received", earlier_count) < earlier_count
 
 
 def serves_as_before(before: Sample | None, after: Sample) -> bool:
@@ -161,9 +161,9 @@ def serves_as_before(before: Sample | None, after: Sample) -> bool:
     return (before.role, before.epoch, before.version) == (after.role, after.epoch, after.version)
 
 
-COUNTED_FROM_START = ("looking_count", "bytes_received_count", "response_bytes", "commit_count", "snap_count")
+PROCESS_COUNTERS = ("looking_count", "bytes_received_count", "response_bytes", "commit_count", "snap_count")
 """Counters that only decrease when the process restarts."""
-SUMMED_FROM_START = ("startup_snap_load_time", "dbinittime", "election_time", "unavailable_time")
+PROCESS_SUMMARIES = ("startup_snap_load_time", "dbinittime", "election_time", "unavailable_time")
 """Durations for which the process reports the number of measurements and their sum (ms)."""
 
 
@@ -171,7 +171,7 @@ def can_show_restarts(sample: Sample) -> bool:
     """Return whether comparing other samples with this one can show a restart of the process."""
     if sample.uptime_ms is None:
         return False
-    return sample.role is ServerRole.STANDALONE or any(name in sample.metrics for name in COUNTED_FROM_START)
+    return sample.role is ServerRole.STANDALONE or any(name in sample.metrics for name in PROCESS_COUNTERS)
 
 
 def has_restarted(before: Sample | None, after: Sample, slack_ms: int = 2_000) -> bool:
@@ -189,10 +189,10 @@ def has_restarted(before: Sample | None, after: Sample, slack_ms: int = 2_000) -
     if before.role is after.role is ServerRole.STANDALONE:
         return True
 
-    for name in COUNTED_FROM_START:
+    for name in PROCESS_COUNTERS:
         if name in before.metrics and name in after.metrics and after.metrics[name] < before.metrics[name]:
             return True
-    for name in SUMMED_FROM_START:
+    for name in PROCESS_SUMMARIES:
         if _was_reset(_get_summary(before.metrics, name), _get_summary(after.metrics, name)):
             return True
     return False
@@ -267,11 +267,15 @@ def get_metric(metrics: Mapping[str, float], name: str) -> float | None:
     """Return a metric, None if unknown. With Prometheus as metrics provider, `sum_x` and `cnt_x` have other names."""
     if name in metrics:
         return metrics[name]
-    kind, _, rest = name.partition("_")
-    return metrics.get(f"{rest}_{_IN_PROMETHEUS[kind]}") if kind in _IN_PROMETHEUS else None
+    prefix, _, summary_name = name.partition("_")
+    return (
+        metrics.get(f"{summary_name}_{_PROMETHEUS_SUFFIX_BY_PREFIX[prefix]}")
+        if prefix in _PROMETHEUS_SUFFIX_BY_PREFIX
+        else None
+    )
 
 
-_IN_PROMETHEUS = {"sum": "sum", "cnt": "count"}
+_PROMETHEUS_SUFFIX_BY_PREFIX = {"sum": "sum", "cnt": "count"}
 
 
 def _was_reset(before: _Summary | None, after: _Summary | None) -> bool:
@@ -299,8 +303,8 @@ CHARTED_METRICS = (
     "sum_proposal_latency", "cnt_proposal_latency", "sum_node_changed_watch_count", "response_bytes", "disk_bytes",
 )  # fmt: skip
 """The metrics with a history. `up` is 1 if the server is serving, else 0, and `zxid` counts transactions."""
-_COUNTED = ("sum_", "cnt_", "packets_", "response_", "zxid")
-COUNTERS = frozenset(name for name in CHARTED_METRICS if name.startswith(_COUNTED))
+_COUNTER_PREFIXES = ("sum_", "cnt_", "packets_", "response_", "zxid")
+COUNTERS = frozenset(name for name in CHARTED_METRICS if name.startswith(_COUNTER_PREFIXES))
 """The metrics that are shown as increases per second."""
 
 

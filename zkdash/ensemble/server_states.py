@@ -88,8 +88,8 @@ def to_server_status(sample: Sample) -> ServerStatus:
     """Convert a sample to a server status."""
     if not sample.ok:
         return ServerStatus(to_server_state(sample))
-    counted = sample if can_show_restarts(sample) else None
-    return ServerStatus(to_server_state(sample), counted, sample.epoch, sample.version)
+    restart_baseline = sample if can_show_restarts(sample) else None
+    return ServerStatus(to_server_state(sample), restart_baseline, sample.epoch, sample.version)
 
 
 def advance_server_status(
@@ -140,14 +140,14 @@ def find_resumed_leaders(changes: Iterable[ServerStateChange]) -> dict[ServerSta
     So it wasn't elected then. The value is whether it still leads, as far as known: a frozen leader may notice only
     after a moment that another server has been elected. `changes` are sorted by time.
     """
-    led: dict[str, int] = {}
-    resumed = {}
+    last_epoch_by_leader: dict[str, int] = {}
+    still_leads_by_change = {}
     for change in changes:
         if change.now is ServerState.LEADER and change.epoch is not None:
-            if change.was is not ServerState.LEADER and led.get(change.server) == change.epoch:
-                resumed[change] = change.epoch == max(led.values())
-            led[change.server] = change.epoch
-    return resumed
+            if change.was is not ServerState.LEADER and last_epoch_by_leader.get(change.server) == change.epoch:
+                still_leads_by_change[change] = change.epoch == max(last_epoch_by_leader.values())
+            last_epoch_by_leader[change.server] = change.epoch
+    return still_leads_by_change
 
 
 def find_states_at(changes: Iterable[ServerStateChange], at: int) -> dict[str, ServerState]:
@@ -212,12 +212,13 @@ class StatePeriod:
 
 
 def build_state_periods(
-    changes: Iterable[ServerStateChange], watched: Sequence[tuple[int, int]], since: int, until: int
+    changes: Iterable[ServerStateChange], watched_periods: Sequence[tuple[int, int]], since: int, until: int
 ) -> dict[str, tuple[StatePeriod, ...]]:
     """Return the periods in [since, until] by server.
 
-    `changes` are sorted by time, and include each server's last one before the range. `watched` are the periods (start,
-    end) when zkdash was watching, sorted by time. A state lasts until the next change or the end of such a period.
+    `changes` are sorted by time, and include each server's last one before the range. `watched_periods` are the periods
+    (start, end) when zkdash was watching, sorted by time. A state lasts until the next change or the end of such a
+    period.
     """
     by_server: dict[str, list[ServerStateChange]] = {}
     for change in changes:
@@ -228,7 +229,7 @@ def build_state_periods(
         ends = [change.at for change in server_history[1:]] + [until]
         for change, end in zip(server_history, ends, strict=True):
             start = max(change.at, since)
-            end = _cut_at_end_of_watching(watched, start, min(end, until))
+            end = _cut_at_end_of_watching(watched_periods, start, min(end, until))
             if end > start and change.now is not ServerState.NOT_PROBED:
                 spans.append(StatePeriod(change.now, start, end))
         periods[server] = tuple(spans)
@@ -237,14 +238,14 @@ def build_state_periods(
 
 def find_elections(periods: Mapping[str, Sequence[StatePeriod]]) -> list[tuple[int, str]]:
     """Return (time, server) of each change of leader, sorted by time."""
-    leads = sorted(
+    terms = sorted(
         (period.start, server)
         for server, server_history in periods.items()
         for period in server_history
         if period.state is ServerState.LEADER
     )
     # The first leader may have led before, so it isn't a change.
-    return [(at, server) for (_, before), (at, server) in pairwise(leads) if server != before]
+    return [(at, server) for (_, previous_leader), (at, server) in pairwise(terms) if server != previous_leader]
 
 
 def list_newest_periods(periods: Mapping[str, Sequence[StatePeriod]], limit: int) -> list[tuple[str, StatePeriod]]:
@@ -270,9 +271,9 @@ def _merge_adjacent_periods(periods: Iterable[StatePeriod]) -> list[StatePeriod]
     return merged
 
 
-def _cut_at_end_of_watching(watched: Sequence[tuple[int, int]], start: int, end: int) -> int:
+def _cut_at_end_of_watching(watched_periods: Sequence[tuple[int, int]], start: int, end: int) -> int:
     """Return the time until which a state observed at `start` is known, at most `end`."""
-    for begin, stop in watched:
+    for begin, stop in watched_periods:
         if begin <= start < stop:
             return min(end, stop)
     return start

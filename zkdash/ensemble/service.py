@@ -53,7 +53,7 @@ START_STAGGER_S = 0.005
 class EnsembleService(Service):
     """Probes the servers of every cluster, each ensemble in its own loop.
 
-    `hold` is called when zkdash itself seems to have a problem, and with None once it's solved.
+    `hold_alerts` is called when zkdash itself seems to have a problem, and with None once it's solved.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class EnsembleService(Service):
         bus: Bus,
         config: Callable[[], Config],
         clusters: ClusterService,
-        hold: Callable[[OwnProblem | None], None],
+        hold_alerts: Callable[[OwnProblem | None], None],
     ) -> None:
         self._bus = bus
         self._config = config
@@ -70,20 +70,20 @@ class EnsembleService(Service):
         self.offline = ""
         """Why zkdash can't judge the clusters, such as being offline or overloaded. Empty if it can."""
         self._clusters = clusters
-        self._hold = hold
+        self._hold_alerts = hold_alerts
         self._client = ProbeClient()
         self._probers: dict[Hashable, EnsembleProber] = {}
-        self._by_cluster: dict[str, EnsembleProber] = {}
+        self._prober_by_cluster: dict[str, EnsembleProber] = {}
         self._stopping_tasks: set[asyncio.Task[None]] = set()
         self._last_loop_delay_s = 0.0
         self._last_loop_delay_at = -math.inf
         """When (monotonic) the last long delay of the event loop ended."""
-        self._shortage = ""
-        self._receivers = TimedCache[bool]()
+        self._file_shortage = ""
+        self._receiver_check_cache = TimedCache[bool]()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
-        yield WRITES_CHECKED.subscriber(self._bus, self._on_writes)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
+        yield WRITES_CHECKED.subscriber(self._bus, self._on_writes_checked)
 
     def background(self) -> Iterable[Work]:
         return (self._check_regularly,)
@@ -91,22 +91,22 @@ class EnsembleService(Service):
     async def start(self) -> None:
         """Start probing all clusters."""
         await super().start()
-        self._on_clusters("")
+        self._on_clusters_changed("")
 
     async def stop(self) -> None:
         """Stop all probes immediately."""
         await super().stop()
         for prober in self._probers.values():
             add_task(self._stopping_tasks, prober.stop())
-        self._probers, self._by_cluster = {}, {}
+        self._probers, self._prober_by_cluster = {}, {}
         await asyncio.gather(*self._stopping_tasks, return_exceptions=True)
         await self._client.close()
 
     def latest(self, cluster: str) -> EnsembleStatus | None:
         """Return the latest status of a cluster's servers from memory, or None if the cluster doesn't exist."""
-        prober = self._by_cluster.get(cluster)
+        prober = self._prober_by_cluster.get(cluster)
         if prober is not None:
-            return prober.view if prober.view.cluster == cluster else replace(prober.view, cluster=cluster)
+            return prober.status if prober.status.cluster == cluster else replace(prober.status, cluster=cluster)
         container = self._clusters.get(cluster)
         if container is None:
             return None
@@ -116,7 +116,7 @@ class EnsembleService(Service):
             cluster, verdict=account_for_stuck_writes(NOT_PROBED, container.writes), writes=container.writes
         )
 
-    def _on_clusters(self, message_type: str) -> None:
+    def _on_clusters_changed(self, message_type: str) -> None:
         """Start probing new ensembles, and stop probing removed ones."""
         clusters_by_ensemble: dict[Hashable, list[ClusterContainer]] = {}
         for container in self._clusters:
@@ -124,48 +124,55 @@ class EnsembleService(Service):
                 clusters_by_ensemble.setdefault(container.config.ensemble, []).append(container)
         for ensemble in self._probers.keys() - clusters_by_ensemble.keys():
             add_task(self._stopping_tasks, self._probers.pop(ensemble).stop())
-        started = 0
+        started_count = 0
         for ensemble, clusters in clusters_by_ensemble.items():
             if ensemble in self._probers:
                 self._probers[ensemble].clusters = clusters
                 continue
             # zkdash's session connects first, because it reads the list of servers.
-            first_s = 0.1 + started * START_STAGGER_S % (clusters[0].config.probe_every_s * 2)
-            prober = EnsembleProber(clusters, self._client, self._on_sampled, first_s=first_s)
-            prober.view = replace(prober.view, restarts=self.earlier_restarts.get(prober.name, {}))
+            initial_delay_s = 0.1 + started_count * START_STAGGER_S % (clusters[0].config.probe_every_s * 2)
+            prober = EnsembleProber(clusters, self._client, self._on_sampled, initial_delay_s=initial_delay_s)
+            prober.status = replace(prober.status, restarts=self.earlier_restarts.get(prober.name, {}))
             self._probers[ensemble] = prober
-            started += 1
-        self._by_cluster = {cluster.name: prober for prober in self._probers.values() for cluster in prober.clusters}
+            started_count += 1
+        self._prober_by_cluster = {
+            cluster.name: prober for prober in self._probers.values() for cluster in prober.clusters
+        }
 
-    def _on_writes(self, _message: str, clusters: Sequence[str], writes: WriteStatus) -> None:
-        prober = self._by_cluster.get(clusters[0])
+    def _on_writes_checked(self, _message: str, clusters: Sequence[str], writes: WriteStatus) -> None:
+        prober = self._prober_by_cluster.get(clusters[0])
         if prober is None:
             self._bus.publish(SERVERS_SAMPLED, clusters, [])
-        elif (prober.view.writes.stuck_since or writes.stuck_since) and (
-            prober.view.writes.stuck_since != prober.writes.stuck_since  # looks at all clusters of the ensemble
-        ):
+            return
+
+        published_stuck_since = prober.status.writes.stuck_since
+        if not published_stuck_since and not writes.stuck_since:
+            return  # the usual case, in which `prober.writes` needn't look at all clusters of the ensemble
+        if published_stuck_since != prober.writes.stuck_since:
             prober.update([])
 
-    def _on_sampled(self, prober: EnsembleProber, samples: list[Sample], changed: bool) -> None:
-        if self._by_cluster.get(prober.clusters[0].name) is not prober:
+    def _on_sampled(self, prober: EnsembleProber, samples: list[Sample], has_verdict_changed: bool) -> None:
+        if self._prober_by_cluster.get(prober.clusters[0].name) is not prober:
             return  # it has been removed
         names = [cluster.name for cluster in prober.clusters]
         self._bus.publish(SERVERS_SAMPLED, names, samples)
-        if not changed:
+        if not has_verdict_changed:
             return
         for name in names:
-            self._bus.publish(VERDICT_CHANGED, name, replace(prober.view, cluster=name))
+            self._bus.publish(VERDICT_CHANGED, name, replace(prober.status, cluster=name))
 
     async def _check_regularly(self) -> None:
         while True:
-            has_started, before = len(self._clusters) > 0, time.monotonic()
+            has_started = len(self._clusters) > 0
+            due_at = time.monotonic() + SELF_CHECK_INTERVAL_S
             await asyncio.sleep(SELF_CHECK_INTERVAL_S)
-            late_s = (
-                time.monotonic() - before - SELF_CHECK_INTERVAL_S if has_started else 0.0
-            )  # delays during startup don't matter
-            is_silent = find_connectivity_problem(self._collect_reachabilities()) != ""
-            receivers = partial(any_receiver_answers, self._config().alerts)
-            self.check_itself(late_s, is_silent and await self._receivers.get("", receivers, RECEIVER_CHECK_INTERVAL_S))
+            loop_delay_s = time.monotonic() - due_at if has_started else 0.0  # delays during startup don't matter
+
+            receiver_answers = False
+            if find_connectivity_problem(self._collect_reachabilities()):
+                ask_receivers = partial(any_receiver_answers, self._config().alerts)
+                receiver_answers = await self._receiver_check_cache.get("", ask_receivers, RECEIVER_CHECK_INTERVAL_S)
+            self.check_for_own_problem(loop_delay_s, receiver_answers)
 
     def _collect_reachabilities(self) -> list[Reachability]:
         """Return the reachability of all ensembles, or nothing if any server answers: then zkdash is online."""
@@ -175,7 +182,7 @@ class EnsembleService(Service):
             reachability for prober in self._probers.values() if (reachability := prober.get_reachability()) is not None
         ]
 
-    def check_itself(self, late_s: float, receiver_answers: bool = False) -> None:
+    def check_for_own_problem(self, late_s: float, receiver_answers: bool = False) -> None:
         """Check whether zkdash itself has a problem. `late_s` is the delay of its event loop."""
         if late_s > MAX_LOOP_DELAY_S:
             self._last_loop_delay_s = late_s
@@ -189,12 +196,12 @@ class EnsembleService(Service):
             problem = OwnProblem(shortage)
 
         reason = "" if problem is None else problem.reason
-        if bool(reason) == bool(self.offline) and shortage == self._shortage:
+        if bool(reason) == bool(self.offline) and shortage == self._file_shortage:
             return  # keep the first reason, unless a shortage of open files begins or ends
-        self.offline, self._shortage = reason, shortage
+        self.offline, self._file_shortage = reason, shortage
         L.log(NOTICE, reason or "zkdash can reach the clusters again.")
         self._bus.publish(OFFLINE_CHANGED, reason)
-        self._hold(problem)
+        self._hold_alerts(problem)
 
 
 def check_for_file_shortage() -> str:

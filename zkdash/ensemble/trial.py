@@ -10,7 +10,6 @@ from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.grammar import write_item
-from zkdash.ensemble.probe import TIMEOUT_REASON
 from zkdash.ensemble.prober import EnsembleProber
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus
@@ -47,8 +46,10 @@ class ConnectionTest:
 async def try_cluster(config: ClusterConfig) -> ConnectionTest:
     """Connect to a cluster, read its path and probe its servers. Takes at most about 17 seconds."""
     try:
-        quick = replace(config, probe=True, probe_every_s=PROBE_INTERVAL_S, probe_full_every_s=PROBE_INTERVAL_S)
-        async with temporary_container(quick, CONNECT_TIMEOUT_S) as container:
+        fast_probing_config = replace(
+            config, probe=True, probe_every_s=PROBE_INTERVAL_S, probe_full_every_s=PROBE_INTERVAL_S
+        )
+        async with temporary_container(fast_probing_config, CONNECT_TIMEOUT_S) as container:
             findings = [f"Connected to {container.status.server}."]
             problems = []
             try:
@@ -80,27 +81,27 @@ async def _probe_until_complete(container: ClusterContainer) -> EnsembleStatus:
     """Probe the servers until their status is complete, for at most PROBE_TIMEOUT_S."""
     done = asyncio.Event()
 
-    def sampled(prober: EnsembleProber, _samples: list[Sample], _changed: bool) -> None:
-        if is_complete(prober.view):
+    def on_sampled(prober: EnsembleProber, _samples: list[Sample], _changed: bool) -> None:
+        if is_probing_complete(prober.status):
             done.set()
 
     client = ProbeClient()
-    prober = EnsembleProber([container], client, sampled, first_s=0)
+    prober = EnsembleProber([container], client, on_sampled, initial_delay_s=0)
     try:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 await done.wait()
-        return prober.view
+        return prober.status
     finally:
         await prober.stop()
         await client.close()
 
 
-def is_complete(status: EnsembleStatus) -> bool:
+def is_probing_complete(status: EnsembleStatus) -> bool:
     """Return whether each server has answered or failed in a full round. A silent one may only be slow for a moment."""
     for server in status.servers:
         for sample in (status.samples.get(server.name), status.full.get(server.name)):
-            if sample is None or (sample.refusal is not None and sample.refusal.reason == TIMEOUT_REASON):
+            if sample is None or (sample.refusal is not None and sample.refusal.is_probe_timeout):
                 return False
     return bool(status.servers)
 
@@ -115,9 +116,12 @@ def _describe_servers(status: EnsembleStatus) -> list[str]:
 
 def _advise_on_refused_commands(status: EnsembleStatus) -> list[str]:
     """Return a sentence with the server settings that would allow refused commands, if there are any."""
-    settings = merge_settings(
-        setting for refused in status.refusals.values() for refusal in refused for setting in refusal.settings
-    )
+    all_settings: list[str] = []
+    for refusals in status.refusals.values():
+        for refusal in refusals:
+            all_settings += refusal.settings
+
+    settings = merge_settings(all_settings)
     if not settings:
         return []
 

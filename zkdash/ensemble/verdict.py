@@ -184,7 +184,7 @@ def assess_ensemble(
         servers=servers,
         samples=samples,
         full_samples=full,
-        leads_by_admin=leads,
+        is_leader_by_admin=leads,
         listed_voter_count=voters,
         has_majority_quorum=majority,
         session_server=session,
@@ -239,7 +239,7 @@ def _find_corrections(
         confirmed = {server.name for server in evidence.servers if server.confirmed}
         corrections |= dict.fromkeys(never_answered - confirmed, Group.UNREACHABLE)
 
-    if votes.voters and votes.are_all_synced and votes.is_synced_up_to_date:
+    if votes.voter_count and votes.are_all_synced and votes.is_synced_up_to_date:
         # They're serving, but accept no more connections, or none at this port any more.
         corrections |= dict.fromkeys(closing - observers, Group.UNKNOWN)
         corrections |= dict.fromkeys(down - observers, Group.UNREACHABLE)
@@ -289,11 +289,11 @@ def _conclude_from_votes(groups: AllGroups, votes: Votes, evidence: Evidence) ->
         unreachable=groups.unreachable,
         unknown=tuple(name for name in all_names if name in groups.unknown or name == votes.possible_leader),
         servers=_count_servers(evidence.servers, groups, votes),
-        nameless=votes.nameless,
+        nameless=votes.nameless_count,
         serving=len(serving) or len(groups.balanced),
-        voters=votes.voters,
+        voters=votes.voter_count,
         quorum_size=votes.quorum_size,
-        synced=votes.synced if leader else None,
+        synced=votes.synced_count if leader else None,
         may_fail=tolerance.failures,
         at_least=tolerance.is_lower_bound,
         contested=is_contested,
@@ -304,7 +304,7 @@ def _conclude_from_votes(groups: AllGroups, votes: Votes, evidence: Evidence) ->
 def _count_servers(servers: Sequence[Server], groups: AllGroups, votes: Votes) -> int:
     """A load balancer isn't a server, but counts as one if no other server is known."""
     own_servers = [server for server in servers if server.name not in groups.foreign]
-    without_balancers = sum(not server.balanced for server in own_servers) + votes.nameless
+    without_balancers = sum(not server.balanced for server in own_servers) + votes.nameless_count
     return without_balancers or len(own_servers)
 
 
@@ -373,8 +373,8 @@ def _remark_on_leader(verdict: Verdict, groups: AllGroups, votes: Votes) -> str:
     if verdict.leader is not None and verdict.leader not in groups.leaders:
         return " (takes no clients)"
 
-    if votes.synced and votes.serving < (votes.quorum_size or votes.synced):
-        followers = votes.synced - 1
+    if votes.synced_count and votes.serving_count < (votes.quorum_size or votes.synced_count):
+        followers = votes.synced_count - 1
         return " with 1 follower in sync" if followers == 1 else f" with {followers} followers in sync"
     return ""
 

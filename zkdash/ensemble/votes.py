@@ -29,7 +29,7 @@ class Evidence:
     servers: Sequence[Server]
     samples: Mapping[str, Sample]
     full_samples: Mapping[str, Sample]
-    leads_by_admin: Mapping[str, bool]
+    is_leader_by_admin: Mapping[str, bool]
     """Whether each server leads according to its AdminServer."""
     listed_voter_count: int | None
     """The number of voting servers in the ensemble's own list."""
@@ -64,22 +64,22 @@ class Votes:
     leader: str | None
     possible_leader: str | None
     """A server that says it isn't serving, but may still be the leader."""
-    voters: int | None
+    voter_count: int | None
     quorum_size: int | None
-    serving: int
+    serving_count: int
     """Voters that are certainly in the quorum, including a leader that zkdash can't see."""
-    out_of_quorum: int
+    out_of_quorum_count: int
     """Voters that say that they aren't in the quorum."""
-    failed: int
+    failed_count: int
     """Voters that are out of the quorum or down, and certainly not observers."""
-    down_or_silent: int
-    recently_silent: int
+    down_or_silent_count: int
+    recently_silent_count: int
     """Voters that have fallen silent so recently that the leader may not have noticed."""
-    closing: int
-    nameless: int
+    closing_count: int
+    nameless_count: int
     """Voters without a known address."""
     have_all_failed: bool
-    synced: int | None
+    synced_count: int | None
     """The leader's own count of voters in sync."""
     is_synced_up_to_date: bool
     """Whether the leader has counted after the last failure of a server."""
@@ -89,14 +89,14 @@ class Votes:
     @property
     def max_remaining(self) -> int:
         """How many voters may be in the quorum. The leader may count some that refuse connections from zkdash."""
-        not_failed = (self.voters or 0) - self.failed
-        counted_by_leader = (self.synced or 0) if self.is_synced_up_to_date else 0
+        not_failed = (self.voter_count or 0) - self.failed_count
+        counted_by_leader = (self.synced_count or 0) if self.is_synced_up_to_date else 0
         return max(not_failed, counted_by_leader)
 
     @property
     def are_too_few_left(self) -> bool:
         """Whether too few are left for a quorum, even if every server in an unknown state were part of it."""
-        if self.voters is None:
+        if self.voter_count is None:
             return False  # there may be servers that zkdash doesn't know
         if self.quorum_size is None:
             return self.have_all_failed
@@ -104,7 +104,7 @@ class Votes:
 
     @property
     def are_all_synced(self) -> bool:
-        return (self.synced or 0) >= (self.voters or 1)
+        return (self.synced_count or 0) >= (self.voter_count or 1)
 
     @property
     def has_quorum(self) -> bool | None:
@@ -112,14 +112,14 @@ class Votes:
         # A leader keeps serving until it notices that it's alone.
         if self.are_too_few_left:
             return None if self.is_service_proven else False
-        if self.max_remaining - self.recently_silent < (self.quorum_size or 0):
+        if self.max_remaining - self.recently_silent_count < (self.quorum_size or 0):
             return None
 
         if self.is_service_proven:
             return True
 
         # A server's claim to lead proves nothing, but its count of followers does.
-        supporters = max(self.serving, self.synced or 0)
+        supporters = max(self.serving_count, self.synced_count or 0)
         if self.leader is not None and supporters >= (self.quorum_size or 2):
             return True
         return None
@@ -127,19 +127,19 @@ class Votes:
     @property
     def voters_in_quorum(self) -> CountRange | None:
         """How many voters are in the quorum, if there is one. None if unknown."""
-        if self.voters is None or self.quorum_size is None:
+        if self.voter_count is None or self.quorum_size is None:
             return None
 
         # A server that refuses zkdash's connections may serve others, at another port or behind a firewall.
         # So a leader that has counted since knows better.
-        closing = 0 if self.is_synced_up_to_date else self.closing
-        down_or_silent = 0 if self.is_synced_up_to_date else self.down_or_silent
+        closing = 0 if self.is_synced_up_to_date else self.closing_count
+        down_or_silent = 0 if self.is_synced_up_to_date else self.down_or_silent_count
 
-        certainly_serving = min(self.serving, self.voters - closing)
+        certainly_serving = min(self.serving_count, self.voter_count - closing)
         minimum = max(certainly_serving, self.quorum_size)
-        maximum = self.voters - self.out_of_quorum - down_or_silent
-        if self.synced is not None and not closing:
-            minimum = max(minimum, min(self.synced, maximum))
+        maximum = self.voter_count - self.out_of_quorum_count - down_or_silent
+        if self.synced_count is not None and not closing:
+            minimum = max(minimum, min(self.synced_count, maximum))
             maximum = min(maximum, minimum)
 
         if minimum > maximum:
@@ -150,7 +150,7 @@ class Votes:
     def are_voters_missing(self) -> bool:
         """Whether some voters are known to be outside the quorum."""
         in_quorum = self.voters_in_quorum
-        return in_quorum is not None and in_quorum.maximum < (self.voters or 0)
+        return in_quorum is not None and in_quorum.maximum < (self.voter_count or 0)
 
     @property
     def tolerance(self) -> Tolerance:
@@ -168,19 +168,19 @@ class Votes:
 def count_votes(groups: AllGroups, evidence: Evidence) -> Votes:
     voting = _find_voting_servers(evidence).difference(groups.foreign)
     leader = _choose_leader(groups.leaders, evidence)
-    synced = _count_synced_voters(leader, evidence)
+    synced_count = _count_synced_voters(leader, evidence)
 
     # With leaderServes=no, the leader says that it isn't serving, like a server that is looking for a leader.
     is_leader_hidden = groups.has_followers and not groups.leaders
     leader_candidates = voting.intersection(groups.looking) if is_leader_hidden else set()
 
-    has_unknown_voters = (is_leader_hidden and not leader_candidates) or (synced or 0) > len(voting)
-    voters = _count_voters(groups, voting, evidence, has_unknown_voters=has_unknown_voters)
-    nameless = max(0, (voters or 0) - len(voting))
+    has_unknown_voters = (is_leader_hidden and not leader_candidates) or (synced_count or 0) > len(voting)
+    voter_count = _count_voters(groups, voting, evidence, has_unknown_voters=has_unknown_voters)
+    nameless_count = max(0, (voter_count or 0) - len(voting))
 
     possible_leader = next(iter(leader_candidates)) if len(leader_candidates) == 1 else None
     in_unknown_state = voting & {*groups.silent, *groups.closing, *groups.unreachable, *groups.unknown}
-    if voters is not None and not nameless and not in_unknown_state:
+    if voter_count is not None and not nameless_count and not in_unknown_state:
         leader = leader or possible_leader  # no other server can be the leader
         possible_leader = None
 
@@ -189,28 +189,28 @@ def count_votes(groups: AllGroups, evidence: Evidence) -> Votes:
     silent = voting.intersection(groups.silent)
     closing = voting.intersection(groups.closing)
     failed = (out_of_quorum | down) & _find_certain_voters(evidence)
-    hidden_leaders = 1 if leader_candidates and leader is None else 0  # one of those that seem to be out
+    hidden_leader_count = 1 if leader_candidates and leader is None else 0  # one of those that seem to be out
 
     is_synced_up_to_date = False
-    if leader is not None and synced is not None:
+    if leader is not None and synced_count is not None:
         counted_at = evidence.full_samples[leader].at
         is_synced_up_to_date = _has_leader_noticed(down | silent | closing, counted_at, evidence)
 
-    leaders = 1 if leader is not None or groups.has_followers else 0
+    leader_count = 1 if leader is not None or groups.has_followers else 0
     return Votes(
         leader=leader,
         possible_leader=possible_leader,
-        voters=voters,
-        quorum_size=voters // 2 + 1 if voters and evidence.has_majority_quorum else None,
-        serving=len(voting.intersection(groups.followers)) + leaders,
-        out_of_quorum=len(out_of_quorum) - hidden_leaders,
-        failed=len(failed) - hidden_leaders,
-        down_or_silent=len(down | silent),
-        recently_silent=sum(not _has_leader_noticed([name], evidence.now, evidence) for name in silent),
-        closing=len(closing),
-        nameless=nameless,
+        voter_count=voter_count,
+        quorum_size=voter_count // 2 + 1 if voter_count and evidence.has_majority_quorum else None,
+        serving_count=len(voting.intersection(groups.followers)) + leader_count,
+        out_of_quorum_count=len(out_of_quorum) - hidden_leader_count,
+        failed_count=len(failed) - hidden_leader_count,
+        down_or_silent_count=len(down | silent),
+        recently_silent_count=sum(not _has_leader_noticed([name], evidence.now, evidence) for name in silent),
+        closing_count=len(closing),
+        nameless_count=nameless_count,
         have_all_failed=len(voting) > 1 and failed == voting,
-        synced=synced,
+        synced_count=synced_count,
         is_synced_up_to_date=is_synced_up_to_date,
         is_service_proven=evidence.session_server is not None or groups.has_followers,
     )
@@ -261,7 +261,7 @@ def _choose_leader(claimants: Names, evidence: Evidence) -> str | None:
         synced_followers = _count_synced_followers(evidence.full_samples.get(name))
         return -1 if epoch is None else epoch, synced_followers
 
-    candidates = [name for name in claimants if evidence.leads_by_admin.get(name) is not False]
+    candidates = [name for name in claimants if evidence.is_leader_by_admin.get(name) is not False]
     if not candidates:
         return None
 

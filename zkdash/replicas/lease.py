@@ -53,17 +53,17 @@ def update_signs_of_life(
     return signs
 
 
-def choose_ahead_ms(ahead_ms: int, previous_measurement: int, measurement: int) -> int:
+def choose_clock_offset_ms(offset_ms: int, previous_measured_ms: int, measured_ms: int) -> int:
     """Return how far the log's time is ahead of this machine's clock: as before, or as in the last two measurements.
 
     These differ for a moment if PostgreSQL's clock was set, because replicas compare theirs with it one after another.
     """
-    is_confirmed = abs(measurement - previous_measurement) < MIN_CLOCK_DIFFERENCE_MS
-    has_changed = abs(measurement - ahead_ms) >= MIN_CLOCK_DIFFERENCE_MS
-    return measurement if is_confirmed and has_changed else ahead_ms
+    is_confirmed = abs(measured_ms - previous_measured_ms) < MIN_CLOCK_DIFFERENCE_MS
+    has_changed = abs(measured_ms - offset_ms) >= MIN_CLOCK_DIFFERENCE_MS
+    return measured_ms if is_confirmed and has_changed else offset_ms
 
 
-def slew_ahead_ms(ahead_ms: int) -> int:
-    """Return `ahead_ms` a step closer to 0: the log's time slowly approaches the clock of the active replica."""
-    step_ms = max(-MAX_SLEW_MS, min(MAX_SLEW_MS, ahead_ms))
-    return ahead_ms - step_ms
+def slew_clock_offset_ms(offset_ms: int) -> int:
+    """Return `offset_ms` a step closer to 0: the log's time slowly approaches the clock of the active replica."""
+    step_ms = max(-MAX_SLEW_MS, min(MAX_SLEW_MS, offset_ms))
+    return offset_ms - step_ms

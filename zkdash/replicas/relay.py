@@ -25,13 +25,13 @@ if TYPE_CHECKING:
     from zkdash.timeline.service import EventService
 
 L = get_logger(__name__)
-POLL_S = 2.0
+POLL_INTERVAL_S = 2.0
 """How often events are read even without a notice, in case one was missed."""
 BATCH_WINDOW_S = 0.05
 """Changes within this time are combined into one notice."""
 MAX_EVENTS_PER_READ = 1_000
 ALERT_MESSAGES = (INCIDENT_CHANGED.name, DELIVERY_CHANGED.name, SILENCE_CHANGED.name)
-MAY_BE_MISSED = (SILENCE_CHANGED.name, ACCESS_CHANGED.name)
+MESSAGES_AFTER_RECONNECT = (SILENCE_CHANGED.name, ACCESS_CHANGED.name)
 """Messages to publish after reconnecting, because notices may have been missed."""
 
 
@@ -44,7 +44,7 @@ class Relay(Service):
     def __init__(
         self,
         bus: Bus,
-        url: str,
+        store_url: str,
         replicas: ReplicaService,
         events: EventService,
         alerts: AlertService,
@@ -55,13 +55,13 @@ class Relay(Service):
         self._events = events
         self._alerts = alerts
         self._access = access
-        self._channel = NoticeChannel(url, self._on_notice)
+        self._channel = NoticeChannel(store_url, self._on_notice)
         # Changes that are still to be sent or published. Dictionaries serve as sets that keep their order.
-        self._outgoing: dict[str, None] = {}
-        self._incoming: dict[str, None] = {}
+        self._outgoing_changes: dict[str, None] = {}
+        self._incoming_changes: dict[str, None] = {}
         self._is_relaying = False
         """Whether the message that is being published comes from another replica."""
-        self._wake = Wakeup(later)
+        self._wakeup = Wakeup(later)
 
     def subscribers(self) -> Iterable[Subscriber]:
         yield INCIDENT_CHANGED.subscriber(self._bus, self._on_incident)
@@ -90,20 +90,20 @@ class Relay(Service):
         """Queue a notice about a change by this replica."""
         if self._is_relaying:
             return
-        self._outgoing[change] = None
-        self._wake.wake()
+        self._outgoing_changes[change] = None
+        self._wakeup.wake()
 
     def _on_notice(self, notice: str) -> None:
         sender, *changes = notice.split(" ")
         if sender != self._replicas.id:
-            self._incoming |= dict.fromkeys(changes)
-            self._wake.wake()
+            self._incoming_changes |= dict.fromkeys(changes)
+            self._wakeup.wake()
 
     async def _exchange_notices(self) -> None:
         batch_window = MinInterval(BATCH_WINDOW_S)
         has_warned = False
         while True:
-            await self._wake.sleep(POLL_S)
+            await self._wakeup.sleep(POLL_INTERVAL_S)
             await batch_window.wait()
             try:
                 await self._send_and_publish()
@@ -116,19 +116,19 @@ class Relay(Service):
             else:
                 has_warned = False
                 continue
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def _send_and_publish(self) -> None:
         """Send this replica's changes and publish those of others. After an error, all of them are queued again."""
-        outgoing = self._outgoing
-        incoming = self._incoming
-        self._outgoing = {}
-        self._incoming = {}
+        outgoing = self._outgoing_changes
+        incoming = self._incoming_changes
+        self._outgoing_changes = {}
+        self._incoming_changes = {}
 
         try:
             has_reconnected = await self._channel.open()
             if has_reconnected:
-                incoming |= dict.fromkeys(MAY_BE_MISSED)
+                incoming |= dict.fromkeys(MESSAGES_AFTER_RECONNECT)
             for notice in _pack_notices(self._replicas.id, outgoing):
                 await self._channel.send(notice)
 
@@ -137,8 +137,8 @@ class Relay(Service):
             await self._publish_alert_changes(incoming)
         except Exception:
             await self._channel.close()
-            self._outgoing = outgoing | self._outgoing
-            self._incoming = incoming | self._incoming
+            self._outgoing_changes = outgoing | self._outgoing_changes
+            self._incoming_changes = incoming | self._incoming_changes
             raise
 
     async def _publish_new_events(self) -> None:
@@ -180,7 +180,7 @@ class Relay(Service):
 
 
 def _pack_notices(sender: str, changes: Iterable[str]) -> list[str]:
-    """Combine these changes into notices of at most LONGEST characters."""
+    """Combine these changes into notices of at most MAX_NOTICE_LENGTH characters."""
     notices = [sender]
     for change in changes:
         if len(notices[-1]) + 1 + len(change) > MAX_NOTICE_LENGTH:

@@ -23,27 +23,29 @@ class ZoneRules(Service):
         self._config = config
         self._clusters = clusters
         self._replicas = replicas
-        self._rules = engine.track(RULES)
+        self._rule_tracker = engine.track(RULES)
 
     def subscribers(self) -> Iterable[Subscriber]:
         yield TICK.subscriber(self._bus, self._on_tick)
 
     def _on_tick(self, _message: str) -> None:
         # Rules belong to the first cluster on an ensemble, but zones may only disagree about another one.
-        disputed_by_first = {
+        disputed_by_first_cluster = {
             self._clusters.together(cluster)[0]: cluster for cluster in self._replicas.zone_disagreements
         }
-        with_rule_states = [cluster for cluster, states in self._rules.states_by_cluster.items() if states]
+        clusters_with_rule_states = [
+            cluster for cluster, states in self._rule_tracker.states_by_cluster.items() if states
+        ]
 
-        for cluster in {*with_rule_states, *disputed_by_first}:
+        for cluster in {*clusters_with_rule_states, *disputed_by_first_cluster}:
             if self._clusters.get(cluster) is not None:
-                comparison = self._compare_zones(disputed_by_first.get(cluster, cluster))
-                self._rules.evaluate(cluster, comparison)
+                comparison = self._compare_zones(disputed_by_first_cluster.get(cluster, cluster))
+                self._rule_tracker.evaluate(cluster, comparison)
 
     def _compare_zones(self, cluster: str) -> ZoneComparison:
         zones = self._replicas.get_zone_states(cluster)
         return ZoneComparison(
             disagreement=self._replicas.zone_disagreements.get(cluster),
-            in_doubt=zones.differ or bool(zones.unknown),
+            may_disagree=zones.differ or bool(zones.unknown),
             counts_as_lost=zones.count_as_lost(self._config().alerting.lost_from),
         )

@@ -13,18 +13,18 @@ from zkdash.zookeeper.states import Severity
 class ZoneComparison:
     """How the zones see a cluster.
 
-    `disagreement` is in words, and None unless it has lasted. They are `in_doubt` if they differ for now, or if a zone
-    doesn't know yet.
+    `disagreement` is in words, and None unless it has lasted. They are `may_disagree` if they differ for now, or if a
+    zone doesn't know yet.
     """
 
     disagreement: str | None
-    in_doubt: bool
+    may_disagree: bool
     counts_as_lost: bool
 
 
 def _evaluate_zones(zones: ZoneComparison, _settings: RuleConfig) -> Evaluations:
     if zones.disagreement is None:
-        is_true = None if zones.in_doubt else False
+        is_true = None if zones.may_disagree else False
         return {"": Evaluation(is_true, summary="The zones no longer disagree")}
 
     severity = Severity.CRITICAL if zones.counts_as_lost else Severity.WARNING

@@ -35,8 +35,8 @@ from zkdash.replicas.lease import (
     LEASE_S,
     LEASE_TRUST_S,
     SignsOfLife,
-    choose_ahead_ms,
-    slew_ahead_ms,
+    choose_clock_offset_ms,
+    slew_clock_offset_ms,
     update_signs_of_life,
 )
 from zkdash.replicas.zones import ZoneStates, group_zones_by_state
@@ -59,9 +59,9 @@ MIN_DISAGREEMENT_S = 10.0
 """How long zones must disagree about a cluster before it's reported: they don't notice an outage at the same time."""
 MAX_COMPARED_OUTAGE_AGE_MS = 15_000
 """For an outage that is older than this, the current states in other replicas are ignored."""
-CUT_OFF = "zkdash reaches none of its clusters, and another one reaches them"
-WAS_PAUSED = "zkdash was paused"
-WATCHES_FEWER = "another zkdash watches more clusters"
+CUT_OFF_REASON = "zkdash reaches none of its clusters, and another one reaches them"
+PAUSED_REASON = "zkdash was paused"
+WATCHES_FEWER_REASON = "another zkdash watches more clusters"
 _LEASE_KEY = "the lease"
 
 
@@ -99,7 +99,7 @@ def replica_from_row(row: Row) -> Replica:
 
 
 @dataclass(frozen=True, slots=True)
-class _Reading:
+class _Heartbeat:
     """What a replica has read in the transaction in which it reported its own state."""
 
     started_at: float
@@ -151,7 +151,7 @@ class ReplicaService(Service):
         """All running replicas, longest running first. Empty with SQLite."""
         self.active_id = ""
         """The id of the active replica; empty if it isn't known."""
-        self.ahead_ms = 0
+        self.clock_offset_ms = 0
         """How far the log's time, which is the same for all replicas, is ahead of this machine's clock."""
         self.zone_disagreements: Mapping[str, str] = {}
         """Clusters that some zones have lost while others are connected -> a description of which zones."""
@@ -159,20 +159,20 @@ class ReplicaService(Service):
         self._store = store
         self._host = host
         self._tasks: list[asyncio.Task[None]] = []
-        self._takeover: asyncio.Task[None] | None = None
+        self._takeover_task: asyncio.Task[None] | None = None
 
         self._lease = NO_LEASE
         """The lease, while this replica holds it."""
         self._claimed_term = 0
         """The term of a lease that this replica has tried to take or release without an answer."""
-        self._trusted_until = 0.0
+        self._lease_trusted_until = 0.0
         """Until when (monotonic) no other replica can have taken the lease."""
         self._next_cycle_delay_s = LEASE_RENEWAL_INTERVAL_S
         self._signs_of_life: SignsOfLife = {}
 
-        self._clock_ms = 0
+        self._ahead_of_database_ms = 0
         """How far this machine's clock is ahead of PostgreSQL's."""
-        self._last_measured_ahead_ms: int | None = None
+        self._last_measured_offset_ms: int | None = None
         self._awake_since = 0
         """Since when this replica has been running without a pause, by PostgreSQL's clock; 0 until the next cycle."""
 
@@ -184,14 +184,14 @@ class ReplicaService(Service):
     @property
     def is_active(self) -> bool:
         """Whether this process records events and sends alerts, and no other one can be doing so."""
-        return self.active_id == self.id and time.monotonic() < self._trusted_until
+        return self.active_id == self.id and time.monotonic() < self._lease_trusted_until
 
     def now(self) -> int:
         """Return the log's time (UTC ms)."""
-        return now_ms() + self.ahead_ms
+        return now_ms() + self.clock_offset_ms
 
     @property
-    def trouble(self) -> str:
+    def active_replica_error(self) -> str:
         """On a standby replica: why the active one can't save events; empty if it can."""
         active = self._find_replica(self.active_id)
         if active is None or active.id == self.id or not active.trouble:
@@ -236,7 +236,7 @@ class ReplicaService(Service):
     def _find_replica(self, replica_id: str) -> Replica | None:
         return next((replica for replica in self.present if replica.id == replica_id), None)
 
-    def _online_others(self) -> list[Replica]:
+    def _list_other_online_replicas(self) -> list[Replica]:
         """Return the other replicas that can check the clusters."""
         return [replica for replica in self.present if replica.id != self.id and not replica.offline]
 
@@ -250,7 +250,7 @@ class ReplicaService(Service):
     def get_zone_states(self, cluster: str, own_state: str | None = None) -> ZoneStates:
         """Return the zones by the cluster's state there. `own_state` replaces the state as seen by this replica."""
         states = []
-        for replica in self._comparable_replicas():
+        for replica in self._list_comparable_replicas():
             if replica.id == self.id:
                 state = own_state or self._host.get_cluster_state(cluster)
             else:
@@ -265,7 +265,7 @@ class ReplicaService(Service):
             return True
         return self.get_zone_states(cluster, own_state=State.LOST).count_as_lost(lost_from)
 
-    def _comparable_replicas(self) -> list[Replica]:
+    def _list_comparable_replicas(self) -> list[Replica]:
         """Return the replicas with a zone that have the same configuration and can check the clusters.
 
         The list is empty if this replica has no zone.
@@ -284,7 +284,7 @@ class ReplicaService(Service):
     def _update_zone_disagreements(self) -> None:
         """Note the clusters about which zones have disagreed for MIN_DISAGREEMENT_S seconds."""
         disconnected_somewhere: set[str] = set()
-        for replica in self._comparable_replicas():
+        for replica in self._list_comparable_replicas():
             disconnected_somewhere.update(replica.away)
 
         now = time.monotonic()
@@ -307,7 +307,7 @@ class ReplicaService(Service):
         """Become active, or stand by if another replica is. Raises StartError."""
         if self._store.is_sqlite:
             self.active_id = self.id
-            self._trusted_until = math.inf
+            self._lease_trusted_until = math.inf
             await self._host.become_active(False)
             return
 
@@ -317,7 +317,7 @@ class ReplicaService(Service):
             async with asyncio.timeout(LEASE_TRUST_S), self._store.begin() as connection:
                 await rows.delete_stale_replicas(connection)
                 self._awake_since = await rows.read_clock(connection)
-            self._clock_ms = now_ms() - self._awake_since
+            self._ahead_of_database_ms = now_ms() - self._awake_since
             await self._run_lease_cycle()
         except (StoreUnavailable, TimeoutError) as error:
             raise StartError(f"can't find out which zkdash records events: {error or 'no answer in time'}") from error
@@ -326,13 +326,13 @@ class ReplicaService(Service):
             asyncio.create_task(self._repeat_lease_cycles(), name="zkdash: hold the lease"),
             asyncio.create_task(self._notice_pauses(), name="zkdash: notice pauses"),
         ]
-        if self._takeover is not None:
-            await self._takeover
+        if self._takeover_task is not None:
+            await self._takeover_task
 
     async def hand_over(self) -> None:
         """Let another replica become active, if there is one, because this one is about to stop."""
         was_running = bool(self._tasks)
-        tasks = self._tasks if self._takeover is None else [*self._tasks, self._takeover]
+        tasks = self._tasks if self._takeover_task is None else [*self._tasks, self._takeover_task]
         self._tasks = []
         await cancel(*tasks, at_most_s=GRACE_S)
 
@@ -354,7 +354,7 @@ class ReplicaService(Service):
     # Background tasks
 
     async def _repeat_lease_cycles(self) -> None:
-        announced = self._snapshot_for_pages()
+        announced_snapshot = self._snapshot_for_pages()
         cycle_s = 0.0
         while True:
             await asyncio.sleep(max(0.0, self._next_cycle_delay_s - cycle_s))
@@ -371,8 +371,8 @@ class ReplicaService(Service):
                 L.exception("Deciding which zkdash records has failed.")
 
             snapshot = self._snapshot_for_pages()
-            if snapshot != announced:
-                announced = snapshot
+            if snapshot != announced_snapshot:
+                announced_snapshot = snapshot
                 await self._host.replicas_changed()
             cycle_s = min(time.monotonic() - started_at, LEASE_RENEWAL_INTERVAL_S / 2)
 
@@ -397,8 +397,8 @@ class ReplicaService(Service):
                 continue
 
             self._awake_since = 0
-            self._trusted_until = 0.0
-            if self._lease is not NO_LEASE and self._online_others():
+            self._lease_trusted_until = 0.0
+            if self._lease is not NO_LEASE and self._list_other_online_replicas():
                 self._store.lease = NO_LEASE  # the next one compares what it has seen with the log
 
     # The lease
@@ -412,28 +412,28 @@ class ReplicaService(Service):
         """
         await self._release_if_takeover_failed()
 
-        offline_reason = self._host.offline or self._cut_off_reason()
+        offline_reason = self._host.offline or self._get_cut_off_reason()
         was_paused = not self._awake_since
-        reading = await self._report_and_read(offline_reason)
-        self._update_replicas(reading)
+        heartbeat = await self._exchange_heartbeat(offline_reason)
+        self._update_replicas(heartbeat)
 
         # Both may have changed while it waited for the database.
-        offline_reason = offline_reason or self._cut_off_reason()
+        offline_reason = offline_reason or self._get_cut_off_reason()
         was_paused = was_paused or not self._awake_since
 
-        if reading.is_renewed:
-            await self._stay_active(reading, self._find_reason_to_resign(offline_reason, was_paused=was_paused))
+        if heartbeat.is_renewed:
+            await self._stay_active(heartbeat, self._find_reason_to_resign(offline_reason, was_paused=was_paused))
         else:
-            await self._stand_by(reading, is_offline=bool(offline_reason))
+            await self._stand_by(heartbeat, is_offline=bool(offline_reason))
 
     async def _release_if_takeover_failed(self) -> None:
-        if self._takeover is None or not self._takeover.done():
+        if self._takeover_task is None or not self._takeover_task.done():
             return
-        if error := self._takeover.exception():
+        if error := self._takeover_task.exception():
             L.error("This zkdash can't record events.", struct_data={"why": str(error)})
             await self._release_lease()
 
-    async def _report_and_read(self, offline_reason: str) -> _Reading:
+    async def _exchange_heartbeat(self, offline_reason: str) -> _Heartbeat:
         """Write this replica's row, renew the lease if it holds it, and compare its clock with PostgreSQL's."""
         started_at = time.monotonic()
         asked_ms = now_ms()
@@ -450,8 +450,8 @@ class ReplicaService(Service):
             answered_ms = now_ms()
             lease = current_lease or await rows.read_lease(connection)
 
-        self._clock_ms = (asked_ms + answered_ms) // 2 - database_now_ms
-        return _Reading(
+        self._ahead_of_database_ms = (asked_ms + answered_ms) // 2 - database_now_ms
+        return _Heartbeat(
             started_at=started_at,
             database_now_ms=database_now_ms,
             replica_rows=replica_rows,
@@ -459,14 +459,14 @@ class ReplicaService(Service):
             is_renewed=own_lease is not NO_LEASE and current_lease is not None,
         )
 
-    def _update_replicas(self, reading: _Reading) -> None:
+    def _update_replicas(self, heartbeat: _Heartbeat) -> None:
         """Note which replicas are alive, and how they compare with this one."""
-        timestamps = {row["id"]: row["seen_at"] for row in reading.replica_rows}
-        timestamps[_LEASE_KEY] = reading.lease.renewed_at
+        timestamps = {row["id"]: row["seen_at"] for row in heartbeat.replica_rows}
+        timestamps[_LEASE_KEY] = heartbeat.lease.renewed_at
         self._signs_of_life = update_signs_of_life(
-            self._signs_of_life, timestamps, database_now_ms=reading.database_now_ms, now_s=reading.started_at
+            self._signs_of_life, timestamps, database_now_ms=heartbeat.database_now_ms, now_s=heartbeat.started_at
         )
-        alive_rows = [row for row in reading.replica_rows if self._silence_s(row["id"], reading) < LEASE_S]
+        alive_rows = [row for row in heartbeat.replica_rows if self._get_silence_s(row["id"], heartbeat) < LEASE_S]
         self.present = tuple(replica_from_row(row) for row in alive_rows)
 
         if self.difference:
@@ -475,41 +475,41 @@ class ReplicaService(Service):
         self._cycles_watching_fewer = self._cycles_watching_fewer + 1 if self._watches_fewer_clusters() else 0
         self._update_zone_disagreements()
 
-    def _silence_s(self, key: str, reading: _Reading) -> float:
+    def _get_silence_s(self, key: str, heartbeat: _Heartbeat) -> float:
         """Return the time since the last sign of life of a replica, or of the lease."""
-        return reading.started_at - self._signs_of_life[key].monotonic_s
+        return heartbeat.started_at - self._signs_of_life[key].monotonic_s
 
     def _find_reason_to_resign(self, offline_reason: str, *, was_paused: bool) -> str:
         """Return why another replica should be active instead of this one; "" if none should."""
-        if not self._online_others():
+        if not self._list_other_online_replicas():
             return ""
         if offline_reason:
             return offline_reason
         if was_paused:
-            return WAS_PAUSED
+            return PAUSED_REASON
         if self._cycles_watching_fewer * LEASE_RENEWAL_INTERVAL_S > MIN_DISAGREEMENT_S:
-            return WATCHES_FEWER
+            return WATCHES_FEWER_REASON
         return ""
 
-    async def _stay_active(self, reading: _Reading, reason_to_resign: str) -> None:
-        self._lease = reading.lease
-        self._trusted_until = reading.started_at + LEASE_TRUST_S
-        self.ahead_ms = slew_ahead_ms(self.ahead_ms)
+    async def _stay_active(self, heartbeat: _Heartbeat, reason_to_resign: str) -> None:
+        self._lease = heartbeat.lease
+        self._lease_trusted_until = heartbeat.started_at + LEASE_TRUST_S
+        self.clock_offset_ms = slew_clock_offset_ms(self.clock_offset_ms)
 
         if reason_to_resign:
             L.log(NOTICE, "Another zkdash records from now on.", struct_data={"why": reason_to_resign})
             await self._release_lease()
             return
 
-        self._store.lease = reading.lease
+        self._store.lease = heartbeat.lease
         await self._host.drop_recorded_events()
 
-    async def _stand_by(self, reading: _Reading, *, is_offline: bool) -> None:
+    async def _stand_by(self, heartbeat: _Heartbeat, *, is_offline: bool) -> None:
         """Stop being active if this replica was, and take the lease if it's its turn."""
-        lease = reading.lease
+        lease = heartbeat.lease
         self._adopt_clock(lease.holder)
 
-        is_own = self._is_still_own(lease)
+        is_own = self._is_lease_still_own(lease)
         if self._lease is not NO_LEASE:
             if is_own:
                 L.log(NOTICE, "PostgreSQL was restarted or restored.")
@@ -517,7 +517,7 @@ class ReplicaService(Service):
                 L.log(NOTICE, "Another zkdash records events and sends alerts now.")
             await self._step_down()
 
-        lease_age_s = self._silence_s(_LEASE_KEY, reading)
+        lease_age_s = self._get_silence_s(_LEASE_KEY, heartbeat)
         if not is_own and lease.holder and lease_age_s < LEASE_S:
             self.active_id = lease.holder
             just_after_expiry_s = LEASE_S - lease_age_s + 0.05
@@ -530,12 +530,12 @@ class ReplicaService(Service):
         if is_own or self._is_first_in_line(is_offline=is_offline) or is_abandoned:
             await self._take_lease(lease)
 
-    def _is_still_own(self, lease: Lease) -> bool:
+    def _is_lease_still_own(self, lease: Lease) -> bool:
         """Return whether a lease that couldn't be renewed belongs to this replica nevertheless."""
         if self._lease is NO_LEASE:
             return lease.holder == self.id and lease.term == self._claimed_term
         # While this replica can be sure that no other one has the lease, an older lease was restored with the database.
-        return lease.holder == self.id or time.monotonic() < self._trusted_until
+        return lease.holder == self.id or time.monotonic() < self._lease_trusted_until
 
     def _adopt_clock(self, active_id: str) -> None:
         """Use the active replica's time for the log, if the machines' clocks differ."""
@@ -543,10 +543,10 @@ class ReplicaService(Service):
         if active is None or active.id == self.id:
             return
 
-        measured_ms = active.clock_ms + active.ahead_ms - self._clock_ms
-        previous_ms = measured_ms if self._last_measured_ahead_ms is None else self._last_measured_ahead_ms
-        self.ahead_ms = choose_ahead_ms(self.ahead_ms, previous_ms, measured_ms)
-        self._last_measured_ahead_ms = measured_ms
+        measured_ms = active.clock_ms + active.ahead_ms - self._ahead_of_database_ms
+        previous_ms = measured_ms if self._last_measured_offset_ms is None else self._last_measured_offset_ms
+        self.clock_offset_ms = choose_clock_offset_ms(self.clock_offset_ms, previous_ms, measured_ms)
+        self._last_measured_offset_ms = measured_ms
 
     def _is_cut_off(self) -> bool:
         """Return whether this replica has lost all of its clusters (at least two) while another one reaches some."""
@@ -558,32 +558,32 @@ class ReplicaService(Service):
         if len(clusters) < 2 or not has_lost_all or own is None:
             return False
 
-        for replica in self._online_others():
+        for replica in self._list_other_online_replicas():
             watches_same_clusters = replica.config == own.config
             if watches_same_clusters and any(cluster not in replica.away for cluster in clusters):
                 return True
         return False
 
-    def _cut_off_reason(self) -> str:
+    def _get_cut_off_reason(self) -> str:
         """One cycle isn't enough, because replicas report their states at different times."""
-        return CUT_OFF if self._cycles_cut_off > 1 else ""
+        return CUT_OFF_REASON if self._cycles_cut_off > 1 else ""
 
     def _watches_fewer_clusters(self) -> bool:
         """Return whether another replica watches more clusters, for example during a change of the configuration."""
         own_count = len(self._host.config.clusters)
-        return any(len(replica.clusters) > own_count for replica in self._online_others())
+        return any(len(replica.clusters) > own_count for replica in self._list_other_online_replicas())
 
     def _is_first_in_line(self, *, is_offline: bool) -> bool:
         """Return whether this replica should take a free lease.
 
         Replicas that watch more clusters come first, then those that have run for longer.
         """
-        others = self._online_others()
+        others = self._list_other_online_replicas()
         if is_offline and others:
             return False
 
-        line = sorted(self.present, key=lambda replica: -len(replica.clusters))
-        positions = {replica.id: position for position, replica in enumerate(line)}
+        by_priority = sorted(self.present, key=lambda replica: -len(replica.clusters))
+        positions = {replica.id: position for position, replica in enumerate(by_priority)}
         return all(positions[self.id] < positions[other.id] for other in others)
 
     async def _take_lease(self, previous: Lease) -> None:
@@ -598,25 +598,25 @@ class ReplicaService(Service):
         L.log(NOTICE, "This zkdash records events and sends alerts now.", struct_data={"term": lease.term})
         self._store.lease = self._lease = lease
         self.active_id = self.id
-        self._trusted_until = asked_at + LEASE_TRUST_S
+        self._lease_trusted_until = asked_at + LEASE_TRUST_S
 
         was_awake = 0 < self._awake_since <= previous.renewed_at  # 0 if it was paused during this cycle
         is_starting = not self._tasks
         was_standby = was_awake and not is_starting
         # The lease is renewed meanwhile, because this takes long if the connection is slow.
-        self._takeover = asyncio.create_task(self._host.become_active(was_standby), name="zkdash: take over")
+        self._takeover_task = asyncio.create_task(self._host.become_active(was_standby), name="zkdash: take over")
 
     async def _step_down(self, *, flush_pending: bool = False) -> None:
         """Stop recording and sending. If `flush_pending`, also write the waiting events."""
         if not flush_pending:
             self._store.lease = NO_LEASE
 
-        takeover = self._takeover
-        self._takeover = None
+        takeover = self._takeover_task
+        self._takeover_task = None
         if takeover is not None:
             await asyncio.wait({takeover})
 
-        self._trusted_until = 0.0
+        self._lease_trusted_until = 0.0
         await self._host.become_standby(flush_pending)
         self.active_id = ""
         self._store.lease = self._lease = NO_LEASE
@@ -639,8 +639,8 @@ class ReplicaService(Service):
             "version": zkdash.__version__,
             "config": hash_shared_config(config),
             "offline": offline_reason,
-            "clock_ms": self._clock_ms,
-            "ahead_ms": self.ahead_ms,
+            "clock_ms": self._ahead_of_database_ms,
+            "ahead_ms": self.clock_offset_ms,
             "started_at": self._awake_since,
             "zone": config.replicas.zone,
             "away": orjson.dumps({**disconnected, "": connected}).decode(),
@@ -650,8 +650,20 @@ class ReplicaService(Service):
 
 def hash_shared_config(config: Config) -> str:
     """Return a short hash of the settings that must be the same in all replicas."""
-    local = {"web", "store", "files", "includes", "warnings", "warning_places", "asab", "replicas", "kubernetes"}
-    shared = {setting.name: getattr(config, setting.name) for setting in fields(config) if setting.name not in local}
+    local_sections = {
+        "web",
+        "store",
+        "files",
+        "includes",
+        "warnings",
+        "warning_places",
+        "asab",
+        "replicas",
+        "kubernetes",
+    }
+    shared = {
+        setting.name: getattr(config, setting.name) for setting in fields(config) if setting.name not in local_sections
+    }
     shared["samples"] = config.store.samples
     # Leave out servers from DNS, because replicas may see a change there at different times.
     shared["clusters"] = [replace(cluster, servers=()) if cluster.srv else cluster for cluster in config.clusters]

@@ -12,7 +12,7 @@ from zkdash.zookeeper.states import Cause, State
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
-UNKNOWN = "UNKNOWN"
+UNKNOWN_STATE = "UNKNOWN"
 """The state of a cluster to which a replica hasn't connected yet."""
 _BEST_FIRST = (State.CONNECTED, State.SUSPENDED, State.LOST)
 
@@ -53,19 +53,19 @@ def group_zones_by_state(replica_states: Iterable[tuple[str, str]]) -> ZoneState
 
     zones_by_state = defaultdict(list)
     for zone in sorted(states_by_zone):
-        best_state = next((state for state in _BEST_FIRST if state in states_by_zone[zone]), UNKNOWN)
+        best_state = next((state for state in _BEST_FIRST if state in states_by_zone[zone]), UNKNOWN_STATE)
         zones_by_state[best_state].append(zone)
 
     return ZoneStates(
         connected=tuple(zones_by_state[State.CONNECTED]),
         suspended=tuple(zones_by_state[State.SUSPENDED]),
         lost=tuple(zones_by_state[State.LOST]),
-        unknown=tuple(zones_by_state[UNKNOWN]),
+        unknown=tuple(zones_by_state[UNKNOWN_STATE]),
     )
 
 
 def get_local_state(container: ClusterContainer | None) -> str:
     """Return the state of a cluster as seen by this replica."""
     if container is None or container.status.cause in (Cause.STARTING, Cause.STOPPED):
-        return UNKNOWN
+        return UNKNOWN_STATE
     return container.status.state

@@ -57,7 +57,7 @@ def transition_from_row(row: Row) -> Transition:
         at=row["at"],
         cause=Cause(row["cause"]),
         state=State(row["to_state"]),
-        moved=bool(row["moved"]),
+        has_new_addresses=bool(row["moved"]),
     )
 
 
@@ -71,8 +71,8 @@ MAX_SIGN_OF_LIFE_AGE_MS = 15_000
 class Transition:
     """The parts of a transition that lanes need. `run_id` is the run of the process that recorded it.
 
-    `moved`: the cluster has none of its earlier addresses any more, so earlier transitions may belong to another
-    ensemble.
+    `has_new_addresses`: the cluster has none of its earlier addresses any more, so earlier transitions may belong to
+    another ensemble.
     """
 
     event_id: int
@@ -80,7 +80,7 @@ class Transition:
     at: int
     cause: Cause
     state: State
-    moved: bool = False
+    has_new_addresses: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ class ProcessRun:
     alive_at: int
     stopped_at: int | None = None
 
-    def until(self, now: int) -> int:
+    def end_as_of(self, now: int) -> int:
         """Return the end of the run (UTC ms) or, if unknown, its last sign of life; `now` while it's running."""
         if self.stopped_at is not None:
             return min(self.stopped_at, now)
@@ -138,7 +138,7 @@ def build_lane(
 
 
 def _since_last_move(transitions: Sequence[Transition]) -> Sequence[Transition]:
-    last_move = max((index for index, transition in enumerate(transitions) if transition.moved), default=0)
+    last_move = max((index for index, transition in enumerate(transitions) if transition.has_new_addresses), default=0)
     return transitions[last_move:]
 
 
@@ -162,7 +162,7 @@ def _to_watched_segments(
         yield LaneSegment(
             state=transition.state,
             start=max(transition.at, run.started_at),
-            end=min(end, run.until(now)),
+            end=min(end, run.end_as_of(now)),
             event_id=transition.event_id,
         )
 

@@ -44,7 +44,7 @@ from zkdash.timeline.events import (
     to_event_row,
     transition_from_row,
 )
-from zkdash.timeline.takeover import LATE_MS, LogEntry, LogKey, drop_recorded, find_missing_in_log
+from zkdash.timeline.takeover import MAX_OBSERVATION_DELAY_MS, LogEntry, LogKey, drop_recorded, find_missing_in_log
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Cause, EventKind, Observation, State
@@ -57,7 +57,7 @@ TransactionHook = Callable[[Connection, Sequence[Event]], Awaitable[None]]
 BATCH_WINDOW_S = 0.03
 """Observations within this time after the start of the last transaction share the next one."""
 SIGN_OF_LIFE_INTERVAL_S = 5.0
-KEEP_MS = 60_000
+OBSERVATION_RETENTION_MS = 60_000
 """How long observations are kept after they were recorded, in case PostgreSQL loses its last transactions."""
 NO_RUN = ProcessRun(id=0, started_at=0, alive_at=0)
 _STOP_DEADLINE_S = 3.5  # and half a second more for a store that hangs
@@ -67,8 +67,8 @@ class EventService(Service):
     """Records what the clusters' containers observe, and publishes EVENT_RECORDED after each commit.
 
     If the store fails, observations are kept in memory, in order, and `trouble` describes the problem. Every reading
-    method raises StoreUnavailable. `ahead_ms` returns how far the log's time is ahead of this machine's clock, and
-    `active_replica_error` why the active replica can't save events.
+    method raises StoreUnavailable. `clock_offset_ms` returns how far the log's time is ahead of this machine's clock,
+    and `active_replica_error` why the active replica can't save events.
     """
 
     def __init__(
@@ -77,8 +77,8 @@ class EventService(Service):
         store: Store,
         *,
         now: Callable[[], int] = now_ms,
-        ahead_ms: Callable[[], int] = lambda: 0,
-        active_replica_error: Callable[[], str] = str,
+        clock_offset_ms: Callable[[], int] = lambda: 0,
+        active_replica_error: Callable[[], str] = lambda: "",
         later: Later = later,
     ) -> None:
         self.consequences: list[TransactionHook] = []
@@ -91,8 +91,8 @@ class EventService(Service):
         self._bus = bus
         self._store = store
         self._now = now
-        self._ahead_ms = ahead_ms
-        self._active_replica_error = active_replica_error
+        self._get_clock_offset_ms = clock_offset_ms
+        self._get_active_replica_error = active_replica_error
         self._writer: BatchWriter[Observation] = BatchWriter(
             "The history",
             self._write_batch,
@@ -110,9 +110,9 @@ class EventService(Service):
         self._run = NO_RUN
         self._next_seq = 1
         """The position of the next event within this run."""
-        self._commit_in_doubt = False
+        self._is_commit_in_doubt = False
         """Whether the last commit has failed. If its connection broke, it may still have succeeded."""
-        self._unpublished: list[Event] = []
+        self._unpublished_events: list[Event] = []
         self._backlog_size = 0
         """The number of observations from an outage of the store that are still to be saved, now that it works."""
 
@@ -129,7 +129,7 @@ class EventService(Service):
             return self._writer.problem
         if self._store.is_unavailable and not self._store.is_sqlite:
             return f"{self._store.where} can't be reached."
-        return self._active_replica_error()
+        return self._get_active_replica_error()
 
     @property
     def catches_up(self) -> bool:
@@ -145,8 +145,8 @@ class EventService(Service):
     def record(self, observation: Observation) -> None:
         """Queue an observation; never blocks."""
         crashpoints.crash_if_enabled("transition-seen")
-        if ahead_ms := self._ahead_ms():
-            observation = replace(observation, at=observation.at + ahead_ms)
+        if clock_offset_ms := self._get_clock_offset_ms():
+            observation = replace(observation, at=observation.at + clock_offset_ms)
 
         if not self._store.is_sqlite:
             self._recent_observations.append(observation)
@@ -159,9 +159,9 @@ class EventService(Service):
         An event that fails twice is saved without them, so that it isn't lost.
         """
         attempts: Sequence[Sequence[TransactionHook]] = (self.consequences, self.consequences, [])
-        for consequences in attempts:
+        for hooks in attempts:
             try:
-                return await self._commit(batch, consequences)
+                return await self._commit(batch, hooks)
             except StoreUnavailable:
                 self._backlog_size = 0
                 raise
@@ -174,19 +174,19 @@ class EventService(Service):
         self._backlog_size = 0
         raise StoreUnavailable(last_error)
 
-    async def _commit(self, batch: list[Observation], consequences: Sequence[TransactionHook]) -> None:
+    async def _commit(self, batch: list[Observation], hooks: Sequence[TransactionHook]) -> None:
         """Write a batch, which may be empty, and this run's sign of life in one transaction."""
         run = self._extend_run(batch)
-        may_be_written = self._commit_in_doubt
-        self._commit_in_doubt = True
+        may_be_written = self._is_commit_in_doubt
+        self._is_commit_in_doubt = True
 
         async with self._store.begin_recording() as connection:
             already_written = await self._read_written(connection, batch, run) if may_be_written else []
             first_seq = self._next_seq + len(already_written)
             new_events = await _insert_events(connection, batch[len(already_written) :], run, first_seq)
             if new_events:
-                for consequence in consequences:
-                    await consequence(connection, new_events)
+                for hook in hooks:
+                    await hook(connection, new_events)
             if batch:
                 crashpoints.crash_if_enabled("before-commit")
         if batch:
@@ -195,9 +195,9 @@ class EventService(Service):
         backlog_size = self._writer.waiting if self._writer.problem else self._backlog_size
         self._backlog_size = max(0, backlog_size - len(batch))
         self._run = run
-        self._commit_in_doubt = False
+        self._is_commit_in_doubt = False
         self._next_seq += len(batch)
-        self._unpublished += already_written + new_events
+        self._unpublished_events += already_written + new_events
 
     def _extend_run(self, batch: Sequence[Observation]) -> ProcessRun:
         """Return this run as it will be after the batch is written."""
@@ -220,8 +220,8 @@ class EventService(Service):
         return [event_from_row(row) for row in rows]
 
     async def _publish_committed(self) -> None:
-        committed = self._unpublished
-        self._unpublished = []
+        committed = self._unpublished_events
+        self._unpublished_events = []
         for event in committed:
             self.newest_id = event.id
             self._bus.publish(EVENT_RECORDED, event)
@@ -247,16 +247,18 @@ class EventService(Service):
             raise StartError(f"can't write the history: {error}") from error
         self.last_alive = None if previous_run is None else previous_run["alive_at"]
 
-        # No other replica has recorded since that transaction, so anything seen in the meantime is new.
-        since = (self.last_alive or 0) - LATE_MS
-        missing = find_missing_in_log(self._recent_observations, log, since, self._now(), continues_run=was_standby)
+        # No other replica has recorded since that sign of life, so anything seen in the meantime is new.
+        since = (self.last_alive or 0) - MAX_OBSERVATION_DELAY_MS
+        unlogged_observations = find_missing_in_log(
+            self._recent_observations, log, since, self._now(), continues_run=was_standby
+        )
 
         self._is_standby = False
-        self._backlog_size = len(missing)
-        if missing:
-            self._writer.add(missing)
+        self._backlog_size = len(unlogged_observations)
+        if unlogged_observations:
+            self._writer.add(unlogged_observations)
         self._writer.start()
-        return missing
+        return unlogged_observations
 
     async def _read_end_of_log(self) -> tuple[Row | None, dict[LogKey, LogEntry]]:
         """Return the previous run, and what the log last said about the observed clusters."""
@@ -268,7 +270,9 @@ class EventService(Service):
 
         kinds = {observation.kind for observation in self._recent_observations}
         if previous_run is not None and EventKind.APPLICATION in kinds:
-            log |= await self._store.read(_read_application_entries, previous_run["alive_at"] - KEEP_MS)
+            log |= await self._store.read(
+                _read_application_entries, previous_run["alive_at"] - OBSERVATION_RETENTION_MS
+            )
         return previous_run, log
 
     async def _begin_run(self, previous_run: Row | None, started_at: int, *, was_standby: bool) -> None:
@@ -288,8 +292,8 @@ class EventService(Service):
 
         self._run = run
         self._next_seq = next_seq
-        self._commit_in_doubt = False
-        self._unpublished = []
+        self._is_commit_in_doubt = False
+        self._unpublished_events = []
 
     async def become_standby(self) -> None:
         """Keep observations in memory from now on, because another replica records."""
@@ -300,13 +304,15 @@ class EventService(Service):
 
     async def drop_recorded_events(self) -> None:
         """Drop the observations that were recorded more than a minute ago. Raises StoreUnavailable."""
-        still_needed = drop_recorded(self._recent_observations, before=self._now() - KEEP_MS)
+        still_needed = drop_recorded(self._recent_observations, before=self._now() - OBSERVATION_RETENTION_MS)
         if len(still_needed) == len(self._recent_observations):
             return  # no need to ask the store
 
         last_run = await self._store.read(event_rows.find_last_run)
         if last_run is not None:
-            self._recent_observations = drop_recorded(self._recent_observations, before=last_run["alive_at"] - KEEP_MS)
+            self._recent_observations = drop_recorded(
+                self._recent_observations, before=last_run["alive_at"] - OBSERVATION_RETENTION_MS
+            )
 
     async def stop(self) -> None:
         """Write the waiting events and the end of this run. If that takes more than 4 s, log that they are lost."""
@@ -404,17 +410,21 @@ async def _insert_events(
 
 async def _mark_moved_clusters(connection: Connection, rows: Sequence[dict[str, Any]]) -> None:
     """Set the reason of start events whose cluster has none of its earlier addresses any more."""
-    starts = [row for row in rows if row["cause"] == Cause.STARTING and row["subject"]]
-    if not starts:
+    start_rows = [row for row in rows if row["cause"] == Cause.STARTING and row["subject"]]
+    if not start_rows:
         return
 
-    servers_by_cluster = await event_rows.find_last_addresses(connection, {row["cluster"] for row in starts})
-    for row in starts:
-        servers = row["subject"]
-        earlier_servers = servers_by_cluster.get(row["cluster"])
-        if earlier_servers and set(earlier_servers.split(", ")).isdisjoint(servers.split(", ")):
-            row["reason"] = f"{servers} instead of {earlier_servers}"
-        servers_by_cluster[row["cluster"]] = servers
+    address_list_by_cluster = await event_rows.find_last_addresses(connection, {row["cluster"] for row in start_rows})
+    for row in start_rows:
+        address_list = row["subject"]
+        earlier_address_list = address_list_by_cluster.get(row["cluster"])
+        if earlier_address_list and _share_no_address(address_list, earlier_address_list):
+            row["reason"] = f"{address_list} instead of {earlier_address_list}"
+        address_list_by_cluster[row["cluster"]] = address_list
+
+
+def _share_no_address(address_list: str, other_address_list: str) -> bool:
+    return set(address_list.split(", ")).isdisjoint(other_address_list.split(", "))
 
 
 async def _read_state_entries(connection: Connection, last_transitions: Sequence[Row]) -> dict[LogKey, LogEntry]:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
-LATE_MS = 2_000
+MAX_OBSERVATION_DELAY_MS = 2_000
 """How much later this replica may have seen a change that another replica has already recorded."""
 LogKey = tuple[str, ...]
 """What an observation is about: a cluster's session, a notice, a rule or an application. It begins with the cluster."""
@@ -23,7 +23,12 @@ class LogEntry(NamedTuple):
 
 
 def find_missing_in_log(
-    seen: Sequence[Observation], log: Mapping[LogKey, LogEntry], since: int, now: int, *, continues_run: bool = True
+    observations: Sequence[Observation],
+    log: Mapping[LogKey, LogEntry],
+    since: int,
+    now: int,
+    *,
+    continues_run: bool = True,
 ) -> tuple[Observation, ...]:
     """Return the observations that are missing in the log.
 
@@ -33,52 +38,52 @@ def find_missing_in_log(
     """
     updated_log = dict(log)
     changes = []
-    for observation in seen:
-        logged = _look_up(updated_log, observation)
+    for observation in observations:
+        logged = _find_log_entry(updated_log, observation)
         if _is_unrecorded_change(observation, logged, since):
-            changes.append(_continue_from(observation, logged))
-            updated_log[_to_key(observation)] = LogEntry(_to_value(observation), observation.at)
+            changes.append(_with_logged_from_state(observation, logged))
+            updated_log[_to_log_key(observation)] = LogEntry(_to_logged_value(observation), observation.at)
 
     if not continues_run:
-        updated_log = _without_unchanged_clusters(updated_log, seen, changes)
+        updated_log = _without_unchanged_clusters(updated_log, observations, changes)
 
     corrections = []
-    for observation in _select_current(seen):
-        logged = _look_up(updated_log, observation)
-        if logged.value != _to_value(observation):
-            correction = _continue_from(observation, logged)
+    for observation in _select_current(observations):
+        logged = _find_log_entry(updated_log, observation)
+        if logged.value != _to_logged_value(observation):
+            correction = _with_logged_from_state(observation, logged)
             corrections.append(replace(correction, at=max(now, logged.at), lasted_ms=None))
 
     return (*changes, *corrections)
 
 
-def drop_recorded(seen: Sequence[Observation], before: int) -> list[Observation]:
+def drop_recorded(observations: Sequence[Observation], before: int) -> list[Observation]:
     """Drop observations from before a time (UTC ms), unless they describe the current state.
 
     Another replica has already recorded the dropped ones.
     """
-    current_ids = {id(observation) for observation in _select_current(seen)}
-    return [observation for observation in seen if observation.at >= before or id(observation) in current_ids]
+    current_ids = {id(observation) for observation in _select_current(observations)}
+    return [observation for observation in observations if observation.at >= before or id(observation) in current_ids]
 
 
 def _is_unrecorded_change(observation: Observation, logged: LogEntry, since: int) -> bool:
     if observation.cause is Cause.STARTING and logged.value is not None:
         return False  # the start of this process says nothing new about the cluster
     if observation.kind is EventKind.APPLICATION:  # the same may happen again
-        return observation.at > max(since, logged.at + LATE_MS)
-    return observation.at > max(since, logged.at) and _to_value(observation) != logged.value
+        return observation.at > max(since, logged.at + MAX_OBSERVATION_DELAY_MS)
+    return observation.at > max(since, logged.at) and _to_logged_value(observation) != logged.value
 
 
 def _without_unchanged_clusters(
-    log: Mapping[LogKey, LogEntry], seen: Sequence[Observation], changes: Sequence[Observation]
+    log: Mapping[LogKey, LogEntry], observations: Sequence[Observation], changes: Sequence[Observation]
 ) -> dict[LogKey, LogEntry]:
     """Keep only the entries of clusters whose state has changed, and of rules that this replica has seen."""
     changed_clusters = {change.cluster for change in changes if change.kind is EventKind.STATE}
-    rule_keys = {_to_key(observation) for observation in seen if observation.kind is EventKind.RULE}
+    rule_keys = {_to_log_key(observation) for observation in observations if observation.kind is EventKind.RULE}
     return {key: entry for key, entry in log.items() if key in rule_keys or key[0] in changed_clusters}
 
 
-def _select_current(seen: Iterable[Observation]) -> list[Observation]:
+def _select_current(observations: Iterable[Observation]) -> list[Observation]:
     """Return the latest observation of each watched cluster and firing rule, in order.
 
     Notices count until the next transition. Rules that have resolved are left out: if the log says that one is firing,
@@ -86,11 +91,11 @@ def _select_current(seen: Iterable[Observation]) -> list[Observation]:
     """
     latest: dict[LogKey, Observation] = {}
     notices_by_cluster: defaultdict[str, set[LogKey]] = defaultdict(set)
-    for observation in seen:
+    for observation in observations:
         if observation.kind is EventKind.APPLICATION:
             continue  # it describes an event, not a state
 
-        key = _to_key(observation)
+        key = _to_log_key(observation)
         if observation.kind is EventKind.NOTICE:
             notices_by_cluster[observation.cluster].add(key)
         elif observation.kind is EventKind.STATE:
@@ -103,13 +108,13 @@ def _select_current(seen: Iterable[Observation]) -> list[Observation]:
     return list(latest.values())
 
 
-def _look_up(log: Mapping[LogKey, LogEntry], observation: Observation) -> LogEntry:
+def _find_log_entry(log: Mapping[LogKey, LogEntry], observation: Observation) -> LogEntry:
     """Return what the log says about the same thing. A rule that never fired counts as resolved."""
     default = Cause.RESOLVED if observation.kind is EventKind.RULE else None
-    return log.get(_to_key(observation), LogEntry(default, at=0))
+    return log.get(_to_log_key(observation), LogEntry(default, at=0))
 
 
-def _continue_from(observation: Observation, logged: LogEntry) -> Observation:
+def _with_logged_from_state(observation: Observation, logged: LogEntry) -> Observation:
     """Return the observation. If it's a transition, its `from_state` becomes the last state in the log."""
     if observation.kind is not EventKind.STATE:
         return observation
@@ -117,7 +122,7 @@ def _continue_from(observation: Observation, logged: LogEntry) -> Observation:
     return replace(observation, from_state=logged_state)
 
 
-def _to_key(observation: Observation) -> LogKey:
+def _to_log_key(observation: Observation) -> LogKey:
     match observation.kind:
         case EventKind.STATE:
             return (observation.cluster,)
@@ -129,7 +134,7 @@ def _to_key(observation: Observation) -> LogKey:
             return (observation.cluster, observation.subject, observation.reason)
 
 
-def _to_value(observation: Observation) -> State | Cause | None:
+def _to_logged_value(observation: Observation) -> State | Cause | None:
     if observation.kind is not EventKind.STATE:
         return observation.cause
     if observation.cause is Cause.STOPPED:

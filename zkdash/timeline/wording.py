@@ -107,19 +107,19 @@ def _describe_subject(rule: str, subject: str) -> str:
     return subject or "a server"
 
 
-def drop_advice(reason: str, stored_phrases: str) -> str:
+def drop_advice(reason: str, phrases_json: str) -> str:
     """Return a rule's reason without what it says to check."""
-    if not stored_phrases:
+    if not phrases_json:
         return released_texts.split_advice(reason)[0]
-    phrases = Sentence.from_json(stored_phrases).phrases
+    phrases = Sentence.from_json(phrases_json).phrases
     advice = "".join(phrase.text for phrase in phrases if phrase.is_advice)
     return reason.removesuffix(advice)
 
 
-def drop_timing(reason: str, stored_phrases: str) -> str:
+def drop_timing(reason: str, phrases_json: str) -> str:
     """Return a rule's reason without when its condition began, or how long it lasted."""
-    if not stored_phrases:
+    if not phrases_json:
         return released_texts.drop_timing(reason)
-    phrases = Sentence.from_json(stored_phrases).phrases
+    phrases = Sentence.from_json(phrases_json).phrases
     timing = "".join(phrase.text for phrase in phrases if phrase.is_timing)
     return reason.replace(timing, "")

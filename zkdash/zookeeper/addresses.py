@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 KNOWN_HOST_TIMEOUT_S = 0.3
 """How long to wait for the name service if it has returned addresses of the host before."""
 # A separate, bounded pool, so that a hanging resolver can't block anything else.
-_RESOLVERS = ThreadPoolExecutor(max_workers=32, thread_name_prefix="resolve")
+_RESOLVER_POOL = ThreadPoolExecutor(max_workers=32, thread_name_prefix="resolve")
 _lookups: dict[str, _Lookup] = {}
 """The running lookup of each host name."""
 _last_known_ips: dict[str, Sequence[str]] = {}
@@ -25,13 +25,13 @@ _last_known_ips: dict[str, Sequence[str]] = {}
 class Address:
     """One address of a configured server.
 
-    `outdated` is the reason why the name can't be resolved now, if this is its last known address.
+    `lookup_error` is the reason why the name can't be resolved now, if this is its last known address.
     """
 
     host: str
     port: int
     ip: str
-    outdated: str = field(default="", compare=False)
+    lookup_error: str = field(default="", compare=False)
     private_socket: socket.socket | None = None
     """If set, it's already connected to zkdash's own server of a past moment, which has no host or port."""
 
@@ -56,7 +56,7 @@ def server_name(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-async def resolve(host: str, port: int, deadline_s: float) -> list[Address]:
+async def resolve(host: str, port: int, timeout_s: float) -> list[Address]:
     """Return all addresses of `host`, shuffled. Raises OSError with a readable message, TimeoutError if it's late.
 
     While the name service fails or is slow, these are the host's last known addresses: its server may be fine.
@@ -66,23 +66,23 @@ async def resolve(host: str, port: int, deadline_s: float) -> list[Address]:
 
     lookup = _lookups.get(host) or _start_lookup(host)
     last_known_ips = _last_known_ips.get(host, ())
-    timeout_s = deadline_s
+    wait_s = timeout_s
     if last_known_ips:
         remaining_s = lookup.started_at + KNOWN_HOST_TIMEOUT_S - time.monotonic()
-        timeout_s = min(deadline_s, max(0.0, remaining_s))
+        wait_s = min(timeout_s, max(0.0, remaining_s))
 
     answer = asyncio.wrap_future(lookup.ips)
-    await asyncio.wait({answer}, timeout=timeout_s)  # this doesn't cancel the lookup, which others may wait for
+    await asyncio.wait({answer}, timeout=wait_s)  # this doesn't cancel the lookup, which others may wait for
     if answer.done() and answer.result():
         return _shuffle(Address(host, port, ip) for ip in answer.result())
 
     if answer.done():
         error = OSError("host name not found")
     else:
-        error = TimeoutError(f"no answer from the name service within {deadline_s:.0f} s")
+        error = TimeoutError(f"no answer from the name service within {timeout_s:.0f} s")
     if not last_known_ips:
         raise error
-    return _shuffle(Address(host, port, ip, outdated=str(error)) for ip in last_known_ips)
+    return _shuffle(Address(host, port, ip, lookup_error=str(error)) for ip in last_known_ips)
 
 
 def _shuffle(addresses: Iterable[Address]) -> list[Address]:
@@ -92,7 +92,7 @@ def _shuffle(addresses: Iterable[Address]) -> list[Address]:
 
 
 def _start_lookup(host: str) -> _Lookup:
-    lookup = _Lookup(ips=_RESOLVERS.submit(_ask_name_service, host), started_at=time.monotonic())
+    lookup = _Lookup(ips=_RESOLVER_POOL.submit(_ask_name_service, host), started_at=time.monotonic())
     _lookups[host] = lookup
     lookup.ips.add_done_callback(lambda _: _lookups.pop(host, None))
     return lookup

@@ -59,10 +59,10 @@ AUTH_RETRY_DELAY_S = 30.0
 """How often rejected credentials are tried again, in case somebody has changed them on the server."""
 STABLE_CONNECTION_S = 5.0
 """After a connection has lasted this long, the delay between attempts is reset."""
-MAX_ATTEMPT_S = 5.0
-MIN_ATTEMPT_S = 1.0
-OTHER_ENSEMBLE = "belongs to another ensemble"
-CLOSES_EVERYTHING = (
+MAX_ATTEMPT_TIMEOUT_S = 5.0
+MIN_ATTEMPT_TIMEOUT_S = 1.0
+OTHER_ENSEMBLE_REASON = "belongs to another ensemble"
+CLOSES_EVERYTHING_REASON = (
     "closes every new connection: it has too many from this machine (raise maxClientCnxns), "
     "or it's a relay in front of a server that is down"
 )
@@ -88,12 +88,12 @@ class _CachedExplanation:
     expires_at: float
 
 
-LATE_TIMER_S = 0.25
+MAX_TIMER_DELAY_S = 0.25
 EXPLANATION_TTL_S = 30.0
 """How often the reason why a server hangs up is checked again."""
 NO_EXPLANATION_TTL_S = 3.0
 """How often it's checked as long as it isn't known, for example because the server answered too late."""
-CONFIGURED_SERVERS_SHARE = 0.25
+CONFIGURED_SERVERS_TIMEOUT_SHARE = 0.25
 """The share of the session timeout that is spent on the configured servers if there are others to try."""
 FIRST_RETRY_DELAY_S = 0.1
 MAX_RETRY_DELAY_S = 2.0
@@ -105,20 +105,20 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
     """Keeps the session of a `ReadOnlyClient` open, on any server of the ensemble."""
 
     def __init__(
-        self, client: Any, credentials: Credentials, *, listener: Callable[[Signal], None], turns: TimeSlicedQueue
+        self, client: Any, credentials: Credentials, *, listener: Callable[[Signal], None], work_queue: TimeSlicedQueue
     ) -> None:
         super().__init__(client, retry_sleeper=None, logger=logging.getLogger(__name__))
         self._loop = asyncio.get_running_loop()
         self._on_signal = listener
-        self._turns = turns
+        self._work_queue = work_queue
         self.credentials = credentials
         self._task: asyncio.Task[None] | None = None
         self._write_sock: SimpleNamespace | None = None
         """Stands for the socket that wakes the writer thread of kazoo's client."""
 
         self._frames: Frames | None = None
-        self.serving = False
-        self.serial = 0
+        self.is_session_open = False
+        self.connection_number = 0
         """The number of connections that have had a session so far."""
         self.address: Address | None = None
         """The server of the current or last session."""
@@ -133,11 +133,11 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         self._heartbeat = Heartbeat(self._ping, self._on_silence)
 
         self.negotiated_timeout_s = 0.0
-        self.session_overdue = False
+        self.is_session_overdue = False
         """Whether the old session must have expired by now. Servers may hang up instead of confirming that, so some of
         the next attempts request a new session.
         """
-        self._needing_new_session: set[Address] = set()
+        self._addresses_needing_new_session: set[Address] = set()
         """Servers that may not know the session, so that the next attempt there requests a new one."""
         self._left_other_ensemble = False
         """Whether the last session belongs to another ensemble, so that the next attempts request a new one."""
@@ -170,16 +170,16 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
     def close(self) -> None:
         self.connection_closed.set()
 
-    async def aclose(self, deadline_s: float) -> None:
-        """Close the session and wait for the answer for up to `deadline_s`; then disconnect."""
+    async def aclose(self, timeout_s: float) -> None:
+        """Close the session and wait for the answer for up to `timeout_s`; then disconnect."""
         task = self._task
         if task is None:
             return
         self._task = None
 
-        if self.serving:
+        if self.is_session_open:
             self._send(self._next_xid(), CloseInstance, None)
-            await asyncio.wait({task}, timeout=deadline_s)
+            await asyncio.wait({task}, timeout=timeout_s)
         await cancel(task)
 
     async def _run(self) -> None:
@@ -212,7 +212,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         Return True once that connection has ended, or False if no server accepted a session.
         """
         if self.private_address is not None:
-            await self._serve_private_socket(self.private_address)
+            await self._use_private_socket(self.private_address)
             return True
 
         failures: Failures = {}
@@ -221,14 +221,14 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         if await self._try_other_members():
             return True
 
-        self._on_signal(_to_signal(failures))
+        self._on_signal(_to_unreachable_signal(failures))
         return False
 
-    async def _serve_private_socket(self, address: Address) -> None:
+    async def _use_private_socket(self, address: Address) -> None:
         """Keep a session until the socket is closed, and then stop, because it can't be connected again."""
         try:
             frames = await self._connect(address, self.session_timeout_s)
-            await self._serve(frames)
+            await self._process_replies(frames)
         except ConnectFailed as error:
             self._on_signal(Unreachable(str(error), None))
         finally:
@@ -236,30 +236,32 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             self.client._stopped.set()
 
     async def _try_configured_servers(self, failures: Failures) -> bool:
-        silent_before = self._silent_servers
+        silent_in_last_round = self._silent_servers
         self._silent_servers = {}
-        servers = self._order_servers(silent_before)
+        servers = self._order_servers(silent_in_last_round)
 
         # A lookup that takes long continues while the other servers are tried.
-        first_lookup_timeout_s = KNOWN_HOST_TIMEOUT_S if len(servers) > 1 else MAX_ATTEMPT_S
+        first_lookup_timeout_s = KNOWN_HOST_TIMEOUT_S if len(servers) > 1 else MAX_ATTEMPT_TIMEOUT_S
         queue = deque((host, port, first_lookup_timeout_s) for host, port in servers)
         while queue:
             host, port, lookup_timeout_s = queue.popleft()
             try:
                 addresses = await resolve(host, port, lookup_timeout_s)
             except OSError as error:
-                if isinstance(error, TimeoutError) and lookup_timeout_s < MAX_ATTEMPT_S:
-                    queue.append((host, port, MAX_ATTEMPT_S))
+                if isinstance(error, TimeoutError) and lookup_timeout_s < MAX_ATTEMPT_TIMEOUT_S:
+                    queue.append((host, port, MAX_ATTEMPT_TIMEOUT_S))
                 else:
                     failures[server_name(host, port)] = Failure(is_informative=False, is_ipv4=False, reason=str(error))
                 continue
 
             # One name may stand for all servers, as that of a headless service in Kubernetes does.
             timeout_s = self._attempt_timeout_s(max(len(servers), len(addresses)))
-            for address in sorted(addresses, key=lambda address: address in silent_before):
+            for address in sorted(addresses, key=lambda address: address in silent_in_last_round):
                 if self.is_avoided(address):
-                    failures[address.server] = Failure(is_informative=True, is_ipv4=False, reason=OTHER_ENSEMBLE)
-                elif await self._try_server_or_last(address, timeout_s, failures, silent_before.get(address)):
+                    failures[address.server] = Failure(is_informative=True, is_ipv4=False, reason=OTHER_ENSEMBLE_REASON)
+                elif await self._try_server_then_previous(
+                    address, timeout_s, failures, silent_in_last_round.get(address)
+                ):
                     return True
         return False
 
@@ -282,47 +284,47 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
     def _attempt_timeout_s(self, server_count: int) -> float:
         """Return how long to wait for one of so many servers."""
         # When a silent server is dropped, a third of the session timeout is left to continue the session elsewhere.
-        share = CONFIGURED_SERVERS_SHARE if self.others else 1.0
+        share = CONFIGURED_SERVERS_TIMEOUT_SHARE if self.others else 1.0
         timeout_s = self.session_timeout_s * share / server_count
-        return min(MAX_ATTEMPT_S, max(MIN_ATTEMPT_S, timeout_s))
+        return min(MAX_ATTEMPT_TIMEOUT_S, max(MIN_ATTEMPT_TIMEOUT_S, timeout_s))
 
-    async def _try_server_or_last(
-        self, address: Address, timeout_s: float, failures: Failures, earlier_timeout: Failure | None
+    async def _try_server_then_previous(
+        self, address: Address, timeout_s: float, failures: Failures, earlier_timeout_failure: Failure | None
     ) -> bool:
         """Try one server. If it times out, also try the last one that served, which may have restarted by now.
 
-        `earlier_timeout` is this server's failure if it timed out in the last round. It then gets less time.
+        `earlier_timeout_failure` is this server's failure if it timed out in the last round. It then gets less time.
         """
         if len(self.client.hosts) <= 1:
-            earlier_timeout = None  # it keeps no other server waiting
-        if earlier_timeout is not None:
-            timeout_s = MIN_ATTEMPT_S
+            earlier_timeout_failure = None  # it keeps no other server waiting
+        if earlier_timeout_failure is not None:
+            timeout_s = MIN_ATTEMPT_TIMEOUT_S
 
         if await self._try_server(address, timeout_s, failures):
             return True
         if address not in self._silent_servers:
             return False
 
-        if earlier_timeout is not None:
-            failures[address.server] = earlier_timeout
+        if earlier_timeout_failure is not None:
+            failures[address.server] = earlier_timeout_failure
             del self._silent_servers[address]  # it gets the full timeout again in the next round
 
-        last = self.address
-        if last is None or last == address or self._last_server_fell_silent:
+        previous_address = self.address
+        if previous_address is None or previous_address == address or self._last_server_fell_silent:
             return False
-        if (last.host, last.port) not in self.client.hosts or self.is_avoided(last):
+        if (previous_address.host, previous_address.port) not in self.client.hosts or self.is_avoided(previous_address):
             return False
-        return await self._try_server(last, MIN_ATTEMPT_S, failures)
+        return await self._try_server(previous_address, MIN_ATTEMPT_TIMEOUT_S, failures)
 
     async def _try_server(self, address: Address, timeout_s: float, failures: Failures) -> bool:
         """Try one server, and stay connected if it accepts a session.
 
         Return True after the connection has ended, or if the server reported an expired session or bad credentials.
         """
-        await self._turns.wait_for_turn()
+        await self._work_queue.wait_for_turn()
         try:
             frames = await self._connect(address, timeout_s)
-            await self._serve(frames)
+            await self._process_replies(frames)
         except ConnectFailed as error:
             if address not in self.others:
                 await self._record_failure(address, error, failures)
@@ -345,21 +347,21 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
     # After a failed attempt
 
     async def _record_failure(self, address: Address, error: ConnectFailed, failures: Failures) -> None:
-        finding = await self._investigate(address, error)
-        explanation = finding or Explanation(str(error), error.diagnosis)
+        better_explanation = await self._investigate_failure(address, error)
+        explanation = better_explanation or Explanation(str(error), error.diagnosis)
 
         reason = explanation.text
-        if address.outdated:
-            reason = f"{address.outdated}; at its last known address {address.ip}: {reason}"
+        if address.lookup_error:
+            reason = f"{address.lookup_error}; at its last known address {address.ip}: {reason}"
         failure = Failure(
-            is_informative=error.answered or finding is not None,
+            is_informative=error.got_answer or better_explanation is not None,
             is_ipv4=not address.is_ipv6,
             reason=reason,
             diagnosis=explanation.diagnosis,
         )
 
         failures[address.server] = max(failure, failures.get(address.server, failure))
-        if error.silent:
+        if error.timed_out:
             self._silent_servers[address] = failures[address.server]
 
     async def _choose_next_session(self, address: Address, error: ConnectFailed) -> None:
@@ -368,13 +370,13 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         A server whose data was reset always hangs up on our old session, but so does one that isn't serving yet. If we
         can't tell which it is, every other attempt requests a new session once the old one is overdue.
         """
-        refused_old_session = error.hung_up and address not in self._needing_new_session
-        if refused_old_session and (self.session_overdue or await self._was_recreated(address)):
-            self._needing_new_session.add(address)
+        refused_old_session = error.hung_up and address not in self._addresses_needing_new_session
+        if refused_old_session and (self.is_session_overdue or await self._was_ensemble_recreated(address)):
+            self._addresses_needing_new_session.add(address)
         else:
-            self._needing_new_session.discard(address)
+            self._addresses_needing_new_session.discard(address)
 
-    async def _was_recreated(self, address: Address) -> bool:
+    async def _was_ensemble_recreated(self, address: Address) -> bool:
         """Return whether the ensemble was recreated, so that its last transaction is older than the last one we saw.
 
         Only a leader or standalone server can prove that, because a follower is an epoch behind until the first
@@ -392,17 +394,17 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         has_older_epoch = stats.zxid >> 32 < last_seen_zxid >> 32
         return stats.state == "leader" and has_older_epoch
 
-    async def _investigate(self, address: Address, error: ConnectFailed) -> Explanation | None:
+    async def _investigate_failure(self, address: Address, error: ConnectFailed) -> Explanation | None:
         """Look for a better explanation of a failed attempt than its error; None if there is none.
 
         If the server hung up, this checks what it expects. Before the first session, it also checks whether something
         other than ZooKeeper is listening.
         """
-        had_session = self.serial > 0
-        if had_session and not self.session_overdue:
+        had_session = self.connection_number > 0
+        if had_session and not self.is_session_overdue:
             return None  # the time is needed to continue the session on another server
 
-        may_be_other_server = error.silent and not had_session and self.credentials.tls is None
+        may_be_other_server = error.timed_out and not had_session and self.credentials.tls is None
         if not error.hung_up and not may_be_other_server:
             return None
 
@@ -428,14 +430,14 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
                 return explain_tls_mismatch(uses_tls=uses_tls)
 
         if await self._ask_srvr(address) is FailureReason.HUNG_UP:
-            return Explanation(CLOSES_EVERYTHING)
+            return Explanation(CLOSES_EVERYTHING_REASON)
         return None
 
     async def _ask_srvr(self, address: Address) -> ServerStats | FailureReason | None:
         """Return the parsed answer to `srvr`, None if it's invalid, or the reason why there is no answer."""
         tls = self.credentials.tls
         try:
-            async with asyncio.timeout(MIN_ATTEMPT_S):
+            async with asyncio.timeout(MIN_ATTEMPT_TIMEOUT_S):
                 answer = await four_letter.ask(address.ip, address.port, "srvr", tls=tls, host=address.host)
         except CommandError as failure:
             return failure.trouble
@@ -452,24 +454,24 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             client._session_callback(KeeperState.CONNECTING)
         self._xid = 0
 
-        wants_new_session = self._left_other_ensemble or address in self._needing_new_session
+        wants_new_session = self._left_other_ensemble or address in self._addresses_needing_new_session
         # A server that isn't in the configuration must prove that it belongs to the ensemble by knowing our session.
-        new_session = wants_new_session and address not in self.others
+        requests_new_session = wants_new_session and address not in self.others
         frames, reply = await open_session(
-            client, address, self.credentials, timeout_s, self._create_frames, new_session=new_session
+            client, address, self.credentials, timeout_s, self._create_frames, new_session=requests_new_session
         )
 
         self._left_other_ensemble = False
-        self._needing_new_session = set()
+        self._addresses_needing_new_session = set()
         self._explanations = {}
         self._last_server_fell_silent = False
-        self.session_overdue = False
+        self.is_session_overdue = False
 
         self.negotiated_timeout_s = round(reply.time_out / 1000, 2)  # without OWN_MS
         self.address = address
         self.addresses.add(address)
-        self.serial += 1
-        self.serving = True
+        self.connection_number += 1
+        self.is_session_open = True
         self._heartbeat.start(self.negotiated_timeout_s)
 
         client._session_callback(KeeperState.CONNECTED)
@@ -479,17 +481,17 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         return frames
 
     def _create_frames(self) -> Frames:
-        self._frames = Frames(self._heartbeat.heard)
+        self._frames = Frames(self._heartbeat.note_data_received)
         return self._frames
 
     # Serving a session
 
-    async def _serve(self, frames: Frames) -> None:
+    async def _process_replies(self, frames: Frames) -> None:
         """Process replies until the connection ends, and report the reason to the listener."""
         self._drop_reason = ""
         client = self.client
         try:
-            await frames.serve(self._dispatch, self._too_long)
+            await frames.deliver_until_closed(self._dispatch_reply, self._skip_too_long_reply)
         except asyncio.IncompleteReadError:
             reason = self._drop_reason or "the server closed the connection"
         except OSError as error:
@@ -498,14 +500,14 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             L.warning("A server's reply could not be read.", struct_data={"error": repr(error)}, exc_info=True)
             reason = f"the server sent an invalid reply ({type(error).__name__})"
 
-        self.serving = False
-        await self._turns.wait_for_turn()
+        self.is_session_open = False
+        await self._work_queue.wait_for_turn()
         if client._stopped.is_set():
             return
         client._session_callback(KeeperState.CONNECTING)
         self._on_signal(SwitchedServer() if self._left_other_ensemble else Dropped(reason))
 
-    def _dispatch(self, frame: bytes) -> None:
+    def _dispatch_reply(self, frame: bytes) -> None:
         header, offset = ReplyHeader.deserialize(frame, 0)
         if header.xid == PING_XID:
             return
@@ -528,9 +530,9 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         if result is not None and isinstance(result.exception, InvalidReply):
             raise result.exception
 
-    def _too_long(self, head: bytes, length: int) -> None:
+    def _skip_too_long_reply(self, header_bytes: bytes, length: int) -> None:
         """Skip a reply and let its request raise ReplyTooLarge. Raises ValueError if no request is waiting for it."""
-        header, _ = ReplyHeader.deserialize(head, 0)
+        header, _ = ReplyHeader.deserialize(header_bytes, 0)
         if not self.client._pending:
             raise ValueError(f"a frame of {length} bytes")
         request, result, xid = self.client._pending[0]
@@ -543,20 +545,20 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         if result is not None:
             result.set_exception(ReplyTooLarge(getattr(request, "path", ""), length, MAX_FRAME_BYTES))
 
-    def arriving(self) -> bool:
+    def is_receiving_long_reply(self) -> bool:
         """Whether a long reply is being received."""
-        return self._frames is not None and self._frames.arriving()
+        return self._frames is not None and self._frames.is_receiving_long_frame()
 
-    def distrust(self, reason: str) -> None:
+    def drop_after_invalid_reply(self, reason: str) -> None:
         """Reconnect after an invalid reply from the server."""
-        self._drop(f"the server sent an invalid reply ({reason})")
+        self._drop_connection(f"the server sent an invalid reply ({reason})")
 
     def avoid(self, endpoints: frozenset[tuple[str, int]]) -> None:
         """Never connect to these addresses (ip, port), and disconnect if the current server is one of them."""
         self.avoided = endpoints
-        if self.serving and self.address and self._frames and self._frames.peer() in endpoints:
+        if self.is_session_open and self.address and self._frames and self._frames.get_peer_endpoint() in endpoints:
             self._left_other_ensemble = True
-            self._drop(f"{self.address.server} {OTHER_ENSEMBLE}")
+            self._drop_connection(f"{self.address.server} {OTHER_ENSEMBLE_REASON}")
 
     def is_avoided(self, address: Address) -> bool:
         return (address.ip, address.port) in self.avoided
@@ -564,7 +566,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
     def _send_queued(self) -> None:
         """Send queued requests. kazoo's client calls it for each request, through `_write_sock`."""
         queue = self.client._queue
-        while self.serving and queue:
+        while self.is_session_open and queue:
             request, result = queue.popleft()
             try:
                 self._send(self._next_xid(), request, result)
@@ -573,10 +575,10 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
 
     def _send(self, xid: int, request: Any, result: Any) -> None:
         if self._frames is not None:
-            self._frames.send(xid, request)
+            self._frames.send_request(xid, request)
         if request is not PingInstance:
             self.client._pending.append((request, result, xid))
-        self._heartbeat.sent()
+        self._heartbeat.note_request_sent()
 
     def _next_xid(self) -> int:
         self._xid = (self._xid % 0x7FFFFFFF) + 1
@@ -587,15 +589,15 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
 
     def _on_silence(self, silence_s: float) -> None:
         self._last_server_fell_silent = True
-        self._drop(f"nothing heard for {silence_s:.1f} s")
+        self._drop_connection(f"nothing heard for {silence_s:.1f} s")
 
-    def _drop(self, reason: str) -> None:
+    def _drop_connection(self, reason: str) -> None:
         self._drop_reason = reason
         if self._frames is not None:
             self._frames.abort()
 
     def _hang_up(self) -> None:
-        self.serving = False
+        self.is_session_open = False
         self._heartbeat.stop()
         if self._frames is not None:
             with contextlib.suppress(OSError, RuntimeError):  # the connection or its event loop is already closed
@@ -604,14 +606,14 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
 
 
 class Heartbeat:
-    """Calls `ping` if no request was sent for a third of the session timeout, and `silent` if nothing was received for
-    two thirds of it.
+    """Calls `ping` if no request was sent for a third of the session timeout, and `on_silence` if nothing was received
+    for two thirds of it.
     """
 
-    def __init__(self, ping: Callable[[], None], silent: Callable[[float], None]) -> None:
+    def __init__(self, ping: Callable[[], None], on_silence: Callable[[float], None]) -> None:
         self._loop = asyncio.get_running_loop()
         self._ping = ping
-        self._on_silence = silent
+        self._on_silence = on_silence
         self._timeout_s = 0.0
         self._sent_at = 0.0
         self._received_at = 0.0
@@ -619,28 +621,28 @@ class Heartbeat:
         """Like `_received_at`, but without allowance for pauses of this process."""
         self._resumed_at = -math.inf
         """When the last pause of this process ended."""
-        self._beat_due_at = 0.0
+        self._check_due_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
     def start(self, timeout_s: float) -> None:
         """Start with the negotiated session timeout."""
         self._timeout_s = timeout_s
         self._received_at = self._sent_at = self._certainly_received_at = self._loop.time()
-        self._schedule_beat(self._next_ping_at())
+        self._schedule_check(self._next_ping_at())
 
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
-    def heard(self) -> None:
+    def note_data_received(self) -> None:
         """Reset the silence timer. This is called for all received data, even a part of a long reply."""
         self._received_at = self._loop.time()
 
         # It doesn't end the silence of the session if it may have arrived while this process was paused, or if it's the
         # greeting of the next connection, which may say that the session has expired.
         is_running = self._timer is not None
-        is_on_time = self._resumed_at + LATE_TIMER_S < self._received_at < self._beat_due_at + LATE_TIMER_S
+        is_on_time = self._resumed_at + MAX_TIMER_DELAY_S < self._received_at < self._check_due_at + MAX_TIMER_DELAY_S
         if is_running and is_on_time:
             self._certainly_received_at = self._received_at
 
@@ -648,7 +650,7 @@ class Heartbeat:
         """Return the time since data was last received, including time when zkdash was paused."""
         return self._loop.time() - self._certainly_received_at
 
-    def sent(self) -> None:
+    def note_request_sent(self) -> None:
         """Delay the next ping, because any request serves the same purpose."""
         self._sent_at = self._loop.time()
 
@@ -657,14 +659,14 @@ class Heartbeat:
         tick_s = min(TICK_S, self._timeout_s / 30.0)
         return math.floor((self._sent_at + self._timeout_s / 3.0) / tick_s) * tick_s
 
-    def _schedule_beat(self, due_at: float) -> None:
-        self._beat_due_at = due_at
-        self._timer = self._loop.call_at(due_at, self._beat)
+    def _schedule_check(self, due_at: float) -> None:
+        self._check_due_at = due_at
+        self._timer = self._loop.call_at(due_at, self._ping_or_report_silence)
 
-    def _beat(self) -> None:
+    def _ping_or_report_silence(self) -> None:
         now = self._loop.time()
-        late_s = now - self._beat_due_at
-        if late_s > LATE_TIMER_S:
+        late_s = now - self._check_due_at
+        if late_s > MAX_TIMER_DELAY_S:
             # This process was delayed, not the server, whose data may still be waiting to be read.
             self._received_at += late_s
             self._resumed_at = now
@@ -676,17 +678,17 @@ class Heartbeat:
 
         if now >= self._next_ping_at():
             self._ping()
-        self._schedule_beat(min(self._received_at + max_silence_s, self._next_ping_at()))
+        self._schedule_check(min(self._received_at + max_silence_s, self._next_ping_at()))
 
 
-def choose_retry_delay_s(failed_rounds: int, failing_s: float) -> float:
+def choose_retry_delay_s(failed_rounds: int, outage_s: float) -> float:
     """Return the delay before the next round: short, so that a recovery is noticed quickly, and random."""
-    limit_s = MAX_RETRY_DELAY_S if failing_s < LONG_OUTAGE_S else LONG_OUTAGE_MAX_RETRY_DELAY_S
+    limit_s = MAX_RETRY_DELAY_S if outage_s < LONG_OUTAGE_S else LONG_OUTAGE_MAX_RETRY_DELAY_S
     backoff_s: float = min(limit_s, FIRST_RETRY_DELAY_S * 2 ** min(failed_rounds, 10))
     return backoff_s * random.uniform(0.5, 1.0)  # noqa: S311 - jitter, no secret
 
 
-def _to_signal(failures: Failures) -> Unreachable:
+def _to_unreachable_signal(failures: Failures) -> Unreachable:
     reasons = {server: failure.reason for server, failure in failures.items()}
     diagnoses = {failure.diagnosis for failure in failures.values()}
     main_diagnosis = next((diagnosis for diagnosis in Diagnosis if diagnosis in diagnoses), None)

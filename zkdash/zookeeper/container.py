@@ -54,7 +54,7 @@ READ_DEADLINE_S = 1.8
 """The timeout of a read. It ensures that pages load within two seconds even if the cluster doesn't respond."""
 ARRIVING_S = 20.0
 """The timeout while a long reply is being received, such as a million children from a busy server."""
-ARRIVAL_POLL_INTERVAL_S = 0.2
+LONG_REPLY_POLL_INTERVAL_S = 0.2
 PATH_EVERY_S = 15.0
 """How often to check that the configured path exists."""
 NO_ANSWER_S = 60.0
@@ -71,10 +71,12 @@ class ClusterContainer(ZooKeeperContainer):
     It supports these parts of asab's API: `Path`, the reads of `ZooKeeper` and its `Client`, `is_connected()` and the
     three messages `ZooKeeperContainer.state/…!`. While a message is published, `observation` contains its details.
     Unlike asab's container, it creates no znodes, starts no thread, and reports LOST when the session timeout has
-    passed. All clusters share one `turns` queue.
+    passed. All clusters share one `work_queue`.
     """
 
-    def __init__(self, service: ZooKeeperService, config: ClusterConfig, turns: TimeSlicedQueue | None = None) -> None:
+    def __init__(
+        self, service: ZooKeeperService, config: ClusterConfig, work_queue: TimeSlicedQueue | None = None
+    ) -> None:
         # asab's own __init__ would start a blocking KazooClient on a thread, so only its base class's is called.
         asab.Configurable.__init__(self, config_section_name=config.section or "zookeeper", config={})
         self.App = service.App
@@ -93,12 +95,12 @@ class ClusterContainer(ZooKeeperContainer):
         """The cluster's servers; None until probes have found them."""
         self.has_worked = False
         """Whether zkdash was connected to one of the configured servers before it was started."""
-        self.sharing_write_checks: Sequence[ClusterContainer] = (self,)
+        self.clusters_sharing_write_checks: Sequence[ClusterContainer] = (self,)
         """The clusters on this ensemble with the same credentials. The first connected one checks writes for all."""
 
         self._status: ConnectionStatus | None = None
         self._since = now_ms()
-        self._since_monotonic = time.monotonic()
+        self._state_since_monotonic = time.monotonic()
 
         self._session_timer: asyncio.TimerHandle | None = None
         self._no_answer_task: asyncio.Task[None] | None = None
@@ -107,12 +109,12 @@ class ClusterContainer(ZooKeeperContainer):
         self._next_path_check: asyncio.TimerHandle | None = None
         self._path_is_missing = False
 
-        self.read_deadline_s = READ_DEADLINE_S
-        self.turns = turns or TimeSlicedQueue()
+        self.read_timeout_s = READ_DEADLINE_S
+        self.work_queue = work_queue or TimeSlicedQueue()
         self.ZooKeeper = ReadOnlyWrapper(self)
         self.connection = self.ZooKeeper.Client.connection
 
-    def relabel(self, config: ClusterConfig) -> bool:
+    def apply_if_only_label_changed(self, config: ClusterConfig) -> bool:
         """Apply the new configuration if only the label has changed. Return whether it was applied."""
         only_label_differs = config != self.config and config == replace(self.config, label=config.label)
         if not only_label_differs:
@@ -128,13 +130,13 @@ class ClusterContainer(ZooKeeperContainer):
             self.ZooKeeper.Client,
             sync_every_s=self.config.sync_every_s,
             commit_every_s=self.config.commit_every_s,
-            changed=self._on_writes,
-            is_due=self._is_checking_writes,
+            on_status_changed=self._on_write_status,
+            should_check=self._is_checking_writes,
         )
         self._apply_signal(Started())
         self.ZooKeeper.Client.start_async()
 
-    def end(self) -> None:
+    def stop_watching(self) -> None:
         """Stop watching immediately. Report LOST (stopped) unless the state is already LOST; ignore later signals."""
         self._apply_signal(Stopped())
         self._cancel_timers()
@@ -143,7 +145,7 @@ class ClusterContainer(ZooKeeperContainer):
 
     async def _stop(self) -> None:
         """Stop watching and close the session. asab calls this to stop a container."""
-        self.end()
+        self.stop_watching()
         if self._write_checks is not None:
             await self._write_checks.stop()
         await self.ZooKeeper.Client.close_async()
@@ -182,7 +184,7 @@ class ClusterContainer(ZooKeeperContainer):
 
     def queue_signal(self, signal: Signal) -> None:
         """Queue a signal from the session, so that signals from hundreds of clusters at once don't block other work."""
-        self.turns.do(partial(self._apply_signal, signal))
+        self.work_queue.do(partial(self._apply_signal, signal))
 
     def _apply_signal(self, signal: Signal) -> None:
         previous = self._status
@@ -204,7 +206,7 @@ class ClusterContainer(ZooKeeperContainer):
         """Add the cluster and the times to an observation, and announce it."""
         now = now_ms()
         now_monotonic = time.monotonic()
-        previous_state_ms = round((now_monotonic - self._since_monotonic) * 1000)
+        previous_state_ms = round((now_monotonic - self._state_since_monotonic) * 1000)
         self.observation = replace(
             observation,
             cluster=self.name,
@@ -219,20 +221,20 @@ class ClusterContainer(ZooKeeperContainer):
             return
 
         self._since = now
-        self._since_monotonic = now_monotonic
+        self._state_since_monotonic = now_monotonic
         self.bus.publish(TOPIC_OF_STATE[observation.to_state], self)
 
     def _update_checks(self, *, is_connected: bool) -> None:
         """Resume or pause the checks of writes and of the configured path after a transition."""
         if self._write_checks is not None:
-            self._write_checks.connected(is_connected)
+            self._write_checks.set_connected(is_connected)
             if is_connected:
                 self._adopt_shared_write_status(self._write_checks)
         if is_connected and self.config.path != "/":
             self._check_path()
 
     def _adopt_shared_write_status(self, own_checks: WriteChecks) -> None:
-        for cluster in self.sharing_write_checks:
+        for cluster in self.clusters_sharing_write_checks:
             if cluster is not self and cluster.is_connected():
                 own_checks.status = cluster.writes
                 return
@@ -294,16 +296,16 @@ class ClusterContainer(ZooKeeperContainer):
         """Return whether this is the first connected cluster among those that share write checks."""
         if not self.is_connected():
             return False
-        connected = (cluster for cluster in self.sharing_write_checks if cluster.is_connected())
+        connected = (cluster for cluster in self.clusters_sharing_write_checks if cluster.is_connected())
         return next(connected, self) is self
 
-    def _on_writes(self, writes: WriteStatus) -> None:
+    def _on_write_status(self, writes: WriteStatus) -> None:
         """Publish the new status, which is that of all connected clusters if this one checks writes for them."""
         if self._status is None or self._status.cause is Cause.STOPPED:
             return
 
         if self._is_checking_writes():
-            clusters = [cluster for cluster in self.sharing_write_checks if cluster.is_connected()]
+            clusters = [cluster for cluster in self.clusters_sharing_write_checks if cluster.is_connected()]
         else:
             clusters = [self]
 
@@ -321,9 +323,9 @@ class ClusterContainer(ZooKeeperContainer):
             self._cancel_timers()
             loop = asyncio.get_running_loop()
             self._session_timer = loop.call_later(self.connection.session_timeout_s, self._on_session_timer)
-            self._no_answer_task = loop.create_task(self._wait_for_answer(), name="zkdash: wait for an answer")
+            self._no_answer_task = loop.create_task(self._time_outage(), name="zkdash: wait for an answer")
 
-    async def _wait_for_answer(self) -> None:
+    async def _time_outage(self) -> None:
         """Report an outage after NO_ANSWER_S without a connection, not counting time when zkdash itself was paused."""
         silent_s = 0.0
         while silent_s < NO_ANSWER_S:
@@ -333,7 +335,7 @@ class ClusterContainer(ZooKeeperContainer):
             silent_s = 0.0 if was_paused else silent_s + PAUSE_CHECK_INTERVAL_S
 
         self._no_answer_task = None
-        self.turns.do(self._report_no_answer)
+        self.work_queue.do(self._report_no_answer)
 
     def _report_no_answer(self) -> None:
         if self._no_answer_task is None:  # otherwise another outage has started in the meantime
@@ -341,13 +343,13 @@ class ClusterContainer(ZooKeeperContainer):
 
     def _on_session_timer(self) -> None:
         self._session_timer = None
-        self.turns.do(self._report_session_timeout)
+        self.work_queue.do(self._report_session_timeout)
 
     def _report_session_timeout(self) -> None:
         if self._session_timer is not None:
             return  # another outage has started since the timer fired
         if not self.is_connected():
-            self.connection.session_overdue = True
+            self.connection.is_session_overdue = True
         self._apply_signal(TimeoutPassed())
 
     def _cancel_timers(self) -> None:
@@ -371,24 +373,24 @@ class ClusterContainer(ZooKeeperContainer):
     # Reading (paths are relative to the cluster's configured path)
 
     async def data(self, path: str) -> tuple[bytes | None, ZnodeStat]:
-        """Return a znode's value (None: it has none) and stat. Errors as in `_read`."""
-        value, stat = await self._read(self.ZooKeeper.Client.get_async(self._real(path)))
+        """Return a znode's value (None: it has none) and stat. Errors as in `_await_reply`."""
+        value, stat = await self._await_reply(self.ZooKeeper.Client.get_async(self._real(path)))
         return value, stat
 
     async def children(self, path: str) -> tuple[list[str], ZnodeStat]:
-        """Return the names of a znode's children, unordered, and its stat. Errors as in `_read`."""
-        frame, offset = await self._read(
+        """Return the names of a znode's children, unordered, and its stat. Errors as in `_await_reply`."""
+        frame, offset = await self._await_reply(
             self.ZooKeeper.Client.ask(protocol.build_get_children_request(self._real(path)))
         )
-        return await self._parse_reply(protocol.read_children, frame, offset, protocol.IN_A_THREAD_BYTES)
+        return await self._parse_reply(protocol.read_children, frame, offset, protocol.MAX_PARSED_ON_LOOP_BYTES)
 
     async def stat(self, path: str) -> ZnodeStat | None:
-        """Return a znode's stat, or None if it doesn't exist. Errors as in `_read`."""
-        return await self._read(self.ZooKeeper.Client.exists_async(self._real(path)))
+        """Return a znode's stat, or None if it doesn't exist. Errors as in `_await_reply`."""
+        return await self._await_reply(self.ZooKeeper.Client.exists_async(self._real(path)))
 
     async def acl(self, path: str) -> tuple[list[ACL], ZnodeStat]:
-        """Return a znode's ACL and stat. Errors as in `_read`."""
-        acls, stat = await self._read(self.ZooKeeper.Client.get_acls_async(self._real(path)))
+        """Return a znode's ACL and stat. Errors as in `_await_reply`."""
+        acls, stat = await self._await_reply(self.ZooKeeper.Client.get_acls_async(self._real(path)))
         return acls, stat
 
     def _real(self, path: str) -> str:
@@ -400,18 +402,21 @@ class ClusterContainer(ZooKeeperContainer):
             raise self._unavailable_error()
         return server_path
 
-    async def _read(self, result: Awaitable[T]) -> T:
+    async def _await_reply(self, reply: Awaitable[T]) -> T:
         """Wait for the answer. The timeout is extended while a long answer is being received.
 
         Raises ClusterUnavailable, kazoo's NoNodeError and NoAuthError, and InvalidPath for a path that the server
         rejects.
         """
-        timeout_s = self.read_deadline_s
+        timeout_s = self.read_timeout_s
         try:
             async with timeout_while(
-                lambda: not self.connection.arriving(), timeout_s, ARRIVAL_POLL_INTERVAL_S, at_most_s=ARRIVING_S
+                lambda: not self.connection.is_receiving_long_reply(),
+                timeout_s,
+                LONG_REPLY_POLL_INTERVAL_S,
+                at_most_s=ARRIVING_S,
             ):
-                return await result
+                return await reply
         except TimeoutError:
             raise self._unavailable_error(f"no answer within {timeout_s:.1f} s") from None
         except (*CONNECTION_ERRORS, kazoo.exceptions.OperationTimeoutError):
@@ -430,7 +435,7 @@ class ClusterContainer(ZooKeeperContainer):
                 return parse(frame, offset)
             return await asyncio.to_thread(parse, frame, offset)
         except InvalidReply as error:
-            self.connection.distrust(str(error))
+            self.connection.drop_after_invalid_reply(str(error))
             raise self._unavailable_error(f"the server sent an invalid reply: {error}") from None
 
     def _unavailable_error(self, reason: str = "") -> ClusterUnavailable:
@@ -455,10 +460,10 @@ def watch(
 
     Raises InvalidPath.
     """
-    base = container.config.path
-    server_path = paths.server_path(base, paths.check(path))
+    chroot = container.config.path
+    server_path = paths.server_path(chroot, paths.check(path))
     return container.ZooKeeper.Client.watches.subscribe(
-        server_path, recursive=recursive, base=base, most_waiting=most_waiting
+        server_path, recursive=recursive, chroot=chroot, max_queued_changes=most_waiting
     )
 
 
@@ -483,7 +488,7 @@ class ReadOnlyWrapper(KazooWrapper):
             auth=config.auth,
             sasl=config.sasl,
             tls=(lambda: create_tls_context(tls)) if tls is not None else None,
-            turns=container.turns,
+            work_queue=container.work_queue,
         )
 
     async def _refuse(self, *args: Any, **kwargs: Any) -> None:

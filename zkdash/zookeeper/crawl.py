@@ -28,13 +28,22 @@ from kazoo.protocol.states import ZnodeStat
 
 from zkdash.zookeeper import InvalidReply, ReplyTooLarge
 from zkdash.zookeeper.frontier import MAX_OPERATIONS, CrawlReply, Frontier, ReadBatch
-from zkdash.zookeeper.protocol import END, ERROR_TYPE, HEADER, INT, GetAllChildrenNumber, MultiRead, RawRead
+from zkdash.zookeeper.protocol import (
+    ERROR_TYPE,
+    INT,
+    MULTI_END,
+    MULTI_HEADER,
+    GetAllChildrenNumber,
+    MultiRead,
+    RawRead,
+    RawReply,
+)
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
     from zkdash.zookeeper.read_only_client import ReadOnlyClient
 
-RATE_LIMIT = 100_000.0
+MAX_ZNODES_PER_S = 100_000.0
 """Znodes per second: about half of what a server can return to a single client."""
 MAX_PARSED_ON_LOOP_BYTES = 1024 * 1024
 """Longer replies contain very long lists of children and are parsed outside the event loop."""
@@ -104,7 +113,7 @@ def crawl(
     root: str,
     *,
     data: bool,
-    rate_limit: float | None = RATE_LIMIT,
+    rate_limit: float | None = MAX_ZNODES_PER_S,
     resume: Frontier | None = None,
 ) -> AsyncGenerator[Batch, None]:
     """Read every znode from `root` down: its path and number of children, and with `data` its value and stat.
@@ -115,34 +124,36 @@ def crawl(
     NoNodeError and NoAuthError for `root` itself.
     """
     client = container.ZooKeeper.Client
-    return crawl_client(client, container._real(root), root, data=data, rate_limit=rate_limit, resume=resume)
+    return crawl_with_client(client, container._real(root), root, data=data, rate_limit=rate_limit, resume=resume)
 
 
-async def crawl_client(
+async def crawl_with_client(
     client: ReadOnlyClient,
-    real: str,
-    shown: str,
+    server_root: str,
+    displayed_root: str,
     *,
     data: bool,
-    rate_limit: float | None = RATE_LIMIT,
+    rate_limit: float | None = MAX_ZNODES_PER_S,
     resume: Frontier | None = None,
 ) -> AsyncGenerator[Batch, None]:
-    """Like `crawl`, but for the path `real` on the server, which is displayed as `shown`."""
+    """Like `crawl`, but for the path `server_root` on the server, which is displayed as `displayed_root`."""
     async with client.crawls.turn:
-        crawling = _Crawl(client, resume or Frontier(real, shown, data=data))
-        await crawling.prepare(real)
+        running_crawl = _Crawl(client, resume or Frontier(server_root, displayed_root, data=data))
+        await running_crawl.prepare(server_root)
         is_root_reply = resume is None
-        async with contextlib.aclosing(crawling.run(rate_limit)) as replies:
+        async with contextlib.aclosing(running_crawl.read_replies(rate_limit)) as replies:
             async for reply in replies:
                 if is_root_reply:
                     is_root_reply = False
                     _raise_if_root_is_unreadable(reply)
-                yield Batch(reply.paths, reply.children, reply.data, reply.stats, reply.failed, crawling.progress())
+                yield Batch(
+                    reply.paths, reply.children, reply.data, reply.stats, reply.failed, running_crawl.get_progress()
+                )
 
 
 class _PendingRequest(NamedTuple):
-    segments: list[ReadBatch]
-    reply: Awaitable[tuple[bytes, int]]
+    batches: list[ReadBatch]
+    reply: Awaitable[RawReply]
 
 
 class _Crawl:
@@ -150,16 +161,16 @@ class _Crawl:
         self._client = client
         self._frontier = frontier
         self._started_at = time.monotonic()
-        self._total: int | None = None
-        self._znodes = self._failed = self._gone = 0
+        self._total_count: int | None = None
+        self._read_count = self._failed_count = self._deleted_count = 0
         self._max_operations = MAX_OPERATIONS
         self._uses_multi_read = True
 
-    def progress(self) -> CrawlProgress:
+    def get_progress(self) -> CrawlProgress:
         elapsed_s = time.monotonic() - self._started_at
-        return CrawlProgress(self._znodes, self._failed, self._gone, self._total, elapsed_s)
+        return CrawlProgress(self._read_count, self._failed_count, self._deleted_count, self._total_count, elapsed_s)
 
-    async def prepare(self, real: str) -> None:
+    async def prepare(self, server_root: str) -> None:
         """Find out what the server supports, and count the znodes."""
         features = await self._client.features.get()
         if not features.multi_read:
@@ -167,87 +178,87 @@ class _Crawl:
             self._max_operations = MAX_PIPELINED_REQUESTS
         if features.all_children_number and self._client.connected:
             try:
-                self._total = 1 + await self._client.ask(GetAllChildrenNumber(real))
+                self._total_count = 1 + await self._client.ask(GetAllChildrenNumber(server_root))
             except CONNECTION_ERRORS as error:
                 raise self._to_crawl_stopped(error) from None
             except (ZookeeperError, InvalidReply):
-                self._total = None  # the first reply will contain the error
+                self._total_count = None  # the first reply will contain the error
 
-    async def run(self, rate_limit: float | None) -> AsyncGenerator[CrawlReply, None]:
+    async def read_replies(self, rate_limit: float | None) -> AsyncGenerator[CrawlReply, None]:
         """Yield the replies. The next request is always sent before the current reply is awaited."""
-        current: _PendingRequest | None = None
+        current_request: _PendingRequest | None = None
         while True:
-            following = None
+            next_request = None
             try:
-                current = current or await self._send_next_request(rate_limit)
-                if current is None:
+                current_request = current_request or await self._send_next_request(rate_limit)
+                if current_request is None:
                     return
-                following = await self._send_next_request(rate_limit)
-                reply = await self._receive_reply(current.segments, current.reply)
+                next_request = await self._send_next_request(rate_limit)
+                reply = await self._receive_reply(current_request.batches, current_request.reply)
             except BaseException as error:
-                self._put_back(following)
-                self._put_back(current)
+                self._put_back(next_request)
+                self._put_back(current_request)
                 if isinstance(error, (*CONNECTION_ERRORS, InvalidReply)):
                     raise self._to_crawl_stopped(error) from None
                 raise
 
-            self._znodes += len(reply.paths)
-            self._failed += len(reply.failed)
-            self._gone += reply.gone
+            self._read_count += len(reply.paths)
+            self._failed_count += len(reply.failed)
+            self._deleted_count += reply.deleted_count
 
-            current = following
+            current_request = next_request
             try:
                 yield reply
             except GeneratorExit:
-                self._put_back(current)
+                self._put_back(current_request)
                 raise
 
     def _put_back(self, request: _PendingRequest | None) -> None:
         if request is not None:
-            self._frontier.put_back(request.segments)
+            self._frontier.put_back(request.batches)
 
     async def _send_next_request(self, rate_limit: float | None) -> _PendingRequest | None:
         max_operations = self._max_operations
         if rate_limit is not None:
             max_operations = min(max_operations, max(1, int(rate_limit * MAX_BATCH_DURATION_S)))
-        segments = self._frontier.take(max_operations)
-        if not segments:
+        batches = self._frontier.take(max_operations)
+        if not batches:
             return None
 
         try:
-            await self._client.crawls.pace(sum(len(segment.names) for segment in segments), rate_limit)
+            await self._client.crawls.pace(sum(len(batch.names) for batch in batches), rate_limit)
             if not self._client.connected:
                 raise ConnectionLoss  # kazoo would wait for the next connection
         except BaseException:
-            self._frontier.put_back(segments)
+            self._frontier.put_back(batches)
             raise
 
         if self._uses_multi_read:
-            payload = b"".join([*(segment.request() for segment in segments), END])
-            return _PendingRequest(segments, self._client.ask(RawRead(MultiRead.type, payload)))
+            payload = b"".join([*(batch.serialize() for batch in batches), MULTI_END])
+            return _PendingRequest(batches, self._client.ask(RawRead(MultiRead.type, payload)))
 
         operations: list[tuple[int, bytes]] = []
-        for segment in segments:
-            operations += [(segment.opcode, path) for path in segment.paths()]
-        return _PendingRequest(segments, send_pipelined(self._client, operations))
+        for batch in batches:
+            operations += [(batch.opcode, path) for path in batch.serialize_paths()]
+        return _PendingRequest(batches, send_pipelined(self._client, operations))
 
-    async def _receive_reply(self, segments: list[ReadBatch], result: Any) -> CrawlReply:
+    async def _receive_reply(self, batches: list[ReadBatch], pending_reply: Any) -> CrawlReply:
         try:
-            reply, at = await result
+            frame, offset = await pending_reply
         except ReplyTooLarge as error:
-            return self._frontier.handle_too_large_reply(segments, error)
+            return self._frontier.handle_too_large_reply(batches, error)
         await asyncio.sleep(0)  # let other tasks run first
         try:
-            if len(reply) < MAX_PARSED_ON_LOOP_BYTES:
-                return self._frontier.process_reply(segments, reply, at)
-            return await asyncio.to_thread(self._frontier.process_reply, segments, reply, at)
+            if len(frame) < MAX_PARSED_ON_LOOP_BYTES:
+                return self._frontier.process_reply(batches, frame, offset)
+            return await asyncio.to_thread(self._frontier.process_reply, batches, frame, offset)
         except InvalidReply as error:
-            self._client.connection.distrust(str(error))
+            self._client.connection.drop_after_invalid_reply(str(error))
             raise
 
     def _to_crawl_stopped(self, error: BaseException) -> CrawlStopped:
         if isinstance(error, UnimplementedError):
-            self._client.features.refused()
+            self._client.features.note_unimplemented()
         reason = {
             ConnectionLoss: "the connection was lost",
             SessionExpiredError: "the session has expired",
@@ -256,18 +267,18 @@ class _Crawl:
             UnimplementedError: "the server doesn't support MultiRead; the next crawl won't use it",
         }.get(type(error), str(error))
         is_disconnected = isinstance(error, (ConnectionLoss, SessionExpiredError, ConnectionClosedError))
-        return CrawlStopped(reason, self.progress(), self._frontier, disconnected=is_disconnected)
+        return CrawlStopped(reason, self.get_progress(), self._frontier, disconnected=is_disconnected)
 
 
 def _raise_if_root_is_unreadable(reply: CrawlReply) -> None:
     """Raise the root znode's error if nothing else was found."""
-    if reply.gone and not reply.paths:
+    if reply.deleted_count and not reply.paths:
         raise NoNodeError
     if reply.failed and not reply.paths and isinstance(reply.failed[0][1], NoAuthError):
         raise reply.failed[0][1]
 
 
-def send_pipelined(client: ReadOnlyClient, operations: Iterable[tuple[int, bytes]]) -> Awaitable[tuple[bytes, int]]:
+def send_pipelined(client: ReadOnlyClient, operations: Iterable[tuple[int, bytes]]) -> Awaitable[RawReply]:
     """Send each operation (opcode, path in jute's format) as a separate request, for servers without MultiRead.
 
     Returns the replies in the format of a MultiRead reply, and the offset where they start.
@@ -276,16 +287,16 @@ def send_pipelined(client: ReadOnlyClient, operations: Iterable[tuple[int, bytes
 
 
 class _PipelinedReads:
-    def __init__(self, results: list[tuple[int, Any]]) -> None:
-        self._results = results
+    def __init__(self, pending_replies: list[tuple[int, Any]]) -> None:
+        self._pending_replies = pending_replies
 
-    def __await__(self) -> Generator[Any, None, tuple[bytes, int]]:
+    def __await__(self) -> Generator[Any, None, RawReply]:
         parts: list[bytes] = []
-        for opcode, result in self._results:
+        for opcode, pending_reply in self._pending_replies:
             try:
-                frame, at = yield from result.__await__()
+                frame, offset = yield from pending_reply.__await__()
             except SINGLE_ZNODE_ERRORS as error:
-                parts += HEADER.pack(ERROR_TYPE, False, error.code), INT.pack(error.code)
+                parts += MULTI_HEADER.pack(ERROR_TYPE, False, error.code), INT.pack(error.code)
             else:
-                parts += HEADER.pack(opcode, False, 0), frame[at:]
-        return b"".join([*parts, END]), 0
+                parts += MULTI_HEADER.pack(opcode, False, 0), frame[offset:]
+        return RawReply(b"".join([*parts, MULTI_END]), offset=0)

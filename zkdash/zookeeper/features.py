@@ -56,8 +56,8 @@ class Features:
     """False if the server didn't answer in time, so that it may support more."""
 
 
-NONE = Features(multi_read=False, all_children_number=False, persistent_watches=False)
-UNKNOWN = replace(NONE, is_known=False)
+NO_FEATURES = Features(multi_read=False, all_children_number=False, persistent_watches=False)
+UNKNOWN_FEATURES = replace(NO_FEATURES, is_known=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,32 +72,34 @@ class FeatureFinder:
     def __init__(self, connection: LoopConnection) -> None:
         self._connection = connection
         self._lock = asyncio.Lock()
-        self._features = NONE
-        self._detected_for_serial = 0
+        self._features = NO_FEATURES
+        self._detected_for_connection = 0
         """The connection to which `_features` belong."""
         self._cache_by_server: dict[str, _CachedFeatures] = {}
 
     async def get(self) -> Features:
         """Return the features of the connected server; UNKNOWN without a connection."""
         async with self._lock:
-            serial = self._connection.serial
+            connection_number = self._connection.connection_number
             address = self._connection.address
-            if not self._connection.serving or address is None:
-                return UNKNOWN
-            if serial == self._detected_for_serial:
+            if not self._connection.is_session_open or address is None:
+                return UNKNOWN_FEATURES
+            if connection_number == self._detected_for_connection:
                 return self._features
 
             features = await self._detect(address)
-            if features is not NONE and features is not UNKNOWN:  # for these, the cache says when to try again
+            if (
+                features is not NO_FEATURES and features is not UNKNOWN_FEATURES
+            ):  # for these, the cache says when to try again
                 self._features = features
-                self._detected_for_serial = serial
+                self._detected_for_connection = connection_number
             return features
 
-    def refused(self) -> None:
+    def note_unimplemented(self) -> None:
         """Remember for TEST_RESULT_TTL_S that the connected server answered Unimplemented."""
         if self._connection.address is not None:
-            self._cache(self._connection.address.server, NONE, TEST_RESULT_TTL_S)
-        self._detected_for_serial = 0
+            self._cache_features(self._connection.address.server, NO_FEATURES, TEST_RESULT_TTL_S)
+        self._detected_for_connection = 0
 
     async def _detect(self, address: Address) -> Features:
         if address.private_socket is not None:
@@ -119,14 +121,14 @@ class FeatureFinder:
 
         try:
             async with asyncio.timeout(ASK_S):
-                tls = await self._connection.credentials.tls_context()
+                tls = await self._connection.credentials.create_tls_context()
                 features = await _try(address, tls)
         except (OSError, EOFError, TimeoutError, struct.error, ValueError) as error:
             L.info("A server's version is unknown.", struct_data={"server": address.server, "error": repr(error)})
-            self._cache(address.server, UNKNOWN, UNKNOWN_FOR_S)
-            return UNKNOWN
+            self._cache_features(address.server, UNKNOWN_FEATURES, UNKNOWN_FOR_S)
+            return UNKNOWN_FEATURES
 
-        self._cache(address.server, features, TEST_RESULT_TTL_S)
+        self._cache_features(address.server, features, TEST_RESULT_TTL_S)
         return features
 
     async def _ask_version(self, address: Address) -> tuple[int, int, int] | None:
@@ -142,7 +144,7 @@ class FeatureFinder:
                 return version
         return None
 
-    def _cache(self, server: str, features: Features, ttl_s: float) -> None:
+    def _cache_features(self, server: str, features: Features, ttl_s: float) -> None:
         self._cache_by_server[server] = _CachedFeatures(features, expires_at=time.monotonic() + ttl_s)
 
 
@@ -162,15 +164,15 @@ async def _try(address: Address, tls: ssl.SSLContext | None) -> Features:
 
     supported_opcodes = set()
     try:
-        frames.put(connect.serialize())
+        frames.send_frame(connect.serialize())
         await frames.read()
         with contextlib.suppress(OSError, EOFError):
             for xid, request in enumerate(TEST_REQUESTS, 1):
-                frames.send(xid, request)
+                frames.send_request(xid, request)
                 header, _ = ReplyHeader.deserialize(await frames.read(), 0)
                 if header.err != UnimplementedError.code:
                     supported_opcodes.add(request.type)
-            frames.send(len(TEST_REQUESTS) + 1, CloseInstance)
+            frames.send_request(len(TEST_REQUESTS) + 1, CloseInstance)
             await frames.read()
     finally:
         frames.abort()

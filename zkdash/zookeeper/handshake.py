@@ -29,7 +29,7 @@ AUTHENTICATION_REQUIRED = -124
 """ZooKeeper's error SESSIONCLOSEDREQUIRESASLAUTH, which enforce.auth.enabled uses for every scheme."""
 EXPECTS_TLS = "this port expects TLS: set tls = yes"
 EXPECTS_NO_TLS = "this port doesn't use TLS: set tls = no, or configure the port of secureClientPort"
-ADVICE_S = 1.0
+DIAGNOSIS_TIMEOUT_S = 1.0
 """The timeout for finding out whether a server uses TLS, or isn't ZooKeeper."""
 _MAX_ANSWER_BYTES = 128 * 1024
 _CHUNK_BYTES = 16 * 1024
@@ -91,7 +91,7 @@ CLIENT_SERVICE = DigestService(name="zookeeper", host="zk-sasl-md5")
 class ConnectFailed(Exception):
     """An attempt to open a session has failed. The message says why.
 
-    `answered` is False if nothing answered at the address, for example because of a network error.
+    `got_answer` is False if nothing answered at the address, for example because of a network error.
     """
 
     def __init__(
@@ -105,10 +105,10 @@ class ConnectFailed(Exception):
         diagnosis: Diagnosis | None = None,
     ) -> None:
         super().__init__(reason)
-        self.answered = answered
+        self.got_answer = answered
         self.hung_up = hung_up
         self.during_tls_handshake = during_tls_handshake
-        self.silent = silent
+        self.timed_out = silent
         self.diagnosis = diagnosis
 
 
@@ -119,7 +119,7 @@ class Credentials:
     sasl: SaslConfig | None
     tls: Callable[[], ssl.SSLContext] | None
 
-    async def tls_context(self) -> ssl.SSLContext | None:
+    async def create_tls_context(self) -> ssl.SSLContext | None:
         return await asyncio.to_thread(self.tls) if self.tls is not None else None
 
 
@@ -147,7 +147,7 @@ async def open_session(
     frames = None
     try:
         async with asyncio.timeout(timeout_s) as deadline:
-            tls = await credentials.tls_context()
+            tls = await credentials.create_tls_context()
             new_session = new_session or not client._session_id
             while True:
                 requested_timeout_ms = client._session_timeout
@@ -165,7 +165,7 @@ async def open_session(
                     return frames, reply
 
                 # The servers' limits have hidden OWN_MS. The next session's timeout is within them.
-                frames.send(1, CloseInstance)
+                frames.send_request(1, CloseInstance)
                 frames.abort()
     except TimeoutError:
         raise ConnectFailed(f"no answer within {timeout_s:.1f} s", silent=True, answered=False) from None
@@ -207,7 +207,7 @@ async def _request_session(client: Any, frames: Frames, new_session: bool) -> An
         passwd=bytes(16) if new_session else client._session_passwd,
         read_only=False,
     )
-    frames.put(request.serialize())
+    frames.send_frame(request.serialize())
     reply, _ = Connect.deserialize(await frames.read(), 0)
     if reply.time_out <= 0:
         raise SessionExpiredError
@@ -230,7 +230,7 @@ async def _authenticate(client: Any, frames: Frames, sasl: SaslConfig | None, ad
         await _authenticate_with_sasl(sasl, frames, address)
 
     for scheme, credential in list(client.auth_data):
-        frames.send(AUTH_XID, Auth(0, scheme, credential))
+        frames.send_request(AUTH_XID, Auth(0, scheme, credential))
         header, _ = ReplyHeader.deserialize(await frames.read(), 0)
         if header.err:
             raise AuthFailedError(f"{address.server} refused the {scheme} credentials")
@@ -241,7 +241,7 @@ async def _confirm_access(client: Any, frames: Frames, sasl: SaslConfig | None) 
 
     A server that enforces authentication opens a session for any client, but rejects its first request.
     """
-    frames.send(PING_XID, PingInstance)
+    frames.send_request(PING_XID, PingInstance)
     while True:
         header, _ = ReplyHeader.deserialize(await frames.read(), 0)
         if header.err == AUTHENTICATION_REQUIRED:
@@ -269,7 +269,7 @@ async def _authenticate_with_sasl(config: SaslConfig, frames: Frames, address: A
     xids = itertools.count(1)
 
     async def exchange(response: bytes) -> bytes:
-        frames.send(next(xids), SASL(response))
+        frames.send_request(next(xids), SASL(response))
         frame = await frames.read()
         header, offset = ReplyHeader.deserialize(frame, 0)
         if header.err:
@@ -398,7 +398,7 @@ async def has_tls_mismatch(address: Address, *, uses_tls: bool) -> bool | None:
     This tries the opposite of what zkdash does: `srvr` in plain text if it `uses_tls`, else the start of a handshake.
     """
     try:
-        async with asyncio.timeout(ADVICE_S):
+        async with asyncio.timeout(DIAGNOSIS_TIMEOUT_S):
             request = b"srvr" if uses_tls else build_client_hello()
             answer = await send_and_receive(request, address.ip, address.port)
     except (ConnectionResetError, ConnectionAbortedError, BrokenPipeError):
@@ -421,7 +421,7 @@ async def identify_other_server(address: Address) -> Explanation | None:
     This sends `srvr` and line breaks, because many servers, such as some HTTP servers, only answer complete lines.
     """
     try:
-        async with asyncio.timeout(ADVICE_S):
+        async with asyncio.timeout(DIAGNOSIS_TIMEOUT_S):
             answer = await send_and_receive(b"srvr\r\n\r\n", address.ip, address.port)
     except (OSError, TimeoutError):
         return None

@@ -23,22 +23,22 @@ CONFIG_PATH = "/zookeeper/config"
 CONFIG_READ_TIMEOUT_S = 1.0
 RESOLVE_TIMEOUT_S = 1.0
 MAX_TARGETS = 64
-MAX_HOSTS = 8
+MAX_HOSTS_PER_MEMBER = 8
 """How many hosts of one member are tried."""
-ANY_ADDRESS = {"0.0.0.0", "::", "0:0:0:0:0:0:0:0"}  # noqa: S104 - what a server's configuration says, not ours
+WILDCARD_HOSTS = {"0.0.0.0", "::", "0:0:0:0:0:0:0:0"}  # noqa: S104 - what a server's configuration says, not ours
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
     """A server in /zookeeper/config. `port` is its client port, or None if it isn't listed.
 
-    `number` is the N in server.N. An `observer` doesn't vote. A server in several networks has `other_hosts`.
+    `number` is the N in server.N. An `is_observer` doesn't vote. A server in several networks has `other_hosts`.
     """
 
     host: str
     port: int | None
     number: int | None = None
-    observer: bool = False
+    is_observer: bool = False
     other_hosts: tuple[str, ...] = ()
 
     @property
@@ -57,26 +57,26 @@ async def find_members(container: ClusterContainer) -> Members:
 
     config = container.config
     configured, dynamic_config = await asyncio.gather(resolve_servers(config.servers), read_dynamic_config(container))
-    listed = parse_dynamic_config(dynamic_config or b"")
+    listed_members = parse_dynamic_config(dynamic_config or b"")
     # With TLS, the client ports in the dynamic configuration are skipped, because they usually don't use TLS.
-    with_port = [member for member in listed if member.port and config.tls is None]
-    listed_servers = await asyncio.gather(*(_choose_host(member, configured) for member in with_port))
+    members_with_port = [member for member in listed_members if member.port and config.tls is None]
+    listed_servers = await asyncio.gather(*(_choose_host(member, configured) for member in members_with_port))
     unconfigured = await resolve_servers(server for server in listed_servers if server not in config.servers)
 
     by_endpoint: dict[tuple[str, int], Address] = {}
-    unknown: list[tuple[str, str]] = []
+    failures: list[tuple[str, str]] = []
     for address in await _choose_one_ip_version([*configured, *unconfigured]):
         if isinstance(address, Address):
             by_endpoint.setdefault((address.ip, address.port), address)
         else:
-            unknown.append(address)
+            failures.append(address)
 
-    missing_count = len(listed) - len(by_endpoint)
+    missing_count = len(listed_members) - len(by_endpoint)
     if missing_count > 0:
-        unknown.append((f"{missing_count} more of the ensemble", "their client ports aren't known"))
+        failures.append((f"{missing_count} more of the ensemble", "their client ports aren't known"))
 
     targets = build_command_targets(config, list(by_endpoint.values()))[:MAX_TARGETS]
-    return Members(tuple(map(_drop_unverified_admin_url, targets)), tuple(unknown))
+    return Members(tuple(map(_drop_unverified_admin_url, targets)), tuple(failures))
 
 
 def _drop_unverified_admin_url(target: CommandTarget) -> CommandTarget:
@@ -131,8 +131,8 @@ async def _choose_one_ip_version(addresses: Sequence[Address | tuple[str, str]])
 
     ipv6_by_ipv4 = {}
     for server_addresses in by_server.values():
-        if len(server_addresses) == 2 and sum(map(_is_v6, server_addresses)) == 1:
-            ipv4, ipv6 = sorted(server_addresses, key=_is_v6)
+        if len(server_addresses) == 2 and sum(address.is_ipv6 for address in server_addresses) == 1:
+            ipv4, ipv6 = sorted(server_addresses, key=lambda address: address.is_ipv6)
             ipv6_by_ipv4[ipv4] = ipv6
 
     accepts = await asyncio.gather(*map(accepts_connections, ipv6_by_ipv4))
@@ -140,10 +140,6 @@ async def _choose_one_ip_version(addresses: Sequence[Address | tuple[str, str]])
     for (ipv4, ipv6), ipv4_accepts in zip(ipv6_by_ipv4.items(), accepts, strict=True):
         left_out.add(ipv6 if ipv4_accepts else ipv4)
     return [address for address in addresses if address not in left_out]
-
-
-def _is_v6(address: Address) -> bool:
-    return ":" in address.ip
 
 
 async def accepts_connections(address: Address) -> bool:
@@ -166,23 +162,25 @@ def build_command_targets(
     counts as a separate server.
     """
     if not names:
-        shared = Counter(address.server for address in addresses)
+        address_counts = Counter(address.server for address in addresses)
         names = [
-            address.server if shared[address.server] == 1 else f"{address.server} ({address.ip})"
+            address.server if address_counts[address.server] == 1 else f"{address.server} ({address.ip})"
             for address in addresses
         ]
     tls_config = config.tls
     tls = (lambda: create_tls_context(tls_config)) if tls_config is not None else None
-    named = {(address.server, name) for address, name in zip(addresses, names, strict=True)}
-    servers = Counter(server for server, _ in named)
+    distinct_servers = {(address.server, name) for address, name in zip(addresses, names, strict=True)}
+    server_counts = Counter(server for server, _ in distinct_servers)
     targets: list[CommandTarget] = []
     for address, name in zip(addresses, names, strict=True):
-        admin, guessed = _choose_admin_url(config, address, alone=servers[address.server] == 1)
-        targets.append(CommandTarget(name, address.host, address.port, address.ip, admin, guessed, tls))
+        admin_url, is_guessed = _choose_admin_url(
+            config, address, is_only_server_of_name=server_counts[address.server] == 1
+        )
+        targets.append(CommandTarget(name, address.host, address.port, address.ip, admin_url, is_guessed, tls))
     return targets
 
 
-def _choose_admin_url(config: ClusterConfig, address: Address, *, alone: bool) -> tuple[str, bool]:
+def _choose_admin_url(config: ClusterConfig, address: Address, *, is_only_server_of_name: bool) -> tuple[str, bool]:
     """Return the URL of a server's AdminServer, "" if unknown, and whether it's a guess."""
     if not config.admin:
         return "", True
@@ -190,7 +188,7 @@ def _choose_admin_url(config: ClusterConfig, address: Address, *, alone: bool) -
         host = f"[{address.host}]" if ":" in address.host else address.host
         return config.admin[0].replace("{host}", host), True
     server = (address.host, address.port)
-    if server in config.servers and alone:
+    if server in config.servers and is_only_server_of_name:
         return config.admin[config.servers.index(server)], False
     return "", True
 
@@ -211,31 +209,34 @@ def parse_dynamic_config(value: bytes) -> tuple[Member, ...]:
     """Parse lines "server.1=host:2888:3888:participant;host:2181" of a dynamic configuration. Skips invalid lines."""
     members = []
     for line in value.decode(errors="replace").split("\n"):
-        key, equals, rest = line.strip().partition("=")
+        key, equals, addresses = line.strip().partition("=")
         if not equals or not key.startswith("server."):
             continue
-        peers, _, clients = rest.partition(";")
-        number = key.removeprefix("server.")
-        client_host, port = _parse_host_and_port(clients.partition(";")[0])
-        hosts = _parse_hosts(peers, client_host)
+        quorum_addresses, _, client_addresses = addresses.partition(";")
+        id_text = key.removeprefix("server.")
+        client_host, port = _parse_host_and_port(client_addresses.partition(";")[0])
+        hosts = _parse_hosts(quorum_addresses, client_host)
         if hosts:
             member = Member(
                 host=hosts[0],
                 port=port,
-                number=int(number) if number.isascii() and number.isdigit() and len(number) < 10 else None,
-                observer=peers.strip().endswith(":observer"),
+                number=int(id_text) if id_text.isascii() and id_text.isdigit() and len(id_text) < 10 else None,
+                is_observer=quorum_addresses.strip().endswith(":observer"),
                 other_hosts=tuple(hosts[1:]),
             )
             members.append(member)
     return tuple(members[:MAX_TARGETS])
 
 
-def _parse_hosts(peers: str, client_host: str) -> list[str]:
+def _parse_hosts(quorum_addresses: str, client_host: str) -> list[str]:
     """Return where a member may accept clients: at its `client_host`, else at each in "a:2888:3888|b:2888:3888"."""
-    if client_host and client_host not in ANY_ADDRESS:
+    if client_host and client_host not in WILDCARD_HOSTS:
         hosts = [client_host]
     else:
-        hosts = [_parse_host_and_port(address)[0] for address in peers.split("|", MAX_HOSTS)[:MAX_HOSTS]]
+        hosts = [
+            _parse_host_and_port(address)[0]
+            for address in quorum_addresses.split("|", MAX_HOSTS_PER_MEMBER)[:MAX_HOSTS_PER_MEMBER]
+        ]
 
     # Pages offer commands with them to copy, in which a terminal would take control characters for keystrokes.
     valid = [normalize_host(host) for host in hosts if host and host.isprintable() and not host.startswith("-")]
@@ -245,7 +246,7 @@ def _parse_hosts(peers: str, client_host: str) -> list[str]:
 
 def is_local_only(host: str) -> bool:
     """Return whether a host, such as localhost or 0.0.0.0, is only valid on the machine that reports it."""
-    return host in ANY_ADDRESS or is_loopback(host)
+    return host in WILDCARD_HOSTS or is_loopback(host)
 
 
 def uses_majority_quorum(value: bytes) -> bool:

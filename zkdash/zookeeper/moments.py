@@ -43,7 +43,7 @@ async def connect_to_moment(
 
     container = MomentContainer(service, config)
     container.time = time
-    container.read_deadline_s = READ_TIMEOUT_S
+    container.read_timeout_s = READ_TIMEOUT_S
     host, port = SERVER
     container.connection.private_address = Address(host, port, ip="", private_socket=private_socket)
 

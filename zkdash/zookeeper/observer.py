@@ -35,7 +35,7 @@ from zkdash.zookeeper.handshake import (
     run_sasl,
     sasl_refusal_error,
 )
-from zkdash.zookeeper.members import ANY_ADDRESS, CONFIG_PATH, read_dynamic_config, resolve_servers
+from zkdash.zookeeper.members import CONFIG_PATH, WILDCARD_HOSTS, read_dynamic_config, resolve_servers
 from zkdash.zookeeper.protocol import INT, UNSIGNED_64, read_bytes
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ CHUNK_BYTES = 1024 * 1024
 BATCH_WINDOW_S = 0.05
 MIN_BATCH_BYTES = 64 * 1024
 """After reading less than this, wait for more packets, because waking up costs more than reading a packet."""
-OWN_IDS = range(1 << 40, 1 << 62)
+ZKDASH_SERVER_IDS = range(1 << 40, 1 << 62)
 """Server ids for zkdash, far above those that people choose."""
 PROTOCOL_VERSION = 0x10000
 NO_EPOCH = struct.pack(">i", -1)
@@ -171,7 +171,7 @@ def _is_allowed(kind: Packet, zxid: int, data: bytes | None) -> bool:
             if data is None or len(data) != _OBSERVER_INFO.size:
                 return False
             server_id, _, _ = _OBSERVER_INFO.unpack(data)
-            return server_id in OWN_IDS
+            return server_id in ZKDASH_SERVER_IDS
         case Packet.ACKEPOCH:
             return data == NO_EPOCH
         case Packet.ACK:  # learners must acknowledge a new leader, but acknowledging a transaction might be a vote
@@ -184,7 +184,7 @@ def _is_allowed(kind: Packet, zxid: int, data: bytes | None) -> bool:
 
 def choose_unused_id(member_ids: Collection[int]) -> int:
     while True:
-        server_id = random.choice(OWN_IDS)  # noqa: S311 - no secret
+        server_id = random.choice(ZKDASH_SERVER_IDS)  # noqa: S311 - no secret
         if server_id not in member_ids:
             return server_id
 
@@ -213,7 +213,7 @@ async def find_quorum_servers(container: ClusterContainer) -> tuple[frozenset[in
         raise CannotListen("this is a single server, and only ensembles can be listened to")
 
     connected_host = (container.status.server or "").rpartition(":")[0].strip("[]")
-    quorum_ports = [(connected_host if host in ANY_ADDRESS else host, port) for host, port in members.values()]
+    quorum_ports = [(connected_host if host in WILDCARD_HOSTS else host, port) for host, port in members.values()]
     servers = container.config.observer or quorum_ports
 
     addresses = [address for address in await resolve_servers(servers) if isinstance(address, Address)]
@@ -247,14 +247,18 @@ def is_recent(zxid: int, last_zxid: int) -> bool:
 
 
 async def listen(
-    address: Address, after: int, members: Collection[int], tls: TlsConfig | None = None, sasl: SaslConfig | None = None
+    address: Address,
+    after_zxid: int,
+    member_ids: Collection[int],
+    tls: TlsConfig | None = None,
+    sasl: SaslConfig | None = None,
 ) -> AsyncGenerator[NewTransactions, None]:
-    """Yield all transactions committed after the zxid `after`, without gaps.
+    """Yield all transactions committed after the zxid `after_zxid`, without gaps.
 
-    The first item, which may be empty, means that listening has started. `members` are the ids of the ensemble's
+    The first item, which may be empty, means that listening has started. `member_ids` are the ids of the ensemble's
     servers. Raises CannotListen and TransactionsMissed.
     """
-    observer = _Observer(server_id=choose_unused_id(members), start_zxid=after)
+    observer = _Observer(server_id=choose_unused_id(member_ids), start_zxid=after_zxid)
     server = address.server
     writer: asyncio.StreamWriter | None = None
     try:
@@ -478,7 +482,7 @@ def parse_transaction(data: bytes) -> Transaction:
     timeout_ms = None
     closed_by = None
     try:
-        session, request_number, zxid, at, kind = _TRANSACTION_HEADER.unpack_from(data)
+        session, request_number, zxid, committed_at, kind = _TRANSACTION_HEADER.unpack_from(data)
         if kind == _CLOSE_SESSION:
             writes = _parse_deleted_ephemerals(data)
             closed_by = request_number
@@ -493,7 +497,7 @@ def parse_transaction(data: bytes) -> Transaction:
     return Transaction(
         zxid=zxid,
         session=session & UNSIGNED_64,
-        at=at,
+        at=committed_at,
         writes=writes,
         size=len(data),
         timeout=timeout_ms,

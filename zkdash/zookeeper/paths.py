@@ -14,15 +14,15 @@ MAX_PATH_BYTES = 16_000
 _BROKEN_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 
 
-def from_url(raw: str) -> str:
-    """Decode a znode's path from a URL. `raw` is the part after `/znodes`, still percent-encoded.
+def from_url(encoded_path: str) -> str:
+    """Decode a znode's path from a URL. `encoded_path` is the part after `/znodes`, still percent-encoded.
 
     Empty segments are skipped ("//a/" becomes "/a"); an empty string becomes "/". Raises InvalidPath.
     """
-    if _BROKEN_ESCAPE.search(raw):
+    if _BROKEN_ESCAPE.search(encoded_path):
         raise InvalidPath("The URL has a % that isn't followed by two hex digits (a % in a name is written %25).")
     names = []
-    for segment in raw.split("/"):
+    for segment in encoded_path.split("/"):
         try:
             name = unquote_to_bytes(segment).decode()
         except UnicodeDecodeError:
@@ -47,11 +47,11 @@ def from_text(text: str) -> str:
         raise InvalidPath("A path can't have the null character.")
     path = "/" + "/".join(names)
     try:
-        size = len(path.encode())
+        size_bytes = len(path.encode())
     except UnicodeEncodeError:
         raise InvalidPath("The path isn't valid unicode.") from None
-    if size > MAX_PATH_BYTES:
-        raise InvalidPath(f"The path has {size:,} bytes; at most {MAX_PATH_BYTES:,} are allowed.")
+    if size_bytes > MAX_PATH_BYTES:
+        raise InvalidPath(f"The path has {size_bytes:,} bytes; at most {MAX_PATH_BYTES:,} are allowed.")
     return path
 
 
@@ -90,8 +90,8 @@ def check(path: str) -> str:
     return path
 
 
-def server_path(base: str, path: str) -> str:
-    """Append `path` to `base`. Both start with a slash."""
-    if base == "/":
+def server_path(chroot: str, path: str) -> str:
+    """Append `path` to `chroot`. Both start with a slash."""
+    if chroot == "/":
         return path
-    return base if path == "/" else base + path
+    return chroot if path == "/" else chroot + path

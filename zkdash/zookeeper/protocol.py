@@ -17,7 +17,7 @@ from kazoo.protocol.states import ZnodeStat
 
 from zkdash.zookeeper import InvalidReply
 
-IN_A_THREAD_BYTES = 256 * 1024
+MAX_PARSED_ON_LOOP_BYTES = 256 * 1024
 """Longer replies are parsed outside the event loop."""
 PIECE_BYTES = 256 * 1024
 """The number of bytes parsed at a time, so that no single call blocks the interpreter for long."""
@@ -29,10 +29,10 @@ OWN_MS = 3
 
 So it recognises its own sessions, including those from before a crash and those of another zkdash.
 """
-HEADER = struct.Struct("!iBi")
+MULTI_HEADER = struct.Struct("!iBi")
 """The header of each operation and result in a multi request: opcode, done, error."""
 STAT = struct.Struct("!qqqqiiiqiiq")
-END = HEADER.pack(-1, True, -1)
+MULTI_END = MULTI_HEADER.pack(-1, True, -1)
 ERROR_TYPE = -1
 Operation: TypeAlias = GetData | GetChildren
 Result: TypeAlias = tuple[bytes | None, ZnodeStat] | list[str] | ZookeeperError
@@ -46,43 +46,46 @@ def build_get_children_request(path: str) -> RawRead:
     return RawRead(GetChildren2.type, bytes(write_string(path)) + b"\0")
 
 
-def read_children(frame: bytes, at: int) -> tuple[list[str], ZnodeStat]:
+def read_children(frame: bytes, offset: int) -> tuple[list[str], ZnodeStat]:
     """Return the children's names in the order of the reply, and their parent's stat. Raises InvalidReply."""
     try:
-        (count,) = INT.unpack_from(frame, at)
+        (count,) = INT.unpack_from(frame, offset)
         end = len(frame) - STAT.size
-        names = _parse_names(frame, at + 4, end, max(count, 0))
+        names = _parse_names(frame, offset + 4, end, max(count, 0))
         return names, ZnodeStat._make(STAT.unpack_from(frame, end))
     except (struct.error, UnicodeDecodeError) as error:
         raise InvalidReply(f"a list of children that can't be read: {error}") from None
 
 
-def _parse_names(frame: bytes, at: int, end: int, count: int) -> list[str]:
-    names = _split_short_names(frame, at, end)
+def _parse_names(frame: bytes, offset: int, end: int, count: int) -> list[str]:
+    names = _split_short_names(frame, offset, end)
     if names is not None and len(names) == count:
         return names
-    if skip_names(frame, at, count) != end:
+    if skip_names(frame, offset, count) != end:
         raise InvalidReply("a list of children with something behind it")
-    return [name.decode() for name in read_names(frame, at, count)[0]]
+    return [name.decode() for name in read_names(frame, offset, count)[0]]
 
 
-def _split_short_names(frame: bytes, at: int, end: int) -> list[str] | None:
+def _split_short_names(frame: bytes, offset: int, end: int) -> list[str] | None:
     """Split a list of names that are all ASCII and shorter than 128 bytes, ten times as fast as the general way.
 
     Returns None if there are other names.
     """
     names: list[str] = []
-    while at < end:
-        to = end if end - at <= PIECE_BYTES else frame.rfind(SHORT_NAME_PREFIX, at + 1, at + PIECE_BYTES)
-        piece = frame[at:to] if to > at else b"\xff"
-        if not piece.startswith(SHORT_NAME_PREFIX) or not piece.isascii():
+    while offset < end:
+        chunk_end = (
+            end if end - offset <= PIECE_BYTES else frame.rfind(SHORT_NAME_PREFIX, offset + 1, offset + PIECE_BYTES)
+        )
+        chunk = frame[offset:chunk_end] if chunk_end > offset else b"\xff"
+        if not chunk.startswith(SHORT_NAME_PREFIX) or not chunk.isascii():
             return None
-        short = piece.decode("ascii").split("\0\0\0")
-        del short[0]
-        if any([ord(name[:1] or "\0") != len(name) - 1 for name in short]):
+        prefixed_names = chunk.decode("ascii").split("\0\0\0")
+        del prefixed_names[0]
+        # Each name still follows the last byte of its length.
+        if any([ord(name[:1] or "\0") != len(name) - 1 for name in prefixed_names]):
             return None
-        names += [name[1:] for name in short]
-        at = to
+        names += [name[1:] for name in prefixed_names]
+        offset = chunk_end
     return names
 
 
@@ -100,8 +103,8 @@ class MultiRead(NamedTuple("MultiRead", [("operations", Sequence[Operation])])):
         for operation in self.operations:
             if not isinstance(operation, GetData | GetChildren) or operation.watcher:
                 raise ValueError(f"MultiRead takes GetData and GetChildren without a watcher, not {operation!r}")
-            parts += HEADER.pack(operation.type, False, -1), operation.serialize()
-        return b"".join([*parts, END])
+            parts += MULTI_HEADER.pack(operation.type, False, -1), operation.serialize()
+        return b"".join([*parts, MULTI_END])
 
     @classmethod
     def deserialize(cls, buffer: bytes, offset: int) -> list[Result]:
@@ -109,8 +112,8 @@ class MultiRead(NamedTuple("MultiRead", [("operations", Sequence[Operation])])):
         results: list[Result] = []
         try:
             while True:
-                opcode, done, _ = HEADER.unpack_from(buffer, offset)
-                offset += HEADER.size
+                opcode, done, _ = MULTI_HEADER.unpack_from(buffer, offset)
+                offset += MULTI_HEADER.size
                 if done:
                     break
                 result, offset = _parse_result(opcode, buffer, offset)
@@ -165,15 +168,15 @@ def read_bytes(buffer: bytes, offset: int) -> tuple[bytes | None, int]:
 
 def skip_names(buffer: bytes, offset: int, count: int) -> int:
     """Return the offset after a list of `count` names. Raises InvalidReply and struct.error."""
-    total, unpack = len(buffer), INT.unpack_from
-    if count < 0 or count * 4 > total - offset:
-        raise InvalidReply(f"a list of {count} names in a reply of {total} bytes")
+    buffer_size, unpack = len(buffer), INT.unpack_from
+    if count < 0 or count * 4 > buffer_size - offset:
+        raise InvalidReply(f"a list of {count} names in a reply of {buffer_size} bytes")
     for _ in range(count):
         (length,) = unpack(buffer, offset)
         if length <= 0:
             raise InvalidReply("a znode without a name")
         offset += 4 + length
-    if offset > total:
+    if offset > buffer_size:
         raise InvalidReply("a name that is longer than its reply")
     return offset
 
@@ -209,15 +212,22 @@ def _parse_result(opcode: int, buffer: bytes, offset: int) -> tuple[Result, int]
     raise InvalidReply(f"a result of the unknown operation {opcode}")
 
 
+class RawReply(NamedTuple):
+    """A reply that hasn't been parsed: the whole frame, and the offset of its content."""
+
+    frame: bytes
+    offset: int
+
+
 class RawRead(NamedTuple("RawRead", [("type", int), ("payload", bytes)])):
-    """Any read request, already serialised. The reply is the whole frame and the offset of its content."""
+    """Any read request, already serialised."""
 
     def serialize(self) -> bytes:
         return self.payload
 
     @classmethod
-    def deserialize(cls, buffer: bytes, offset: int) -> tuple[bytes, int]:
-        return buffer, offset
+    def deserialize(cls, buffer: bytes, offset: int) -> RawReply:
+        return RawReply(buffer, offset)
 
 
 class WatchMode(IntEnum):
@@ -268,11 +278,11 @@ class SetWatches2(
     type = 105
 
     def serialize(self) -> bytes:
-        nothing = INT.pack(0)
+        no_one_shot_watches = INT.pack(0) * 3  # on data, on existence and on children
         return b"".join(
             [
                 long_struct.pack(self.zxid),
-                nothing * 3,
+                no_one_shot_watches,
                 _serialize_strings(self.persistent),
                 _serialize_strings(self.recursive),
             ]

@@ -49,7 +49,7 @@ READS = frozenset(
 `Sync` reads nothing, but it doesn't create a transaction either: the server answers once it has caught up with its
 leader.
 """
-BURST_S = 0.01
+MAX_BURST_S = 0.01
 """How many seconds of delay a crawl can catch up on by briefly exceeding its rate limit."""
 
 
@@ -87,9 +87,9 @@ class LoopResult:
             self._future.set_result(None)
         callbacks, self._callbacks = self._callbacks, []
         for callback in callbacks:
-            self._run(callback)
+            self._run_callback(callback)
 
-    def _run(self, callback: Callable[[LoopResult], object]) -> None:
+    def _run_callback(self, callback: Callable[[LoopResult], object]) -> None:
         try:
             callback(self)
         except Exception:
@@ -105,7 +105,7 @@ class LoopResult:
 
     def rawlink(self, callback: Callable[[LoopResult], object]) -> None:
         if self._ready:
-            self._run(callback)
+            self._run_callback(callback)
         elif callback not in self._callbacks:
             self._callbacks.append(callback)
 
@@ -145,8 +145,8 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
 
     `listener` receives each signal of the connection (states.Signal) on the event loop. There, await kazoo's `…_async`
     methods; the blocking ones raise BlockingCall. Blocking reads work on other threads, such as those of asab's
-    ProactorService. Clients share `turns`, so that they don't block the event loop if they all lose their connections
-    at once.
+    ProactorService. Clients share `work_queue`, so that they don't block the event loop if they all lose their
+    connections at once.
     """
 
     def __init__(
@@ -158,13 +158,13 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
         auth: tuple[tuple[str, str], ...] = (),
         sasl: SaslConfig | None = None,
         tls: Callable[[], ssl.SSLContext] | None = None,
-        turns: TimeSlicedQueue | None = None,
+        work_queue: TimeSlicedQueue | None = None,
     ) -> None:
         self._loop = loop = asyncio.get_running_loop()
         self._loop_thread = threading.get_ident()
         super().__init__(hosts=hosts, timeout=session_timeout_s, handler=LoopHandler(loop), auth_data=set(auth))
         self.connection = LoopConnection(
-            self, Credentials(sasl, tls), listener=listener, turns=turns or TimeSlicedQueue()
+            self, Credentials(sasl, tls), listener=listener, work_queue=work_queue or TimeSlicedQueue()
         )
         self._connection = self.connection  # kazoo's name for it
         self.features = FeatureFinder(self.connection)
@@ -178,25 +178,25 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
         return result
 
     def exists(self, *arguments: Any, **options: Any) -> Any:
-        return self._wait_for(partial(self.exists_async, *arguments, **options))
+        return self._read_blocking(partial(self.exists_async, *arguments, **options))
 
     def get(self, *arguments: Any, **options: Any) -> Any:
-        return self._wait_for(partial(self.get_async, *arguments, **options))
+        return self._read_blocking(partial(self.get_async, *arguments, **options))
 
     def get_children(self, *arguments: Any, **options: Any) -> Any:
-        return self._wait_for(partial(self.get_children_async, *arguments, **options))
+        return self._read_blocking(partial(self.get_children_async, *arguments, **options))
 
     def get_acls(self, *arguments: Any, **options: Any) -> Any:
-        return self._wait_for(partial(self.get_acls_async, *arguments, **options))
+        return self._read_blocking(partial(self.get_acls_async, *arguments, **options))
 
     def sync(self, *arguments: Any, **options: Any) -> Any:
-        return self._wait_for(partial(self.sync_async, *arguments, **options))
+        return self._read_blocking(partial(self.sync_async, *arguments, **options))
 
     def ensure_path_async(self, path: str, acl: object = None) -> LoopResult:
         """Refuse it at once. kazoo would first read whether the path exists."""
         return self.ask(Create(path, b"", [], 0))
 
-    def _wait_for(self, send: Callable[[], LoopResult]) -> Any:
+    def _read_blocking(self, send: Callable[[], LoopResult]) -> Any:
         """Send a read on the event loop, and block the calling thread until it's answered.
 
         Raises BlockingCall on the event loop itself, and kazoo's OperationTimeoutError after the session timeout.
@@ -214,11 +214,11 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
             answer.cancel()
             raise OperationTimeoutError from None
 
-    async def close_async(self, deadline_s: float = 1.0) -> None:
-        """Close the session, waiting for the server for at most `deadline_s`."""
+    async def close_async(self, timeout_s: float = 1.0) -> None:
+        """Close the session, waiting for the server for at most `timeout_s`."""
         self.watches.stop()
         self._stopped.set()
-        await self.connection.aclose(deadline_s)
+        await self.connection.aclose(timeout_s)
         self.handler.stop()
 
     def _refuse(self, *_args: object, **_options: object) -> None:
@@ -243,13 +243,13 @@ class CrawlLimiter:
 
     def __init__(self) -> None:
         self.turn = asyncio.Semaphore(1)
-        self._due = 0.0
+        self._next_read_at = 0.0
 
-    async def pace(self, znodes: int, rate_limit: float | None) -> None:
-        """Delay reading the next `znodes` znodes to stay below `rate_limit` (znodes per second; None: no limit)."""
+    async def pace(self, znode_count: int, rate_limit: float | None) -> None:
+        """Delay reading the next `znode_count` znodes to stay below `rate_limit` (znodes per second; None: no limit)."""
         if not rate_limit:
             return
         now = time.monotonic()
-        self._due = max(self._due, now - BURST_S) + znodes / rate_limit
-        if self._due > now + BURST_S:
-            await asyncio.sleep(self._due - now)
+        self._next_read_at = max(self._next_read_at, now - MAX_BURST_S) + znode_count / rate_limit
+        if self._next_read_at > now + MAX_BURST_S:
+            await asyncio.sleep(self._next_read_at - now)

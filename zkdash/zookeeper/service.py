@@ -33,8 +33,8 @@ class ClusterService(ZooKeeperService):
         """For each cluster, the names of all clusters on the same ensemble, including itself."""
         self.moments: dict[str, ClusterContainer] = {}
         """The past moments that are open. `get` finds them by name, but they aren't listed, counted or watched."""
-        self._turns = TimeSlicedQueue()
-        self._closing: set[asyncio.Task[None]] = set()
+        self._work_queue = TimeSlicedQueue()
+        self._closing_tasks: set[asyncio.Task[None]] = set()
 
     def __iter__(self) -> Iterator[ClusterContainer]:
         return iter(list(self._clusters.values()))
@@ -60,10 +60,10 @@ class ClusterService(ZooKeeperService):
         has_new_label = False
         for config in configs:
             container = previous.get(config.name)
-            if container is not None and container.relabel(config):
+            if container is not None and container.apply_if_only_label_changed(config):
                 has_new_label = True
             if container is None or container.config != config:
-                container = ClusterContainer(self, config, self._turns)
+                container = ClusterContainer(self, config, self._work_queue)
                 added.append(container)
             clusters[config.name] = container
 
@@ -97,7 +97,7 @@ class ClusterService(ZooKeeperService):
             check_settings = (config.ensemble, config.auth, config.sasl, config.sync_every_s, config.commit_every_s)
             group = groups.setdefault(check_settings, [])
             group.append(container)
-            container.sharing_write_checks = group
+            container.clusters_sharing_write_checks = group
 
     async def finalize(self, app: asab.Application) -> None:
         """Do nothing: ZkDashApplication.finalize() stops the clusters at the right time."""
@@ -107,12 +107,12 @@ class ClusterService(ZooKeeperService):
         for container in self._clusters.values():
             self._close(container)
         self.Containers = []
-        if self._closing:
-            await asyncio.gather(*self._closing, return_exceptions=True)
+        if self._closing_tasks:
+            await asyncio.gather(*self._closing_tasks, return_exceptions=True)
 
     def _close(self, container: ClusterContainer) -> None:
-        container.end()
-        add_task(self._closing, container._stop())
+        container.stop_watching()
+        add_task(self._closing_tasks, container._stop())
 
 
 TEMPORARY_CONNECT_TIMEOUT_S = 15.0
@@ -122,22 +122,22 @@ TEMPORARY_READ_TIMEOUT_S = 5.0
 
 @contextlib.asynccontextmanager
 async def temporary_container(
-    config: ClusterConfig, connect_s: float = TEMPORARY_CONNECT_TIMEOUT_S
+    config: ClusterConfig, timeout_s: float = TEMPORARY_CONNECT_TIMEOUT_S
 ) -> AsyncIterator[ClusterContainer]:
-    """Connect to a cluster, and disconnect on exit. Raises ClusterUnavailable if connecting exceeds `connect_s`."""
-    published = asyncio.Event()
-    bus = SimpleNamespace(publish=lambda *_: published.set())
+    """Connect to a cluster, and disconnect on exit. Raises ClusterUnavailable if connecting exceeds `timeout_s`."""
+    state_changed = asyncio.Event()
+    bus = SimpleNamespace(publish=lambda *_: state_changed.set())
     service: Any = SimpleNamespace(App=SimpleNamespace(PubSub=bus), ProactorService=None)
     container = ClusterContainer(service, config)
-    container.read_deadline_s = TEMPORARY_READ_TIMEOUT_S
+    container.read_timeout_s = TEMPORARY_READ_TIMEOUT_S
 
     container.start()
     try:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(connect_s):
+            async with asyncio.timeout(timeout_s):
                 while not container.is_connected():
-                    published.clear()
-                    await published.wait()
+                    state_changed.clear()
+                    await state_changed.wait()
 
         if not container.is_connected():
             status = container.status

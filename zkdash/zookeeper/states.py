@@ -116,11 +116,11 @@ class Diagnosis(enum.StrEnum):
     NOT_SERVING = "not serving"
 
 
-def signed(session: int | None) -> int | None:
+def signed(session_id: int | None) -> int | None:
     """Convert a session id to a signed 64-bit integer, as used on the wire and in databases."""
-    if session is None:
+    if session_id is None:
         return None
-    return (session + (1 << 63)) % (1 << 64) - (1 << 63)
+    return (session_id + (1 << 63)) % (1 << 64) - (1 << 63)
 
 
 @dataclass(frozen=True, slots=True)
@@ -434,7 +434,7 @@ class CheckStatus:
         """Return the check's new status after several unanswered requests, the first of them sent at `since`."""
         return replace(self, answered=False, unanswered_since=self.unanswered_since or since, reason="")
 
-    def unknown(self, reason: str = "") -> CheckStatus:
+    def as_unknown(self, reason: str = "") -> CheckStatus:
         """Return the check's new status when it's unknown whether writes work, for example without a connection."""
         return replace(self, answered=None, unanswered_since=None, reason=reason)
 

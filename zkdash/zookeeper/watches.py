@@ -59,9 +59,9 @@ KIND_BY_EVENT_TYPE = {kind.value: kind for kind in ChangeKind if kind is not Cha
 
 @dataclass(slots=True)
 class _WatchState:
-    data: bool = False
-    children: bool = False
-    changes: list[ChangeKind] = field(default_factory=lambda: [ChangeKind.GAP])
+    has_data_watch: bool = False
+    has_child_watch: bool = False
+    unreported_changes: list[ChangeKind] = field(default_factory=lambda: [ChangeKind.GAP])
 
 
 class OneShotWatches:
@@ -69,53 +69,53 @@ class OneShotWatches:
 
     def __init__(self, client: Any) -> None:
         self._client = client
-        self._armed: dict[str, _WatchState] = {}
+        self._state_by_path: dict[str, _WatchState] = {}
 
     def is_armed(self, path: str) -> bool:
         """Return whether both watches of `path` are set and all changes have been delivered."""
-        armed = self._armed.get(path)
-        return armed is not None and armed.data and armed.children and not armed.changes
+        state = self._state_by_path.get(path)
+        return state is not None and state.has_data_watch and state.has_child_watch and not state.unreported_changes
 
     def note_triggered(self, path: str, kind: ChangeKind) -> bool:
         """Record a triggered watch. Returns False if it isn't one of ours."""
-        armed = self._armed.get(path)
-        if armed is None:
+        state = self._state_by_path.get(path)
+        if state is None:
             return False
         if kind is ChangeKind.CHILDREN:
-            armed.children = False
+            state.has_child_watch = False
         else:
-            armed.data = False
-            armed.children = armed.children and kind is ChangeKind.CHANGED
-        armed.changes.append(kind)
+            state.has_data_watch = False
+            state.has_child_watch = state.has_child_watch and kind is ChangeKind.CHANGED
+        state.unreported_changes.append(kind)
         return True
 
     async def arm(self, path: str) -> list[ChangeKind]:
         """Set missing watches, and return the changes to report. Raises ConnectionLoss and similar errors."""
-        armed = self._armed.setdefault(path, _WatchState())
-        while not (armed.data and armed.children):
-            if not armed.data:
-                armed.data = True
+        state = self._state_by_path.setdefault(path, _WatchState())
+        while not (state.has_data_watch and state.has_child_watch):
+            if not state.has_data_watch:
+                state.has_data_watch = True
                 if await self._client.exists_async(path, watch=_ignore_event) is None:
-                    armed.children = True  # its creation will be reported
+                    state.has_child_watch = True  # its creation will be reported
                     continue
-            if not armed.children:
-                armed.children = True
+            if not state.has_child_watch:
+                state.has_child_watch = True
                 try:
                     await self._client.get_children_async(path, watch=_ignore_event)
                 except NoNodeError:
-                    armed.data = False
+                    state.has_data_watch = False
                 except NoAuthError:
                     pass  # without read permission, its children can't be watched
-        changes, armed.changes = armed.changes, []
+        changes, state.unreported_changes = state.unreported_changes, []
         return changes
 
     def forget(self, path: str) -> None:
         """Forget a path without listeners. Its watch stays on the server until it triggers, as 3.4 can't remove it."""
-        self._armed.pop(path, None)
+        self._state_by_path.pop(path, None)
 
     def clear(self) -> None:
         """Forget all watches, because the connection was lost."""
-        self._armed.clear()
+        self._state_by_path.clear()
 
 
 def _ignore_event(event: object) -> None:
@@ -144,37 +144,37 @@ class Subscription:
         self,
         path: str,
         recursive: bool,
-        closed: Callable[[Subscription], None],
-        base: str = "/",
-        most_waiting: int = MAX_QUEUED_CHANGES,
+        on_close: Callable[[Subscription], None],
+        chroot: str = "/",
+        max_queued_changes: int = MAX_QUEUED_CHANGES,
     ) -> None:
         self.path = path
-        self._most_waiting = most_waiting
-        self._base_length = 0 if base == "/" else len(base)
+        self._max_queued_changes = max_queued_changes
+        self._chroot_length = 0 if chroot == "/" else len(chroot)
         self.recursive = recursive
         self.shallow = False
-        self._on_close: Callable[[Subscription], None] | None = closed
+        self._on_close: Callable[[Subscription], None] | None = on_close
         self._queue: deque[ZnodeChange] = deque()
-        self._reader: asyncio.Future[None] | None = None
+        self._waiting_reader: asyncio.Future[None] | None = None
 
-    def offer(self, change: ZnodeChange) -> None:
+    def queue_change(self, change: ZnodeChange) -> None:
         """Queue a change. If too many are waiting, replace them all with a GAP."""
-        if change.kind is ChangeKind.GAP or len(self._queue) >= self._most_waiting:
+        if change.kind is ChangeKind.GAP or len(self._queue) >= self._max_queued_changes:
             self._queue.clear()
             change = ZnodeChange(ChangeKind.GAP, self.path)
         self._queue.append(change)
-        self._wake()
+        self._wake_reader()
 
     def report_gap(self) -> None:
         """Report that changes may have been missed."""
-        self.offer(ZnodeChange(ChangeKind.GAP, self.path))
+        self.queue_change(ZnodeChange(ChangeKind.GAP, self.path))
 
     def close(self) -> None:
         """Stop listening. Closing the last subscription of a path also removes the watch on the server."""
-        closed, self._on_close = self._on_close, None
-        if closed is not None:
-            closed(self)
-            self._wake()
+        on_close, self._on_close = self._on_close, None
+        if on_close is not None:
+            on_close(self)
+            self._wake_reader()
 
     def take(self) -> list[ZnodeChange]:
         """Return all queued changes without waiting."""
@@ -182,11 +182,11 @@ class Subscription:
 
     def _pop_change(self) -> ZnodeChange:
         kind, path = self._queue.popleft()
-        return ZnodeChange(kind, path[self._base_length :] or "/")
+        return ZnodeChange(kind, path[self._chroot_length :] or "/")
 
-    def _wake(self) -> None:
-        if self._reader is not None and not self._reader.done():
-            self._reader.set_result(None)
+    def _wake_reader(self) -> None:
+        if self._waiting_reader is not None and not self._waiting_reader.done():
+            self._waiting_reader.set_result(None)
 
     def __aiter__(self) -> Self:
         return self
@@ -195,8 +195,8 @@ class Subscription:
         while self._on_close is not None:
             if self._queue:
                 return self._pop_change()
-            self._reader = asyncio.get_running_loop().create_future()
-            await self._reader
+            self._waiting_reader = asyncio.get_running_loop().create_future()
+            await self._waiting_reader
         raise StopAsyncIteration
 
     async def __aenter__(self) -> Self:
@@ -211,26 +211,29 @@ class Watches:
 
     def __init__(self, client: Any) -> None:
         self._client = client
-        self._listeners: defaultdict[str, set[Subscription]] = defaultdict(set)
+        self._subscriptions_by_path: defaultdict[str, set[Subscription]] = defaultdict(set)
         self._mode_on_server: dict[str, WatchMode] = {}
-        self._one_shots = OneShotWatches(client)
+        self._one_shot_watches = OneShotWatches(client)
         self._uses_persistent_watches = True
-        self._decided_for_serial = 0
-        self._decide_again: asyncio.TimerHandle | None = None
-        self._task: asyncio.Task[None] | None = None
+        self._kind_chosen_for_connection = 0
+        self._choose_kind_timer: asyncio.TimerHandle | None = None
+        self._update_task: asyncio.Task[None] | None = None
         client.add_listener(self._on_state)
 
     def subscribe(
-        self, path: str, *, recursive: bool = False, base: str = "/", most_waiting: int = MAX_QUEUED_CHANGES
+        self, path: str, *, recursive: bool = False, chroot: str = "/", max_queued_changes: int = MAX_QUEUED_CHANGES
     ) -> Subscription:
         """Subscribe to changes of `path`, even if it doesn't exist or the cluster isn't connected.
 
-        The paths of changes are relative to `base`. If `most_waiting` changes are queued, the next one replaces them
-        all with a GAP.
+        The paths of changes are relative to `chroot`. If `max_queued_changes` changes are queued, the next one replaces
+        them all with a GAP.
         """
-        subscription = Subscription(path, recursive, self._unsubscribe, base, most_waiting)
-        self._listeners[path].add(subscription)
-        if self._mode_on_server.get(path) is self._get_needed_mode(path) or self._one_shots.is_armed(path):
+        subscription = Subscription(path, recursive, self._unsubscribe, chroot, max_queued_changes)
+        self._subscriptions_by_path[path].add(subscription)
+
+        has_persistent_watch = self._mode_on_server.get(path) is self._get_needed_mode(path)
+        if has_persistent_watch or self._one_shot_watches.is_armed(path):
+            # The first GAP tells a subscriber to read. It's otherwise sent when the watch has been set.
             subscription.shallow = recursive and not self._uses_persistent_watches
             subscription.report_gap()
         self._schedule_update()
@@ -238,21 +241,22 @@ class Watches:
 
     def stop(self) -> None:
         """Close every subscription. The server removes the watches when the session ends."""
-        if self._task is not None:
-            self._task.cancel()
-        if self._decide_again is not None:
-            self._decide_again.cancel()
-        for subscription in [subscription for listeners in self._listeners.values() for subscription in listeners]:
-            subscription.close()
+        if self._update_task is not None:
+            self._update_task.cancel()
+        if self._choose_kind_timer is not None:
+            self._choose_kind_timer.cancel()
+        for subscriptions in list(self._subscriptions_by_path.values()):
+            for subscription in list(subscriptions):
+                subscription.close()
 
     def on_event(self, event: Watch) -> None:
         """Process an event from the server. The connection calls this."""
         kind = KIND_BY_EVENT_TYPE.get(event.type)
-        if kind is None or not self._listeners:
+        if kind is None or not self._subscriptions_by_path:
             return
 
         if not self._uses_persistent_watches:
-            if event.path in self._listeners and self._one_shots.note_triggered(event.path, kind):
+            if event.path in self._subscriptions_by_path and self._one_shot_watches.note_triggered(event.path, kind):
                 self._schedule_update()
             return
 
@@ -261,8 +265,8 @@ class Watches:
             self._report_changed_children(change.path)
             return
 
-        for subscription in self._listeners.get(change.path, ()):
-            subscription.offer(change)
+        for subscription in self._subscriptions_by_path.get(change.path, ()):
+            subscription.queue_change(change)
         self._report_to_ancestors(change)
 
         # Recursive watches don't report CHILDREN, so derive it from created and deleted znodes.
@@ -272,66 +276,68 @@ class Watches:
                 self._report_changed_children(parent)
 
     def _report_changed_children(self, path: str) -> None:
-        for subscription in self._listeners.get(path, ()):
+        for subscription in self._subscriptions_by_path.get(path, ()):
             if not subscription.recursive:
-                subscription.offer(ZnodeChange(ChangeKind.CHILDREN, path))
+                subscription.queue_change(ZnodeChange(ChangeKind.CHILDREN, path))
 
     def _report_to_ancestors(self, change: ZnodeChange) -> None:
-        for root, listeners in self._listeners.items():
+        for root, subscriptions in self._subscriptions_by_path.items():
             prefix = root if root == "/" else root + "/"
             if root == change.path or not change.path.startswith(prefix):
                 continue
-            for subscription in listeners:
+            for subscription in subscriptions:
                 if subscription.recursive:
-                    subscription.offer(change)
+                    subscription.queue_change(change)
 
     def _get_needed_mode(self, path: str) -> WatchMode:
-        recursive = any(subscription.recursive for subscription in self._listeners[path])
+        recursive = any(subscription.recursive for subscription in self._subscriptions_by_path[path])
         return WatchMode.PERSISTENT_RECURSIVE if recursive else WatchMode.PERSISTENT
 
     def _unsubscribe(self, subscription: Subscription) -> None:
-        listeners = self._listeners.get(subscription.path, set())
-        listeners.discard(subscription)
-        if not listeners:
-            self._listeners.pop(subscription.path, None)
-            self._one_shots.forget(subscription.path)
+        subscriptions = self._subscriptions_by_path.get(subscription.path, set())
+        subscriptions.discard(subscription)
+        if not subscriptions:
+            self._subscriptions_by_path.pop(subscription.path, None)
+            self._one_shot_watches.forget(subscription.path)
         self._schedule_update()
 
     def _on_state(self, state: str) -> None:
         self._mode_on_server.clear()
-        self._one_shots.clear()
+        self._one_shot_watches.clear()
         if state == KazooState.CONNECTED:
             self._schedule_update()
 
     # Setting and removing watches on the server
 
     def _schedule_update(self) -> None:
-        if self._client.connected and (self._task is None or self._task.done()):
-            self._task = asyncio.get_running_loop().create_task(self._update_watches())
+        if self._client.connected and (self._update_task is None or self._update_task.done()):
+            self._update_task = asyncio.get_running_loop().create_task(self._update_watches())
 
     async def _update_watches(self) -> None:
-        while self._client.connected and (self._listeners or self._mode_on_server):
-            serial = self._client.connection.serial
+        while self._client.connected and (self._subscriptions_by_path or self._mode_on_server):
+            connection_number = self._client.connection.connection_number
             features = await self._client.features.get()
-            if not self._is_still_connected(serial):
+            if not self._is_still_connected(connection_number):
                 continue
-            if self._decided_for_serial != serial:
-                self._choose_watch_kind(serial, persistent=features.persistent_watches, is_final=features.is_known)
+            if self._kind_chosen_for_connection != connection_number:
+                self._choose_watch_kind(
+                    connection_number, persistent=features.persistent_watches, is_final=features.is_known
+                )
 
             update = self._update_persistent_watches if self._uses_persistent_watches else self._rearm_one_shot_watch
             try:
-                has_sent_request = await update(serial)
+                has_sent_request = await update(connection_number)
                 if not has_sent_request:
                     return
             except UnimplementedError:
-                self._client.features.refused()
+                self._client.features.note_unimplemented()
             except CONNECTION_ERRORS:
                 continue  # the loop condition checks whether there is a new connection
             except ZookeeperError as error:
                 L.warning("A server refused to set a watch.", struct_data={"error": repr(error)})
                 return
 
-    def _choose_watch_kind(self, serial: int, *, persistent: bool, is_final: bool) -> None:
+    def _choose_watch_kind(self, connection_number: int, *, persistent: bool, is_final: bool) -> None:
         """Choose the kind of watches for a connection. One-shot watches do until the server's version is known.
 
         Persistent watches may replace one-shot watches, but never the reverse: servers before 3.9 keep only one mode
@@ -339,20 +345,20 @@ class Watches:
         """
         self._uses_persistent_watches = persistent
         if persistent:
-            self._one_shots.clear()
+            self._one_shot_watches.clear()
 
-        if self._decide_again is not None:
-            self._decide_again.cancel()
+        if self._choose_kind_timer is not None:
+            self._choose_kind_timer.cancel()
         if is_final:
-            self._decided_for_serial = serial
+            self._kind_chosen_for_connection = connection_number
         else:
-            self._decide_again = asyncio.get_running_loop().call_later(
+            self._choose_kind_timer = asyncio.get_running_loop().call_later(
                 WATCH_KIND_CHECK_INTERVAL_S, self._schedule_update
             )
 
-    async def _update_persistent_watches(self, serial: int) -> bool:
+    async def _update_persistent_watches(self, connection_number: int) -> bool:
         """Send the next request to add or remove watches. Return False if there is nothing to do."""
-        needed_modes = {path: self._get_needed_mode(path) for path in self._listeners}
+        needed_modes = {path: self._get_needed_mode(path) for path in self._subscriptions_by_path}
         for path, mode in self._mode_on_server.items():
             if needed_modes.get(path) is not mode:
                 del self._mode_on_server[path]
@@ -366,10 +372,10 @@ class Watches:
 
         new_modes = {path: needed_modes[path] for path in take_paths_for_one_request(missing_paths)}
         await self._add_watches(new_modes)
-        if self._is_still_connected(serial):
+        if self._is_still_connected(connection_number):
             self._mode_on_server.update(new_modes)
             for path in new_modes:
-                for subscription in self._listeners.get(path, ()):
+                for subscription in self._subscriptions_by_path.get(path, ()):
                     subscription.shallow = False
                     subscription.report_gap()
         return True
@@ -384,28 +390,28 @@ class Watches:
         recursive = tuple(path for path, mode in modes.items() if mode is WatchMode.PERSISTENT_RECURSIVE)
         await self._client.ask(SetWatches2(self._client.last_zxid, persistent, recursive))
 
-    def _is_still_connected(self, serial: int) -> bool:
+    def _is_still_connected(self, connection_number: int) -> bool:
         """Return whether the connection is still the one with this serial number."""
-        return bool(self._client.connected and self._client.connection.serial == serial)
+        return bool(self._client.connected and self._client.connection.connection_number == connection_number)
 
-    async def _rearm_one_shot_watch(self, serial: int) -> bool:
-        path = next((path for path in self._listeners if not self._one_shots.is_armed(path)), None)
+    async def _rearm_one_shot_watch(self, connection_number: int) -> bool:
+        path = next((path for path in self._subscriptions_by_path if not self._one_shot_watches.is_armed(path)), None)
         if path is None:
             return False
-        changes = await self._one_shots.arm(path)
-        if self._is_still_connected(serial):
-            for subscription in self._listeners.get(path, ()):
+        changes = await self._one_shot_watches.arm(path)
+        if self._is_still_connected(connection_number):
+            for subscription in self._subscriptions_by_path.get(path, ()):
                 subscription.shallow = subscription.recursive
                 for kind in changes:
-                    subscription.offer(ZnodeChange(kind, path))
+                    subscription.queue_change(ZnodeChange(kind, path))
         return True
 
 
 def take_paths_for_one_request(paths: list[str]) -> list[str]:
     """Return the first paths that fit into one request, but at least one."""
-    size = 0
-    for number, path in enumerate(paths):
-        size += 4 + len(path.encode())
-        if size > MAX_REQUEST_BYTES and number:
-            return paths[:number]
+    request_bytes = 0
+    for fitting_count, path in enumerate(paths):
+        request_bytes += 4 + len(path.encode())
+        if request_bytes > MAX_REQUEST_BYTES and fitting_count:
+            return paths[:fitting_count]
     return paths

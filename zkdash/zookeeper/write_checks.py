@@ -68,14 +68,14 @@ AVOID_FROZEN_SERVER_S = 30.0
 """How long to avoid a frozen server if others are alive."""
 STUCK_CHECK_INTERVAL_S = 3.0
 """The interval between checks while writes are stuck."""
-NO_TRANSACTION = "the servers open sessions without a transaction (localSessionsEnabled)"
+NO_TRANSACTION_REASON = "the servers open sessions without a transaction (localSessionsEnabled)"
 
 
 class WriteChecks:
     """Runs both checks of one cluster while zkdash is connected to it.
 
-    `changed` gets each new status. An interval (seconds) of 0 switches its check off. Nothing is checked unless
-    `is_due()`, because another cluster may check the same ensemble.
+    `on_status_changed` gets each new status. An interval (seconds) of 0 switches its check off. Nothing is checked
+    unless `should_check()`, because another cluster may check the same ensemble.
     """
 
     def __init__(
@@ -84,36 +84,38 @@ class WriteChecks:
         *,
         sync_every_s: float,
         commit_every_s: float,
-        changed: Callable[[WriteStatus], None],
-        is_due: Callable[[], bool] = lambda: True,
+        on_status_changed: Callable[[WriteStatus], None],
+        should_check: Callable[[], bool] = lambda: True,
     ) -> None:
         self.status = WriteStatus(
             sync=CheckStatus() if sync_every_s else _make_switched_off_status("sync_every"),
             commits=CheckStatus() if commit_every_s else _make_switched_off_status("commit_every"),
         )
-        self._changed = changed
-        self._is_due = is_due
+        self._on_status_changed = on_status_changed
+        self._should_check = should_check
         self._connected = asyncio.Event()
         self._sync_session = CheckSession(client, 3 * sync_every_s)
         self._commit_session = CheckSession(client, COMMIT_SESSION_TIMEOUT_S)
         self._tasks: list[asyncio.Task[None]] = []
         if sync_every_s:
-            self._tasks.append(asyncio.create_task(self._repeat(self._check_sync, sync_every_s, sync_every_s)))
+            self._tasks.append(asyncio.create_task(self._repeat_check(self._check_sync, sync_every_s, sync_every_s)))
         if commit_every_s:
-            first_s = min(FIRST_COMMIT_DELAY_S, commit_every_s)
-            self._tasks.append(asyncio.create_task(self._repeat(self._check_commit, first_s, commit_every_s)))
-        changed(self.status)
+            max_first_delay_s = min(FIRST_COMMIT_DELAY_S, commit_every_s)
+            self._tasks.append(
+                asyncio.create_task(self._repeat_check(self._check_commit, max_first_delay_s, commit_every_s))
+            )
+        on_status_changed(self.status)
 
-    def connected(self, is_connected: bool) -> None:
+    def set_connected(self, is_connected: bool) -> None:
         """Resume or pause the checks. A check that is already waiting for an answer continues."""
         if is_connected:
             self._connected.set()
         elif self._connected.is_set():
             self._connected.clear()
             sync, commits = self.status.sync, self.status.commits
-            self.set(
-                sync=sync.unknown() if sync.answered else sync,
-                commits=commits.unknown() if commits.answered else commits,
+            self._update_status(
+                sync=sync.as_unknown() if sync.answered else sync,
+                commits=commits.as_unknown() if commits.answered else commits,
             )
 
     @property
@@ -125,54 +127,62 @@ class WriteChecks:
     async def stop(self) -> None:
         """End the checks, and close their sessions."""
         await cancel(*self._tasks)
-        self._sync_session.leave()
-        self._commit_session.leave()
+        self._sync_session.close_without_waiting()
+        self._commit_session.close_without_waiting()
 
-    def set(self, **checks: CheckStatus) -> None:
+    def _update_status(self, **checks: CheckStatus) -> None:
         """Replace the status of one or both checks."""
         self.status = replace(self.status, **checks)
-        self._changed(self.status)
+        self._on_status_changed(self.status)
 
-    async def _repeat(self, check: Callable[[], Awaitable[None]], first_s: float, every_s: float) -> None:
+    async def _repeat_check(
+        self, check: Callable[[], Awaitable[None]], max_first_delay_s: float, interval_s: float
+    ) -> None:
         """Run a check periodically, with random delays so that the checks of many clusters don't coincide."""
-        wait_s = random.uniform(0, first_s)  # noqa: S311 - no secret
+        wait_s = random.uniform(0, max_first_delay_s)  # noqa: S311 - no secret
         while True:
             await wait_for_tick(time.monotonic() + wait_s)
             if not self._connected.is_set():
                 await self._connected.wait()
-                await asyncio.sleep(random.uniform(0, first_s))  # noqa: S311 - as above
+                await asyncio.sleep(random.uniform(0, max_first_delay_s))  # noqa: S311 - as above
             try:
-                if self._is_due():
+                if self._should_check():
                     await check()
             except Exception:
                 L.exception("A check of writes failed.")
-            stuck = self.status.stuck_since is not None
-            wait_s = (min(every_s, STUCK_CHECK_INTERVAL_S) if stuck else every_s) * random.uniform(0.9, 1.0)  # noqa: S311 - as above
+
+            are_writes_stuck = self.status.stuck_since is not None
+            wait_s = min(interval_s, STUCK_CHECK_INTERVAL_S) if are_writes_stuck else interval_s
+            wait_s *= random.uniform(0.9, 1.0)  # noqa: S311 - as above
 
     async def _check_sync(self) -> None:
         session = self._sync_session
-        async for sync in _ask_in_turn(self.status.sync, session, session.sync, session.hang_up, SYNC_TIMEOUTS_S):
-            self.set(sync=sync)
+        async for sync in _ask_servers_until_answered(
+            self.status.sync, session, session.measure_sync_ms, session.hang_up, SYNC_TIMEOUTS_S
+        ):
+            self._update_status(sync=sync)
 
     async def _check_commit(self) -> None:
         session = self._commit_session
-        answers = _ask_in_turn(self.status.commits, session, session.close, session.leave, COMMIT_TIMEOUTS_S)
-        async for commits in answers:
-            self.set(commits=commits)
+        statuses = _ask_servers_until_answered(
+            self.status.commits, session, session.measure_close_ms, session.close_without_waiting, COMMIT_TIMEOUTS_S
+        )
+        async for commits in statuses:
+            self._update_status(commits=commits)
 
 
-async def _ask_in_turn(
+async def _ask_servers_until_answered(
     status: CheckStatus,
     session: CheckSession,
-    request: Callable[[], Awaitable[float | None]],
+    measure_ms: Callable[[], Awaitable[float | None]],
     give_up: Callable[[], None],
     timeouts_s: Sequence[float],
 ) -> AsyncIterator[CheckStatus]:
     """Send a request to one server after another until one answers, and yield each new status."""
     asked_at = now_ms()
     for timeout_count in itertools.count():
-        if timeout_count >= TIMEOUTS_UNTIL_STUCK - 1 and (frozen := await session.find_frozen()):
-            yield status.unknown(f"no answer to anything from {frozen}")
+        if timeout_count >= TIMEOUTS_UNTIL_STUCK - 1 and (frozen_names := await session.check_for_frozen_servers()):
+            yield status.as_unknown(f"no answer to anything from {frozen_names}")
             return
         if timeout_count >= TIMEOUTS_UNTIL_STUCK:
             status = status.unanswered(asked_at)
@@ -181,18 +191,22 @@ async def _ask_in_turn(
         timeout_s = timeouts_s[min(timeout_count, len(timeouts_s) - 1)]
         try:
             # The time until a server has accepted the connection doesn't count.
-            async with timeout_while(lambda: session.reached, timeout_s, CONNECTION_POLL_INTERVAL_S):
-                latency_ms = await request()
+            async with timeout_while(lambda: session.has_reached_server, timeout_s, CONNECTION_POLL_INTERVAL_S):
+                latency_ms = await measure_ms()
         except TimeoutError:
             session.note_silence()
             give_up()
         except ConnectFailed as error:
             # A server also hangs up if it couldn't open the session in time, so this doesn't prove that writes work.
-            yield status if status.answered is False else status.unknown(str(error))
+            yield status if status.answered is False else status.as_unknown(str(error))
             return
         else:
-            session.silent.clear()
-            yield CheckStatus(reason=NO_TRANSACTION) if latency_ms is None else status.confirmed(now_ms(), latency_ms)
+            session.silent_addresses.clear()
+            yield (
+                CheckStatus(reason=NO_TRANSACTION_REASON)
+                if latency_ms is None
+                else status.confirmed(now_ms(), latency_ms)
+            )
             return
 
 
@@ -203,15 +217,15 @@ class CheckSession:
     """
 
     def __init__(self, client: ReadOnlyClient, session_timeout_s: float) -> None:
-        self.reached = False
+        self.has_reached_server = False
         """Whether a server has accepted the connection. The timeout of a request starts then."""
         self.session_timeout_s = session_timeout_s
-        self.silent: set[Address] = set()
+        self.silent_addresses: set[Address] = set()
         """The servers that have timed out since the last successful request."""
         self._client = client
         self._frames: Frames | None = None
-        self._last_tried: Address | None = None
-        self._frozen: frozenset[Address] = frozenset()
+        self._last_tried_address: Address | None = None
+        self._frozen_addresses: frozenset[Address] = frozenset()
         self._frozen_until = -math.inf
         self._xids = itertools.count(1)
         # `open_session` reads and sets these attributes.
@@ -224,49 +238,51 @@ class CheckSession:
     @property
     def address(self) -> Address | None:
         """The server that the session is currently connected to, if any."""
-        is_open = self._session_id and self._frames is not None and not self._frames.ended.done()
-        return self._last_tried if is_open else None
+        is_open = self._session_id and self._frames is not None and not self._frames.closed.done()
+        return self._last_tried_address if is_open else None
 
-    async def sync(self) -> float:
+    async def measure_sync_ms(self) -> float:
         """Send a `sync`, and return the response time in milliseconds. Raises ConnectFailed."""
         await self._connect()
         started_at = time.perf_counter()
         await self._send_requests(Sync("/"))
         return (time.perf_counter() - started_at) * 1000
 
-    async def close(self) -> float | None:
+    async def measure_close_ms(self) -> float | None:
         """Close the session, after opening one if necessary. Return the time that closing took, in milliseconds.
 
         Returns None if closing it didn't create a transaction. Raises ConnectFailed.
         """
         await self._connect()
         started_at = time.perf_counter()
-        before, after = await self._send_requests(PingInstance, CloseInstance)
+        ping_reply, close_reply = await self._send_requests(PingInstance, CloseInstance)
         took_ms = (time.perf_counter() - started_at) * 1000
         self._session_id = 0
         self.hang_up()
-        return took_ms if after.zxid > before.zxid else None
+        return took_ms if close_reply.zxid > ping_reply.zxid else None
 
     def note_silence(self) -> None:
         """Record that the most recently tried server hasn't answered."""
-        if self._last_tried is not None:
-            self.silent.add(self._last_tried)
+        if self._last_tried_address is not None:
+            self.silent_addresses.add(self._last_tried_address)
 
-    async def find_frozen(self) -> str:
+    async def check_for_frozen_servers(self) -> str:
         """Find out which servers are frozen, and avoid them for AVOID_FROZEN_SERVER_S.
 
         If all silent servers are frozen, return their names: their silence says nothing about the ensemble. Otherwise
         return "".
         """
-        self._frozen = frozenset()
+        self._frozen_addresses = frozenset()
         addresses = await self._list_servers_to_try()
-        alive = await asyncio.gather(*map(self._is_alive, addresses))
-        self._frozen = frozenset(address for address, answers in zip(addresses, alive, strict=True) if not answers)
+        liveness = await asyncio.gather(*map(self._is_alive, addresses))
+        self._frozen_addresses = frozenset(
+            address for address, is_alive in zip(addresses, liveness, strict=True) if not is_alive
+        )
         self._frozen_until = time.monotonic() + AVOID_FROZEN_SERVER_S
 
-        if not self.silent <= self._frozen:
+        if not self.silent_addresses <= self._frozen_addresses:
             return ""
-        return ", ".join(sorted({address.server for address in self.silent}))
+        return ", ".join(sorted({address.server for address in self.silent_addresses}))
 
     async def _is_alive(self, address: Address) -> bool:
         """Return whether a server answers `srvr`, which doesn't involve the leader.
@@ -286,10 +302,10 @@ class CheckSession:
         no_answer = (FailureReason.UNREACHABLE, FailureReason.HUNG_UP)
         return not any(isinstance(answer, CommandError) and answer.trouble in no_answer for answer in answers)
 
-    def leave(self) -> None:
+    def close_without_waiting(self) -> None:
         """Close the session without waiting for the answer. If it's still being opened, the server closes it then."""
         if self._frames is not None:
-            self._frames.send(next(self._xids), CloseInstance)
+            self._frames.send_request(next(self._xids), CloseInstance)
         self._session_id = 0
         self.hang_up()
 
@@ -301,28 +317,28 @@ class CheckSession:
 
     async def _connect(self) -> None:
         if (
-            self._last_tried is not None
-            and (self._last_tried.ip, self._last_tried.port) in self._client.connection.avoided
+            self._last_tried_address is not None
+            and (self._last_tried_address.ip, self._last_tried_address.port) in self._client.connection.avoided
         ):
-            self.leave()  # it belongs to another ensemble
-        if self._frames is not None and not self._frames.ended.done():
+            self.close_without_waiting()  # it belongs to another ensemble
+        if self._frames is not None and not self._frames.closed.done():
             return
-        self.reached = False
-        failed = ConnectFailed("no server to try")
+        self.has_reached_server = False
+        last_error = ConnectFailed("no server to try")
         for address in await self._list_servers_to_try():
-            self._last_tried = address
+            self._last_tried_address = address
             try:
-                await self._open(address)
+                await self._open_session(address)
             except (ConnectFailed, SessionExpiredError, AuthFailedError) as error:
                 if isinstance(error, ConnectFailed) and error.hung_up:
                     reason = "isn't serving, or accepts no more connections"
                 else:
                     reason = str(error) or "no session"
-                failed = ConnectFailed(f"{address.server}: {reason}")
+                last_error = ConnectFailed(f"{address.server}: {reason}")
                 self.hang_up()
             else:
                 return
-        raise failed
+        raise last_error
 
     async def _list_servers_to_try(self) -> list[Address]:
         """Return the servers to try in random order: configured ones first, then other members, then silent ones."""
@@ -336,16 +352,16 @@ class CheckSession:
         avoided = self._client.connection.avoided
         addresses = [address for address in (*addresses, *unconfigured) if (address.ip, address.port) not in avoided]
         if time.monotonic() < self._frozen_until:
-            not_frozen = [address for address in addresses if address not in self._frozen]
+            not_frozen = [address for address in addresses if address not in self._frozen_addresses]
             addresses = not_frozen or addresses
 
         def rank(address: Address) -> tuple[bool, bool, bool]:
-            return address in self.silent, address in unconfigured, address == self._last_tried
+            return address in self.silent_addresses, address in unconfigured, address == self._last_tried_address
 
         random.shuffle(addresses)
         return sorted(addresses, key=rank)
 
-    async def _open(self, address: Address) -> None:
+    async def _open_session(self, address: Address) -> None:
         """Continue the session on this server, or open a new one."""
         if self._session_id:
             try:
@@ -355,7 +371,7 @@ class CheckSession:
         return await self._shake_hands(address, new_session=True)
 
     async def _shake_hands(self, address: Address, *, new_session: bool) -> None:
-        self.reached = False
+        self.has_reached_server = False
         _, reply = await open_session(
             self,
             address,
@@ -367,26 +383,26 @@ class CheckSession:
         )
         self.session_timeout_s = reply.time_out / 1000
 
-    async def can_move(self, before: Address, after: Address) -> bool | None:
+    async def can_move(self, from_address: Address, to_address: Address) -> bool | None:
         """Return whether a session opened on one server can continue on another; None if that can't be tested.
 
         Only servers of the same ensemble know each other's sessions.
         """
         try:
             async with asyncio.timeout(MOVE_TEST_TIMEOUT_S):
-                await self._shake_hands(before, new_session=True)
+                await self._shake_hands(from_address, new_session=True)
                 self.hang_up()
-                await self._shake_hands(after, new_session=False)
+                await self._shake_hands(to_address, new_session=False)
         except SessionExpiredError:
             return False
         except (ConnectFailed, AuthFailedError, TimeoutError):
             return None
         finally:
-            self.leave()
+            self.close_without_waiting()
         return True
 
     def _on_connection_accepted(self) -> Frames:
-        self.reached = True
+        self.has_reached_server = True
         self._frames = Frames(lambda: None)
         return self._frames
 
@@ -401,7 +417,7 @@ class CheckSession:
                 raise WriteRefused(request)
             xid = PING_XID if request is PingInstance else next(self._xids)
             xids.append(xid)
-            self._frames.send(xid, request)
+            self._frames.send_request(xid, request)
 
         try:
             headers = [ReplyHeader.deserialize(await self._frames.read(), 0)[0] for _ in requests]
@@ -416,7 +432,7 @@ class CheckSession:
             reason = ", ".join(f"error {header.err}" for header in headers if header.err)
 
         if reason or [header.xid for header in headers] != xids:
-            self.leave()
+            self.close_without_waiting()
             raise ConnectFailed(f"sent an invalid reply ({reason or 'to another request'})")
         return headers
 

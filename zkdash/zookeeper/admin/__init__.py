@@ -117,6 +117,7 @@ class CommandFailure:
     is_port_closed: bool = False
     refuses_word: bool = False
     """Whether the server answered that the word isn't allowed, whatever became of the request to its AdminServer."""
+    is_probe_timeout: bool = False
 
 
 class PathLoad(NamedTuple):
@@ -139,7 +140,7 @@ def to_command_failure(target: CommandTarget, command: Command, failures: Sequen
     has_timed_out = FailureReason.SILENT in kinds or any(isinstance(failure, LateAnswer) for failure in failures)
 
     helpful_settings: list[str] = []
-    if kind in NO_ANSWER or kind is FailureReason.NOT_SERVING:
+    if kind in NO_ANSWER_FAILURES or kind is FailureReason.NOT_SERVING:
         reasons = reasons[:1]
     elif has_timed_out:
         kind = FailureReason.SILENT  # it may answer the next time, even if the other transport is turned off
@@ -149,10 +150,17 @@ def to_command_failure(target: CommandTarget, command: Command, failures: Sequen
         if FailureReason.NO_ADMIN_SERVER in kinds:
             helpful_settings.append(ADMIN_SERVER)
 
-    reason = "; ".join(dict.fromkeys(reasons))
-    is_port_closed = bool(failures) and isinstance(failures[-1], ConnectionRefused)
-    refuses_word = FailureReason.NOT_ALLOWED in kinds
-    return CommandFailure(target.name, command, kind, reason, tuple(helpful_settings), is_port_closed, refuses_word)
+    last_failure = failures[-1] if failures else None
+    return CommandFailure(
+        server=target.name,
+        command=command,
+        trouble=kind,
+        reason="; ".join(dict.fromkeys(reasons)),
+        settings=tuple(helpful_settings),
+        is_port_closed=isinstance(last_failure, ConnectionRefused),
+        refuses_word=FailureReason.NOT_ALLOWED in kinds,
+        is_probe_timeout=isinstance(last_failure, ProbeTimeout),
+    )
 
 
 def merge_settings(settings: Iterable[str]) -> tuple[str, ...]:
@@ -167,12 +175,12 @@ def find_refusing(
     refusals: Mapping[str, Iterable[CommandFailure]], command: Command, servers: Iterable[str]
 ) -> list[str]:
     """Return those of the servers whose whitelist lacks a command. Other failures may pass, so they don't count."""
-    refusing = []
+    refusing_servers = []
     for server in servers:
-        troubles = [refusal.trouble for refusal in refusals.get(server, ()) if refusal.command is command]
-        if FailureReason.NOT_ALLOWED in troubles:
-            refusing.append(server)
-    return refusing
+        kinds = [refusal.trouble for refusal in refusals.get(server, ()) if refusal.command is command]
+        if FailureReason.NOT_ALLOWED in kinds:
+            refusing_servers.append(server)
+    return refusing_servers
 
 
 class FailureReason(enum.StrEnum):
@@ -196,16 +204,16 @@ class FailureReason(enum.StrEnum):
     NONSENSE = "nonsense"
 
 
-NO_ANSWER = {FailureReason.UNREACHABLE, FailureReason.SILENT, FailureReason.HUNG_UP, FailureReason.NOT_ASKED}
+NO_ANSWER_FAILURES = {FailureReason.UNREACHABLE, FailureReason.SILENT, FailureReason.HUNG_UP, FailureReason.NOT_ASKED}
 """Failures without any answer from the server: the connection is refused, times out or is closed."""
 
 
 class CommandError(Exception):
     """A command failed over one transport. `reason` is a phrase for use in an error message about the server."""
 
-    def __init__(self, trouble: FailureReason, reason: str) -> None:
+    def __init__(self, kind: FailureReason, reason: str) -> None:
         super().__init__(reason)
-        self.trouble = trouble
+        self.trouble = kind
         self.reason = reason
 
 
@@ -215,6 +223,10 @@ class CommandRejected(CommandError):
 
 class LateAnswer(CommandError):
     """The answer to a command took too long."""
+
+
+class ProbeTimeout(CommandError):
+    """A cheap probe has ended without an answer. The server may only be slow."""
 
 
 class ConnectionRefused(CommandError):

@@ -17,10 +17,10 @@ import orjson
 from zkdash.zookeeper.admin import CommandAnswer, Transport
 from zkdash.zookeeper.protocol import OWN_MS, UNSIGNED_64
 
-EPHEMERALS = b"Sessions with Ephemerals"
+EPHEMERALS_HEADING = b"Sessions with Ephemerals"
 MAX_LINE_BYTES = 4096
 _MAX_NUMBER_DIGITS = 20
-MAX_MOMENT_MS = 253_402_300_799_999
+MAX_TIMESTAMP_MS = 253_402_300_799_999
 """The end of the year 9999."""
 MAX_ADDRESS_CHARS = 200
 _MAX_HEX_DIGITS = 16
@@ -60,10 +60,12 @@ def parse_connections(answer: CommandAnswer, session: int | None = None) -> tupl
     Session ids are unsigned.
     """
     if answer.way is Transport.ADMIN:
-        listed = _parse_json_connections(parse_json_object(answer))
+        connections = _parse_json_connections(parse_json_object(answer))
     else:
-        listed = _parse_text_connections(answer.body, b"sid=0x" if session is None else f"sid=0x{session:x}".encode())
-    return tuple(connection for connection in listed if session is None or connection.session == session)
+        connections = _parse_text_connections(
+            answer.body, b"sid=0x" if session is None else f"sid=0x{session:x}".encode()
+        )
+    return tuple(connection for connection in connections if session is None or connection.session == session)
 
 
 def parse_session_ephemerals(answer: CommandAnswer, session: int) -> tuple[str, ...]:
@@ -75,21 +77,21 @@ def parse_all_ephemerals(answer: CommandAnswer) -> Iterator[tuple[int, str]]:
     """Parse an answer to `dump`. Yield the unsigned session id and the path of each ephemeral znode."""
     if answer.way is Transport.WORD:
         session = None
-        for line in io.BytesIO(answer.body.partition(EPHEMERALS)[2]):
+        for line in io.BytesIO(answer.body.partition(EPHEMERALS_HEADING)[2]):
             if not line.startswith(b"\t"):
                 session = parse_hex(line.strip().removesuffix(b":"))
             elif session is not None and line.endswith(b"\n"):  # otherwise it may be half a path
                 yield session, line[1:-1].decode(errors="replace")
         return
-    for key, paths in to_dict(parse_json_object(answer).get("session_id_to_ephemeral_paths")).items():
+    for key, paths in dict_or_empty(parse_json_object(answer).get("session_id_to_ephemeral_paths")).items():
         session = parse_integer(key)
         if session is not None:
-            yield from ((session & UNSIGNED_64, path) for path in to_list(paths) if isinstance(path, str))
+            yield from ((session & UNSIGNED_64, path) for path in list_or_empty(paths) if isinstance(path, str))
 
 
 def parse_watchers(answer: CommandAnswer, path: str) -> tuple[int, ...]:
     """Parse an answer to `wchp`. Return the unsigned ids of the sessions that watch `path` (on the server)."""
-    return tuple(session for watched, session in _parse_watches(answer) if watched == path)
+    return tuple(session for watched_path, session in _parse_watches(answer) if watched_path == path)
 
 
 def count_watches(answer: CommandAnswer) -> Counter[int]:
@@ -100,17 +102,21 @@ def count_watches(answer: CommandAnswer) -> Counter[int]:
 def _parse_watches(answer: CommandAnswer) -> Iterator[tuple[str, int]]:
     """Parse an answer to `wchp`. Yield the path and session of each watch."""
     if answer.way is Transport.WORD:
-        for head, lines in _split_into_paragraphs(answer.body):
-            path = head.decode(errors="replace")
-            yield from ((path, session) for line in lines if (session := parse_hex(line.strip())) is not None)
+        for heading, lines in _split_into_paragraphs(answer.body):
+            path = heading.decode(errors="replace")
+            for line in lines:
+                session = parse_hex(line.strip())
+                if session is not None:
+                    yield path, session
         return
-    for path, sessions in to_dict(parse_json_object(answer).get("path_to_session_ids")).items():
-        yield from ((path, session & UNSIGNED_64) for session in to_list(sessions) if is_integer(session))
+
+    for path, sessions in dict_or_empty(parse_json_object(answer).get("path_to_session_ids")).items():
+        yield from ((path, session & UNSIGNED_64) for session in list_or_empty(sessions) if is_integer(session))
 
 
 def _split_into_paragraphs(body: bytes) -> Iterator[tuple[bytes, list[bytes]]]:
     """Yield each heading with the indented lines below it, without their tab."""
-    head, lines = b"", list[bytes]()
+    heading, lines = b"", list[bytes]()
     for line in io.BytesIO(body):
         if not line.endswith(b"\n"):
             break  # it may contain half a path
@@ -118,22 +124,22 @@ def _split_into_paragraphs(body: bytes) -> Iterator[tuple[bytes, list[bytes]]]:
             lines.append(line[1:-1])
             continue
         if lines:
-            yield head, lines
-        head, lines = line[:-1], []
+            yield heading, lines
+        heading, lines = line[:-1], []
     if lines:
-        yield head, lines
+        yield heading, lines
 
 
-def _parse_text_connections(body: bytes, mark: bytes) -> Iterator[ClientConnection]:
-    """Parse the lines that contain `mark`, such as " /10.0.0.7:45946[1](queued=0,recved=4,sid=0x1,…)".
+def _parse_text_connections(body: bytes, required_text: bytes) -> Iterator[ClientConnection]:
+    """Parse the lines that contain `required_text`, such as " /10.0.0.7:45946[1](queued=0,recved=4,sid=0x1,…)".
 
     ClickHouse Keeper's lines have neither the slash nor the [1].
     """
     for line in io.BytesIO(body):
-        if mark not in line or len(line) > MAX_LINE_BYTES:
+        if required_text not in line or len(line) > MAX_LINE_BYTES:
             continue
-        client, _, rest = line.decode(errors="replace").strip().partition("(")
-        fields = dict(part.split("=", 1) for part in rest.removesuffix(")").split(",") if "=" in part)
+        client, _, fields_text = line.decode(errors="replace").strip().partition("(")
+        fields = dict(part.split("=", 1) for part in fields_text.removesuffix(")").split(",") if "=" in part)
         session = parse_hex(fields.get("sid", "").encode(errors="replace"))
         if session:
             yield ClientConnection(
@@ -150,9 +156,9 @@ def _parse_text_connections(body: bytes, mark: bytes) -> Iterator[ClientConnecti
             )
 
 
-def _parse_json_connections(value: dict[str, Any]) -> Iterator[ClientConnection]:
+def _parse_json_connections(answer_json: dict[str, Any]) -> Iterator[ClientConnection]:
     for key in ("connections", "secure_connections"):
-        for connection in map(to_dict, to_list(value.get(key))):
+        for connection in map(dict_or_empty, list_or_empty(answer_json.get(key))):
             session = connection.get("session_id")
             if is_integer(session) and session:
                 yield ClientConnection(
@@ -173,17 +179,17 @@ def _parse_json_connections(value: dict[str, Any]) -> Iterator[ClientConnection]
 def parse_json_object(answer: CommandAnswer) -> dict[str, Any]:
     """Return the JSON object from AdminServer; empty for anything else."""
     try:
-        return to_dict(orjson.loads(answer.body))
+        return dict_or_empty(orjson.loads(answer.body))
     except orjson.JSONDecodeError:
         return {}
 
 
-def to_dict(value: object) -> dict[str, Any]:
+def dict_or_empty(value: object) -> dict[str, Any]:
     """Return the value if it's a JSON object, else an empty dict."""
     return value if isinstance(value, dict) else {}
 
 
-def to_list(value: object) -> list[Any]:
+def list_or_empty(value: object) -> list[Any]:
     """Return the value if it's a JSON array, else an empty list."""
     return value if isinstance(value, list) else []
 
@@ -212,7 +218,7 @@ def _parse_number(value: object) -> int | None:
 def _parse_timestamp(value: object) -> int | None:
     """Parse a time (UTC ms); None if it's invalid or after the year 9999."""
     number = _parse_number(value)
-    return number if number is not None and 0 < number < MAX_MOMENT_MS else None
+    return number if number is not None and 0 < number < MAX_TIMESTAMP_MS else None
 
 
 def is_integer(value: object) -> TypeGuard[int]:

@@ -36,7 +36,7 @@ from zkdash.zookeeper.admin import (
     to_command_error,
     to_command_failure,
 )
-from zkdash.zookeeper.admin.four_letter import ask_quickly
+from zkdash.zookeeper.admin.four_letter import ask_over_raw_socket
 
 COMMAND_TIMEOUT_S = 2.0
 """The timeout of a command, including both transports."""
@@ -44,7 +44,7 @@ ADMIN_SHARE_S = 1.2
 """AdminServer's share of that timeout if the command can also be sent as a four-letter word."""
 CACHE_TTL_S = 60.0
 """How long addresses and TLS contexts are cached. Renewed certificates are used after that."""
-MAX_BYTES = 16 * 1024 * 1024
+MAX_ANSWER_BYTES = 16 * 1024 * 1024
 """The limit for AdminServer's answers, because parsed JSON takes many times its size in memory. If an answer is larger,
 the command is sent as a four-letter word instead, if it has one.
 """
@@ -83,10 +83,10 @@ async def _ask_admin_server(target: CommandTarget, command: Command) -> bytes:
     try:
         async with asyncio.timeout(ADMIN_SHARE_S if command.word else COMMAND_TIMEOUT_S):
             if target.guessed and target.tls is None:  # AdminServer doesn't report the TLS port
-                port = await client.admin_port(target)
+                port = await client.fetch_client_port_from_admin(target)
                 if port != target.port:
                     raise make_foreign_admin_error(target, port)
-            body, _ = await client.ask_admin(target, command, MAX_BYTES)
+            body, _ = await client.fetch_admin_body_and_json(target, command, MAX_ANSWER_BYTES)
             return body
     except TimeoutError:
         raise CommandError(
@@ -116,26 +116,28 @@ class ProbeClient:
         self._session: aiohttp.ClientSession | None = None
         self._cache = TimedCache[Any]()
 
-    def word(self, target: CommandTarget, command: Command) -> asyncio.Future[bytes]:
+    def send_four_letter_word(self, target: CommandTarget, command: Command) -> asyncio.Future[bytes]:
         """Send a four-letter word. Return a future with the answer, which may be invalid, or a CommandError.
 
         There is no timeout: cancel the future if it takes too long.
         """
         _refuse_expensive_command(command)
         if target.tls is None:
-            return ask_quickly(target.ip, target.port, command.word.encode())
-        return asyncio.ensure_future(self._word_by_tls(target, target.tls, command))
+            return ask_over_raw_socket(target.ip, target.port, command.word.encode())
+        return asyncio.ensure_future(self._send_word_over_tls(target, target.tls, command))
 
-    async def _word_by_tls(self, target: CommandTarget, tls: Callable[[], ssl.SSLContext], command: Command) -> bytes:
+    async def _send_word_over_tls(
+        self, target: CommandTarget, tls: Callable[[], ssl.SSLContext], command: Command
+    ) -> bytes:
         try:
             context = await self._get_tls_context(tls)
         except (OSError, ValueError) as error:
             raise CommandError(FailureReason.UNREACHABLE, f"TLS failed: {error}") from None
         return await four_letter.ask(
-            target.ip, target.port, command.word, tls=lambda: context, host=target.host, limit=MAX_BYTES
+            target.ip, target.port, command.word, tls=lambda: context, host=target.host, limit=MAX_ANSWER_BYTES
         )
 
-    async def certificate_expiry(self, target: CommandTarget) -> int | None:
+    async def fetch_certificate_expiry(self, target: CommandTarget) -> int | None:
         """Return the time (UTC ms) when the TLS certificate of the server's client port expires.
 
         Returns None without TLS, or if zkdash doesn't verify the certificate. Raises CommandError; there is no timeout.
@@ -151,24 +153,24 @@ class ProbeClient:
         writer.transport.abort()
         return int(ssl.cert_time_to_seconds(certificate["notAfter"])) * 1000 if certificate else None
 
-    async def admin(self, target: CommandTarget, command: Command) -> dict[str, Any]:
+    async def ask_admin_server(self, target: CommandTarget, command: Command) -> dict[str, Any]:
         """Send a command to the AdminServer and return its answer. Raises CommandError; there is no timeout."""
         _refuse_expensive_command(command)
-        _, value = await self.ask_admin(target, command)
+        _, value = await self.fetch_admin_body_and_json(target, command)
         return value
 
-    async def admin_port(self, target: CommandTarget) -> int | None:
+    async def fetch_client_port_from_admin(self, target: CommandTarget) -> int | None:
         """Return the client port of the server that an AdminServer belongs to, as several servers may share an address.
 
         Raises CommandError; there is no timeout.
         """
-        port = (await self.admin(target, Command.CONF)).get("client_port")
+        port = (await self.ask_admin_server(target, Command.CONF)).get("client_port")
         return port if isinstance(port, int) else None
 
-    async def ask_admin(
-        self, target: CommandTarget, command: Command, limit: int = MAX_BYTES
+    async def fetch_admin_body_and_json(
+        self, target: CommandTarget, command: Command, max_bytes: int = MAX_ANSWER_BYTES
     ) -> tuple[bytes, dict[str, Any]]:
-        """Like `admin`, but return both the raw and the parsed answer."""
+        """Like `ask_admin_server`, but return both the raw and the parsed answer."""
         if self._session is None:
             self._session = aiohttp.ClientSession(
                 connector=aiohttp.TCPConnector(
@@ -185,11 +187,14 @@ class ProbeClient:
                 host, port = url.host or "", url.port or 80
                 ip = (await self._cache.get(host, lambda: resolve(host, port, CONNECT_S), CACHE_TTL_S))[0].ip
             tls = await self._get_tls_context(target.tls) if target.tls is not None and url.scheme == "https" else True
-            return await _fetch_admin_answer(self._session, url, ip, command.admin_name, limit, tls)
+            return await _fetch_admin_answer(self._session, url, ip, command.admin_name, max_bytes, tls)
 
-    async def _get_tls_context(self, tls: Callable[[], ssl.SSLContext]) -> ssl.SSLContext:
-        # All servers of a cluster share one `tls`.
-        return cast(ssl.SSLContext, await self._cache.get(tls, lambda: asyncio.to_thread(tls), CACHE_TTL_S))
+    async def _get_tls_context(self, create_context: Callable[[], ssl.SSLContext]) -> ssl.SSLContext:
+        # All servers of a cluster share one `create_context`.
+        return cast(
+            ssl.SSLContext,
+            await self._cache.get(create_context, lambda: asyncio.to_thread(create_context), CACHE_TTL_S),
+        )
 
     async def close(self) -> None:
         """Close the connections, first the one that warns if it stays open because the caller's time is up."""
@@ -226,19 +231,23 @@ def _convert_network_errors(admin_url: str) -> Iterator[None]:
 
 
 async def _fetch_admin_answer(
-    session: aiohttp.ClientSession, url: URL, ip: str, name: str, limit: int, tls: ssl.SSLContext | bool
+    session: aiohttp.ClientSession, url: URL, ip: str, command_name: str, max_bytes: int, tls: ssl.SSLContext | bool
 ) -> tuple[bytes, dict[str, Any]]:
     """Send an HTTP request to an AdminServer. Return both the raw and the parsed answer."""
     host = f"[{url.host}]" if ":" in (url.host or "") else url.host
     headers = {"Host": f"{host}:{url.port}", "Accept": "application/json", "Accept-Encoding": "identity"}
-    sni = url.host if url.scheme == "https" else None
+    server_hostname = url.host if url.scheme == "https" else None
     async with session.get(
-        (url / name).with_host(ip), headers=headers, allow_redirects=False, server_hostname=sni, ssl=tls
+        (url / command_name).with_host(ip),
+        headers=headers,
+        allow_redirects=False,
+        server_hostname=server_hostname,
+        ssl=tls,
     ) as reply:
         try:
-            body = await read_body(reply, limit)
+            body = await read_body(reply, max_bytes)
         except BodyTooLarge:
-            raise make_too_large_error(limit) from None
+            raise make_too_large_error(max_bytes) from None
 
     if len(body) > MAX_PARSED_ON_LOOP_BYTES:
         return await asyncio.to_thread(_parse_admin_answer, url, reply.status, body)

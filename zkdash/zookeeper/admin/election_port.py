@@ -22,7 +22,7 @@ ALERT_TIMEOUT_S = 0.3
 _IMPOSSIBLE_RECORD_HEADER = b"\x16\x03\x01\xff\xff"
 _HANDSHAKE, _ALERT, _CERTIFICATE = 22, 21, 11
 """Types of records, and of messages in a handshake (RFC 5246)."""
-_TIMES = re2.compile(rb"\x17\x0d(\d{12})Z|\x18\x0f(\d{14})Z")
+_CERTIFICATE_TIMES = re2.compile(rb"\x17\x0d(\d{12})Z|\x18\x0f(\d{14})Z")
 """UTCTime and GeneralizedTime in DER. The second time in a certificate is its expiry."""
 
 
@@ -44,7 +44,10 @@ async def fetch_certificate_expiry(ip: str, port: int) -> int | None:
     except (OSError, TimeoutError) as error:
         raise NoAnswer from error
 
-    times = [b"20" + short if short else long for short, long in _TIMES.findall(certificate)]
+    times = [
+        b"20" + two_digit_year if two_digit_year else four_digit_year
+        for two_digit_year, four_digit_year in _CERTIFICATE_TIMES.findall(certificate)
+    ]
     try:
         return calendar.timegm(time.strptime(times[1].decode(), "%Y%m%d%H%M%S")) * 1000
     except (IndexError, ValueError) as error:

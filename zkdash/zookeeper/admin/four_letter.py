@@ -1,6 +1,7 @@
 """Send commands as four-letter words to the client port.
 
-`ask_quickly` uses a socket and two callbacks, because asyncio's streams take three times as long as their system calls.
+`ask_over_raw_socket` uses a socket and two callbacks, because asyncio's streams take three times as long as their
+system calls.
 """
 
 from __future__ import annotations
@@ -22,11 +23,11 @@ from zkdash.zookeeper.admin import (
 )
 from zkdash.zookeeper.handshake import describe_tls_error
 
-MAX_BYTES = 32 * 1024 * 1024
+MAX_ANSWER_BYTES = 32 * 1024 * 1024
 CHUNK_BYTES = 256 * 1024
-NOT_ALLOWED = b"is not executed because it is not in the whitelist"
-NOT_SERVING = b"instance is not currently serving requests"
-MARKS = {
+NOT_ALLOWED_TEXT = b"is not executed because it is not in the whitelist"
+NOT_SERVING_TEXT = b"instance is not currently serving requests"
+EXPECTED_TEXT_BY_WORD = {
     "conf": b"clientPort",
     "cons": b"recved=",
     "dump": b"Sessions with Ephemerals",
@@ -34,14 +35,14 @@ MARKS = {
     "srvr": b"eeper version: ",
 }
 """Text that valid answers contain, both from ZooKeeper and from ClickHouse Keeper."""
-MAX_QUICK_BYTES = 1024 * 1024
+MAX_PROBE_ANSWER_BYTES = 1024 * 1024
 MAX_MNTR_BYTES = 16 * 1024 * 1024
 """`mntr` has several lines for each child of the root that has ever existed since the server started."""
 _CHUNK_BYTES = 64 * 1024
 
 
 async def ask(
-    ip: str, port: int, word: str, *, tls: Callable[[], ssl.SSLContext] | None, host: str, limit: int = MAX_BYTES
+    ip: str, port: int, word: str, *, tls: Callable[[], ssl.SSLContext] | None, host: str, limit: int = MAX_ANSWER_BYTES
 ) -> bytes:
     """Send a four-letter word and return the raw answer. Raises CommandError. There is no timeout."""
     try:
@@ -76,9 +77,9 @@ async def _read_to_end(reader: asyncio.StreamReader, limit: int) -> bytes:
 def validate_answer(word: str, body: bytes) -> bytes:
     """Return the answer if it's valid. Raises CommandError."""
     head = body[:200]
-    if NOT_ALLOWED in head:
+    if NOT_ALLOWED_TEXT in head:
         raise CommandError(FailureReason.NOT_ALLOWED, "not allowed as a four-letter word")
-    if NOT_SERVING in head:
+    if NOT_SERVING_TEXT in head:
         raise CommandError(FailureReason.NOT_SERVING, "it is not serving now")
     if not body:
         raise make_hung_up_error()
@@ -88,14 +89,14 @@ def validate_answer(word: str, body: bytes) -> bytes:
 
 
 def _looks_like_answer_to(word: str, body: bytes) -> bool:
-    if word in MARKS:
-        return MARKS[word] in body
+    if word in EXPECTED_TEXT_BY_WORD:
+        return EXPECTED_TEXT_BY_WORD[word] in body
     if word == "wchp":
         return not body.strip() or body.startswith(b"/")  # no watches, or a watched path
     return True
 
 
-class QuickAnswer(asyncio.Future[bytes]):
+class RawSocketAnswer(asyncio.Future[bytes]):
     """The future answer to a four-letter word. `connected` is true once the host has accepted the connection."""
 
     connected = False
@@ -103,7 +104,7 @@ class QuickAnswer(asyncio.Future[bytes]):
     """When the answer was complete (time.monotonic()), which may be long before anybody looks at it."""
 
 
-def ask_quickly(ip: str, port: int, word: bytes) -> QuickAnswer:
+def ask_over_raw_socket(ip: str, port: int, word: bytes) -> RawSocketAnswer:
     """Send a four-letter word. Return a future with the raw answer or a CommandError.
 
     There is no timeout. Cancelling the future closes the socket.
@@ -112,14 +113,14 @@ def ask_quickly(ip: str, port: int, word: bytes) -> QuickAnswer:
 
 
 class _Exchange:
-    __slots__ = ("_chunks", "_fd", "_loop", "_size", "_socket", "_word", "future")
+    __slots__ = ("_chunks", "_fd", "_loop", "_received_bytes", "_socket", "_word", "future")
 
     def __init__(self, loop: asyncio.AbstractEventLoop, ip: str, port: int, word: bytes) -> None:
-        self.future = QuickAnswer(loop=loop)
+        self.future = RawSocketAnswer(loop=loop)
         self._loop = loop
         self._word = word
         self._chunks: list[bytes] = []
-        self._size = 0
+        self._received_bytes = 0
         try:
             self._socket = socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET, socket.SOCK_STREAM)
         except OSError as error:
@@ -129,22 +130,22 @@ class _Exchange:
         self.future.add_done_callback(self._close)
         try:
             self._socket.setblocking(False)
-            code = self._socket.connect_ex((ip, port))
+            error_code = self._socket.connect_ex((ip, port))
         except (OSError, ValueError, OverflowError) as error:
             self._fail(to_command_error(error if isinstance(error, OSError) else OSError(str(error))))
             return
-        if code == 0:
+        if error_code == 0:
             self._send()
-        elif code == errno.EINPROGRESS:
-            loop.add_writer(self._fd, self._connected)
+        elif error_code == errno.EINPROGRESS:
+            loop.add_writer(self._fd, self._on_connect_finished)
         else:
-            self._fail(to_command_error(OSError(code, os.strerror(code))))
+            self._fail(to_command_error(OSError(error_code, os.strerror(error_code))))
 
-    def _connected(self) -> None:
+    def _on_connect_finished(self) -> None:
         self._loop.remove_writer(self._fd)
-        code = self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-        if code:
-            self._fail(to_command_error(OSError(code, os.strerror(code))))
+        error_code = self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        if error_code:
+            self._fail(to_command_error(OSError(error_code, os.strerror(error_code))))
         else:
             self._send()
 
@@ -161,9 +162,9 @@ class _Exchange:
         try:
             while chunk := self._socket.recv(_CHUNK_BYTES):
                 self._chunks.append(chunk)
-                self._size += len(chunk)
-                limit = MAX_MNTR_BYTES if self._word == b"mntr" else MAX_QUICK_BYTES
-                if self._size > limit:
+                self._received_bytes += len(chunk)
+                limit = MAX_MNTR_BYTES if self._word == b"mntr" else MAX_PROBE_ANSWER_BYTES
+                if self._received_bytes > limit:
                     self._fail(make_too_large_error(limit))
                     return
                 if len(chunk) == _CHUNK_BYTES:

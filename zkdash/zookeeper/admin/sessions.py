@@ -17,16 +17,16 @@ from zkdash.zookeeper.admin import CommandAnswer, Transport
 from zkdash.zookeeper.admin.answers import (
     MAX_ADDRESS_CHARS,
     MAX_LINE_BYTES,
-    MAX_MOMENT_MS,
+    MAX_TIMESTAMP_MS,
     ClientConnection,
+    dict_or_empty,
     is_integer,
+    list_or_empty,
     parse_connections,
     parse_integer,
     parse_json_object,
     remove_host_name,
     remove_interest_flags,
-    to_dict,
-    to_list,
 )
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
@@ -37,10 +37,10 @@ MAX_SESSIONS = 500_000
 MAX_TIMEOUT_MS = (1 << 31) - 1
 _MAX_ID_LINE_BYTES = len(b"\t0x0123456789abcdef\n")
 _MAX_COUNTER_BYTES = 40
-_USUAL_FIELDS = ["queued", "recved", "sent", "sid", "lop", "est", "to", "lcxid", "lzxid", "lresp", "llat"]
+_STANDARD_CONS_FIELDS = ["queued", "recved", "sent", "sid", "lop", "est", "to", "lcxid", "lzxid", "lresp", "llat"]
 """The first fields of a line of ZooKeeper's `cons`, in their order."""
 _MAX_OPERATION_CHARS = 4
-_MAX_DIGITS = len(str(MAX_MOMENT_MS))
+_MAX_DIGITS = len(str(MAX_TIMESTAMP_MS))
 _END_OF_SESSIONS = b"ephemeral nodes dump:\n"
 
 
@@ -74,19 +74,21 @@ def _parse_connection_line(line: bytes) -> ConnectedSession | None:
     if len(line) > MAX_LINE_BYTES or not line.endswith(b"\n"):
         return None
 
-    start, _, counters = line.partition(b"recved=")
+    client, _, fields = line.partition(b"recved=")
     try:
-        received, _, session, _, _, timeout = counters.split(b",", 6)[:6]
-        session_id = int(session.removeprefix(b"sid="), 16)
-        timeout_ms = int(timeout.removeprefix(b"to=").removesuffix(b")\n"))
-        packets = int(received)
+        received_text, _, session_field, _, _, timeout_field = fields.split(b",", 6)[:6]
+        session_id = int(session_field.removeprefix(b"sid="), 16)
+        timeout_ms = int(timeout_field.removeprefix(b"to=").removesuffix(b")\n"))
+        packets_received = int(received_text)
     except ValueError:
         return None
     if not 0 < session_id <= UNSIGNED_64 or not 0 <= timeout_ms <= MAX_TIMEOUT_MS:
         return None
 
-    address = start.rpartition(b":")[0].rpartition(b"/")[2].strip(b" []")
-    return ConnectedSession(session_id, address[:MAX_ADDRESS_CHARS].decode("ascii", "replace"), packets, timeout_ms)
+    address = client.rpartition(b":")[0].rpartition(b"/")[2].strip(b" []")
+    return ConnectedSession(
+        session_id, address[:MAX_ADDRESS_CHARS].decode("ascii", "replace"), packets_received, timeout_ms
+    )
 
 
 def parse_listed_connections(answer: CommandAnswer) -> list[ClientConnection]:
@@ -94,29 +96,29 @@ def parse_listed_connections(answer: CommandAnswer) -> list[ClientConnection]:
     if answer.way is Transport.ADMIN:
         return list(parse_connections(answer))
 
-    listed = []
-    other_lines = []
+    connections = []
+    nonstandard_lines = []
     for line in io.BytesIO(answer.body):
         try:
-            listed.append(_parse_usual_line(line))
+            connections.append(_parse_standard_cons_line(line))
         except ValueError:
-            other_lines.append(line)
-    listed += parse_connections(replace(answer, body=b"".join(other_lines)))
-    return listed
+            nonstandard_lines.append(line)
+    connections += parse_connections(replace(answer, body=b"".join(nonstandard_lines)))
+    return connections
 
 
-def _parse_usual_line(line: bytes) -> ClientConnection:
+def _parse_standard_cons_line(line: bytes) -> ClientConnection:
     """Parse a line of `cons` by the positions of its fields. Raises ValueError if it has others, or odd values."""
-    client, _, rest = line[:MAX_LINE_BYTES].decode("ascii").partition("(")
-    parts = rest.replace("=", ",").split(",", 2 * len(_USUAL_FIELDS))
-    if parts[:-1:2] != _USUAL_FIELDS:
+    client, _, fields_text = line[:MAX_LINE_BYTES].decode("ascii").partition("(")
+    names_and_values = fields_text.replace("=", ",").split(",", 2 * len(_STANDARD_CONS_FIELDS))
+    if names_and_values[:-1:2] != _STANDARD_CONS_FIELDS:
         raise ValueError("other fields")
 
-    queued, received, sent, session, operation, since, timeout, _, _, _, latency = parts[1::2]
+    queued, received, sent, session, operation, connected_at, timeout, _, _, _, latency = names_and_values[1::2]
     connection = ClientConnection(
         session=int(session, 16),
         client=remove_host_name(remove_interest_flags(client.strip())),
-        since=int(since),
+        since=int(connected_at),
         session_timeout_ms=int(timeout),
         last_operation="" if operation == "NA" else operation,
         queued=int(queued),
@@ -125,7 +127,7 @@ def _parse_usual_line(line: bytes) -> ClientConnection:
         last_latency_ms=int(latency),
     )
 
-    numbers = (queued, received, sent, since, timeout, latency)
+    numbers = (queued, received, sent, connected_at, timeout, latency)
     if not "".join(numbers).isdigit() or max(map(len, numbers)) >= _MAX_DIGITS or not connection.since:
         raise ValueError("a number is out of range")
     if not 0 < connection.session <= UNSIGNED_64 or len(operation) > _MAX_OPERATION_CHARS:
@@ -136,9 +138,12 @@ def _parse_usual_line(line: bytes) -> ClientConnection:
 def parse_received_counts(answer: CommandAnswer) -> Iterator[tuple[str, int]]:
     """Parse an answer to `cons`. Yield each connection's `client` and its number of packets."""
     if answer.way is Transport.ADMIN:
-        value = parse_json_object(answer)
-        for connection in (*to_list(value.get("connections")), *to_list(value.get("secure_connections"))):
-            received = to_dict(connection).get("packets_received")
+        answer_json = parse_json_object(answer)
+        for connection in (
+            *list_or_empty(answer_json.get("connections")),
+            *list_or_empty(answer_json.get("secure_connections")),
+        ):
+            received = dict_or_empty(connection).get("packets_received")
             if is_integer(received):
                 yield remove_host_name(str(connection.get("remote_socket_address", ""))), received
         return
@@ -171,7 +176,7 @@ def parse_expiry_times(answer: CommandAnswer) -> dict[int, int]:
 
 def _parse_expiry_json(answer: CommandAnswer) -> dict[int, int]:
     expiry_times: dict[int, int] = {}
-    for key, session_ids in to_dict(parse_json_object(answer).get("expiry_time_to_session_ids")).items():
+    for key, session_ids in dict_or_empty(parse_json_object(answer).get("expiry_time_to_session_ids")).items():
         expires_at = parse_integer(key)
         if expires_at is None or not isinstance(session_ids, list) or not all(map(is_integer, session_ids)):
             raise ValueError("not a time with its sessions")
@@ -201,8 +206,8 @@ def _parse_expiry_text(body: bytes) -> dict[int, int]:
 
 def _parse_time_of_day(heading: bytes) -> int | None:
     """Return the time of day (ms) in a heading of sessions; None for other lines. Raises ValueError."""
-    _, mark, date = heading[:MAX_LINE_BYTES].partition(b" expire at ")
-    if not mark:
+    _, separator, date = heading[:MAX_LINE_BYTES].partition(b" expire at ")
+    if not separator:
         return None
 
     _weekday, _month, _day, time_of_day, _ = date.split(maxsplit=4)
@@ -214,12 +219,12 @@ def _parse_time_of_day(heading: bytes) -> int | None:
 
 def parse_expired_count(answer: CommandAnswer) -> int | None:
     """Parse an answer to `mntr`, which may have megabytes, for the counter EXPIRED alone; None if it's missing."""
-    name = f'"{EXPIRED}"' if answer.way is Transport.ADMIN else f"\nzk_{EXPIRED}\t"
-    start = answer.body.find(name.encode())
+    label = f'"{EXPIRED}"' if answer.way is Transport.ADMIN else f"\nzk_{EXPIRED}\t"
+    start = answer.body.find(label.encode())
     if start < 0:
         return None
 
-    start += len(name)
-    text = answer.body[start : start + _MAX_COUNTER_BYTES].decode("ascii", "replace").lstrip(" :")
-    number = text.partition("\n")[0].partition(",")[0].rstrip(" \r}")
+    start += len(label)
+    text_after_label = answer.body[start : start + _MAX_COUNTER_BYTES].decode("ascii", "replace").lstrip(" :")
+    number = text_after_label.partition("\n")[0].partition(",")[0].rstrip(" \r}")
     return parse_integer(number.removesuffix(".0"))  # the metrics provider for Prometheus writes fractions

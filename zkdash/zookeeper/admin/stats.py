@@ -22,7 +22,7 @@ from zkdash.zookeeper.protocol import UNSIGNED_64
 
 MAX_METRICS = 2000
 """The maximum number of metrics per server. Real servers have about 430, plus a few for each follower."""
-MAX_NAME = 100
+MAX_METRIC_NAME_CHARS = 100
 _MAX_LINE_CHARS = 200
 # ZooKeeper has such metrics for each child of the root that has existed since the server started.
 _PER_NAMESPACE = "_per_namespace"
@@ -63,7 +63,7 @@ class ServerStats:
     paths: Mapping[str, PathLoad] = field(default_factory=dict, repr=False)
 
 
-STATES = frozenset({"leader", "follower", "observer", "standalone", "read-only"})
+SERVING_STATES = frozenset({"leader", "follower", "observer", "standalone", "read-only"})
 
 
 def parse_srvr(answer: bytes) -> ServerStats | None:
@@ -71,25 +71,26 @@ def parse_srvr(answer: bytes) -> ServerStats | None:
     title, _, version = answer[:_MAX_LINE_CHARS].partition(b"\n")[0].decode("utf-8", "replace").partition(": ")
     if title not in ("Zookeeper version", "ClickHouse Keeper version"):
         return None
-    lines: dict[str, str] = {}
+    value_by_label: dict[str, str] = {}
     for line in answer.decode("utf-8", "replace").split("\n", 16)[:16]:
         key, _, value = line.partition(": ")
-        lines[key.strip()] = value
-    state = lines.get("Mode", "").strip()
-    if state not in STATES:
+        value_by_label[key.strip()] = value
+    state = value_by_label.get("Mode", "").strip()
+    if state not in SERVING_STATES:
         return None
-    metrics = {
-        name: number
-        for key, name in _METRIC_BY_SRVR_LABEL
-        if (number := _parse_decimal(lines.get(key, ""))) is not None
-    }
-    latencies = lines.get("Latency min/avg/max", "").split("/")
+
+    metrics = {}
+    for label, name in _METRIC_BY_SRVR_LABEL:
+        if (number := _parse_decimal(value_by_label.get(label, ""))) is not None:
+            metrics[name] = number
+
+    latencies = value_by_label.get("Latency min/avg/max", "").split("/")
     if len(latencies) == 3:
         for name, text in zip(("min_latency", "avg_latency", "max_latency"), latencies, strict=True):
             if (number := _parse_decimal(text)) is not None:
                 metrics[name] = number
 
-    return ServerStats(state, parse_version(version), zxid=_parse_zxid(lines.get("Zxid", "")), metrics=metrics)
+    return ServerStats(state, parse_version(version), zxid=_parse_zxid(value_by_label.get("Zxid", "")), metrics=metrics)
 
 
 _METRIC_BY_SRVR_LABEL = (
@@ -103,24 +104,24 @@ _METRIC_BY_SRVR_LABEL = (
 
 def parse_mntr(answer: bytes) -> ServerStats | None:
     """Parse an answer to `mntr`, lines "zk_NAME<tab>VALUE"; None if it's invalid."""
-    texts: dict[str, str] = {}
+    text_values: dict[str, str] = {}
     metrics: dict[str, float] = {}
     path_metrics = dict[str, str]()
     for line in answer.decode("utf-8", "replace").split("\n"):
         if _PER_NAMESPACE in line:
             if line.startswith(_USED_PATH_METRIC_PREFIXES):
                 key, _, text = line.rpartition("\t")
-                path_metrics[key[3:]] = text
+                path_metrics[key.removeprefix("zk_")] = text
             continue
         entry = _parse_mntr_line(line) if len(line) <= _MAX_LINE_CHARS else None
         if entry is None:
             continue
         name, value = entry
         if isinstance(value, str):
-            texts[name] = value
+            text_values[name] = value
         elif len(metrics) < MAX_METRICS:
             metrics[name] = value
-    return _build_stats(texts, metrics, path_metrics)
+    return _build_stats(text_values, metrics, path_metrics)
 
 
 @functools.lru_cache(maxsize=8 * MAX_METRICS)
@@ -129,11 +130,11 @@ def _parse_mntr_line(line: str) -> tuple[str, float | str] | None:
     key, tab, value = line.partition("\t")
     if not tab or not key.startswith("zk_"):
         return None
-    name = key[3:]
+    name = key.removeprefix("zk_")
     if name in ("version", "server_state"):
         return name, value
     number = _parse_decimal(value)
-    metric_name = _normalize_metric_name(name) if len(name) <= MAX_NAME else ""
+    metric_name = _normalize_metric_name(name) if len(name) <= MAX_METRIC_NAME_CHARS else ""
     return (metric_name, number) if metric_name and number is not None else None
 
 
@@ -156,15 +157,15 @@ def parse_server_stats(answer: Mapping[str, Any]) -> ServerStats | None:
     )
     metrics |= _select_numeric_metrics([("znode_count", answer.get("node_count"))])
     state = "read-only" if answer.get("read_only") is True else stats.get("server_state")
-    if not isinstance(state, str) or state not in STATES:
+    if not isinstance(state, str) or state not in SERVING_STATES:
         return None
     zxid = stats.get("last_processed_zxid")
     return ServerStats(
-        state,
-        parse_version(answer.get("version")),
-        zxid & UNSIGNED_64 if is_integer(zxid) else None,
-        _get_uptime_ms(metrics),
-        metrics,
+        state=state,
+        version=parse_version(answer.get("version")),
+        zxid=zxid & UNSIGNED_64 if is_integer(zxid) else None,
+        uptime_ms=_get_uptime_ms(metrics),
+        metrics=metrics,
     )
 
 
@@ -190,12 +191,12 @@ def find_zookeeper_version(answer: str) -> tuple[int, int, int] | None:
 
 
 def _build_stats(
-    texts: Mapping[str, Any], metrics: dict[str, float], path_metrics: Mapping[str, object]
+    text_values: Mapping[str, Any], metrics: dict[str, float], path_metrics: Mapping[str, object]
 ) -> ServerStats | None:
-    state = texts.get("server_state")
-    if not isinstance(state, str) or state.strip() not in STATES:
+    state = text_values.get("server_state")
+    if not isinstance(state, str) or state.strip() not in SERVING_STATES:
         return None
-    version = parse_version(texts.get("version"))
+    version = parse_version(text_values.get("version"))
     return ServerStats(
         state.strip(),
         version,
@@ -252,7 +253,11 @@ def _select_numeric_metrics(items: Iterable[tuple[str, Any]]) -> dict[str, float
         if (kind is int or kind is float) and value >= 0:
             if len(numbers) >= MAX_METRICS:
                 break
-            if len(name) <= MAX_NAME and _PER_NAMESPACE not in name and (metric_name := _normalize_metric_name(name)):
+            if (
+                len(name) <= MAX_METRIC_NAME_CHARS
+                and _PER_NAMESPACE not in name
+                and (metric_name := _normalize_metric_name(name))
+            ):
                 numbers[metric_name] = float(value)
     return numbers
 
@@ -265,7 +270,7 @@ def _normalize_metric_name(name: str) -> str:
     """
     if name in _HEAP_METRIC_NAMES:
         return _HEAP_METRIC_NAMES[name]
-    return name if len(name) <= MAX_NAME and _NAME_CHARACTERS.issuperset(name) else ""
+    return name if len(name) <= MAX_METRIC_NAME_CHARS and _NAME_CHARACTERS.issuperset(name) else ""
 
 
 def _parse_decimal(text: str) -> float | None:

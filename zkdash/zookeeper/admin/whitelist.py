@@ -8,19 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-WHITELIST = "4lw.commands.whitelist"
+WHITELIST_SETTING = "4lw.commands.whitelist"
 REGULAR_WORDS = ("srvr", "mntr", "conf", "cons", "dump")
 """The words that zkdash sends by itself. `wchp` can stall a server, so it's only advised to people who ask for it."""
 
 
-def advise_on_whitelist(refused: Iterable[str] = (), allowed: Collection[str] = ()) -> str:
+def advise_on_whitelist(refused_words: Iterable[str] = (), allowed: Collection[str] = ()) -> str:
     """Return which words to add: "add conf,cons,dump to the words in 4lw.commands.whitelist".
 
     A change needs a restart of each server, so this names all regular words at once, unless they're `allowed`. If
     none is known to be allowed, some may be there already.
     """
-    regular = [word for word in REGULAR_WORDS if word not in allowed]
-    words = ",".join(dict.fromkeys([*regular, *refused]))
+    missing_regular_words = [word for word in REGULAR_WORDS if word not in allowed]
+    words = ",".join(dict.fromkeys([*missing_regular_words, *refused_words]))
     if not allowed:
-        return f"add whichever of {words} are missing to the words in {WHITELIST}"
-    return f"add {words} to the words in {WHITELIST}"
+        return f"add whichever of {words} are missing to the words in {WHITELIST_SETTING}"
+    return f"add {words} to the words in {WHITELIST_SETTING}"

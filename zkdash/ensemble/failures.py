@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from zkdash.common.words import listed
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, shorten_server_names
@@ -15,35 +16,72 @@ STATUS_COMMAND = """ssh -- {host} "systemctl status '*keeper*'\""""
 NUMBER_WORDS = ("None", "One", "Two", "Three", "Four")
 
 
-def describe_failed_servers(verdict: Verdict, short: Mapping[str, str]) -> Iterator[str]:
+class _FailedGroup(NamedTuple):
+    """Servers that have failed in the same way, and what to say about one of them or about several."""
+
+    names: Sequence[str]
+    singular: str
+    plural: str
+
+
+def _list_failed_groups(verdict: Verdict) -> list[_FailedGroup]:
+    groups = (
+        _FailedGroup(verdict.down, "refuses connections", "refuse connections"),
+        _FailedGroup(verdict.silent, "doesn't answer", "don't answer"),
+        _FailedGroup(verdict.closing, "closes connections", "close connections"),
+        _FailedGroup(verdict.looking, "isn't serving" if verdict.servers == 1 else "has no leader", "have no leader"),
+        _FailedGroup(verdict.out_of_quorum, "is out of the quorum", "are out of the quorum"),
+    )
+    return [group for group in groups if group.names]
+
+
+def describe_failed_servers(verdict: Verdict, short_names: Mapping[str, str]) -> Iterator[str]:
     """Yield what is wrong with the servers of each kind: "zk1 and zk2 refuse connections"."""
-    for names, singular, plural in (
-        (verdict.down, "refuses connections", "refuse connections"),
-        (verdict.silent, "doesn't answer", "don't answer"),
-        (verdict.closing, "closes connections", "close connections"),
-        (verdict.looking, "isn't serving" if verdict.servers == 1 else "has no leader", "have no leader"),
-        (verdict.out_of_quorum, "is out of the quorum", "are out of the quorum"),
-    ):
-        if names:
-            yield f"{listed(short.get(name, name) for name in names)} {singular if len(names) == 1 else plural}"
+    for group in _list_failed_groups(verdict):
+        subject = listed(short_names.get(name, name) for name in group.names)
+        predicate = group.singular if len(group.names) == 1 else group.plural
+        yield f"{subject} {predicate}"
 
 
 def are_all_members_known(verdict: Verdict) -> bool:
     """Return whether the servers can simply be counted, because all are known to belong to this ensemble."""
-    unseen, others = verdict.unreachable or verdict.nameless, verdict.foreign or verdict.outsiders
-    return bool(verdict.voters) and not (unseen or others or verdict.diverged or verdict.balanced)
+    has_unseen_members = verdict.unreachable or verdict.nameless or verdict.balanced
+    may_have_non_members = verdict.foreign or verdict.outsiders or verdict.diverged
+    return bool(verdict.voters) and not has_unseen_members and not may_have_non_members
 
 
-def explain_lost_quorum(status: EnsembleStatus) -> tuple[str, str, str]:
-    """Return why an ensemble has no quorum, as a sentence in three parts. The second one is what is wrong."""
+class SentenceParts(NamedTuple):
+    """A sentence, split around the words that say what is wrong."""
+
+    start: str
+    problem: str
+    end: str = "."
+
+
+def explain_lost_quorum(status: EnsembleStatus) -> SentenceParts:
+    """Return why an ensemble has no quorum."""
     verdict = status.verdict
-    wrong = "; ".join(describe_failed_servers(verdict, shorten_server_names(status.servers)))
-    if verdict.servers == 1:
-        return "Its only server ", wrong.partition(" ")[2] or "doesn't serve", "."
-    number = len(verdict.looking) + len(verdict.out_of_quorum)
-    needed = f", {verdict.quorum_size} are needed" if verdict.quorum_size else ""
-    start = f"{number or 'None'} of {verdict.servers} servers {'answer' if number > 1 else 'answers'}{needed}: "
-    return start, wrong or "no server leads", "."
+    clauses = list(describe_failed_servers(verdict, shorten_server_names(status.servers)))
+    if verdict.servers != 1:
+        return SentenceParts(
+            start=f"{_compare_answers_with_quorum(verdict)}: ", problem="; ".join(clauses) or "no server leads"
+        )
+
+    failed_groups = _list_failed_groups(verdict)
+    predicate = failed_groups[0].singular if failed_groups else "doesn't serve"
+    other_clauses = clauses[1:]  # about load balancers, which don't count as servers
+    return SentenceParts(start="Its only server ", problem="; ".join([predicate, *other_clauses]))
+
+
+def _compare_answers_with_quorum(verdict: Verdict) -> str:
+    answering_count = len(verdict.looking) + len(verdict.out_of_quorum)
+    if answering_count == 0:
+        text = f"None of {verdict.servers} servers answers"
+    elif answering_count == 1:
+        text = f"1 of {verdict.servers} servers answers"
+    else:
+        text = f"{answering_count} of {verdict.servers} servers answer"
+    return f"{text}, {verdict.quorum_size} are needed" if verdict.quorum_size else text
 
 
 def describe_effect_on_clients(verdict: Verdict) -> str:
@@ -62,24 +100,24 @@ class FirstStep:
     command: str = ""
 
 
-def choose_first_step(status: EnsembleStatus, advice: str, address: tuple[str, int]) -> FirstStep:
+def choose_first_step(status: EnsembleStatus, advice: str, fallback_address: tuple[str, int]) -> FirstStep:
     """Return what to check first. If the servers' states don't tell, it's the `advice` of the incident's rule.
 
-    `address` is a configured server, for the command if no member is known to have failed.
+    `fallback_address` is a configured server, for the command if no member is known to have failed.
     """
     verdict = status.verdict
     labels = shorten_server_names(status.servers)
-    failed = verdict.down or verdict.silent or verdict.closing or verdict.looking
-    if not failed:
-        host, port = address
+    failed_servers = verdict.down or verdict.silent or verdict.closing or verdict.looking
+    if not failed_servers:
+        host, port = fallback_address
         return FirstStep(advice, command=f"nc -vz {shlex.quote(host)} {port}")
 
     addresses = {server.name: (server.host, server.port) for server in status.servers}
-    host, port = addresses.get(failed[0], address)
+    host, port = addresses.get(failed_servers[0], fallback_address)
     host = shlex.quote(host)
-    names = " or ".join(labels.get(name, name) for name in failed[:MAX_NAMED_SERVERS])
-    if len(failed) > MAX_NAMED_SERVERS:
-        names += f" or {len(failed) - MAX_NAMED_SERVERS} more"
+    names = " or ".join(labels.get(name, name) for name in failed_servers[:MAX_NAMED_SERVERS])
+    if len(failed_servers) > MAX_NAMED_SERVERS:
+        names += f" or {len(failed_servers) - MAX_NAMED_SERVERS} more"
 
     command = f"echo srvr | nc {host} {port}"
     if verdict.down:
@@ -94,7 +132,7 @@ def choose_first_step(status: EnsembleStatus, advice: str, address: tuple[str, i
         what = f"The log of {names}."
     else:
         what = f"The log of {names}, and the network between the servers."
-    return FirstStep(what, _describe_servers_needed_for_quorum(verdict, len(failed)), command)
+    return FirstStep(what, _describe_servers_needed_for_quorum(verdict, len(failed_servers)), command)
 
 
 def _describe_servers_needed_for_quorum(verdict: Verdict, failed_count: int) -> str:
@@ -126,5 +164,5 @@ def describe_quorum_loss(status: EnsembleStatus | None) -> QuorumLoss | None:
     if status is None or status.verdict.health is not Health.NO_QUORUM or not are_all_members_known(status.verdict):
         return None
     step = choose_first_step(status, "The logs of the servers.", ("", 0))
-    look_at = f"{step.what} {step.why}".rstrip()
-    return QuorumLoss("".join(explain_lost_quorum(status)), describe_effect_on_clients(status.verdict), look_at)
+    advice = f"{step.what} {step.why}".rstrip()
+    return QuorumLoss("".join(explain_lost_quorum(status)), describe_effect_on_clients(status.verdict), advice)

@@ -54,7 +54,9 @@ async def test_new_route_hears_of_a_cluster_only_while_it_is_watched(store: Stor
 
 async def test_incidents_of_removed_clusters_are_closed_before_anything_is_sent() -> None:
     steps = Mock()
-    platform = AsyncMock(rules=Mock(), services=Mock(in_active_replica=()), _close_others=steps.close_others)
+    platform = AsyncMock(
+        rules=Mock(), services=Mock(in_active_replica=()), _close_incidents_of_unwatched_clusters=steps.close_others
+    )
     platform.alerts.start_sending.side_effect = steps.start_sending
 
     await Platform.become_active(platform, was_standby=False)

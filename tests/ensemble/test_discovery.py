@@ -95,7 +95,7 @@ def test_servers_on_one_host_are_distinguished_by_id() -> None:
     assert [(server.number, server.listed, server.peer) for server in servers.servers] == [
         (None, True, MemberType.PARTICIPANT),
     ] * 3
-    numbered = found(*ports, listed=listed, numbers={ports[0]: 3, ports[1]: 2, ports[2]: 1})
+    numbered = found(*ports, listed=listed, server_ids={ports[0]: 3, ports[1]: 2, ports[2]: 1})
     assert [server.number for server in numbered.servers] == [3, 2, 1]
     fewer = found(*ports[:2], listed=listed)
     assert (len(fewer.servers), fewer.voter_count) == (2, 3)
@@ -136,7 +136,7 @@ def test_members_behind_a_headless_name_have_the_names_in_the_ensembles_list() -
         ("zk-hs", 2181),
         names={"zk-hs": HEADLESS["zk-hs"][1:]},
         listed=((listed[0][0], ""), *listed[1:]),
-        reached={"zk-1.zk-hs:2181"},
+        reached_servers={"zk-1.zk-hs:2181"},
     )
     assert sorted(names(restarting)) == [f"zk-{n}.zk-hs:2181" for n in (1, 2, 3)]
     assert restarting.lookup_errors == {"zk-1.zk-hs:2181": "host name not found"}
@@ -154,16 +154,16 @@ def test_server_configured_twice_is_one_server() -> None:
 def test_member_configured_by_another_address_is_one_server(port: int | None) -> None:
     listed = tuple((Member(f"fd00::{n}", port, n), f"fd00::{n}") for n in (1, 2, 3))
     reached = {f"[fd00::{n}]:2181" for n in (1, 2, 3)}
-    before = found(A, B, C, listed=listed, reached=reached)
+    before = found(A, B, C, listed=listed, reached_servers=reached)
     assert {target.ip for target in before.targets_to_identify} == {A[0], B[0], C[0], "fd00::1", "fd00::2", "fd00::3"}
     # Servers that were too slow to be compared are compared again.
     apart = answering(*((ip,) for n in (1, 2, 3) for ip in (f"10.0.0.{n}", f"fd00::{n}")))
     assert (
-        found(A, B, C, listed=listed, reached=reached, identities=apart).targets_to_identify
+        found(A, B, C, listed=listed, reached_servers=reached, identities=apart).targets_to_identify
         == before.targets_to_identify
     )
     same = answering(*((f"10.0.0.{n}", f"fd00::{n}") for n in (1, 2, 3)))
-    assert facts(found(A, B, C, listed=listed, reached=reached, identities=same)) == [
+    assert facts(found(A, B, C, listed=listed, reached_servers=reached, identities=same)) == [
         (f"10.0.0.{n}:2181", n, True, True) for n in (1, 2, 3)
     ]
 
@@ -216,7 +216,7 @@ def test_members_with_internal_addresses_are_counted_once() -> None:
         ("localhost", 12181),
         names={"localhost": ("127.0.0.1",)},
         listed=listed,
-        numbers={("127.0.0.1", 12181): 2},
+        server_ids={("127.0.0.1", 12181): 2},
     )
     assert facts(numbered) == [
         ("localhost:12181", 2, True, True),
@@ -244,7 +244,7 @@ def test_a_list_without_most_of_the_configured_servers_proves_nothing() -> None:
 def test_removed_members_are_not_mistaken_for_new_ones() -> None:
     """A reconfig has replaced two of three servers. The new ones haven't answered yet."""
     listed = tuple((Member(f"10.0.0.{n}", 2181, n), f"10.0.0.{n}") for n in (3, 4, 5))
-    servers = found(A, B, C, listed=listed, gone={A: 1, B: 2})
+    servers = found(A, B, C, listed=listed, gone_member_ids={A: 1, B: 2})
     assert names(servers) == ["10.0.0.3:2181", "10.0.0.4:2181", "10.0.0.5:2181"]
     assert [*servers.outsider_endpoints] == ["10.0.0.1:2181", "10.0.0.2:2181"]
 
@@ -253,7 +253,9 @@ def test_removed_members_are_not_mistaken_for_new_ones() -> None:
 def test_a_member_that_answers_at_a_new_address_has_replaced_the_old_one(answers: bool) -> None:
     """Otherwise, the old address may still be the right one from here."""
     listed = tuple((Member(f"zk{n}", None, n), f"10.0.0.{n if n < 3 else 4}") for n in (1, 2, 3))
-    servers = found(A, B, C, listed=listed, gone={C: 3}, identities=answering(*([("10.0.0.4",)] if answers else [])))
+    servers = found(
+        A, B, C, listed=listed, gone_member_ids={C: 3}, identities=answering(*([("10.0.0.4",)] if answers else []))
+    )
     assert names(servers) == ["10.0.0.1:2181", "10.0.0.2:2181", "zk3:2181" if answers else "10.0.0.3:2181"]
     assert [*servers.outsider_endpoints] == ["10.0.0.3:2181"] * answers
 
@@ -407,7 +409,7 @@ def test_two_addresses_of_one_server_are_never_two_servers(
             slow = frozenset({RELAY, DIRECT}.difference(answering)) if is_slow else frozenset[Endpoint]()
             identities = identities.merge_newer(Identities(dict.fromkeys(answering, RELAY), uncompared_endpoints=slow))
             heard |= {*answering}
-            servers = found(*configured, listed=listed, identities=identities, reached=frozenset(reached))
+            servers = found(*configured, listed=listed, identities=identities, reached_servers=frozenset(reached))
             counted = {
                 name
                 for name, targets in servers.targets.items()
@@ -417,7 +419,7 @@ def test_two_addresses_of_one_server_are_never_two_servers(
             reached |= counted
             assert len(counted) <= 1, history
         compared = identities.merge_newer(Identities({RELAY: RELAY, DIRECT: RELAY}))
-        servers = found(*configured, listed=listed, identities=compared, reached=frozenset(reached))
+        servers = found(*configured, listed=listed, identities=compared, reached_servers=frozenset(reached))
         assert (names(servers), servers.possible_duplicates) == (["10.0.0.1:2181"], frozenset()), history
 
 

@@ -34,7 +34,7 @@ class Prober:
 
 def check(prober: Prober, writes: WriteStatus) -> None:
     """Let one of the clusters finish a check."""
-    service: Any = SimpleNamespace(_by_cluster={"shop": prober})
+    service: Any = SimpleNamespace(_prober_by_cluster={"shop": prober})
     EnsembleService._on_writes_checked(service, "Cluster.writes!", ["shop"], writes)
 
 

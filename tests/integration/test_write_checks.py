@@ -257,7 +257,9 @@ async def test_writes_stay_stuck_when_a_server_hangs_up_instead_of_answering(mon
     async def find_frozen() -> str:
         return ""
 
-    session: Any = SimpleNamespace(reached=True, note_silence=lambda: None, find_frozen=find_frozen)
+    session: Any = SimpleNamespace(
+        has_reached_server=True, note_silence=lambda: None, check_for_frozen_servers=find_frozen
+    )
     asking = _ask_servers_until_answered(CheckStatus(answered=True), session, request, lambda: None, (0.02,))
     assert [status.answered async for status in asking] == [False, False]
 
@@ -276,7 +278,9 @@ async def test_silence_during_an_election_proves_nothing_once_a_request_is_answe
     async def find_frozen() -> str:
         return ""
 
-    session: Any = SimpleNamespace(reached=True, note_silence=lambda: None, find_frozen=find_frozen, silent=set())
+    session: Any = SimpleNamespace(
+        has_reached_server=True, note_silence=lambda: None, check_for_frozen_servers=find_frozen, silent_addresses=set()
+    )
     asking = _ask_servers_until_answered(CheckStatus(answered=True), session, request, lambda: None, (0.02, 0.02, 30.0))
     assert [status.answered async for status in asking] == [True]
 

@@ -538,7 +538,7 @@ async def test_addresses_of_one_name_share_the_session_timeout(monkeypatch: pyte
 
     async def connect(_: object, address: Address, attempt_s: float) -> None:
         attempts.append((address, attempt_s))
-        raise handshake.ConnectFailed("no session", silent=address in gone, answered=False)
+        raise handshake.ConnectFailed("no session", timed_out=address in gone, got_answer=False)
 
     monkeypatch.setattr(connection, "resolve", AsyncMock(return_value=pods))
     monkeypatch.setattr(connection, "identify_other_server", AsyncMock(return_value=None))

@@ -100,15 +100,15 @@ class ConnectFailed(Exception):
         *,
         hung_up: bool = False,
         during_tls_handshake: bool = False,
-        silent: bool = False,
-        answered: bool = True,
+        timed_out: bool = False,
+        got_answer: bool = True,
         diagnosis: Diagnosis | None = None,
     ) -> None:
         super().__init__(reason)
-        self.got_answer = answered
+        self.got_answer = got_answer
         self.hung_up = hung_up
         self.during_tls_handshake = during_tls_handshake
-        self.timed_out = silent
+        self.timed_out = timed_out
         self.diagnosis = diagnosis
 
 
@@ -168,7 +168,7 @@ async def open_session(
                 frames.send_request(1, CloseInstance)
                 frames.abort()
     except TimeoutError:
-        raise ConnectFailed(f"no answer within {timeout_s:.1f} s", silent=True, answered=False) from None
+        raise ConnectFailed(f"no answer within {timeout_s:.1f} s", timed_out=True, got_answer=False) from None
     except asyncio.IncompleteReadError:
         reason = "closed the connection, not serving"
         raise ConnectFailed(reason, hung_up=True, diagnosis=Diagnosis.NOT_SERVING) from None
@@ -179,7 +179,7 @@ async def open_session(
             raise ConnectFailed("TLS failed: the server hung up", hung_up=True, during_tls_handshake=True) from None
         raise ConnectFailed("closed the connection", hung_up=True) from None
     except OSError as error:
-        raise ConnectFailed(describe_network_error(error), answered=False) from None
+        raise ConnectFailed(describe_network_error(error), got_answer=False) from None
     except (struct.error, ValueError, KeyError, RuntimeError) as error:
         if isinstance(error, NotAFrame) and (other := _recognize_protocol(error.head)):
             raise ConnectFailed(other.text, diagnosis=other.diagnosis) from None

@@ -246,7 +246,7 @@ class CrawlLimiter:
         self._next_read_at = 0.0
 
     async def pace(self, znode_count: int, rate_limit: float | None) -> None:
-        """Delay reading the next `znode_count` znodes to stay below `rate_limit` (znodes per second; None: no limit)."""
+        """Delay reading so many znodes to stay below `rate_limit` (znodes per second; None: no limit)."""
         if not rate_limit:
             return
         now = time.monotonic()

@@ -294,7 +294,7 @@ async def test_time_before_the_connection_is_accepted_does_not_count_as_silence(
         await asyncio.sleep(0.2)
         return 1.0
 
-    session: Any = SimpleNamespace(reached=False, silent=set())
+    session: Any = SimpleNamespace(has_reached_server=False, silent_addresses=set())
     asking = _ask_servers_until_answered(CheckStatus(), session, request, lambda: None, (0.02,))
     assert [status.answered async for status in asking] == [True]
 

@@ -165,6 +165,7 @@ class EnsembleJson(Fields, of=Verdict):
     warnings: Anomalies in sentences, such as different versions or servers that are behind.
     """
 
+    may_fail: int | None
     warnings: list[str]
     servers: list[ServerJson]
 
@@ -305,7 +306,13 @@ async def get_ensemble(request: web.Request) -> EnsembleJson:
     ensemble = request.app[CLUSTER_VIEWS].latest_status(require_cluster(request).name)
     warnings = [*words.list_warnings(ensemble), *words.list_unreachable_servers(ensemble)]
     servers = [_to_server_json(ensemble, server) for server in ensemble.servers]
-    return EnsembleJson.of(ensemble.verdict, cluster=ensemble.cluster, warnings=warnings, servers=servers)
+    return EnsembleJson.of(
+        ensemble.verdict,
+        cluster=ensemble.cluster,
+        may_fail=ensemble.verdict.may_fail,
+        warnings=warnings,
+        servers=servers,
+    )
 
 
 @get("/api/v1/clusters/{name}/servers/{server}", "clusters")

@@ -148,6 +148,9 @@ class Sender:
         )
 
     async def _start_attempt(self, delivery: Delivery, route: AlertConfig) -> None:
+        if keeps_incidents(route) and self._is_thread_in_flight(delivery):
+            return  # the sender wakes up when that attempt is saved
+
         if delivery.kind is DeliveryKind.ESCALATION:
             dropped = await self._store.write(retract_outdated_escalation, delivery)
             for dropped_delivery in dropped:
@@ -161,6 +164,17 @@ class Sender:
         self._in_flight[delivery.id] = delivery
         attempt = self._send(delivery, route, special_threads=special_threads, is_over=is_over)
         add_task(self._tasks, attempt, f"zkdash: send {delivery.id}")
+
+    def _is_thread_in_flight(self, delivery: Delivery) -> bool:
+        """Return whether the route may just have accepted another message about one of this delivery's threads.
+
+        What a pager must be told depends on what it has accepted, and the store only knows that once it's saved.
+        """
+        others = [other for other in self._in_flight.values() if other.route == delivery.route]
+        if not others:
+            return False
+        threads = _parse_threads(delivery)
+        return any(threads & _parse_threads(other) for other in others)
 
     async def _find_special_threads(self, delivery: Delivery, route: AlertConfig) -> Set[str]:
         """Return the threads that a pager must reopen, or must not resolve or acknowledge yet; see `notifiers.send`."""
@@ -292,6 +306,10 @@ def compute_retry_delay_s(tries: int, retry_after_s: float | None, chance: float
 
     requested_delay_s = min(retry_after_s or 0.0, _MAX_RETRY_AFTER_S)
     return max(delay_s, requested_delay_s)
+
+
+def _parse_threads(delivery: Delivery) -> set[str]:
+    return {thread_of(incident) for incident in parse_incidents(delivery.payload)}
 
 
 def _find_threads_to_reopen(

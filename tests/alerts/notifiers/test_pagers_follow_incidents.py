@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from tests.support.alerting import alerting
@@ -10,6 +12,7 @@ from tests.support.observations import connected, lost
 from tests.support.past import rule
 from tests.support.receivers import Services
 from tests.support.until import until
+from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers.pagerduty import PagerDutySettings
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
@@ -67,4 +70,39 @@ async def test_loss_after_an_acknowledged_warning_is_a_new_incident(store: Store
         await here.record(rule("orders", "no-leader", subject="", severity=Severity.CRITICAL))
         await here.rests()
         clock.advance(10)
+        await until(lambda: states(services) == ["resolved", "open"], what="a new incident")
+
+
+@pytest.mark.slow
+async def test_loss_is_a_new_incident_while_the_acknowledgement_is_being_saved(
+    store: Store, services: Services
+) -> None:
+    """The pager has accepted the acknowledgement, but the store doesn't say so yet."""
+    clock = Clock()
+    route = AlertConfig("pager", "pagerduty", on=frozenset({"*"}), settings=PagerDutySettings(URL), group_wait_s=0.0)
+    async with alerting(store, clock, route) as here:
+        await here.record(rule("orders", "server-down"))
+        await here.tried(1)
+
+        sender = here.alerts._sender
+        may_save = asyncio.Event()
+        save = sender._results.write
+
+        async def save_when_allowed(attempts: list) -> None:
+            await may_save.wait()
+            await save(attempts)
+
+        sender._results.write = save_when_allowed
+        (warning,) = [row["id"] for row in await store.read(find_open)]
+        await here.alerts.acknowledge(warning, "Ann")
+        await until(lambda: states(services) == ["acknowledged"], what="the warning to be acknowledged")
+
+        def is_loss_queued() -> bool:
+            deliveries = here.bus.heard["Delivery.changed!"]
+            return len({delivery.id for delivery in deliveries if delivery.kind is DeliveryKind.FIRING}) == 2
+
+        clock.advance(2)
+        await here.record(rule("orders", "no-leader", subject="", severity=Severity.CRITICAL))
+        await until(lambda: is_loss_queued() and sender._worker.resting, what="the sender to see the loss")
+        may_save.set()
         await until(lambda: states(services) == ["resolved", "open"], what="a new incident")

@@ -311,7 +311,7 @@ async def test_delivery_is_not_retried_before_its_outcome_is_stored(
         async with store.begin() as connection:
             await connection.execute(text("ALTER TABLE deliveries RENAME TO elsewhere"))
         answer.set()
-        await until(lambda: here.alerts._sender._results.problem)
+        await until(lambda: here.alerts._sender._attempt_writer.problem)
         async with store.begin() as connection:
             await connection.execute(text("ALTER TABLE elsewhere RENAME TO deliveries"))
         clock.advance(2)

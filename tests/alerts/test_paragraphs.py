@@ -42,7 +42,7 @@ def test_clusters_that_were_lost_at_different_times_each_have_their_time() -> No
 
 
 def test_labels_with_commas_are_joined_by_semicolons() -> None:
-    context = MessageContext(names=ClusterLookup(label=lambda name: f"Kafka, {name}"))
+    context = MessageContext(cluster_lookup=ClusterLookup(label=lambda name: f"Kafka, {name}"))
     opening = lines(DeliveryKind.FIRING, outage("a", "b", "c"), context)[1]
     assert "Kafka, a (a); Kafka, b (b); and Kafka, c (c) since" in opening
 

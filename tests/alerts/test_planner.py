@@ -490,18 +490,18 @@ def test_forecast_is_the_time_at_which_the_notification_is_sent(route: AlertConf
     sent = Story(route).see(seen).at(HOUR).told[:1]
     coming = Incident(-1, "a", seen.rule, seen.subject, severity, seen.cause, "", T0, 0, last_seen_at=T0)
     settings = AlertSettings((route,))
-    found = predict_notifications(settings, PlanningContext(T0), incidents=(), notifications={}, coming=[coming]).get(
-        "a", ()
-    )
+    found = predict_notifications(
+        settings, PlanningContext(T0), incidents=(), notifications={}, predicted_incidents=[coming]
+    ).get("a", ())
     assert [(one.route, (one.at - T0) / 1000) for one in found] == [(name, at) for at, name, *_ in sent]
 
 
 def test_notification_that_is_due_is_not_expected_in_the_past() -> None:
     due = Incident(-1, "a", "lost", "", Severity.CRITICAL, Cause.FIRING, "", T0, 0, last_seen_at=T0)
     context = PlanningContext(T0 + 12_000)
-    (expected,) = predict_notifications(AlertSettings((to(),)), context, incidents=(), notifications={}, coming=[due])[
-        "a"
-    ]
+    (expected,) = predict_notifications(
+        AlertSettings((to(),)), context, incidents=(), notifications={}, predicted_incidents=[due]
+    )["a"]
     assert expected.at == context.now
 
 
@@ -512,9 +512,9 @@ def test_expected_notification_belongs_to_one_znode_rule() -> None:
     )
     settings = AlertSettings((to(on=frozenset({"znode"})),))
     alerts = ClusterAlerts(
-        expected=predict_notifications(settings, PlanningContext(T0), incidents=(), notifications={}, coming=[beat])[
-            "a"
-        ]
+        expected=predict_notifications(
+            settings, PlanningContext(T0), incidents=(), notifications={}, predicted_incidents=[beat]
+        )["a"]
     )
     assert [one.rule for one in alerts.get_expected_notifications(IncidentGroup((beat,)))] == ["znode"]
     assert alerts.get_expected_notifications(IncidentGroup((lease,))) == ()
@@ -538,6 +538,6 @@ def test_forecast_of_a_loss_is_the_time_at_which_it_is_sent(for_s: float) -> Non
     sent = Story(route).suspend("a").at(60).lose("a").at(HOUR).told[:1]
     loss = Incident(-1, "a", "lost", "", Severity.CRITICAL, Cause.FIRING, "", T0, 0, last_seen_at=T0 + 60_000)
     (found,) = predict_notifications(
-        AlertSettings((route,)), PlanningContext(T0), incidents=(), notifications={}, coming=[loss]
+        AlertSettings((route,)), PlanningContext(T0), incidents=(), notifications={}, predicted_incidents=[loss]
     )["a"]
     assert [(found.at - T0) / 1000] == [at for at, *_ in sent] == [max(60.0, for_s)]

@@ -52,7 +52,7 @@ GONE: dict[str, bool | None] = {"suspended": None}
 def test_start_and_stop_of_zkdash_do_not_count_as_losses(
     observation: Observation, expected: dict[str, bool | None]
 ) -> None:
-    assert {one.rule: one.present for one in evaluate_event(event(observation))} == expected
+    assert {one.rule: one.is_true for one in evaluate_event(event(observation))} == expected
 
 
 @pytest.mark.parametrize(
@@ -254,7 +254,7 @@ def test_server_rule_message_has_value_and_advice_once() -> None:
 def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
     view = view_of("down, down, not serving")
     names = ClusterLookup(quorum_loss=lambda _: describe_quorum_loss(view))
-    message = build_message(DeliveryKind.FIRING, [incident()], "ops", T0, MessageContext(names=names))
+    message = build_message(DeliveryKind.FIRING, [incident()], "ops", T0, MessageContext(cluster_lookup=names))
     data = json.loads(message)["data"]
     assert data["text"].splitlines() == [
         "zkdash has had no connection to orders since 15:06:40 UTC.",
@@ -264,7 +264,9 @@ def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
     ]
     assert data["incidents"][0]["look_at"].startswith("Whether the server runs on zk1 or zk2.")
     over = json.loads(
-        build_message(DeliveryKind.RESOLVED, [incident(resolved_at=T0)], "ops", T0, MessageContext(names=names))
+        build_message(
+            DeliveryKind.RESOLVED, [incident(resolved_at=T0)], "ops", T0, MessageContext(cluster_lookup=names)
+        )
     )
     assert "zk1" not in json.dumps(over)
     assert describe_quorum_loss(view_of("leader, follower, follower")) is None
@@ -347,7 +349,7 @@ def test_flapping_incident_that_is_not_firing_is_described_correctly() -> None:
 def test_message_names_every_affected_cluster_that_the_route_selects() -> None:
     lost = incident(cluster="kafka", rule="no-leader")
     for selects, clusters in ((lambda _: True, ["kafka", "solr"]), (lambda name: name == "solr", ["solr"])):
-        context = MessageContext(names=PATHS, route_matches_cluster=selects)
+        context = MessageContext(cluster_lookup=PATHS, route_matches_cluster=selects)
         data = json.loads(build_message(DeliveryKind.FIRING, [lost], "ops", T0, context))["data"]
         assert data["clusters"] == data["incidents"][0]["clusters"] == clusters
         assert data["incidents"][0]["cluster"] == clusters[0]

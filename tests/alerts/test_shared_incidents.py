@@ -45,7 +45,7 @@ def test_lost_ensemble_is_one_incident_until_all_its_paths_are_connected() -> No
 
 def test_title_names_a_few_of_many_paths_and_the_text_names_all() -> None:
     paths = [f"team-{number:02}" for number in range(1, 13)]
-    context = MessageContext(names=ClusterLookup(clusters_on_same_ensemble=lambda _: paths))
+    context = MessageContext(cluster_lookup=ClusterLookup(clusters_on_same_ensemble=lambda _: paths))
     message = build_message(DeliveryKind.FIRING, outage(paths[0], all_paths=True), "ops", LOST_AT, context)
     data = json.loads(message)["data"]
     assert data["title"] == "Critical: the ensemble of team-01, team-02, team-03 and 9 more is lost"

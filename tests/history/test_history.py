@@ -38,7 +38,7 @@ async def fill(there: Room, hours: float, *servers: str) -> None:
 async def counts(store: Store) -> dict[int, int]:
     """Return the number of samples (key 0), and of blocks by their step in seconds."""
     async with store.connect() as connection:
-        samples, _ = await server_history.count_samples(connection)
+        samples, _ = await server_history.count_samples_and_legacy_bytes(connection)
         totals = await server_history.sum_up_blocks(connection)
     return {0: samples} | {step_s: total.blocks for step_s, total in totals.items()}
 

@@ -20,7 +20,7 @@ from zkdash.config.rules import RuleConfig, RulesConfig, default_rule_settings, 
 from zkdash.ensemble.samples import Counters, MemberType, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.forecast.checks import Forecast
-from zkdash.rules.firing import STALE_MS, PendingRule, RuleState, apply_evaluations
+from zkdash.rules.firing import MAX_UNKNOWN_MS, PendingRule, RuleState, apply_evaluations
 from zkdash.rules.probes import ELECTION_COUNTERS
 from zkdash.rules.rule import Evaluation
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
@@ -49,7 +49,7 @@ def test_rule_alternates_between_firing_and_resolved_and_ignores_unknown_values(
         if reading.is_true is None:
             assert changes == ()
             continue
-        if reading.is_true and (true_since is None or (not firing and now - last_true > STALE_MS)):
+        if reading.is_true and (true_since is None or (not firing and now - last_true > MAX_UNKNOWN_MS)):
             true_since = now
         last_true = now if reading.is_true else last_true
         for change in changes:

@@ -199,7 +199,7 @@ async def test_no_thread_of_a_connection_that_was_given_up_outlives_the_store(
             pass
 
     monkeypatch.setattr(sqlite3, "connect", slowly)
-    monkeypatch.setattr("zkdash.store._CLOSE_S", patience_s())
+    monkeypatch.setattr("zkdash.store._CLOSE_TIMEOUT_S", patience_s())
     reading = asyncio.create_task(read())
     await asyncio.to_thread(begun.wait)
     reading.cancel()
@@ -212,7 +212,7 @@ async def test_no_thread_of_a_connection_that_was_given_up_outlives_the_store(
 async def test_closing_the_store_closes_connections_that_are_in_use(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("zkdash.store._CLOSE_S", patience_s())
+    monkeypatch.setattr("zkdash.store._CLOSE_TIMEOUT_S", patience_s())
     store = Store(f"sqlite:///{tmp_path}/zkdash.sqlite")
     await store.open()
 
@@ -331,7 +331,7 @@ async def test_a_process_that_hangs_in_a_transaction_loses_its_locks(postgresql:
 async def test_a_process_that_hangs_after_preparing_a_statement_cannot_keep_another_one_from_recording(
     postgresql: PostgreSQL, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(replicas, "HANGS_S", 0.0)
+    monkeypatch.setattr(replicas, "FROZEN_AFTER_S", 0.0)
     url = postgresql.new_database()
     first, other = Store(url), Store(url)
     await first.open()

@@ -7,7 +7,7 @@ from typing import Any
 from sqlalchemy import event, select
 
 from zkdash.store import Store
-from zkdash.store.queries import Put, execute_batch, save
+from zkdash.store.queries import Upsert, execute_batch, save
 from zkdash.store.schema import recorder_positions, runs
 
 
@@ -15,10 +15,10 @@ async def test_rows_are_inserted_or_replaced_and_read_in_order(store: Store) -> 
     texts = ["it's", 'a "b" \\', "ä\n🦓"]
     positions = [{"cluster": text, "paths": "/", "zxid": 2**62 + n, "at": 0} for n, text in enumerate(texts)]
     async with store.begin() as connection:
-        await save(connection, Put(recorder_positions, positions), Put(runs, []))
-        await save(connection, Put(recorder_positions, [positions[0] | {"paths": "/a"}]))
+        await save(connection, Upsert(recorder_positions, positions), Upsert(runs, []))
+        await save(connection, Upsert(recorder_positions, [positions[0] | {"paths": "/a"}]))
         new = [{"started_at": number, "alive_at": number, "stopped_at": None} for number in range(3)]
-        (added,) = await execute_batch(connection, Put(runs, new, "id"))
+        (added,) = await execute_batch(connection, Upsert(runs, new, "id"))
         kept, last = await execute_batch(
             connection,
             select(recorder_positions).order_by(recorder_positions.c.zxid),
@@ -33,5 +33,7 @@ async def test_postgresql_gets_several_statements_in_one_request(store: Store) -
     requests: list[Any] = []
     async with store.begin() as connection:
         event.listen(connection.sync_connection, "before_cursor_execute", lambda *given: requests.append(given[2]))
-        await execute_batch(connection, Put(runs, [{"started_at": 1, "alive_at": 1}]), select(runs), select(runs.c.id))
+        await execute_batch(
+            connection, Upsert(runs, [{"started_at": 1, "alive_at": 1}]), select(runs), select(runs.c.id)
+        )
     assert len(requests) == (3 if store.is_sqlite else 1)

@@ -10,8 +10,15 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from urllib.parse import quote
 
-from zkdash.alerts.causes import is_covered
-from zkdash.alerts.deliveries import WEEKLY_PREFIX, Delivery, DeliveryKind, DeliveryState, new_delivery, new_delivery_id
+from zkdash.alerts.causes import is_acknowledged_along
+from zkdash.alerts.deliveries import (
+    WEEKLY_ID_PREFIX,
+    Delivery,
+    DeliveryKind,
+    DeliveryState,
+    new_delivery,
+    new_delivery_id,
+)
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.processing import build_test_delivery
 from zkdash.alerts.silences import clean_line
@@ -38,7 +45,7 @@ async def set_acknowledgement(
     incident_id: int,
     acknowledgement: Acknowledgement | None,
     *,
-    names: ClusterLookup,
+    cluster_lookup: ClusterLookup,
     may_operate: Callable[[str], bool],
 ) -> list[Incident]:
     """Acknowledge an incident, or remove its acknowledgement (None). Raises LookupError.
@@ -52,39 +59,43 @@ async def set_acknowledgement(
         raise LookupError(f"there is no open incident {incident_id}")
     incident = from_row(Incident, row)
 
-    ids = {incident_id}
-    for other in await _find_covered_incidents(connection, incident, names):
+    ids_to_change = {incident_id}
+    for other in await _find_incidents_acknowledged_along(connection, incident, cluster_lookup):
         if acknowledgement is None:
             would_change = other.is_acknowledged
         else:  # an acknowledgement of its own stays
             would_change = not other.is_acknowledged or other.acknowledged_at == incident.acknowledged_at
-        if would_change and any(may_operate(cluster) for cluster in names.affected_clusters(other)):
-            ids.add(other.id)
+        if would_change and any(may_operate(cluster) for cluster in cluster_lookup.affected_clusters(other)):
+            ids_to_change.add(other.id)
 
     if acknowledgement is None:
-        rows = await incident_rows.set_acknowledgement(connection, ids, at=None, by="", note="")
+        rows = await incident_rows.set_acknowledgement(connection, ids_to_change, at=None, by="", note="")
     else:
         rows = await incident_rows.set_acknowledgement(
-            connection, ids, at=acknowledgement.at, by=acknowledgement.by, note=acknowledgement.note
+            connection, ids_to_change, at=acknowledgement.at, by=acknowledgement.by, note=acknowledgement.note
         )
-    await incident_rows.make_notifications_due(connection, ids)
+    await incident_rows.make_notifications_due(connection, ids_to_change)
 
     rows.sort(key=lambda row: (row["id"] != incident_id, row["id"]))
     return [from_row(Incident, row) for row in rows]
 
 
-async def _find_covered_incidents(connection: Connection, incident: Incident, names: ClusterLookup) -> list[Incident]:
-    clusters = {incident.cluster, *names.clusters_on_same_ensemble(incident.cluster)}
+async def _find_incidents_acknowledged_along(
+    connection: Connection, incident: Incident, cluster_lookup: ClusterLookup
+) -> list[Incident]:
+    clusters = {incident.cluster, *cluster_lookup.clusters_on_same_ensemble(incident.cluster)}
     _conditions, open_rows = await incident_rows.find_conditions_and_open(connection, clusters)
     open_incidents = [from_row(Incident, row) for row in open_rows]
-    return [other for other in open_incidents if is_covered(other, by=incident, names=names)]
+    return [
+        other for other in open_incidents if is_acknowledged_along(other, by=incident, cluster_lookup=cluster_lookup)
+    ]
 
 
 async def queue_test_message(connection: Connection, route: str, *, by: str, now: int, public_url: str) -> Delivery:
     """Create a test delivery for a route. Raises ValueError."""
     number = await delivery_rows.find_next_number(connection)
-    sender = clean_line(by, "who sends it")
-    delivery = build_test_delivery(route, by=sender, now=now, public_url=public_url, number=number)
+    author = clean_line(by, description="who sends it")
+    delivery = build_test_delivery(route, by=author, now=now, public_url=public_url, number=number)
     await delivery_rows.add(connection, [delivery.to_row()])
     return delivery
 
@@ -92,7 +103,7 @@ async def queue_test_message(connection: Connection, route: str, *, by: str, now
 async def queue_weekly_message(connection: Connection, route: str, payload: str, *, now: int) -> Delivery | None:
     """Create this week's message for a route. Returns None if it exists already."""
     week = f"{datetime.fromtimestamp(now / 1000, UTC):%G-%V}"
-    delivery_id = f"{WEEKLY_PREFIX}{week}-{quote(route)}"
+    delivery_id = f"{WEEKLY_ID_PREFIX}{week}-{quote(route)}"
     if await delivery_rows.find_by_ids(connection, [delivery_id]):
         return None
 
@@ -124,7 +135,7 @@ async def resend_delivery(
 
 
 async def _queue_copy(connection: Connection, original: Delivery, now: int) -> Delivery:
-    prefix = WEEKLY_PREFIX if original.is_weekly else ""
+    prefix = WEEKLY_ID_PREFIX if original.is_weekly else ""
     copy = Delivery(
         id=prefix + new_delivery_id(),
         number=await delivery_rows.find_next_number(connection),

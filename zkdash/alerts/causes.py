@@ -42,41 +42,41 @@ def _get_rank_in_cause(rule: str) -> int:
     return 0 if incident_type is None else incident_type.rank_in_cause
 
 
-def get_group_key(incident: Incident, names: ClusterLookup) -> str:
+def get_group_key(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     """Return the key that open incidents with the same cause share, such as "prod/outage".
 
     Clusters that are paths of one ensemble share the key, except for rules about a cluster's content.
     """
     cluster = incident.cluster
     if not is_about_data(incident.rule):
-        paths = names.clusters_on_same_ensemble(cluster)
-        cluster = paths[0] if paths else cluster
+        sibling_clusters = cluster_lookup.clusters_on_same_ensemble(cluster)
+        cluster = sibling_clusters[0] if sibling_clusters else cluster
     return f"{cluster}/{get_cause_name(incident.rule, incident.subject)}"
 
 
-def is_covered(incident: Incident, by: Incident, names: ClusterLookup) -> bool:
+def is_acknowledged_along(incident: Incident, by: Incident, cluster_lookup: ClusterLookup) -> bool:
     """Return whether acknowledging `by` also acknowledges an open incident."""
-    has_same_cause = get_group_key(incident, names) == get_group_key(by, names)
+    has_same_cause = get_group_key(incident, cluster_lookup) == get_group_key(by, cluster_lookup)
     is_more_severe = incident.severity.rank < by.severity.rank
     return has_same_cause and not is_more_severe
 
 
-def follows_from(incident: Incident, other: Incident, names: ClusterLookup) -> bool:
+def is_consequence_of(incident: Incident, other: Incident, cluster_lookup: ClusterLookup) -> bool:
     """Return whether an incident only follows from another open one with the same cause, which is more significant.
 
     So a dead broker needs one message and one acknowledgement, although its rules fire minutes apart. Another server
     that fails, or anything more severe, is news.
     """
     is_less_significant = _get_rank_in_cause(incident.rule) > _get_rank_in_cause(other.rule)
-    if not is_less_significant or not is_covered(incident, by=other, names=names):
+    if not is_less_significant or not is_acknowledged_along(incident, by=other, cluster_lookup=cluster_lookup):
         return False
     return incident.subject in ("", other.subject) or other.rule in CLUSTER_IS_GONE
 
 
-def inherit_acknowledgement(incident: Incident, others: Iterable[Incident], names: ClusterLookup) -> Incident:
+def inherit_acknowledgement(incident: Incident, others: Iterable[Incident], cluster_lookup: ClusterLookup) -> Incident:
     """Return a new incident, acknowledged if it only follows from another one that somebody has acknowledged."""
     for other in others:
-        if other.is_acknowledged and follows_from(incident, other, names):
+        if other.is_acknowledged and is_consequence_of(incident, other, cluster_lookup):
             return replace(
                 incident,
                 acknowledged_at=other.acknowledged_at,
@@ -132,7 +132,7 @@ class IncidentGroup:
 
 
 @dataclass(slots=True)
-class _GrowingGroup:
+class _GroupInProgress:
     incidents: list[Incident] = field(default_factory=list)
     joinable_until: float = -1
 
@@ -144,16 +144,16 @@ class _GrowingGroup:
             self.joinable_until = max(self.joinable_until, incident.resolved_at + JOIN_WINDOW_MS)
 
 
-def group_by_cause(incidents: Iterable[Incident], names: ClusterLookup) -> list[IncidentGroup]:
+def group_by_cause(incidents: Iterable[Incident], cluster_lookup: ClusterLookup) -> list[IncidentGroup]:
     """Group incidents with the same cause that were open at the same time. The groups keep the incidents' order."""
     incidents = list(incidents)
 
-    groups: list[_GrowingGroup] = []
-    newest_by_key: dict[str, _GrowingGroup] = {}
+    groups: list[_GroupInProgress] = []
+    newest_by_key: dict[str, _GroupInProgress] = {}
     for incident in sorted(incidents, key=lambda incident: (incident.opened_at, incident.id)):
-        key = get_group_key(incident, names)
+        key = get_group_key(incident, cluster_lookup)
         if key not in newest_by_key or incident.opened_at > newest_by_key[key].joinable_until:
-            newest_by_key[key] = _GrowingGroup()
+            newest_by_key[key] = _GroupInProgress()
             groups.append(newest_by_key[key])
         newest_by_key[key].add(incident)
 

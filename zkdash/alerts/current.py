@@ -35,9 +35,9 @@ class ExpectedNotification:
 class ClusterAlerts:
     """A cluster's open incidents, grouped by cause, worst first, and the silence that covers all of them.
 
-    `partly` are silences that cover only some of its rules, severities or servers. `progress` is the state of the
-    newest message, by incident and route. A silence that may cover other clusters has no reason here, because not
-    everybody who sees this cluster has permission to read it.
+    `partial_silences` cover only some of its rules, severities or servers. `progress` is the state of the newest
+    message, by incident and route. A silence that may cover other clusters has no reason here, because not everybody
+    who sees this cluster has permission to read it.
     """
 
     groups: tuple[IncidentGroup, ...] = ()
@@ -73,31 +73,37 @@ def summarize_by_cluster(
     clusters: Iterable[str],
     alerts: OpenAlerts,
     *,
-    coming: Collection[Incident],
+    predicted_incidents: Collection[Incident],
     settings: AlertSettings,
     context: PlanningContext,
 ) -> dict[str, ClusterAlerts]:
     """Return the alerts of each of these clusters, and of all others with open incidents.
 
-    `coming` are the incidents that will open at their `last_seen_at` if nothing changes.
+    `predicted_incidents` are the incidents that will open at their `last_seen_at` if nothing changes.
     """
-    names = context.names
+    cluster_lookup = context.cluster_lookup
     incidents_by_cluster: dict[str, list[Incident]] = {cluster: [] for cluster in clusters}
     for incident in alerts.incidents:
-        for cluster in names.affected_clusters(incident):
+        for cluster in cluster_lookup.affected_clusters(incident):
             incidents_by_cluster.setdefault(cluster, []).append(replace(incident, cluster=cluster))
 
     expected_by_cluster = {}
     if alerts.incidents:
         expected_by_cluster = predict_notifications(
-            settings, context, incidents=alerts.incidents, notifications=alerts.notifications, coming=coming
+            settings,
+            context,
+            incidents=alerts.incidents,
+            notifications=alerts.notifications,
+            predicted_incidents=predicted_incidents,
         )
-    worsening_clusters = find_worsening_clusters(coming, alerts.incidents, names)
+    worsening_clusters = find_worsening_clusters(predicted_incidents, alerts.incidents, cluster_lookup)
     active_silences = [silence for silence in context.silences if silence.is_active(context.now)]
 
     alerts_by_cluster = {}
     for cluster, incidents in incidents_by_cluster.items():
-        full_silences, partial_silences = _split_silences(active_silences, cluster, incidents, names=names)
+        full_silences, partial_silences = _split_silences(
+            active_silences, cluster, incidents, cluster_lookup=cluster_lookup
+        )
         summary = ClusterAlerts(
             silence=full_silences[0] if full_silences else None,
             partial_silences=tuple(partial_silences),
@@ -107,7 +113,7 @@ def summarize_by_cluster(
             incident_ids = {incident.id for incident in incidents}
             summary = replace(
                 summary,
-                groups=tuple(sorted(group_by_cause(incidents, names), key=lambda group: group.rank)),
+                groups=tuple(sorted(group_by_cause(incidents, cluster_lookup), key=lambda group: group.rank)),
                 notifications=_select_notifications(alerts, incident_ids),
                 progress=_select_progress(alerts, incident_ids),
                 expected=expected_by_cluster.get(cluster, ()),
@@ -135,21 +141,21 @@ def _select_progress(alerts: OpenAlerts, incident_ids: Collection[int]) -> dict[
 
 
 def _split_silences(
-    silences: Iterable[Silence], cluster: str, incidents: Collection[Incident], *, names: ClusterLookup
+    silences: Iterable[Silence], cluster: str, incidents: Collection[Incident], *, cluster_lookup: ClusterLookup
 ) -> tuple[list[Silence], list[Silence]]:
     """Return the silences that cover all of a cluster, and those that were made for it but cover only a part."""
-    full = []
-    partial = []
+    full_silences = []
+    partial_silences = []
     for silence in silences:
-        if _covers_whole_cluster(silence, cluster, incidents, names=names):
-            full.append(_hide_reason_if_shared(silence, cluster))
-        elif _is_meant_for(silence, cluster, names):
-            partial.append(_hide_reason_if_shared(silence, cluster))
-    return full, partial
+        if _covers_whole_cluster(silence, cluster, incidents, cluster_lookup=cluster_lookup):
+            full_silences.append(_hide_reason_if_for_other_clusters(silence, cluster))
+        elif _targets_cluster(silence, cluster, cluster_lookup):
+            partial_silences.append(_hide_reason_if_for_other_clusters(silence, cluster))
+    return full_silences, partial_silences
 
 
 def _covers_whole_cluster(
-    silence: Silence, cluster: str, incidents: Collection[Incident], *, names: ClusterLookup
+    silence: Silence, cluster: str, incidents: Collection[Incident], *, cluster_lookup: ClusterLookup
 ) -> bool:
     """Return whether a silence covers every open incident of a cluster or, if there is none, every possible one.
 
@@ -161,18 +167,20 @@ def _covers_whole_cluster(
             return False
 
     if incidents:
-        return all(matchers.matches_incident(incident, names) for incident in incidents)
-    paths = {cluster, *names.clusters_on_same_ensemble(cluster)}
-    return all(matchers.matches_cluster(path, names.label(path)) for path in paths)
+        return all(matchers.matches_incident(incident, cluster_lookup) for incident in incidents)
+    sibling_clusters = {cluster, *cluster_lookup.clusters_on_same_ensemble(cluster)}
+    return all(matchers.matches_cluster(sibling, cluster_lookup.label(sibling)) for sibling in sibling_clusters)
 
 
-def _is_meant_for(silence: Silence, cluster: str, names: ClusterLookup) -> bool:
+def _targets_cluster(silence: Silence, cluster: str, cluster_lookup: ClusterLookup) -> bool:
     """Return whether a silence was created for certain clusters, and this is one of them."""
     matchers = silence.matchers
-    return bool(matchers.clusters or matchers.labels) and matchers.matches_cluster(cluster, names.label(cluster))
+    return bool(matchers.clusters or matchers.labels) and matchers.matches_cluster(
+        cluster, cluster_lookup.label(cluster)
+    )
 
 
-def _hide_reason_if_shared(silence: Silence, cluster: str) -> Silence:
+def _hide_reason_if_for_other_clusters(silence: Silence, cluster: str) -> Silence:
     if silence.matchers.clusters == (cluster,):
         return silence
     return replace(silence, reason="", name="", author="")
@@ -187,21 +195,21 @@ def predict_notifications(
     *,
     incidents: Collection[Incident],
     notifications: Mapping[int, Iterable[Notification]],
-    coming: Iterable[Incident],
+    predicted_incidents: Iterable[Incident],
 ) -> dict[str, tuple[ExpectedNotification, ...]]:
     """Return the first expected notification of each route and cause, by cluster.
 
-    `incidents` are the open ones, and `coming` those that will open at their `last_seen_at`; their ids must differ.
+    `incidents` are open, and `predicted_incidents` will open at their `last_seen_at`. Their ids must differ.
     """
     open_keys = {incident.key for incident in incidents}
-    coming = [incident for incident in coming if incident.key not in open_keys]
-    incidents_by_id = {incident.id: incident for incident in (*incidents, *coming)}
+    predicted_incidents = [incident for incident in predicted_incidents if incident.key not in open_keys]
+    incidents_by_id = {incident.id: incident for incident in (*incidents, *predicted_incidents)}
 
     expected_by_cluster: dict[str, list[ExpectedNotification]] = defaultdict(list)
     for route in settings.routes:
         unsent = _find_waiting_notifications(route, notifications, incidents_by_id)
-        for incident in coming:
-            if route_matches_incident(route, incident, settings.names):
+        for incident in predicted_incidents:
+            if route_matches_incident(route, incident, settings.cluster_lookup):
                 unsent.append(_anticipate_notification(route, incident))
 
         for incident_id, at in predict_sending_times(route, unsent, context).items():
@@ -210,7 +218,7 @@ def predict_notifications(
             incident = incidents_by_id[incident_id]
             cause = get_cause_name(incident.rule, incident.subject)
             expected = ExpectedNotification(route=route.name, at=max(at, context.now), cause=cause, rule=incident.rule)
-            for cluster in settings.names.affected_clusters(incident):
+            for cluster in settings.cluster_lookup.affected_clusters(incident):
                 expected_by_cluster[cluster].append(expected)
 
     return {cluster: _keep_earliest(expected) for cluster, expected in expected_by_cluster.items()}
@@ -248,26 +256,26 @@ def _keep_earliest(notifications: Iterable[ExpectedNotification]) -> tuple[Expec
     earliest: dict[tuple[str, str], ExpectedNotification] = {}
     for notification in notifications:
         key = (notification.route, notification.cause)
-        rival = earliest.get(key)
-        if rival is None or (notification.at, notification.rule) < (rival.at, rival.rule):
+        earliest_so_far = earliest.get(key)
+        if earliest_so_far is None or (notification.at, notification.rule) < (earliest_so_far.at, earliest_so_far.rule):
             earliest[key] = notification
     return tuple(earliest.values())
 
 
 def find_worsening_clusters(
-    coming: Iterable[Incident], open_incidents: Collection[Incident], names: ClusterLookup
+    predicted_incidents: Iterable[Incident], open_incidents: Collection[Incident], cluster_lookup: ClusterLookup
 ) -> set[str]:
-    """Return the clusters with a critical incident that is `coming`, unless somebody has acknowledged its cause."""
+    """Return the clusters with a predicted critical incident, unless somebody has acknowledged its cause."""
     open_keys = {incident.key for incident in open_incidents}
 
     clusters: set[str] = set()
-    for incident in coming:
+    for incident in predicted_incidents:
         if incident.severity is not Severity.CRITICAL or incident.key in open_keys:
             continue
-        if not inherit_acknowledgement(incident, open_incidents, names).is_acknowledged:
-            clusters.update(names.affected_clusters(incident))
+        if not inherit_acknowledgement(incident, open_incidents, cluster_lookup).is_acknowledged:
+            clusters.update(cluster_lookup.affected_clusters(incident))
 
     for incident in open_incidents:
         if incident.rule in CLUSTER_IS_GONE:  # a loss inhibits everything else
-            clusters.difference_update(names.affected_clusters(incident))
+            clusters.difference_update(cluster_lookup.affected_clusters(incident))
     return clusters

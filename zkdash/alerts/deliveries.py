@@ -46,7 +46,7 @@ class DeliveryState(enum.StrEnum):
 
 
 _ACKNOWLEDGED_PAYLOAD_START = '{"type": "incidents.acknowledged"'
-WEEKLY_PREFIX = "weekly-"
+WEEKLY_ID_PREFIX = "weekly-"
 """How the id of the weekly message begins, also if it's sent again."""
 
 
@@ -93,7 +93,7 @@ class Delivery:
         """Whether it's the weekly message, the only one of the kind TEST that names clusters."""
         if self.kind is not DeliveryKind.TEST:
             return False
-        return self.id.startswith(WEEKLY_PREFIX) or released_texts.is_weekly_message(self.payload)
+        return self.id.startswith(WEEKLY_ID_PREFIX) or released_texts.is_weekly_message(self.payload)
 
     @property
     def what(self) -> MessageType:

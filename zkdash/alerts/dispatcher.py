@@ -19,7 +19,7 @@ from zkdash.alerts.planner import (
     plan_messages,
     route_matches_cluster,
 )
-from zkdash.alerts.processing import AlertSettings, build_planning_context, put_notifications
+from zkdash.alerts.processing import AlertSettings, build_notification_upserts, build_planning_context
 from zkdash.alerts.silences import sync_configured_silences
 from zkdash.common import crashpoints
 from zkdash.common.tasks import Later
@@ -59,7 +59,7 @@ class _RoutedMessage:
 
 
 @dataclass(slots=True)
-class _Run:
+class _DispatchRun:
     """One transaction of the dispatcher: what it works with, and what takes effect once it's committed."""
 
     settings: AlertSettings
@@ -81,7 +81,7 @@ class Dispatcher:
     Usually it only checks the notifications that are due. A *full check* also applies the configured silences and
     routes, and checks all open notifications.
 
-    The `on_…` functions are called after each commit. While `store_lacks_events`, nothing is planned.
+    The `on_…` functions are called after each commit. While `has_unsaved_events`, nothing is planned.
     """
 
     def __init__(
@@ -91,7 +91,7 @@ class Dispatcher:
         on_incidents_changed: Callable[[list[Incident]], None],
         on_delivery_created: Callable[[Delivery], None],
         on_delivery_dropped: Callable[[Delivery], None],
-        store_lacks_events: Callable[[], bool],
+        has_unsaved_events: Callable[[], bool],
         now: Callable[[], int],
         later: Later,
     ) -> None:
@@ -99,9 +99,9 @@ class Dispatcher:
         self._on_incidents_changed = on_incidents_changed
         self._on_delivery_created = on_delivery_created
         self._on_delivery_dropped = on_delivery_dropped
-        self._store_lacks_events = store_lacks_events
+        self._has_unsaved_events = has_unsaved_events
         self._now = now
-        self._later = later
+        self._call_later = later
 
         self.settings = AlertSettings()
         self.worker = Worker("plan notifications", self._dispatch, later, min_interval_s=_BATCH_WINDOW_S)
@@ -137,7 +137,7 @@ class Dispatcher:
             self.worker.wake()
         elif at < self._next_run_at:
             self._next_run_at = at
-            self._later(wait_s, self.worker.wake)
+            self._call_later(wait_s, self.worker.wake)
 
     async def start(self, *, was_standby: bool) -> None:
         """Start the worker. Raises StoreUnavailable.
@@ -157,17 +157,17 @@ class Dispatcher:
 
     async def _dispatch(self) -> float:
         """Create the deliveries that are due. Returns the seconds until something may be due next."""
-        if self._store_lacks_events():
+        if self._has_unsaved_events():
             return _BATCH_WINDOW_S  # without taking the store's lock from the writer of these events
 
-        run = _Run(
+        run = _DispatchRun(
             settings=self.settings,
             rate_limits=dict(self._rate_limits),
             full_checks_requested=self._full_checks_requested,
             watched_clusters=self._watched_clusters,
         )
         async with self._store.begin_recording() as connection:
-            if self._store_lacks_events():
+            if self._has_unsaved_events():
                 return _BATCH_WINDOW_S
 
             run.now = self._now()  # read only now: the clock may have been set while we waited for the store
@@ -180,20 +180,20 @@ class Dispatcher:
 
         if run.created_deliveries:
             crashpoints.crash_if_enabled("after-delivery-commit")
-        self._finish(run)
+        self._announce_committed_run(run)
 
         self._next_run_at = next_run_at
         wait_s = (next_run_at - run.now) / 1000
         return max(0.0, min(MAX_WAIT_S, wait_s))
 
-    async def _close_unwatched_incidents(self, connection: Connection, run: _Run) -> None:
+    async def _close_unwatched_incidents(self, connection: Connection, run: _DispatchRun) -> None:
         if run.settings.replicas_differ():
             run.watched_clusters = None  # another replica may watch clusters that are unknown here
         if run.watched_clusters is not None:
             closed = await processing.close_unwatched_incidents(connection, run.watched_clusters, run.now)
             run.changed_incidents += closed
 
-    async def _prepare_plans(self, connection: Connection, run: _Run) -> _PlanningInput:
+    async def _prepare_plans(self, connection: Connection, run: _DispatchRun) -> _PlanningInput:
         """Apply elapsed time and, for a full check, the configuration. After each change, the input is read again."""
         settings = run.settings
         read_input = partial(_read_planning_input, connection, settings, now=run.now, routes=settings.route_names)
@@ -219,7 +219,7 @@ class Dispatcher:
             return await read_input(only_due=True)
         return planning_input
 
-    async def _find_next_run_time(self, connection: Connection, run: _Run) -> float:
+    async def _find_next_run_time(self, connection: Connection, run: _DispatchRun) -> float:
         if run.postpones_full_check and run.created_deliveries:
             return run.now  # find out after the commit, so that it doesn't delay the deliveries
 
@@ -228,7 +228,7 @@ class Dispatcher:
             check_times.append(self._full_check_allowed_at)
         return min(check_times, default=math.inf)
 
-    def _finish(self, run: _Run) -> None:
+    def _announce_committed_run(self, run: _DispatchRun) -> None:
         """Remember and announce what a committed run has done."""
         self._rate_limits = run.rate_limits
         if not run.postpones_full_check:
@@ -250,7 +250,7 @@ class Dispatcher:
         routes = {route.name: route for route in self.settings.routes}
         context = planning_input.context
         messages: list[_RoutedMessage] = []
-        unsaved: list[Notification] = []
+        unsaved_notifications: list[Notification] = []
 
         for _ in range(1 + len(routes)):  # an escalation may lead to further ones
             escalation_targets = set()
@@ -265,26 +265,28 @@ class Dispatcher:
                 )
                 rate_limits[name] = plan.rate_limits
                 messages += [_RoutedMessage(route, message) for message in plan.messages]
-                unsaved += plan.changed_notifications
+                unsaved_notifications += plan.changed_notifications
                 await silence_rows.record_mutes(connection, plan.mutes, context.now)
 
                 if plan.incidents_to_escalate and route.escalate_to in routes:
                     target = routes[route.escalate_to]
-                    await processing.escalate(connection, plan.incidents_to_escalate, to=target, now=context.now)
+                    await processing.escalate(
+                        connection, plan.incidents_to_escalate, target_route=target, now=context.now
+                    )
                     escalation_targets.add(target.name)
 
             if not escalation_targets:
                 break
-            await save(connection, *put_notifications(unsaved))
-            unsaved = []
+            await save(connection, *build_notification_upserts(unsaved_notifications))
+            unsaved_notifications = []
             planning_input = await _read_planning_input(
                 connection, self.settings, now=context.now, routes=escalation_targets, only_due=False
             )
 
         if not messages:
-            await save(connection, *put_notifications(unsaved))
+            await save(connection, *build_notification_upserts(unsaved_notifications))
             return []
-        return await self._store_deliveries(connection, messages, unsaved, now=context.now)
+        return await self._store_deliveries(connection, messages, unsaved_notifications, now=context.now)
 
     async def _store_deliveries(
         self,
@@ -307,7 +309,7 @@ class Dispatcher:
             connection,
             [delivery.to_row() for delivery in deliveries],
             incident_links,
-            also=put_notifications(changed_notifications),
+            other_upserts=build_notification_upserts(changed_notifications),
         )
         return deliveries
 
@@ -330,7 +332,7 @@ class Dispatcher:
         rows = await delivery_rows.read_message_background(
             connection,
             event_ids=outage_event_ids,
-            history_ends=[(incident.cluster, incident.opened_event_id) for incident in incidents_with_history],
+            histories_before=[(incident.cluster, incident.opened_event_id) for incident in incidents_with_history],
             events_per_history=_EVENTS_PER_HISTORY,
         )
 
@@ -339,15 +341,15 @@ class Dispatcher:
             incident.id: settings.redactor.redact_history(event_from_row(row) for row in history)
             for incident, history in zip(incidents_with_history, rows.histories, strict=True)
         }
-        doubt = ""
+        own_problem = ""
         if settings.hold is not None and now >= settings.hold.since + MAX_HOLD_MS:
-            doubt = settings.hold.reason
+            own_problem = settings.hold.reason
         context = MessageContext(
             events={row["id"]: event_from_row(row) for row in rows.events},
             histories=histories,
-            names=settings.names,
+            cluster_lookup=settings.cluster_lookup,
             public_url=settings.public_url,
-            doubt=doubt,
+            own_problem=own_problem,
         )
         return rows.next_number, context
 
@@ -358,12 +360,12 @@ class Dispatcher:
             context,
             threads=message.threads,
             recurred_ids=message.recurred_ids,
-            route_matches_cluster=partial(route_matches_cluster, routed.route, context.names),
+            route_matches_cluster=partial(route_matches_cluster, routed.route, context.cluster_lookup),
         )
 
         affected_clusters: set[str] = set()
         for incident in incidents:
-            affected_clusters.update(context.names.affected_clusters(incident))
+            affected_clusters.update(context.cluster_lookup.affected_clusters(incident))
 
         first_incident = incidents[0]
         return Delivery(

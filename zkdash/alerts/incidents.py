@@ -22,9 +22,9 @@ SESSION_REPLACED = "session-replaced"
 CLUSTER_IS_GONE = (LOST, NO_ANSWER, NEVER_CONNECTED)
 """Only one of these rules can be open for a cluster at a time, and it inhibits all others of the cluster."""
 STATE_RULES = (LOST, NO_ANSWER, NEVER_CONNECTED, SUSPENDED, SESSION_REPLACED)
-IS_CONNECTED = "it is connected"
+CONNECTED_REASON = "it is connected"
 """Why the incidents of STATE_RULES resolve."""
-NOTIFIED_LATE = ". zkdash couldn't notify you earlier"
+NOTIFIED_LATE_SUFFIX = ". zkdash couldn't notify you earlier"
 """Follows `resolved_why` in a message about a problem that was over before anybody heard of it."""
 _MAX_CLUSTERS_IN_HEADLINE = 4
 

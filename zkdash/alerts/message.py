@@ -45,9 +45,9 @@ class MessageContext:
     """By their ids."""
     histories: Mapping[int, list[Event]] = field(default_factory=dict)
     """The events before each incident, newest first, by the incident's id."""
-    names: ClusterLookup = field(default_factory=ClusterLookup)
+    cluster_lookup: ClusterLookup = field(default_factory=ClusterLookup)
     public_url: str = ""
-    doubt: str = ""
+    own_problem: str = ""
     """Why zkdash itself may have a problem; empty if it doesn't."""
     route_matches_cluster: Callable[[str], bool] = lambda _cluster: True
     threads: Mapping[int, str] = field(default_factory=dict)
@@ -61,29 +61,31 @@ def build_message(
 ) -> str:
     """Return the message as JSON, as sent with every attempt. `now` is the time (UTC ms) when it was created."""
     # Incidents are grouped in the same way for every route, but a message only names the route's own clusters.
-    unfiltered_names = context.names
-    context = replace(context, names=_limit_to_route(context))
-    incidents = [_prepare_incident(incident, kind, context.names) for incident in incidents]
-    groups = group_by_cause(incidents, unfiltered_names)
+    unfiltered_lookup = context.cluster_lookup
+    context = replace(context, cluster_lookup=_limit_lookup_to_route(context))
+    incidents = [_to_reported_incident(incident, kind, context.cluster_lookup) for incident in incidents]
+    groups = group_by_cause(incidents, unfiltered_lookup)
     groups.sort(key=lambda group: (group.rank.severity, group.rank.is_not_a_loss))
     problems = [_build_problem(group, context) for group in groups]
 
     list_path = "/alerts/history" if kind is DeliveryKind.RESOLVED else "/alerts"
-    writer = MessageWriter(kind, names=context.names, now=now, alerts_url=_build_url(context.public_url, list_path))
+    writer = MessageWriter(
+        kind, cluster_lookup=context.cluster_lookup, now=now, alerts_url=_build_url(context.public_url, list_path)
+    )
     text = writer.write_text(problems)
-    if context.doubt:
-        text = f"zkdash itself may have a problem: {context.doubt}\n\n{text}"
+    if context.own_problem:
+        text = f"zkdash itself may have a problem: {context.own_problem}\n\n{text}"
 
     clusters: set[str] = set()
     incidents_json = []
     for problem in problems:
         for incident in problem.group.incidents:
-            clusters.update(context.names.affected_clusters(incident))
-            group_key = get_group_key(incident, unfiltered_names)
+            clusters.update(context.cluster_lookup.affected_clusters(incident))
+            group_key = get_group_key(incident, unfiltered_lookup)
             fields = _incident_to_json(incident, kind, context)
             fields["group"] = group_key
             fields["thread"] = context.threads.get(incident.id, group_key)
-            fields["text"] = writer.write_lasting_paragraph(problem) if incident is problem.incident else ""
+            fields["text"] = writer.write_standalone_paragraph(problem) if incident is problem.incident else ""
             incidents_json.append(fields)
 
     data = {
@@ -91,7 +93,7 @@ def build_message(
         "route": route,
         "title": writer.write_title(problems),
         "text": text,
-        "doubt": context.doubt or None,
+        "doubt": context.own_problem or None,
         "clusters": sorted(clusters),
         "incidents": incidents_json,
     }
@@ -151,19 +153,19 @@ def find_single_outage(incidents: Sequence[Incident]) -> Incident | None:
     return incident if incident.rule in _OUTAGE_RULES else None
 
 
-def _limit_to_route(context: MessageContext) -> ClusterLookup:
-    """Return the names, with only those clusters of each ensemble that the route matches, if it matches any."""
+def _limit_lookup_to_route(context: MessageContext) -> ClusterLookup:
+    """Return the lookup, with only those clusters of each ensemble that the route matches, if it matches any."""
 
-    def find_matching_paths(cluster: str) -> Sequence[str]:
-        paths = context.names.clusters_on_same_ensemble(cluster)
-        return [path for path in paths if context.route_matches_cluster(path)] or paths
+    def find_matching_siblings(cluster: str) -> Sequence[str]:
+        siblings = context.cluster_lookup.clusters_on_same_ensemble(cluster)
+        return [sibling for sibling in siblings if context.route_matches_cluster(sibling)] or siblings
 
-    return replace(context.names, clusters_on_same_ensemble=find_matching_paths)
+    return replace(context.cluster_lookup, clusters_on_same_ensemble=find_matching_siblings)
 
 
-def _prepare_incident(incident: Incident, kind: DeliveryKind, names: ClusterLookup) -> Incident:
+def _to_reported_incident(incident: Incident, kind: DeliveryKind, cluster_lookup: ClusterLookup) -> Incident:
     """Return an incident as a message reports it, for the first of the route's clusters that it affects."""
-    incident = replace(incident, cluster=names.affected_clusters(incident)[0])
+    incident = replace(incident, cluster=cluster_lookup.affected_clusters(incident)[0])
     if kind is DeliveryKind.RESOLVED or incident.is_open:
         return incident
     # A loss that resolved before its first message is still sent as firing, followed by the resolved notice.
@@ -185,15 +187,15 @@ def _incident_to_json(incident: Incident, kind: DeliveryKind, context: MessageCo
     return {
         "id": incident.id,
         "cluster": incident.cluster,
-        "label": context.names.label(incident.cluster),
-        "clusters": list(context.names.affected_clusters(incident)),
+        "label": context.cluster_lookup.label(incident.cluster),
+        "clusters": list(context.cluster_lookup.affected_clusters(incident)),
         "rule": incident.rule,
         "subject": incident.subject,
         "severity": incident.severity.value,
         "status": _describe_status(incident),
         "cause": incident.cause.value,
         "reason": incident.reason,
-        "headline": format_headline(incident, context.names, has_recurred=incident.id in context.recurred_ids),
+        "headline": format_headline(incident, context.cluster_lookup, has_recurred=incident.id in context.recurred_ids),
         "opened_at": format_iso_time(incident.opened_at),
         "last_seen_at": format_iso_time(incident.last_seen_at),
         "resolved_at": None if resolved_at is None else format_iso_time(resolved_at),
@@ -201,8 +203,8 @@ def _incident_to_json(incident: Incident, kind: DeliveryKind, context: MessageCo
         "lasted_ms": None if resolved_at is None else max(resolved_at - incident.opened_at, 0),
         "acknowledged_by": incident.acknowledged_by or None,
         "changed_before": format_events(context.histories.get(incident.id, [])),
-        "affected": describe_impact(incident, context.names),
-        "look_at": find_advice(incident, context.names),
+        "affected": describe_impact(incident, context.cluster_lookup),
+        "look_at": find_advice(incident, context.cluster_lookup),
         "event_id": get_reported_event_id(kind, incident),
         "url": _build_url(context.public_url, f"/alerts/incidents/{incident.id}"),
     }
@@ -226,7 +228,7 @@ def _outage_to_json(
     lasted_ms = max(event.at - incident.opened_at, 0) if has_recovered else event.lasted_ms
     return {
         "cluster": incident.cluster,
-        "label": context.names.label(incident.cluster),
+        "label": context.cluster_lookup.label(incident.cluster),
         "state": state.value,
         "cause": event.cause.value,
         "reason": event.reason,

@@ -41,7 +41,7 @@ class PlanningContext:
     """Those that haven't ended."""
     lost_clusters: frozenset[str] = frozenset()
     hold: AlertHold | None = None
-    names: ClusterLookup = field(default_factory=ClusterLookup)
+    cluster_lookup: ClusterLookup = field(default_factory=ClusterLookup)
     recovered_at: int | None = None
     """When this process last recovered from a problem of its own, None if it had none."""
     started_at: int | None = None
@@ -72,16 +72,15 @@ def find_mute(route: AlertConfig, incident: Incident, context: PlanningContext) 
     if hold is not None and abs(now - hold.since) < MAX_HOLD_MS:  # the clock may have been set back
         return Mute(HELD, f"held back: {hold.reason}", until=hold.since + MAX_HOLD_MS)
 
-    if incident.rule not in CLUSTER_IS_GONE and context.lost_clusters.issuperset(
-        context.names.affected_clusters(incident)
-    ):
+    affected_clusters = context.cluster_lookup.affected_clusters(incident)
+    if incident.rule not in CLUSTER_IS_GONE and context.lost_clusters.issuperset(affected_clusters):
         return Mute(INHIBITED, "the whole cluster is lost")
     if _may_turn_out_as_loss(route, incident, context):
         reason = "zkdash has no session, so the whole cluster may be lost"
         return Mute(INHIBITED, reason, until=now + _LOSS_POLL_INTERVAL_MS)
 
     for silence in context.silences:
-        if silence.is_active(now) and silence.matchers.matches_incident(incident, context.names):
+        if silence.is_active(now) and silence.matchers.matches_incident(incident, context.cluster_lookup):
             # Its reason is left out: not everybody who sees the incident has permission to read it.
             return Mute(SILENCED, f"silenced by {silence.author}", until=silence.until(now), silence_id=silence.id)
 
@@ -102,4 +101,6 @@ def _may_turn_out_as_loss(route: AlertConfig, incident: Incident, context: Plann
     is_new = 0 <= context.now - incident.opened_at < _MAX_WAIT_FOR_LOSS_MS
     if route_names_the_rule or not is_new:
         return False
-    return not any(context.names.is_connected(cluster) for cluster in context.names.affected_clusters(incident))
+    return not any(
+        context.cluster_lookup.is_connected(cluster) for cluster in context.cluster_lookup.affected_clusters(incident)
+    )

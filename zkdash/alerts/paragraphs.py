@@ -16,9 +16,9 @@ from zkdash.alerts.causes import IncidentGroup, get_cause_name
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import (
     CLUSTER_IS_GONE,
-    IS_CONNECTED,
+    CONNECTED_REASON,
     LOST,
-    NOTIFIED_LATE,
+    NOTIFIED_LATE_SUFFIX,
     SUSPENDED,
     ClusterLookup,
     Incident,
@@ -69,11 +69,11 @@ class Problem:
 class MessageWriter:
     """Writes about the problems of one message, the most important one first. `now` is UTC ms.
 
-    A parameter `similar` holds the problems that share a paragraph.
+    A parameter `similar_problems` holds the problems that share a paragraph.
     """
 
     kind: DeliveryKind
-    names: ClusterLookup
+    cluster_lookup: ClusterLookup
     now: int
     alerts_url: str | None
 
@@ -84,36 +84,40 @@ class MessageWriter:
             return self._write_heading(most_important)
 
         if self.kind is DeliveryKind.RESOLVED:
-            title = f"Resolved: {count(len(problems), 'problem')} in {self._name_clusters(problems)}"
-            recurred = sum(problem.has_recurred for problem in problems)
-            return f"{title}, but {recurred} came back" if recurred else title
+            title = f"Resolved: {count(len(problems), 'problem')} in {self._format_affected_clusters(problems)}"
+            recurred_count = sum(problem.has_recurred for problem in problems)
+            return f"{title}, but {recurred_count} came back" if recurred_count else title
 
         others = list(chain.from_iterable(other_groups))
         heading = self._write_heading(most_important)
-        return f"{heading}, and {count(len(others), 'more problem')} in {self._name_clusters(others)}"
+        return f"{heading}, and {count(len(others), 'more problem')} in {self._format_affected_clusters(others)}"
 
     def write_text(self, problems: Sequence[Problem]) -> str:
         """Return the paragraphs of a message. If there are several, each has a heading."""
         groups = _group_similar(problems)
 
         paragraphs = []
-        for index, similar in enumerate(groups):
+        for index, similar_problems in enumerate(groups):
             lines = []
             if len(groups) > 1:
-                lines.append(self._write_heading(similar))
+                lines.append(self._write_heading(similar_problems))
             if index < _MAX_FULL_PARAGRAPHS:
-                lines += [self._write_opening(similar), self._explain_why_sent(similar), *self._write_body(similar)]
+                lines += [
+                    self._write_opening(similar_problems),
+                    self._explain_why_sent(similar_problems),
+                    *self._write_body(similar_problems),
+                ]
             paragraphs.append(self._join_lines(lines))
         return "\n\n".join(paragraphs)
 
-    def write_lasting_paragraph(self, problem: Problem) -> str:
+    def write_standalone_paragraph(self, problem: Problem) -> str:
         """Return a paragraph about one problem, for receivers that keep it. It stays true after an acknowledgement."""
         return self._join_lines([self._write_opening([problem]), *self._write_body([problem])])
 
     # The heading
 
-    def _write_heading(self, similar: Sequence[Problem]) -> str:
-        return f"{self._choose_prefix(similar[0])}: {self._write_headline(similar)}"
+    def _write_heading(self, similar_problems: Sequence[Problem]) -> str:
+        return f"{self._choose_prefix(similar_problems[0])}: {self._write_headline(similar_problems)}"
 
     def _choose_prefix(self, problem: Problem) -> str:
         if self.kind is DeliveryKind.ACKNOWLEDGED:
@@ -122,17 +126,19 @@ class MessageWriter:
             return "Problem is back"
         return _PREFIX_BY_KIND.get(self.kind, problem.incident.severity.capitalize())
 
-    def _write_headline(self, similar: Sequence[Problem]) -> str:
-        problem = similar[0]
+    def _write_headline(self, similar_problems: Sequence[Problem]) -> str:
+        problem = similar_problems[0]
         incident = problem.incident
-        headline = wording.format_headline(incident, self.names, has_recurred=problem.has_recurred)
+        headline = wording.format_headline(incident, self.cluster_lookup, has_recurred=problem.has_recurred)
 
-        clusters = self._find_affected_clusters(similar)
-        other_clusters = [cluster for cluster in clusters if cluster not in self.names.affected_clusters(incident)]
+        clusters = self._find_affected_clusters(similar_problems)
+        other_clusters = [
+            cluster for cluster in clusters if cluster not in self.cluster_lookup.affected_clusters(incident)
+        ]
         if not other_clusters:
             return headline
         if incident.rule not in CLUSTER_IS_GONE or problem.has_recurred or incident.is_flapping:
-            return f"{headline} (also in {self.names.join_labels(other_clusters, _MAX_CLUSTERS_IN_TITLE)})"
+            return f"{headline} (also in {self.cluster_lookup.join_labels(other_clusters, _MAX_CLUSTERS_IN_TITLE)})"
 
         without_labels = ClusterLookup().join_labels(clusters, _MAX_CLUSTERS_IN_TITLE)
         if not incident.is_open:
@@ -143,14 +149,14 @@ class MessageWriter:
 
     # The first sentences
 
-    def _write_opening(self, similar: Sequence[Problem]) -> str:
+    def _write_opening(self, similar_problems: Sequence[Problem]) -> str:
         """Say where the problem is, and since when if that's the same for all clusters."""
-        incidents = [problem.incident for problem in similar]
+        incidents = [problem.incident for problem in similar_problems]
         first = incidents[0]
-        clusters = self._find_affected_clusters(similar)
+        clusters = self._find_affected_clusters(similar_problems)
         max_items = self._count_clusters_in_opening(clusters) + 1  # the last item is for "197 more"
-        labels = self.names.join_labels(clusters, max_items)
-        is_simultaneous = _are_simultaneous(similar)
+        labels = self.cluster_lookup.join_labels(clusters, max_items)
+        is_simultaneous = _are_simultaneous(similar_problems)
 
         if not first.is_open:
             period = self._describe_period(incidents) if is_simultaneous else "has ended"
@@ -158,23 +164,23 @@ class MessageWriter:
                 return f"The outage of {labels} {period}."
             return f"The problem in {labels} {period}."
 
-        began = format_iso_time(min(incident.began_at for incident in incidents))
-        since = f" since {began}" if is_simultaneous else ""
+        start_time = format_iso_time(min(incident.began_at for incident in incidents))
+        since_clause = f" since {start_time}" if is_simultaneous else ""
         if first.is_flapping:
-            return f"The problem in {labels} has come and gone{since}."
+            return f"The problem in {labels} has come and gone{since_clause}."
         if first.rule in _CONNECTION_RULES:
-            return f"zkdash has had no connection to {labels}{since}."
+            return f"zkdash has had no connection to {labels}{since_clause}."
         if first.severity is Severity.INFO:
-            at = f" at {began}" if is_simultaneous else ""
-            return f"zkdash noticed this in {labels}{at}."
+            at_clause = f" at {start_time}" if is_simultaneous else ""
+            return f"zkdash noticed this in {labels}{at_clause}."
         if len(clusters) == 1:
-            return f"{labels} has had a problem{since}."
-        return f"{labels} have had the same problem{since}."
+            return f"{labels} has had a problem{since_clause}."
+        return f"{labels} have had the same problem{since_clause}."
 
     def _count_clusters_in_opening(self, clusters: Sequence[str]) -> int:
         """Return how many clusters the opening of a paragraph has room for; at least one."""
         for number in range(2, len(clusters) + 1):
-            if len(self.names.join_labels(clusters[:number], number)) > _MAX_LABEL_CHARS_IN_OPENING:
+            if len(self.cluster_lookup.join_labels(clusters[:number], number)) > _MAX_LABEL_CHARS_IN_OPENING:
                 return number - 1
         return len(clusters)
 
@@ -184,22 +190,22 @@ class MessageWriter:
             return f"began at {format_iso_time(began_at)}"
 
         ended_at = max(incident.resolved_at or 0 for incident in incidents)
-        length = format_duration(max(ended_at - began_at, 0))
+        duration = format_duration(max(ended_at - began_at, 0))
         start = self._shorten_times(format_iso_time(began_at)).removesuffix(" UTC")
         if len(incidents) > 1:
-            return f"lasted about {length}, from {start} to {format_iso_time(ended_at)}"
-        return f"lasted {length}, from {start} to {format_iso_time(ended_at)}"
+            return f"lasted about {duration}, from {start} to {format_iso_time(ended_at)}"
+        return f"lasted {duration}, from {start} to {format_iso_time(ended_at)}"
 
-    def _explain_why_sent(self, similar: Sequence[Problem]) -> str:
+    def _explain_why_sent(self, similar_problems: Sequence[Problem]) -> str:
         """Say why people get this message, if they have heard of the problem before or aren't the first to."""
         if self.kind is DeliveryKind.FLAPPING:
             return "You'll get the next message when it's stable."
         if self.kind not in (DeliveryKind.REPEAT, DeliveryKind.ESCALATION):
             return ""
-        if any(problem.incident.is_acknowledged for problem in similar):
+        if any(problem.incident.is_acknowledged for problem in similar_problems):
             return ""
 
-        newest_began_at = max(problem.incident.began_at for problem in similar)
+        newest_began_at = max(problem.incident.began_at for problem in similar_problems)
         age_s = max(self.now - newest_began_at, 0) // 1000
         age = format_duration(age_s * 1000)
         if self.kind is DeliveryKind.ESCALATION:
@@ -208,38 +214,42 @@ class MessageWriter:
 
     # The rest of a paragraph
 
-    def _write_body(self, similar: Sequence[Problem]) -> list[str]:
-        lines = self._write_details(similar)
+    def _write_body(self, similar_problems: Sequence[Problem]) -> list[str]:
+        lines = self._write_details(similar_problems)
 
-        clusters = self._find_affected_clusters(similar)
+        clusters = self._find_affected_clusters(similar_problems)
         unnamed_clusters = clusters[self._count_clusters_in_opening(clusters) :]
         if len(unnamed_clusters) > 1:  # a single one is named instead of "1 more"
-            lines.append(f"The others are {self.names.join_labels(unnamed_clusters, _MAX_CLUSTERS_PER_PARAGRAPH)}.")
+            lines.append(
+                f"The others are {self.cluster_lookup.join_labels(unnamed_clusters, _MAX_CLUSTERS_PER_PARAGRAPH)}."
+            )
 
-        incidents = [problem.incident for problem in similar]
+        incidents = [problem.incident for problem in similar_problems]
         if incidents[0].is_open:
             lines.append(self._find_common_text(incidents, wording.describe_known_impact))
             lines.append(self._find_common_text(incidents, wording.format_advice_as_instruction))
             lines += self._write_help_lines(incidents)
 
-        url = similar[0].url if len(similar) == 1 else self.alerts_url
+        url = similar_problems[0].url if len(similar_problems) == 1 else self.alerts_url
         if url:
             lines.append(url)
         return lines
 
-    def _write_details(self, similar: Sequence[Problem]) -> list[str]:
+    def _write_details(self, similar_problems: Sequence[Problem]) -> list[str]:
         """Return what all problems have in common, then a line for each that differs."""
-        details = [self._list_sentences(problem, is_one_of_several=len(similar) > 1) for problem in similar]
+        details = [
+            self._list_sentences(problem, is_one_of_several=len(similar_problems) > 1) for problem in similar_problems
+        ]
         common = [sentence for sentence in details[0] if all(sentence in sentences for sentences in details)]
-        is_simultaneous = _are_simultaneous(similar)
+        is_simultaneous = _are_simultaneous(similar_problems)
 
         cluster_lines = []
-        for problem, sentences in zip(similar, details, strict=True):
+        for problem, sentences in zip(similar_problems, details, strict=True):
             own_sentences = [sentence for sentence in sentences if sentence not in common]
             if not is_simultaneous:
                 own_sentences.append(f"It {self._describe_period([problem.incident])}.")
             if own_sentences:
-                cluster_lines.append(f"{self._name_clusters([problem])}: {' '.join(own_sentences)}")
+                cluster_lines.append(f"{self._format_affected_clusters([problem])}: {' '.join(own_sentences)}")
 
         lines = common + cluster_lines[:_MAX_LINES_PER_LIST]
         if len(cluster_lines) > _MAX_LINES_PER_LIST:
@@ -264,7 +274,7 @@ class MessageWriter:
         if not incident.firing:
             return [f"It isn't there at the moment. Last time: {wording.describe_observation(incident)}"]
 
-        quorum_loss = wording.find_quorum_loss(incident, self.names)
+        quorum_loss = wording.find_quorum_loss(incident, self.cluster_lookup)
         if quorum_loss is not None:
             return [quorum_loss.why]
 
@@ -276,16 +286,16 @@ class MessageWriter:
     def _describe_zones(self, incident: Incident) -> str:
         if incident.rule not in CLUSTER_IS_GONE:
             return ""
-        disagreement = self.names.describe_zone_disagreement(incident.cluster)
+        disagreement = self.cluster_lookup.describe_zone_disagreement(incident.cluster)
         return f"The cluster is {disagreement}." if disagreement else ""
 
     def _find_common_text(
         self, incidents: Sequence[Incident], describe: Callable[[Incident, ClusterLookup], str]
     ) -> str:
         """Return what holds for all incidents: what is known of each, or else what their rule says in general."""
-        knows_nothing = ClusterLookup()
-        for names in (self.names, knows_nothing):
-            texts = {describe(incident, names) for incident in incidents}
+        empty_lookup = ClusterLookup()
+        for cluster_lookup in (self.cluster_lookup, empty_lookup):
+            texts = {describe(incident, cluster_lookup) for incident in incidents}
             if len(texts) == 1:
                 return texts.pop()
         return ""
@@ -294,7 +304,7 @@ class MessageWriter:
         """Name the owners and runbooks, each with its clusters unless it's for all of them."""
         clusters_by_line: dict[str, list[str]] = {}
         for incident in incidents:
-            for line in self.names.help_lines(incident.cluster):
+            for line in self.cluster_lookup.help_lines(incident.cluster):
                 clusters_by_line.setdefault(line, []).append(incident.cluster)
 
         lines = []
@@ -302,7 +312,7 @@ class MessageWriter:
             if len(clusters) == len(incidents):
                 lines.append(line)
             else:
-                lines.append(f"{line} (for {self.names.join_labels(clusters, _MAX_CLUSTERS_IN_TITLE)})")
+                lines.append(f"{line} (for {self.cluster_lookup.join_labels(clusters, _MAX_CLUSTERS_IN_TITLE)})")
         return lines[:_MAX_LINES_PER_LIST]
 
     # Clusters and times
@@ -311,16 +321,15 @@ class MessageWriter:
         clusters: list[str] = []
         for problem in problems:
             main, *related = problem.group.incidents
-            clusters += self.names.affected_clusters(main)
+            clusters += self.cluster_lookup.affected_clusters(main)
             for incident in related:
                 if main.rule in CLUSTER_IS_GONE and incident.rule in CLUSTER_IS_GONE:
-                    clusters += self.names.affected_clusters(
-                        incident
-                    )  # paths of an ensemble may have been lost one by one
+                    # Clusters on one ensemble may have been lost one by one.
+                    clusters += self.cluster_lookup.affected_clusters(incident)
         return list(dict.fromkeys(clusters))
 
-    def _name_clusters(self, problems: Iterable[Problem]) -> str:
-        return self.names.join_labels(self._find_affected_clusters(problems), _MAX_CLUSTERS_IN_TITLE)
+    def _format_affected_clusters(self, problems: Iterable[Problem]) -> str:
+        return self.cluster_lookup.join_labels(self._find_affected_clusters(problems), _MAX_CLUSTERS_IN_TITLE)
 
     def _join_lines(self, lines: Iterable[str]) -> str:
         """Join lines to a paragraph. A reason may have line breaks of its own, which would end it."""
@@ -381,12 +390,12 @@ def _describe_related_incidents(problem: Problem) -> str:
 
 def _explain_resolution(incident: Incident) -> str:
     """Return why an incident has resolved, without what its title and its duration already say."""
-    is_notified_late = incident.resolved_why.endswith(NOTIFIED_LATE)
-    reason = drop_timing(incident.resolved_why.removesuffix(NOTIFIED_LATE), incident.resolved_why_phrases)
+    is_notified_late = incident.resolved_why.endswith(NOTIFIED_LATE_SUFFIX)
+    reason = drop_timing(incident.resolved_why.removesuffix(NOTIFIED_LATE_SUFFIX), incident.resolved_why_phrases)
 
     sentences = []
-    if reason and reason != IS_CONNECTED:
+    if reason and reason != CONNECTED_REASON:
         sentences.append(as_sentence(reason))
     if is_notified_late:
-        sentences.append(NOTIFIED_LATE)
+        sentences.append(NOTIFIED_LATE_SUFFIX)
     return " ".join(f"{sentence.strip('. ')}." for sentence in sentences)

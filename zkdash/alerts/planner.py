@@ -17,11 +17,11 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any
 
-from zkdash.alerts.causes import follows_from, get_group_key
+from zkdash.alerts.causes import get_group_key, is_consequence_of
 from zkdash.alerts.deliveries import OPEN_STATES, DeliveryKind, Notification, NotificationState
 from zkdash.alerts.incidents import (
     CLUSTER_IS_GONE,
-    NOTIFIED_LATE,
+    NOTIFIED_LATE_SUFFIX,
     SESSION_REPLACED,
     ClusterLookup,
     Incident,
@@ -49,7 +49,7 @@ _INHIBITION_CHECK_INTERVAL_MS = 30_000
 """How often to check whether an incident is still a part of a worse one that was sent."""
 _MAX_CLOCK_SKEW_MS = 60_000
 """A time further in the future than this means that the clock was set back."""
-_MAX_NEW_THREADS = 10
+_MAX_NEW_PAGER_THREADS = 10
 """How many causes in a message become incidents of their own at a pager. More, in a large outage, become one."""
 _MAX_PLANNING_ROUNDS = 3
 _MAX_SIMULATED_PLANS = 40
@@ -66,7 +66,7 @@ _SENDING_ORDER = (
 
 # A route's option `on` contains patterns of rules, and these keywords.
 _LOSS_KEYWORDS = {"LOST", "RECOVERED"}
-_KEYWORDS = _LOSS_KEYWORDS | {severity.name for severity in Severity}
+_ALL_KEYWORDS = _LOSS_KEYWORDS | {severity.name for severity in Severity}
 _LOSS_RULES = (*CLUSTER_IS_GONE, SESSION_REPLACED)
 
 
@@ -81,7 +81,7 @@ class RateLimit:
     def next_message_at(self) -> int:
         return 0 if self.last_message_at is None else self.last_message_at + self.gap_ms
 
-    def count_message(self, now: int) -> RateLimit:
+    def after_message(self, now: int) -> RateLimit:
         """Return the rate limit that applies after a message is sent now."""
         if self.last_message_at is not None and 0 <= now - self.last_message_at < _RATE_RESET_AFTER_MS:
             return RateLimit(now, min(2 * self.gap_ms, _MAX_MESSAGE_GAP_MS))
@@ -140,25 +140,25 @@ class _Candidate:
 
     notification: Notification
     incident: Incident
-    ready_for: DeliveryKind | None = None
+    kind_to_send: DeliveryKind | None = None
     """The kind of message to send, None for none."""
     due_at: int = 0
-    batch: str = ""
+    batch_key: str = ""
     """Candidates of the same batch are sent together, when the first of them is due."""
-    silenced_by: int | None = None
-    escalates: bool = False
+    muting_silence_id: int | None = None
+    should_escalate: bool = False
     """Whether the incident is now sent to the route's escalate_to."""
 
-    def update_notification(self, **fields: Any) -> _Candidate:
+    def with_notification(self, **fields: Any) -> _Candidate:
         return replace(self, notification=replace(self.notification, **fields))
 
-    def wait_until(self, at: int, reason: str) -> _Candidate:
+    def postpone_until(self, at: int, reason: str) -> _Candidate:
         """Send nothing now, and check again at a time (UTC ms)."""
-        return replace(self.update_notification(next_at=at, why=reason), ready_for=None)
+        return replace(self.with_notification(next_at=at, why=reason), kind_to_send=None)
 
     def skip(self, reason: str) -> _Candidate:
         """Never send anything."""
-        return self.update_notification(state=NotificationState.SKIPPED, next_at=NEVER, why=reason)
+        return self.with_notification(state=NotificationState.SKIPPED, next_at=NEVER, why=reason)
 
 
 def plan_messages(
@@ -180,10 +180,10 @@ def plan_messages(
     for _ in range(_MAX_PLANNING_ROUNDS):
         candidates = _decide_individually(candidates, route, context)
         for candidate in candidates:
-            if candidate.escalates:
+            if candidate.should_escalate:
                 plan.incidents_to_escalate.append(candidate.incident)
-            if candidate.silenced_by is not None:
-                plan.mutes.append((candidate.silenced_by, candidate.incident.id))
+            if candidate.muting_silence_id is not None:
+                plan.mutes.append((candidate.muting_silence_id, candidate.incident.id))
 
         candidates = _wait_for_related(candidates, now)
         candidates, resolved_limit = _apply_rate_limit(candidates, resolved_limit, {DeliveryKind.RESOLVED}, now=now)
@@ -218,9 +218,9 @@ def predict_sending_times(
         if now >= NEVER:
             break
 
-        begun = [pair for pair in waiting.values() if pair.notification.since <= now]
+        started = [pair for pair in waiting.values() if pair.notification.since <= now]
         plan = plan_messages(
-            route, begun, replace(context, now=now), rate_limits=rate_limits, new_message_id=lambda: "forecast"
+            route, started, replace(context, now=now), rate_limits=rate_limits, new_message_id=lambda: "forecast"
         )
         rate_limits = plan.rate_limits
 
@@ -238,33 +238,38 @@ def predict_sending_times(
 
 
 @dataclass(slots=True)
-class _SentSoFar:
+class _NotifiedIncidents:
     """The open incidents that a route has been notified of."""
 
     incidents: list[Incident] = field(default_factory=list)
-    last_message_at: dict[str, int] = field(default_factory=dict)
+    last_message_at_by_cause: dict[str, int] = field(default_factory=dict)
     """By group of incidents with the same cause, so that the group is repeated as a whole."""
 
 
 def _decide_individually(
     candidates: Sequence[_Candidate], route: AlertConfig, context: PlanningContext
 ) -> list[_Candidate]:
-    sent = _SentSoFar()
+    notified = _NotifiedIncidents()
     for candidate in candidates:
         sent_at = _reset_future_times(candidate.notification, context.now).last_told_at
         if sent_at is not None and candidate.incident.is_open:
-            group = get_group_key(candidate.incident, context.names)
-            sent.last_message_at[group] = max(sent_at, sent.last_message_at.get(group, 0))
-            sent.incidents.append(candidate.incident)
+            group = get_group_key(candidate.incident, context.cluster_lookup)
+            notified.last_message_at_by_cause[group] = max(sent_at, notified.last_message_at_by_cause.get(group, 0))
+            notified.incidents.append(candidate.incident)
 
     return [
-        _decide(candidate.notification, candidate.incident, route=route, context=context, sent=sent)
+        _decide_next_step(candidate.notification, candidate.incident, route=route, context=context, notified=notified)
         for candidate in candidates
     ]
 
 
-def _decide(
-    notification: Notification, incident: Incident, *, route: AlertConfig, context: PlanningContext, sent: _SentSoFar
+def _decide_next_step(
+    notification: Notification,
+    incident: Incident,
+    *,
+    route: AlertConfig,
+    context: PlanningContext,
+    notified: _NotifiedIncidents,
 ) -> _Candidate:
     if notification.state not in OPEN_STATES:
         return _Candidate(notification, incident)
@@ -272,34 +277,36 @@ def _decide(
     candidate = _Candidate(_reset_future_times(notification, context.now), incident)
     mute = find_mute(route, incident, context)
     if mute is not None and incident.is_open:
-        return _hold_back(replace(candidate, silenced_by=mute.silence_id), mute)
+        return _hold_back(replace(candidate, muting_silence_id=mute.silence_id), mute)
 
     if notification.state is NotificationState.WAITING:
         if not incident.is_open and mute is not None:
             return candidate.skip(f"it resolved while {mute.reason}")
         if not incident.is_open and notification.muted:
             return candidate.skip(f"it resolved while {notification.why}")
-        if _is_explained_by_sent_incident(candidate, sent, context.names):
+        if _is_explained_by_sent_incident(candidate, notified, context.cluster_lookup):
             reason = "a worse problem with the same cause is open"
             return _hold_back(candidate, Mute(INHIBITED, reason, until=context.now + _INHIBITION_CHECK_INTERVAL_MS))
         return _decide_first_message(candidate, route, context)
 
-    candidate = candidate.update_notification(muted="", why="")
+    candidate = candidate.with_notification(muted="", why="")
     if incident.is_open:
-        return _decide_follow_up(candidate, route, context, sent=sent)
+        return _decide_follow_up(candidate, route, context, notified=notified)
     return _decide_resolved_notice(candidate, route, mute=mute, now=context.now)
 
 
 def _hold_back(candidate: _Candidate, mute: Mute) -> _Candidate:
-    return candidate.update_notification(muted=mute.kind, why=mute.reason, next_at=mute.until or NEVER)
+    return candidate.with_notification(muted=mute.kind, why=mute.reason, next_at=mute.until or NEVER)
 
 
-def _is_explained_by_sent_incident(candidate: _Candidate, sent: _SentSoFar, names: ClusterLookup) -> bool:
+def _is_explained_by_sent_incident(
+    candidate: _Candidate, notified: _NotifiedIncidents, cluster_lookup: ClusterLookup
+) -> bool:
     """One dead broker is one message, although its rules fire minutes apart."""
     incident = candidate.incident
     if candidate.notification.escalation or not incident.is_open or not is_about_data(incident.rule):
         return False
-    return any(follows_from(incident, other, names) for other in sent.incidents)
+    return any(is_consequence_of(incident, other, cluster_lookup) for other in notified.incidents)
 
 
 def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: PlanningContext) -> _Candidate:
@@ -312,12 +319,12 @@ def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: Pl
 
     since = _find_start_of_delay(candidate.notification, delay_ms, context)
     due_at = since + delay_ms
-    candidate = candidate.update_notification(since=since, muted="", why="")
+    candidate = candidate.with_notification(since=since, muted="", why="")
 
     if is_escalation and not incident.is_open:
         return candidate.skip("it resolved first")
     if is_escalation and incident.is_acknowledged:
-        return candidate.wait_until(NEVER, f"acknowledged by {incident.acknowledged_by}")
+        return candidate.postpone_until(NEVER, f"acknowledged by {incident.acknowledged_by}")
 
     if incident.resolved_at is not None:
         had_to_wait = due_at > min(since, incident.opened_at)
@@ -329,10 +336,10 @@ def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: Pl
             return candidate.skip("it resolved while zkdash itself had a problem")
         if is_long_over and not keeps_incidents(route):  # a pager would ignore the end of an unknown incident
             late_incident = _mark_as_notified_late(incident)
-            return replace(candidate, incident=late_incident, ready_for=DeliveryKind.RESOLVED, due_at=context.now)
+            return replace(candidate, incident=late_incident, kind_to_send=DeliveryKind.RESOLVED, due_at=context.now)
 
     if since + must_last_ms > context.now:
-        return candidate.wait_until(since + must_last_ms, "it hasn't lasted long enough yet")
+        return candidate.postpone_until(since + must_last_ms, "it hasn't lasted long enough yet")
 
     if is_escalation:
         kind = DeliveryKind.ESCALATION
@@ -340,7 +347,7 @@ def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: Pl
         kind = DeliveryKind.FLAPPING
     else:
         kind = DeliveryKind.FIRING
-    return replace(candidate, ready_for=kind, due_at=due_at, batch=f"group wait of {group_wait_ms} ms")
+    return replace(candidate, kind_to_send=kind, due_at=due_at, batch_key=f"group wait of {group_wait_ms} ms")
 
 
 def _find_start_of_delay(notification: Notification, delay_ms: int, context: PlanningContext) -> int:
@@ -362,12 +369,12 @@ def _mark_as_notified_late(incident: Incident) -> Incident:
     phrases = incident.resolved_why_phrases
     if phrases:
         sentence = Sentence.from_json(phrases)
-        phrases = replace(sentence, phrases=to_phrases(sentence.phrases, NOTIFIED_LATE)).to_json()
-    return replace(incident, resolved_why=incident.resolved_why + NOTIFIED_LATE, resolved_why_phrases=phrases)
+        phrases = replace(sentence, phrases=to_phrases(sentence.phrases, NOTIFIED_LATE_SUFFIX)).to_json()
+    return replace(incident, resolved_why=incident.resolved_why + NOTIFIED_LATE_SUFFIX, resolved_why_phrases=phrases)
 
 
 def _decide_follow_up(
-    candidate: _Candidate, route: AlertConfig, context: PlanningContext, *, sent: _SentSoFar
+    candidate: _Candidate, route: AlertConfig, context: PlanningContext, *, notified: _NotifiedIncidents
 ) -> _Candidate:
     """Decide about a notification that was sent, and whose incident is still open."""
     notification = candidate.notification
@@ -381,39 +388,39 @@ def _decide_follow_up(
     has_worsened = notification.severity and incident.severity.rank < Severity(notification.severity).rank
     if has_worsened:
         if escalate_at <= now:  # somebody had acknowledged what it was before, so the time to escalation starts over
-            candidate = candidate.update_notification(told_at=now)
-        candidate = candidate.update_notification(escalated_at=None, next_at=now)
-        return replace(candidate, ready_for=DeliveryKind.FIRING)
+            candidate = candidate.with_notification(told_at=now)
+        candidate = candidate.with_notification(escalated_at=None, next_at=now)
+        return replace(candidate, kind_to_send=DeliveryKind.FIRING)
 
     was_reported_as_flapping = notification.flapping_told_at is not None
     if incident.is_flapping and was_reported_as_flapping:
-        return candidate.wait_until(NEVER, "it's flapping; the next message is sent when it's stable")
+        return candidate.postpone_until(NEVER, "it's flapping; the next message is sent when it's stable")
     if incident.is_flapping:
-        return replace(candidate, ready_for=DeliveryKind.FLAPPING)
+        return replace(candidate, kind_to_send=DeliveryKind.FLAPPING)
     if was_reported_as_flapping:
-        return replace(candidate, ready_for=DeliveryKind.REPEAT)
+        return replace(candidate, kind_to_send=DeliveryKind.REPEAT)
     if incident.is_acknowledged:
-        return candidate.wait_until(NEVER, f"acknowledged by {incident.acknowledged_by}")
+        return candidate.postpone_until(NEVER, f"acknowledged by {incident.acknowledged_by}")
 
     if notification.escalated_at is None and escalate_at <= now:
-        candidate = replace(candidate.update_notification(escalated_at=now), escalates=True)
+        candidate = replace(candidate.with_notification(escalated_at=now), should_escalate=True)
     if candidate.notification.escalated_at is not None:
         escalate_at = NEVER
 
     repeat_at = NEVER
     if route.repeat_interval_s is not None:
-        group = get_group_key(incident, context.names)
-        last_message_at = sent.last_message_at.get(group, notification.last_told_at or notification.since)
+        group = get_group_key(incident, context.cluster_lookup)
+        last_message_at = notified.last_message_at_by_cause.get(group, notification.last_told_at or notification.since)
         repeat_at = last_message_at + round(route.repeat_interval_s * 1000)
     if repeat_at <= now:
-        candidate = replace(candidate, ready_for=DeliveryKind.REPEAT)
-    return candidate.update_notification(next_at=min(repeat_at, escalate_at))
+        candidate = replace(candidate, kind_to_send=DeliveryKind.REPEAT)
+    return candidate.with_notification(next_at=min(repeat_at, escalate_at))
 
 
 def _decide_resolved_notice(candidate: _Candidate, route: AlertConfig, *, mute: Mute | None, now: int) -> _Candidate:
     """A route that was notified also gets the resolved notice, even if the incident is silenced or inhibited now."""
     if not route.notifies_resolved:
-        return candidate.update_notification(state=NotificationState.DONE, next_at=NEVER)
+        return candidate.with_notification(state=NotificationState.DONE, next_at=NEVER)
     if mute is not None and mute.kind in (HELD, OFF_HOURS):
         return _hold_back(candidate, mute)
 
@@ -421,7 +428,9 @@ def _decide_resolved_notice(candidate: _Candidate, route: AlertConfig, *, mute: 
     if resolved_at > now + _MAX_CLOCK_SKEW_MS:
         resolved_at = 0
     due_at = resolved_at + round(route.group_interval_s * 1000)
-    return replace(candidate, ready_for=DeliveryKind.RESOLVED, due_at=due_at, batch=candidate.notification.group_id)
+    return replace(
+        candidate, kind_to_send=DeliveryKind.RESOLVED, due_at=due_at, batch_key=candidate.notification.group_id
+    )
 
 
 def _reset_future_times(notification: Notification, now: int) -> Notification:
@@ -445,21 +454,23 @@ def _wait_for_related(candidates: Sequence[_Candidate], now: int) -> list[_Candi
     """
     due_at_by_batch: dict[str, int] = {}
     for candidate in candidates:
-        if candidate.ready_for is not None:
-            due_at_by_batch[candidate.batch] = min(candidate.due_at, due_at_by_batch.get(candidate.batch, NEVER))
+        if candidate.kind_to_send is not None:
+            due_at_by_batch[candidate.batch_key] = min(
+                candidate.due_at, due_at_by_batch.get(candidate.batch_key, NEVER)
+            )
 
     open_keys = _find_open_keys(candidates)
     open_groups = {candidate.notification.group_id for candidate in candidates if candidate.incident.is_open}
     open_groups.discard("")
 
     def wait_if_early(candidate: _Candidate) -> _Candidate:
-        due_at = due_at_by_batch.get(candidate.batch, now)
-        if candidate.ready_for is None or due_at <= now:
+        due_at = due_at_by_batch.get(candidate.batch_key, now)
+        if candidate.kind_to_send is None or due_at <= now:
             return candidate
-        if candidate.ready_for is not DeliveryKind.RESOLVED:
-            return candidate.wait_until(due_at, "waiting for related incidents")
-        if candidate.batch in open_groups and candidate.incident.key not in open_keys:
-            return candidate.wait_until(due_at, "waiting for related incidents to resolve")
+        if candidate.kind_to_send is not DeliveryKind.RESOLVED:
+            return candidate.postpone_until(due_at, "waiting for related incidents")
+        if candidate.batch_key in open_groups and candidate.incident.key not in open_keys:
+            return candidate.postpone_until(due_at, "waiting for related incidents to resolve")
         return candidate
 
     return [wait_if_early(candidate) for candidate in candidates]
@@ -476,20 +487,20 @@ def _apply_rate_limit(
     candidates: list[_Candidate], limit: RateLimit, kinds: Set[DeliveryKind], *, now: int
 ) -> tuple[list[_Candidate], RateLimit]:
     """Let messages of these kinds wait if the last one was sent a moment ago. Also returns the limit afterwards."""
-    ready = [candidate for candidate in candidates if candidate.ready_for in kinds]
+    ready = [candidate for candidate in candidates if candidate.kind_to_send in kinds]
     if not ready:
         return candidates, limit
 
     # If a problem has come back, its resolved notice can't wait: it must precede the new notification.
-    resolved_keys = {candidate.incident.key for candidate in ready if candidate.ready_for is DeliveryKind.RESOLVED}
+    resolved_keys = {candidate.incident.key for candidate in ready if candidate.kind_to_send is DeliveryKind.RESOLVED}
     has_come_back = bool(resolved_keys & _find_open_keys(candidates))
     if limit.next_message_at <= now or has_come_back:
-        return candidates, limit.count_message(now)
+        return candidates, limit.after_message(now)
 
     delayed = []
     for candidate in candidates:
-        if candidate.ready_for in kinds:
-            candidate = candidate.wait_until(limit.next_message_at, "waiting a moment for related incidents")
+        if candidate.kind_to_send in kinds:
+            candidate = candidate.postpone_until(limit.next_message_at, "waiting a moment for related incidents")
         delayed.append(candidate)
     return delayed, limit
 
@@ -505,13 +516,15 @@ def _create_messages(
     messages = []
 
     for kind in _SENDING_ORDER:
-        ready = [candidate for candidate in by_id.values() if _is_ready_for(kind, candidate, route)]
+        ready = [candidate for candidate in by_id.values() if _is_ready_to_send(kind, candidate, route)]
         if not ready:
             continue
 
         message = None
         if route.notifies_firing or kind is DeliveryKind.RESOLVED:
-            message = _create_message(new_message_id(), kind, ready, all_candidates=by_id.values(), names=context.names)
+            message = _create_message(
+                new_message_id(), kind, ready, all_candidates=by_id.values(), cluster_lookup=context.cluster_lookup
+            )
             messages.append(message)
         for candidate in ready:
             by_id[candidate.notification.id] = _mark_as_sent(candidate, kind, message=message, now=context.now)
@@ -519,9 +532,9 @@ def _create_messages(
     return list(by_id.values()), messages
 
 
-def _is_ready_for(kind: DeliveryKind, candidate: _Candidate, route: AlertConfig) -> bool:
+def _is_ready_to_send(kind: DeliveryKind, candidate: _Candidate, route: AlertConfig) -> bool:
     if kind is not DeliveryKind.ACKNOWLEDGED:
-        return candidate.ready_for is kind
+        return candidate.kind_to_send is kind
 
     # An acknowledgement skips the earlier stages. It's never held back, because it ends calls at night.
     incident = candidate.incident
@@ -540,7 +553,7 @@ def _create_message(
     ready: Sequence[_Candidate],
     *,
     all_candidates: Iterable[_Candidate],
-    names: ClusterLookup,
+    cluster_lookup: ClusterLookup,
 ) -> PlannedMessage:
     still_open = [candidate for candidate in all_candidates if candidate.incident.is_open]
     open_keys = _find_open_keys(still_open)
@@ -551,31 +564,33 @@ def _create_message(
         id=message_id,
         kind=kind,
         incidents=tuple(incidents),
-        threads=_assign_threads(message_id, ready, still_open=still_open, names=names),
+        threads=_assign_pager_threads(message_id, ready, still_open=still_open, cluster_lookup=cluster_lookup),
         recurred_ids={incident.id for incident in incidents if not incident.is_open and incident.key in open_keys},
     )
 
 
-def _assign_threads(
-    message_id: str, ready: Sequence[_Candidate], *, still_open: Iterable[_Candidate], names: ClusterLookup
+def _assign_pager_threads(
+    message_id: str, ready: Sequence[_Candidate], *, still_open: Iterable[_Candidate], cluster_lookup: ClusterLookup
 ) -> dict[int, str]:
     """Return the thread of each incident. One that has none yet joins an open incident with the same cause."""
     thread_by_group = {
-        get_group_key(candidate.incident, names): candidate.notification.thread
+        get_group_key(candidate.incident, cluster_lookup): candidate.notification.thread
         for candidate in still_open
         if candidate.notification.thread
     }
 
-    groups = [get_group_key(candidate.incident, names) for candidate in ready if not candidate.notification.thread]
+    groups = [
+        get_group_key(candidate.incident, cluster_lookup) for candidate in ready if not candidate.notification.thread
+    ]
     new_groups = dict.fromkeys(group for group in groups if group not in thread_by_group)
     for number, group in enumerate(new_groups):
-        thread_by_group[group] = message_id if len(new_groups) > _MAX_NEW_THREADS else f"{message_id}.{number}"
+        thread_by_group[group] = message_id if len(new_groups) > _MAX_NEW_PAGER_THREADS else f"{message_id}.{number}"
 
-    return {
-        candidate.incident.id: candidate.notification.thread
-        or thread_by_group[get_group_key(candidate.incident, names)]
-        for candidate in ready
-    }
+    thread_by_incident_id = {}
+    for candidate in ready:
+        thread = candidate.notification.thread or thread_by_group[get_group_key(candidate.incident, cluster_lookup)]
+        thread_by_incident_id[candidate.incident.id] = thread
+    return thread_by_incident_id
 
 
 def _mark_as_sent(candidate: _Candidate, kind: DeliveryKind, *, message: PlannedMessage | None, now: int) -> _Candidate:
@@ -583,15 +598,15 @@ def _mark_as_sent(candidate: _Candidate, kind: DeliveryKind, *, message: Planned
     notification = candidate.notification
     incident = candidate.incident
     if kind is DeliveryKind.ACKNOWLEDGED:
-        return candidate.update_notification(acknowledged_at=incident.acknowledged_at)
+        return candidate.with_notification(acknowledged_at=incident.acknowledged_at)
     if kind is DeliveryKind.RESOLVED:
-        return candidate.update_notification(state=NotificationState.DONE, resolved_told_at=now, next_at=NEVER, why="")
+        return candidate.with_notification(state=NotificationState.DONE, resolved_told_at=now, next_at=NEVER, why="")
 
     if message is not None:
-        candidate = candidate.update_notification(
+        candidate = candidate.with_notification(
             group_id=notification.group_id or message.id, thread=message.threads[incident.id]
         )
-    return candidate.update_notification(
+    return candidate.with_notification(
         state=NotificationState.NOTIFIED,
         severity=incident.severity.value,
         told_at=notification.told_at or now,
@@ -605,23 +620,25 @@ def _mark_as_sent(candidate: _Candidate, kind: DeliveryKind, *, message: Planned
 # A route's filters
 
 
-def route_matches_incident(route: AlertConfig, incident: Incident, names: ClusterLookup) -> bool:
+def route_matches_incident(route: AlertConfig, incident: Incident, cluster_lookup: ClusterLookup) -> bool:
     """Return whether an incident matches a route's filters for any of the affected clusters."""
-    if not any(route_matches_cluster(route, names, cluster) for cluster in names.affected_clusters(incident)):
+    if not any(
+        route_matches_cluster(route, cluster_lookup, cluster) for cluster in cluster_lookup.affected_clusters(incident)
+    ):
         return False
     if not _matches_severity(route, incident):
         return False
 
     if incident.rule in _LOSS_RULES and route.on & _LOSS_KEYWORDS:
         return True
-    return incident.severity.name in route.on or _matches_any(incident.rule, route.on - _KEYWORDS)
+    return incident.severity.name in route.on or _matches_any(incident.rule, route.on - _ALL_KEYWORDS)
 
 
-def route_matches_cluster(route: AlertConfig, names: ClusterLookup, cluster: str) -> bool:
+def route_matches_cluster(route: AlertConfig, cluster_lookup: ClusterLookup, cluster: str) -> bool:
     """Return whether a route's filters match a cluster."""
     if not _matches_any(cluster, route.clusters):
         return False
-    return not route.labels or _matches_any(names.label(cluster), route.labels)
+    return not route.labels or _matches_any(cluster_lookup.label(cluster), route.labels)
 
 
 def _matches_severity(route: AlertConfig, incident: Incident) -> bool:

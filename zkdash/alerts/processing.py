@@ -25,7 +25,7 @@ from zkdash.store import incidents as incident_rows
 from zkdash.store import schema
 from zkdash.store.events import take_event_lock
 from zkdash.store.incidents import MutingRows
-from zkdash.store.queries import Put, save
+from zkdash.store.queries import Upsert, save
 from zkdash.store.rows import Row, from_row, to_row, to_row_without_id
 from zkdash.store.schema import Connection
 from zkdash.timeline.events import Event
@@ -39,7 +39,7 @@ class AlertSettings:
     alerting: AlertingConfig = field(default_factory=AlertingConfig)
     silences: tuple[SilenceConfig, ...] = ()
     public_url: str = ""
-    names: ClusterLookup = field(default_factory=ClusterLookup)
+    cluster_lookup: ClusterLookup = field(default_factory=ClusterLookup)
     redactor: Redactor = field(default_factory=Redactor)
     hold: AlertHold | None = None
     recovered_at: int | None = None
@@ -68,7 +68,7 @@ def build_planning_context(settings: AlertSettings, rows: MutingRows, now: int) 
         silences=tuple(Silence.from_row(row) for row in rows.silences),
         lost_clusters=rows.lost_clusters,
         hold=settings.hold,
-        names=settings.names,
+        cluster_lookup=settings.cluster_lookup,
         recovered_at=settings.recovered_at,
         started_at=settings.started_at,
     )
@@ -112,26 +112,28 @@ async def reset_waiting_conditions(connection: Connection, settings: AlertSettin
     await _save_tracker(connection, tracker, settings, now=now)
 
 
-async def close_unwatched_incidents(connection: Connection, watched: Collection[str], now: int) -> list[Incident]:
+async def close_unwatched_incidents(
+    connection: Connection, watched_clusters: Collection[str], now: int
+) -> list[Incident]:
     """Close the incidents of all clusters that aren't watched, and stop their notifications. Returns the incidents.
 
     If a closed incident was shared with a remaining cluster, a new one is soon opened for that cluster.
     """
     reason = "its cluster is no longer watched"
-    rows = await incident_rows.close_for_other_clusters(connection, watched, at=now, reason=reason)
+    rows = await incident_rows.close_for_other_clusters(connection, watched_clusters, at=now, reason=reason)
     return [from_row(Incident, row) for row in rows]
 
 
 async def _load_tracker(connection: Connection, clusters: Iterable[str], settings: AlertSettings) -> IncidentTracker:
     """Return a tracker for these clusters and all others on their ensembles."""
-    all_paths: set[str] = set()
+    clusters_with_siblings: set[str] = set()
     for cluster in clusters:
-        all_paths.update(settings.names.clusters_on_same_ensemble(cluster))
+        clusters_with_siblings.update(settings.cluster_lookup.clusters_on_same_ensemble(cluster))
 
-    condition_rows, open_rows = await incident_rows.find_conditions_and_open(connection, all_paths)
+    condition_rows, open_rows = await incident_rows.find_conditions_and_open(connection, clusters_with_siblings)
     return IncidentTracker(
         settings.alerting,
-        names=settings.names,
+        cluster_lookup=settings.cluster_lookup,
         conditions=[_condition_from_row(row) for row in condition_rows],
         incidents=[from_row(Incident, row) for row in open_rows],
     )
@@ -142,8 +144,8 @@ async def _save_tracker(
 ) -> IncidentChanges:
     """Store a tracker's changes, and notify the routes of incidents that are new or have become worse."""
     conditions = [tracker.conditions[key] for key in sorted(tracker.changed_condition_keys)]
-    updated = [incident for incident in tracker.changed_incidents.values() if incident.id > 0]
-    created = await _insert_new_incidents(connection, tracker, settings.names)
+    updated = [incident for incident in tracker.changed_incidents.values() if _is_stored(incident)]
+    created = await _insert_new_incidents(connection, tracker, settings.cluster_lookup)
 
     worsened = [incident for incident in updated if incident.id in tracker.worsened_ids and incident.is_open]
     notifications = await _match_routes_again(connection, worsened, settings, now=now)
@@ -152,14 +154,14 @@ async def _save_tracker(
 
     await save(
         connection,
-        Put(schema.conditions, [_condition_to_row(condition) for condition in conditions]),
-        Put(schema.incidents, [to_row(incident) for incident in updated]),
-        *put_notifications(notifications),
+        Upsert(schema.conditions, [_condition_to_row(condition) for condition in conditions]),
+        Upsert(schema.incidents, [to_row(incident) for incident in updated]),
+        *build_notification_upserts(notifications),
     )
 
     ids_to_recheck = {incident.id for incident in updated}
     if any(condition.rule in CLUSTER_IS_GONE for condition in conditions):  # a lost cluster inhibits the others
-        ids_to_recheck |= {incident.id for incident in tracker.open.values() if incident.id > 0}
+        ids_to_recheck |= {incident.id for incident in tracker.open.values() if _is_stored(incident)}
     has_due_notifications = await incident_rows.make_notifications_due(connection, ids_to_recheck)
 
     if has_due_notifications or notifications:
@@ -168,19 +170,23 @@ async def _save_tracker(
     return IncidentChanges(updated + created, next_check_at=min(check_times, default=math.inf))
 
 
+def _is_stored(incident: Incident) -> bool:
+    return incident.id > 0  # the tracker gives new incidents negative ids
+
+
 def _build_first_notifications(incident: Incident, settings: AlertSettings, *, now: int) -> list[Notification]:
-    routes = [route for route in settings.routes if route_matches_incident(route, incident, settings.names)]
+    routes = [route for route in settings.routes if route_matches_incident(route, incident, settings.cluster_lookup)]
     return [_new_notification(route, incident, since=min(incident.opened_at, now)) for route in routes]
 
 
 async def _insert_new_incidents(
-    connection: Connection, tracker: IncidentTracker, names: ClusterLookup
+    connection: Connection, tracker: IncidentTracker, cluster_lookup: ClusterLookup
 ) -> list[Incident]:
     """Store the incidents that still have negative ids, and return them with their real ones."""
     incidents = [
-        inherit_acknowledgement(incident, tracker.open.values(), names)
+        inherit_acknowledgement(incident, tracker.open.values(), cluster_lookup)
         for incident in tracker.changed_incidents.values()
-        if incident.id < 0
+        if not _is_stored(incident)
     ]
     ids = await incident_rows.add(connection, [to_row_without_id(incident) for incident in incidents])
     return [replace(incident, id=incident_id) for incident, incident_id in zip(incidents, ids, strict=True)]
@@ -208,7 +214,7 @@ async def apply_routes(connection: Connection, settings: AlertSettings, now: int
     open_rows = await incident_rows.find_open(connection)
     incidents = [from_row(Incident, row) for row in open_rows if settings.is_watched(row["cluster"])]
     notifications = await _match_routes_again(connection, incidents, settings, now=now)
-    await save(connection, *put_notifications(notifications))
+    await save(connection, *build_notification_upserts(notifications))
 
     if settings.replicas_differ():
         return []
@@ -227,7 +233,7 @@ async def _match_routes_again(
     for incident in incidents:
         for route in settings.routes:
             notification = existing.get((route.name, incident.id))
-            if route_matches_incident(route, incident, settings.names):
+            if route_matches_incident(route, incident, settings.cluster_lookup):
                 if notification is None:
                     changed.append(_new_notification(route, incident, since=now))
                 elif notification.state is NotificationState.DROPPED:
@@ -248,17 +254,21 @@ def _may_drop(notification: Notification, settings: AlertSettings) -> bool:
     return is_unsent and not notification.escalation and not settings.replicas_differ()
 
 
-async def escalate(connection: Connection, incidents: Sequence[Incident], *, to: AlertConfig, now: int) -> None:
+async def escalate(
+    connection: Connection, incidents: Sequence[Incident], *, target_route: AlertConfig, now: int
+) -> None:
     """Notify a route of incidents that nobody has acknowledged, whatever its own filters are."""
     existing = await _load_notifications(connection, incidents)
 
     escalations = []
     for incident in incidents:
-        notification = existing.get((to.name, incident.id)) or _new_notification(to, incident, since=now)
+        notification = existing.get((target_route.name, incident.id)) or _new_notification(
+            target_route, incident, since=now
+        )
         if notification.told_at is None:
             escalation = replace(notification, state=NotificationState.WAITING, escalation=True, since=now, next_at=now)
             escalations.append(escalation)
-    await save(connection, *put_notifications(escalations))
+    await save(connection, *build_notification_upserts(escalations))
 
 
 async def retract_outdated_escalation(connection: Connection, delivery: Delivery) -> list[Delivery]:
@@ -268,26 +278,26 @@ async def retract_outdated_escalation(connection: Connection, delivery: Delivery
     """
     await take_event_lock(connection)  # a message about the same incidents may just be planned
     incidents = [from_row(Incident, row) for row in await delivery_rows.find_incidents(connection, delivery.id)]
-    settled = [incident for incident in incidents if incident.is_acknowledged or not incident.is_open]
-    if not settled:
+    acknowledged_or_resolved = [incident for incident in incidents if incident.is_acknowledged or not incident.is_open]
+    if not acknowledged_or_resolved:
         return []
 
-    acknowledged_by = next((incident.acknowledged_by for incident in settled if incident.is_open), "")
+    acknowledged_by = next((incident.acknowledged_by for incident in acknowledged_or_resolved if incident.is_open), "")
     dropped_rows = await incident_rows.retract_escalation(
         connection,
         to_row(delivery),
         incident_ids=[incident.id for incident in incidents],
-        settled_ids=[incident.id for incident in settled],
+        settled_ids=[incident.id for incident in acknowledged_or_resolved],
         reason=f"{acknowledged_by} acknowledged it first" if acknowledged_by else "it resolved first",
     )
     return [from_row(Delivery, row) for row in dropped_rows]
 
 
-def put_notifications(notifications: Collection[Notification]) -> tuple[Put, Put]:
+def build_notification_upserts(notifications: Collection[Notification]) -> tuple[Upsert, Upsert]:
     """Return the statements that insert the notifications without an id, and update the others."""
     new_rows = [to_row_without_id(notification) for notification in notifications if not notification.id]
     updated_rows = [to_row(notification) for notification in notifications if notification.id]
-    return Put(schema.notifications, new_rows), Put(schema.notifications, updated_rows)
+    return Upsert(schema.notifications, new_rows), Upsert(schema.notifications, updated_rows)
 
 
 def _new_notification(route: AlertConfig, incident: Incident, *, since: int) -> Notification:

@@ -47,7 +47,7 @@ class DeliveryProgress:
     sent_at: int | None = None
 
 
-_NOTHING_SENT = DeliveryProgress(DeliveryState.DROPPED, tried=False)
+_NO_PROGRESS = DeliveryProgress(DeliveryState.DROPPED, tried=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ class AlertQueries:
         """The clusters' names, and which clusters belong to the same ensemble."""
         raise NotImplementedError
 
-    async def _read_as(
+    async def _read_dataclasses(
         self, result_type: type[T], query: Callable[..., Awaitable[Sequence[Row]]], *arguments: object
     ) -> list[T]:
         return [from_row(result_type, row) for row in await self._store.read(query, *arguments)]
@@ -99,7 +99,7 @@ class AlertQueries:
         return [_assign_to_matching_cluster(from_row(Incident, row), filters, self.names) for row in rows]
 
     async def incident(self, incident_id: int) -> Incident | None:
-        incidents = await self._read_as(Incident, incident_rows.find_by_ids, [incident_id])
+        incidents = await self._read_dataclasses(Incident, incident_rows.find_by_ids, [incident_id])
         return incidents[0] if incidents else None
 
     async def incident_names(self, within: Collection[str] | None = None) -> tuple[list[str], list[str]]:
@@ -108,21 +108,21 @@ class AlertQueries:
 
     async def find_incidents_of_event(self, event_id: int) -> list[Incident]:
         """Return the incidents that an event opened or resolved."""
-        return await self._read_as(Incident, incident_rows.find_by_event, event_id)
+        return await self._read_dataclasses(Incident, incident_rows.find_by_event, event_id)
 
     async def find_incidents_opened_by(self, event_ids: Collection[int]) -> list[Incident]:
         """Return the incidents that any of these events opened."""
-        return await self._read_as(Incident, incident_rows.find_opened_by, event_ids)
+        return await self._read_dataclasses(Incident, incident_rows.find_opened_by, event_ids)
 
     async def find_incidents_muted_by(self, silence_id: int) -> list[Incident]:
         """Return the incidents that a silence held back, newest first."""
-        return await self._read_as(Incident, silence_rows.find_muted_incidents, silence_id)
+        return await self._read_dataclasses(Incident, silence_rows.find_muted_incidents, silence_id)
 
     async def notifications(self, incident_ids: Collection[int]) -> dict[int, list[Notification]]:
         """Return the notifications of all routes about these incidents, keyed by incident id."""
         if not incident_ids:
             return {}
-        notifications = await self._read_as(Notification, incident_rows.find_notifications, incident_ids)
+        notifications = await self._read_dataclasses(Notification, incident_rows.find_notifications, incident_ids)
         return group_by_incident(incident_ids, notifications)
 
     async def read_delivery_progress(self, incident_ids: Collection[int]) -> dict[tuple[int, str], DeliveryProgress]:
@@ -133,7 +133,7 @@ class AlertQueries:
         progress: dict[tuple[int, str], DeliveryProgress] = {}
         for row in await self._store.read(delivery_rows.find_states_by_incident, incident_ids):
             key = (row["incident_id"], row["route"])
-            progress[key] = _advance_progress(progress.get(key, _NOTHING_SENT), row)
+            progress[key] = _advance_progress(progress.get(key, _NO_PROGRESS), row)
         return progress
 
     async def mutes(self, incident_ids: Collection[int], now: int) -> dict[int, list[SilencedIncident]]:
@@ -147,7 +147,7 @@ class AlertQueries:
 
     async def public_notes(self, incident_ids: Collection[int]) -> dict[int, list[PublicNote]]:
         """Return the notes on these incidents, oldest first."""
-        notes = await self._read_as(PublicNote, incident_rows.find_public_notes, incident_ids)
+        notes = await self._read_dataclasses(PublicNote, incident_rows.find_public_notes, incident_ids)
         return group_by_incident(incident_ids, notes)
 
     async def add_public_note(self, incident_id: int, by: str, text: str) -> None:
@@ -157,14 +157,14 @@ class AlertQueries:
 
     async def deliveries(self, filters: DeliveryFilter = _ALL_DELIVERIES, limit: int = 200) -> list[Delivery]:
         """Return deliveries, newest first."""
-        return await self._read_as(Delivery, delivery_rows.find, filters, limit)
+        return await self._read_dataclasses(Delivery, delivery_rows.find, filters, limit)
 
     async def delivery(self, delivery_id: str, within: VisibleTo | None = None) -> Delivery | None:
         """Return a delivery, or None if it doesn't exist or isn't visible `within` these limits."""
         if within is not None and not await self._store.read(delivery_rows.is_visible, delivery_id, within):
             return None
 
-        deliveries = await self._read_as(Delivery, delivery_rows.find_by_ids, [delivery_id])
+        deliveries = await self._read_dataclasses(Delivery, delivery_rows.find_by_ids, [delivery_id])
         return deliveries[0] if deliveries else None
 
     async def find_incident_ids(self, delivery_id: str) -> list[int]:
@@ -173,7 +173,7 @@ class AlertQueries:
 
     async def attempts(self, delivery_id: str) -> list[Attempt]:
         """Return the attempts of a delivery, oldest first."""
-        return await self._read_as(Attempt, delivery_rows.find_attempts, delivery_id)
+        return await self._read_dataclasses(Attempt, delivery_rows.find_attempts, delivery_id)
 
     async def silences(self) -> list[Silence]:
         """Return silences, newest first, including those that have ended."""
@@ -192,8 +192,8 @@ def _advance_progress(earlier: DeliveryProgress, delivery: Row) -> DeliveryProgr
     )
 
 
-def _assign_to_matching_cluster(incident: Incident, filters: IncidentFilter, names: ClusterLookup) -> Incident:
-    for cluster in (incident.cluster, *names.affected_clusters(incident)):
+def _assign_to_matching_cluster(incident: Incident, filters: IncidentFilter, cluster_lookup: ClusterLookup) -> Incident:
+    for cluster in (incident.cluster, *cluster_lookup.affected_clusters(incident)):
         is_requested = not filters.clusters or cluster in filters.clusters
         is_visible = filters.within is None or cluster in filters.within
         if is_requested and is_visible:

@@ -17,7 +17,7 @@ from zkdash.store.workers import MAX_WAIT_S, Worker
 
 L = get_logger("zkdash.alerts.sender")  # people's log filters know this name
 
-_REFRESH_RESOLVED_FOR_MS = 15 * 60_000
+_RESOLVED_REFRESH_PERIOD_MS = 15 * 60_000
 """As long as Prometheus does."""
 
 
@@ -59,7 +59,7 @@ class Refresher:
             wait_s = min(wait_s, receiver.refresh_s - elapsed_s)
 
         if due_routes and self._may_send():
-            resolved_since = now - _REFRESH_RESOLVED_FOR_MS
+            resolved_since = now - _RESOLVED_REFRESH_PERIOD_MS
             rows = await self._store.read(delivery_rows.find_last_sent, due_routes, resolved_since=resolved_since)
             refreshes = [self._refresh_route(route, extract_last_sent_incidents(rows, route)) for route in due_routes]
             await asyncio.gather(*refreshes)

@@ -64,10 +64,10 @@ def replay(
     silences: Sequence[Silence],
     now: int,
     alerting: AlertingConfig,
-    names: ClusterLookup,
+    cluster_lookup: ClusterLookup,
 ) -> list[PastMessage]:
     """Return the messages that a route would have received for these events until now, oldest first."""
-    engine = ReplayEngine(routes=[route], silences=silences, alerting=alerting, names=names)
+    engine = ReplayEngine(routes=[route], silences=silences, alerting=alerting, cluster_lookup=cluster_lookup)
     for event in events:
         engine.run_until(min(event.at, now))
         engine.apply_event(event)
@@ -79,7 +79,11 @@ class ReplayEngine:
     """The tracker and the planner in memory, on a simulated clock. `at` is its current time (UTC ms)."""
 
     def __init__(
-        self, routes: Iterable[AlertConfig], silences: Sequence[Silence], alerting: AlertingConfig, names: ClusterLookup
+        self,
+        routes: Iterable[AlertConfig],
+        silences: Sequence[Silence],
+        alerting: AlertingConfig,
+        cluster_lookup: ClusterLookup,
     ) -> None:
         self.at = 0
         self.silences = list(silences)
@@ -96,12 +100,12 @@ class ReplayEngine:
         self._rate_limits: dict[str, RouteRateLimits] = {}
         self._ids = itertools.count(1)
         self._connected_clusters: set[str] = set()
-        self._names = ClusterLookup(
-            label=names.label,
-            clusters_on_same_ensemble=names.clusters_on_same_ensemble,
+        self._cluster_lookup = ClusterLookup(
+            label=cluster_lookup.label,
+            clusters_on_same_ensemble=cluster_lookup.clusters_on_same_ensemble,
             is_connected=lambda cluster: cluster in self._connected_clusters,
         )
-        self.tracker = IncidentTracker(alerting, names=self._names)
+        self.tracker = IncidentTracker(alerting, cluster_lookup=self._cluster_lookup)
 
     def apply_event(self, event: Event) -> None:
         """Apply an event at its own time. The clock never goes back."""
@@ -154,7 +158,7 @@ class ReplayEngine:
     def _notify_matching_routes(self, incident: Incident, *, since: int) -> None:
         for route in self._routes.values():
             has_notification = (route.name, incident.id) in self.notifications
-            if not has_notification and route_matches_incident(route, incident, self._names):
+            if not has_notification and route_matches_incident(route, incident, self._cluster_lookup):
                 self._queue_notification(route, incident, since=since, is_escalation=False)
 
     def _find_routes_to_check(self, changed_incidents: Mapping[int, Incident]) -> Collection[str]:
@@ -192,7 +196,7 @@ class ReplayEngine:
             silences=tuple(self.silences),
             lost_clusters=frozenset(lost_clusters),
             hold=self.hold,
-            names=self._names,
+            cluster_lookup=self._cluster_lookup,
             recovered_at=self.recovered_at,
         )
 

@@ -40,7 +40,7 @@ _MAX_RETRY_AFTER_S = 3600.0
 _DELAYS_AFTER_REFUSAL_S = (10.0, 60.0, 600.0, 3600.0)
 """How long to wait after each permanent rejection, in case somebody fixes the receiver."""
 _GIVE_UP_AFTER_MS = 24 * 3_600_000
-_MAY_BE_OUTDATED_AFTER_MS = 10_000
+_OUTDATED_CHECK_MIN_AGE_MS = 10_000
 _STANDBY_POLL_INTERVAL_S = 1.0
 """How long to wait before checking again if another replica may be sending."""
 
@@ -74,8 +74,8 @@ class Sender:
         self._on_delivery_changed = on_delivery_changed
         self._may_send = may_send
         self._now = now
-        self._later = later
-        self._chance = chance
+        self._call_later = later
+        self._random_fraction = chance
 
         self._routes: tuple[AlertConfig, ...] = ()
         self._clock_was_set = True  # it may have been set while zkdash wasn't running
@@ -83,12 +83,12 @@ class Sender:
         self._tasks: set[asyncio.Task[None]] = set()
         self._in_flight: dict[str, Delivery] = {}
         """The deliveries whose attempts have begun and aren't saved yet, by id."""
-        self._results: BatchWriter[_FinishedAttempt] = BatchWriter(
+        self._attempt_writer: BatchWriter[_FinishedAttempt] = BatchWriter(
             "Results of deliveries", self._save_attempts, retry_s=(STORE_RETRY_DELAY_S, 5.0), now=now, later=later
         )
 
     def start(self) -> None:
-        self._results.start()
+        self._attempt_writer.start()
         self._worker.start()
 
     async def stop(self) -> None:
@@ -97,7 +97,7 @@ class Sender:
         if self._tasks:
             await asyncio.wait(self._tasks, timeout=GRACE_S)
         await cancel(*self._tasks)
-        await self._results.stop(GRACE_S)
+        await self._attempt_writer.stop(GRACE_S)
         self._in_flight.clear()
 
     def wake(self) -> None:
@@ -158,11 +158,16 @@ class Sender:
             if dropped:
                 return
 
-        special_threads = await self._find_special_threads(delivery, route)
-        is_over = await self._has_everything_resolved(delivery)
+        threads_to_reopen_or_spare = await self._find_threads_to_reopen_or_spare(delivery, route)
+        is_already_resolved = await self._has_everything_resolved(delivery)
 
         self._in_flight[delivery.id] = delivery
-        attempt = self._send(delivery, route, special_threads=special_threads, is_over=is_over)
+        attempt = self._send(
+            delivery,
+            route,
+            threads_to_reopen_or_spare=threads_to_reopen_or_spare,
+            is_already_resolved=is_already_resolved,
+        )
         add_task(self._tasks, attempt, f"zkdash: send {delivery.id}")
 
     def _is_thread_in_flight(self, delivery: Delivery) -> bool:
@@ -176,7 +181,7 @@ class Sender:
         threads = _parse_threads(delivery)
         return any(threads & _parse_threads(other) for other in others)
 
-    async def _find_special_threads(self, delivery: Delivery, route: AlertConfig) -> Set[str]:
+    async def _find_threads_to_reopen_or_spare(self, delivery: Delivery, route: AlertConfig) -> Set[str]:
         """Return the threads that a pager must reopen, or must not resolve or acknowledge yet; see `notifiers.send`."""
         kinds = (DeliveryKind.FIRING, DeliveryKind.RESOLVED, DeliveryKind.ACKNOWLEDGED)
         if delivery.kind not in kinds or not keeps_incidents(route):
@@ -194,13 +199,15 @@ class Sender:
     async def _has_everything_resolved(self, delivery: Delivery) -> bool:
         """Return whether everything that a message reports has resolved since, because its receiver was away."""
         age_ms = self._now() - delivery.created_at
-        if delivery.kind is DeliveryKind.RESOLVED or age_ms < _MAY_BE_OUTDATED_AFTER_MS:
+        if delivery.kind is DeliveryKind.RESOLVED or age_ms < _OUTDATED_CHECK_MIN_AGE_MS:
             return False
 
         incidents = await self._store.read(delivery_rows.find_incidents, delivery.id)
         return bool(incidents) and all(incident["resolved_at"] is not None for incident in incidents)
 
-    async def _send(self, delivery: Delivery, route: AlertConfig, *, special_threads: Set[str], is_over: bool) -> None:
+    async def _send(
+        self, delivery: Delivery, route: AlertConfig, *, threads_to_reopen_or_spare: Set[str], is_already_resolved: bool
+    ) -> None:
         crashpoints.crash_if_enabled("before-send")
         if not self._may_send():
             self._free_slot(delivery)
@@ -208,7 +215,9 @@ class Sender:
 
         started_at = self._now()
         try:
-            result = await notifiers.send(delivery, route, started_at, special_threads, is_over=is_over)
+            result = await notifiers.send(
+                delivery, route, started_at, threads_to_reopen_or_spare, is_already_resolved=is_already_resolved
+            )
         except Exception as error:
             L.exception("Sending an alert failed.", struct_data={"route": route.name})
             result = SendResult(error=f"zkdash failed to send it: {type(error).__name__}")
@@ -225,7 +234,7 @@ class Sender:
             response=to_storable_text(result.response),
         )
         # The delivery stays in flight, and so isn't sent again, until this is saved.
-        self._results.add([_FinishedAttempt(delivery, result, attempt)])
+        self._attempt_writer.add([_FinishedAttempt(delivery, result, attempt)])
 
     async def _save_attempts(self, batch: list[_FinishedAttempt]) -> None:
         try:
@@ -236,7 +245,7 @@ class Sender:
             raise
         except Exception:
             if len(batch) == 1:  # if its result can't be saved, wait: sending late is better than sending twice
-                self._later(MAX_WAIT_S, lambda: self._free_slot(batch[0].delivery))
+                self._call_later(MAX_WAIT_S, lambda: self._free_slot(batch[0].delivery))
             raise
 
         for delivery in deliveries:
@@ -246,7 +255,7 @@ class Sender:
     async def _write_attempts(self, connection: Connection, batch: Sequence[_FinishedAttempt]) -> list[Delivery]:
         """Save attempts, and return their deliveries as they are stored then."""
         now = self._now()  # the clock may have been set since the responses arrived
-        deliveries = [_apply_attempt(finished, now=now, chance=self._chance()) for finished in batch]
+        deliveries = [_apply_attempt(finished, now=now, random_fraction=self._random_fraction()) for finished in batch]
         await delivery_rows.record_attempts(
             connection,
             delivery_rows=[to_row(delivery) for delivery in deliveries],
@@ -266,7 +275,7 @@ class Sender:
         self.wake()
 
 
-def _apply_attempt(finished: _FinishedAttempt, *, now: int, chance: float) -> Delivery:
+def _apply_attempt(finished: _FinishedAttempt, *, now: int, random_fraction: float) -> Delivery:
     """Return the delivery after an attempt: sent, given up, or pending with the time of the next attempt."""
     result = finished.result
     attempt = finished.attempt
@@ -284,24 +293,26 @@ def _apply_attempt(finished: _FinishedAttempt, *, now: int, chance: float) -> De
     if delivery.refusals > len(_DELAYS_AFTER_REFUSAL_S):
         return replace(delivery, state=DeliveryState.FAILED)
 
-    delay_s = compute_retry_delay_s(delivery.tries, result.retry_after_s, chance, refusals=delivery.refusals)
+    delay_s = compute_retry_delay_s(delivery.tries, result.retry_after_s, random_fraction, refusals=delivery.refusals)
     next_try_at = now + round(delay_s * 1000)
     if next_try_at > delivery.created_at + _GIVE_UP_AFTER_MS:
         return replace(delivery, state=DeliveryState.FAILED, next_try_at=next_try_at)
     return replace(delivery, state=DeliveryState.PENDING, next_try_at=next_try_at)
 
 
-def compute_retry_delay_s(tries: int, retry_after_s: float | None, chance: float, *, refusals: int = 0) -> float:
+def compute_retry_delay_s(
+    attempt_count: int, retry_after_s: float | None, random_fraction: float, *, refusals: int = 0
+) -> float:
     """Return the delay after the nth failed attempt, or after the nth permanent rejection in a row.
 
-    The delay doubles from 1 s to 5 min. `chance` (0 to 1) varies it by up to a tenth, so that deliveries that
-    failed together aren't retried together. A longer Retry-After is respected, up to an hour.
+    The delay doubles from 1 s to 5 min. `random_fraction` (0 to 1) varies it by up to a tenth, so that deliveries
+    that failed together aren't retried together. A longer Retry-After is respected, up to an hour.
     """
-    jitter = 0.9 + 0.2 * chance
+    jitter = 0.9 + 0.2 * random_fraction
     if refusals:
         delay_s = _DELAYS_AFTER_REFUSAL_S[refusals - 1] * jitter
     else:
-        doublings = min(tries - 1, 20)  # enough to reach the maximum, without an overflow
+        doublings = min(attempt_count - 1, 20)  # enough to reach the maximum, without an overflow
         delay_s = min(_FIRST_RETRY_DELAY_S * 2.0**doublings * jitter, _MAX_RETRY_DELAY_S)
 
     requested_delay_s = min(retry_after_s or 0.0, _MAX_RETRY_AFTER_S)

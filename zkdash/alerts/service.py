@@ -126,7 +126,7 @@ class AlertService(AlertQueries, Service):
             on_incidents_changed=self._on_incidents_changed,
             on_delivery_created=self._on_delivery_created,
             on_delivery_dropped=self._on_delivery_changed,
-            store_lacks_events=lambda: events.catches_up,
+            has_unsaved_events=lambda: events.catches_up,
             now=now,
             later=later,
         )
@@ -134,7 +134,7 @@ class AlertService(AlertQueries, Service):
             store, on_delivery_changed=self._on_delivery_changed, may_send=may_send, now=now, later=later, chance=chance
         )
         self._refresher = Refresher(store, may_send=may_send, now=now, later=later)
-        self._reloader = Worker(
+        self._current_alerts_reloader = Worker(
             "read the open incidents", self._reload_current_alerts, later, min_interval_s=_RELOAD_MIN_INTERVAL_S
         )
         self.reload(routes)
@@ -148,7 +148,7 @@ class AlertService(AlertQueries, Service):
         """Start reading open incidents and, with `sends`, start sending. Raises StartError."""
         if sends:
             await self.start_sending()
-        self._reloader.start()
+        self._current_alerts_reloader.start()
 
     async def start_sending(self, *, alongside: bool = False) -> None:
         """Start sending, beginning with what an earlier process left pending. Raises StartError.
@@ -167,7 +167,7 @@ class AlertService(AlertQueries, Service):
         await self._reload_delivery_state()
         if not incident_ids:
             return []
-        return await self._read_as(Incident, incident_rows.find_by_ids, incident_ids)
+        return await self._read_dataclasses(Incident, incident_rows.find_by_ids, incident_ids)
 
     async def _reload_delivery_state(self) -> None:
         counts, failing_routes = await self._store.read(delivery_rows.count_states_and_find_failing_routes)
@@ -189,7 +189,7 @@ class AlertService(AlertQueries, Service):
 
     async def stop(self) -> None:
         """Stop everything within a second."""
-        await self._reloader.stop()
+        await self._current_alerts_reloader.stop()
         await self.stop_sending()
 
     def reload(self, routes: tuple[AlertConfig, ...]) -> None:
@@ -198,7 +198,7 @@ class AlertService(AlertQueries, Service):
         Pending deliveries of removed routes are dropped, and new routes are notified of open incidents.
         """
         config = self._config()
-        names = ClusterLookup(
+        cluster_lookup = ClusterLookup(
             label=self._get_label,
             clusters_on_same_ensemble=self._clusters.together,
             is_connected=self._is_connected,
@@ -214,8 +214,8 @@ class AlertService(AlertQueries, Service):
             alerting=config.alerting,
             silences=config.silences,
             public_url=config.web.public_url,
-            names=names,
-            redactor=Redactor(partial(may_send_names, config.access), names.clusters_on_same_ensemble),
+            cluster_lookup=cluster_lookup,
+            redactor=Redactor(partial(may_send_names, config.access), cluster_lookup.clusters_on_same_ensemble),
             replicas_differ=lambda: self._replicas.differed_lately,
             is_watched=self._is_watched,
         )
@@ -231,7 +231,7 @@ class AlertService(AlertQueries, Service):
         other replicas have the same routes.
         """
         self._dispatcher.request_full_check()
-        self._reloader.wake()
+        self._current_alerts_reloader.wake()
 
     def clock_was_set(self) -> None:
         """Recheck everything that is scheduled, after the clock was set."""
@@ -248,7 +248,7 @@ class AlertService(AlertQueries, Service):
     @property
     def names(self) -> ClusterLookup:
         """The clusters' names, and which clusters belong to the same ensemble."""
-        return self.settings.names
+        return self.settings.cluster_lookup
 
     @property
     def settings(self) -> AlertSettings:
@@ -289,8 +289,8 @@ class AlertService(AlertQueries, Service):
         """
         acknowledgement = Acknowledgement(
             at=self._now(),
-            by=clean_line(by, "who acknowledges it"),
-            note=clean_line(note, "a note") if note.strip() else "",
+            by=clean_line(by, description="who acknowledges it"),
+            note=clean_line(note, description="a note") if note.strip() else "",
         )
         return await self._set_acknowledgement(incident_id, acknowledgement, operates)
 
@@ -305,7 +305,11 @@ class AlertService(AlertQueries, Service):
         self, incident_id: int, acknowledgement: Acknowledgement | None, may_operate: Callable[[str], bool]
     ) -> Incident:
         changed_incidents = await self._store.write(
-            actions.set_acknowledgement, incident_id, acknowledgement, names=self.names, may_operate=may_operate
+            actions.set_acknowledgement,
+            incident_id,
+            acknowledgement,
+            cluster_lookup=self.names,
+            may_operate=may_operate,
         )
         self._dispatcher.wake()
         self._on_incidents_changed(changed_incidents)
@@ -319,7 +323,9 @@ class AlertService(AlertQueries, Service):
 
     async def end_silence(self, silence_id: int, by: str) -> Silence:
         """End a silence. Raises LookupError if there is no active one."""
-        row = await self._store.write(silence_rows.end, silence_id, at=self._now(), by=clean_line(by, "who ends it"))
+        row = await self._store.write(
+            silence_rows.end, silence_id, at=self._now(), by=clean_line(by, description="who ends it")
+        )
         if row is None:
             raise LookupError(f"there is no active silence {silence_id}")
 
@@ -381,7 +387,7 @@ class AlertService(AlertQueries, Service):
     def set_pending_rules(self, cluster: str, tracker: object, pending: tuple[PendingRule, ...]) -> None:
         """Remember which of a tracker's rules will fire if nothing changes, to show who will be notified."""
         self._pending_rules[cluster, tracker] = pending
-        self._reloader.wake()
+        self._current_alerts_reloader.wake()
 
     # From an event to a delivery
 
@@ -402,13 +408,13 @@ class AlertService(AlertQueries, Service):
         if incidents:
             self._on_incidents_changed(incidents)
         elif event.kind is EventKind.STATE:
-            self._reloader.wake()  # the loss of a suspended cluster is expected, or no longer
+            self._current_alerts_reloader.wake()  # the loss of a suspended cluster is expected, or no longer
 
     def _on_incidents_changed(self, incidents: list[Incident]) -> None:
         for incident in incidents:
             self._bus.publish(INCIDENT_CHANGED, incident)
         self._sender.wake()  # an escalation may no longer be needed
-        self._reloader.wake()
+        self._current_alerts_reloader.wake()
 
     def _on_delivery_created(self, delivery: Delivery) -> None:
         self._delivery_counts[DeliveryState.PENDING] += 1
@@ -430,7 +436,7 @@ class AlertService(AlertQueries, Service):
 
     def _publish_delivery(self, delivery: Delivery) -> None:
         self._bus.publish(DELIVERY_CHANGED, delivery)
-        self._reloader.wake()
+        self._current_alerts_reloader.wake()
 
     def _on_silences_changed(self) -> None:
         self.recheck()
@@ -454,7 +460,11 @@ class AlertService(AlertQueries, Service):
         )
 
         alerts_by_cluster = summarize_by_cluster(
-            self._clusters.names(), open_alerts, coming=self._predict_incidents(), settings=settings, context=context
+            self._clusters.names(),
+            open_alerts,
+            predicted_incidents=self._predict_incidents(),
+            settings=settings,
+            context=context,
         )
         self._set_current_alerts(alerts_by_cluster)
         return (_find_next_silence_change(context.silences, now) - now) / 1000
@@ -470,7 +480,7 @@ class AlertService(AlertQueries, Service):
 
     def _predict_incidents(self) -> list[Incident]:
         """Return the incidents that will open if nothing changes, with negative ids."""
-        ids = itertools.count(-1, -1)
+        negative_ids = itertools.count(-1, -1)
         max_wait_for_answer_s = NO_ANSWER_S if self.settings.alerting.no_answer else math.inf
 
         incidents = []
@@ -478,15 +488,18 @@ class AlertService(AlertQueries, Service):
             status = cluster.status
             if status.state is State.SUSPENDED:
                 lost_after_s = min(status.session_timeout_s, max_wait_for_answer_s)
-                loss = PendingRule(LOST, "", severity=Severity.CRITICAL, at=status.since + round(lost_after_s * 1000))
-                incidents.append(_anticipate_incident(loss, cluster.name, incident_id=next(ids), since=status.since))
+                lost_at = status.since + round(lost_after_s * 1000)
+                loss = PendingRule(LOST, subject="", severity=Severity.CRITICAL, at=lost_at)
+                incidents.append(
+                    _anticipate_incident(loss, cluster.name, incident_id=next(negative_ids), since=status.since)
+                )
 
         suspended_clusters = {incident.cluster for incident in incidents}
         for (name, _tracker), pending_rules in self._pending_rules.items():
             if name in suspended_clusters:
                 continue  # it will be lost first, so only the loss is sent
             for rule in pending_rules:
-                incidents.append(_anticipate_incident(rule, name, incident_id=next(ids), since=rule.at))
+                incidents.append(_anticipate_incident(rule, name, incident_id=next(negative_ids), since=rule.at))
         return incidents
 
     # What alerts need to know about clusters

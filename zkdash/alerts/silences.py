@@ -43,14 +43,15 @@ class Matchers:
     labels: tuple[str, ...] = ()
     subjects: tuple[str, ...] = ()
 
-    def matches_incident(self, incident: Incident, names: ClusterLookup) -> bool:
+    def matches_incident(self, incident: Incident, cluster_lookup: ClusterLookup) -> bool:
         """Return whether an incident and all clusters that it affects match."""
         return (
             _passes_filter(incident.rule, self.rules)
             and _passes_filter(incident.severity.value, self.severities)
             and _passes_filter(incident.subject, self.subjects)
             and all(
-                self.matches_cluster(cluster, names.label(cluster)) for cluster in names.affected_clusters(incident)
+                self.matches_cluster(cluster, cluster_lookup.label(cluster))
+                for cluster in cluster_lookup.affected_clusters(incident)
             )
         )
 
@@ -137,7 +138,9 @@ async def create_silence(connection: Connection, draft: SilenceDraft, now: int, 
     if draft.source is not SilenceSource.CONFIG:
         validate_draft(draft, starts_at, now)
         draft = replace(
-            draft, reason=clean_line(draft.reason, "a reason"), author=clean_line(draft.author, "who silences it")
+            draft,
+            reason=clean_line(draft.reason, description="a reason"),
+            author=clean_line(draft.author, description="who silences it"),
         )
 
     silence = Silence(
@@ -203,22 +206,22 @@ async def sync_configured_silences(connection: Connection, configs: Iterable[Sil
     """Create and end the silences that come from the configuration, so that they match it."""
     drafts = {config.name: _config_to_draft(config) for config in configs}
 
-    stored = {}
+    stored_by_name = {}
     for row in await silence_rows.find_all(connection):
         silence = Silence.from_row(row)
         if silence.source is SilenceSource.CONFIG and silence.ended_at is None:
-            stored[silence.name] = silence
+            stored_by_name[silence.name] = silence
 
-    unchanged = set()
-    for name, silence in stored.items():
+    unchanged_names = set()
+    for name, silence in stored_by_name.items():
         if name in drafts and _equals_draft(silence, drafts[name]):
-            unchanged.add(name)
+            unchanged_names.add(name)
         else:
             await silence_rows.end(connection, silence.id, at=now, by="the configuration")
 
     for name, draft in drafts.items():
         is_over = draft.ends_at is not None and draft.ends_at <= now
-        if name not in unchanged and not is_over:
+        if name not in unchanged_names and not is_over:
             await create_silence(connection, draft, now, name=name)
 
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 
 from zkdash.alerts.incidents import (
     CLUSTER_IS_GONE,
-    IS_CONNECTED,
+    CONNECTED_REASON,
     LOST,
     NEVER_CONNECTED,
     NO_ANSWER,
@@ -31,7 +31,7 @@ from zkdash.config.alerts import AlertingConfig
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import Cause, EventKind, Severity, State
 
-_RULE_BY_NOTICE = {Cause.NEVER_CONNECTED: NEVER_CONNECTED, Cause.NO_ANSWER: NO_ANSWER, Cause.AUTH_FAILED: LOST}
+_RULE_BY_NOTICE_CAUSE = {Cause.NEVER_CONNECTED: NEVER_CONNECTED, Cause.NO_ANSWER: NO_ANSWER, Cause.AUTH_FAILED: LOST}
 _MAX_REMEMBERED_CHANGES = 100
 _MIN_LASTING_PROBLEM_MS = 60_000
 _MIN_FLAPPING_LOSS_MS = 2_000
@@ -71,18 +71,18 @@ class Condition:
 class RuleResult:
     """The effect of an event on one rule: its condition is true, false or unknown (None).
 
-    `must_last`: the condition must last for a while before it counts.
+    `waits_before_firing`: the condition must last for a while before it counts.
     """
 
     rule: str
-    present: bool | None
+    is_true: bool | None
     severity: Severity = Severity.CRITICAL
     subject: str = ""
-    must_last: bool = False
+    waits_before_firing: bool = False
     resolved_why: str = ""
 
 
-_STILL_SUSPENDED = RuleResult(SUSPENDED, present=None)
+_SUSPENSION_UNKNOWN = RuleResult(SUSPENDED, is_true=None)
 """Used when a suspended cluster is lost. That isn't a recovery, so an open incident only resolves on reconnect."""
 
 
@@ -92,14 +92,14 @@ def evaluate_event(event: Event) -> list[RuleResult]:
         case EventKind.STATE:
             return _evaluate_state_change(event)
         case EventKind.NOTICE:  # only recorded while the cluster is LOST, also before zkdash's first connection
-            if event.cause not in _RULE_BY_NOTICE:
+            if event.cause not in _RULE_BY_NOTICE_CAUSE:
                 return []
-            return [RuleResult(_RULE_BY_NOTICE[event.cause], present=True), _STILL_SUSPENDED]
+            return [RuleResult(_RULE_BY_NOTICE_CAUSE[event.cause], is_true=True), _SUSPENSION_UNKNOWN]
         case EventKind.RULE:
             is_firing = event.cause is Cause.FIRING
             result = RuleResult(
                 rule=event.rule,
-                present=is_firing,
+                is_true=is_firing,
                 severity=event.severity or Severity.WARNING,
                 subject=event.subject,
                 resolved_why="" if is_firing else event.reason,
@@ -111,14 +111,14 @@ def evaluate_event(event: Event) -> list[RuleResult]:
 
 def _evaluate_state_change(event: Event) -> list[RuleResult]:
     if event.to_state is State.CONNECTED:
-        return [RuleResult(rule, present=False, resolved_why=IS_CONNECTED) for rule in STATE_RULES]
+        return [RuleResult(rule, is_true=False, resolved_why=CONNECTED_REASON) for rule in STATE_RULES]
     if event.to_state is State.SUSPENDED:
-        return [RuleResult(SUSPENDED, present=True, severity=Severity.WARNING, must_last=True)]
+        return [RuleResult(SUSPENDED, is_true=True, severity=Severity.WARNING, waits_before_firing=True)]
     if event.cause in (Cause.STARTING, Cause.STOPPED):  # zkdash starts or stops watching: the cluster isn't lost
-        return [_STILL_SUSPENDED]
+        return [_SUSPENSION_UNKNOWN]
     if event.cause is Cause.NEW_SESSION:
-        return [RuleResult(SESSION_REPLACED, present=True, severity=Severity.WARNING), _STILL_SUSPENDED]
-    return [RuleResult(LOST, present=True), _STILL_SUSPENDED]
+        return [RuleResult(SESSION_REPLACED, is_true=True, severity=Severity.WARNING), _SUSPENSION_UNKNOWN]
+    return [RuleResult(LOST, is_true=True), _SUSPENSION_UNKNOWN]
 
 
 def is_check_due(check_at: int, now: int, config: AlertingConfig) -> bool:
@@ -138,23 +138,23 @@ class IncidentTracker:
         self,
         config: AlertingConfig,
         *,
-        names: ClusterLookup,
+        cluster_lookup: ClusterLookup,
         conditions: Iterable[Condition] = (),
         incidents: Iterable[Incident] = (),
     ) -> None:
         self._config = config
-        self._names = names
+        self._cluster_lookup = cluster_lookup
         self._flap_window_ms = round(config.flap_within_s * 1000)
         self._stable_after_ms = round(config.flap_calm_s * 1000)
         self._suspended_for_ms = round(config.suspended_for_s * 1000)
-        self._next_id = -1
+        self._next_temporary_id = -1
 
         self.conditions = {condition.key: condition for condition in conditions}
         self.open = {incident.key: incident for incident in incidents}
-        self._owners_of_shared: dict[tuple[str, str], set[str]] = defaultdict(set)
+        self._clusters_with_shared_incident: dict[tuple[str, str], set[str]] = defaultdict(set)
         """The clusters that have had an incident for all paths of their ensemble, by its rule and subject."""
         for incident in self.open.values():
-            self._index_if_shared(incident)
+            self._remember_if_shared(incident)
 
         self.changed_incidents: dict[int, Incident] = {}
         """The new or changed incidents by id, in the order of their first change."""
@@ -167,7 +167,7 @@ class IncidentTracker:
             return
 
         for result in evaluate_event(event):
-            if result.present:
+            if result.is_true:
                 self._on_condition_true(event, result)
             else:
                 self._on_condition_not_true(event, result)
@@ -182,7 +182,7 @@ class IncidentTracker:
             condition = replace(condition, look_at=None)
             incident = self._find_incident(condition.key)
             if condition.present and not _is_firing(incident):
-                if self._needs_more_zones(condition.cluster, condition.rule, now):
+                if self._is_lost_in_too_few_zones(condition.cluster, condition.rule, now):
                     self._set_condition(replace(condition, look_at=now + _ZONE_CHECK_INTERVAL_MS))
                 else:
                     self._fire(condition, due_at)
@@ -201,7 +201,7 @@ class IncidentTracker:
     # A condition is true
 
     def _on_condition_true(self, event: Event, result: RuleResult) -> None:
-        key = self._choose_key(event.cluster, result)
+        key = self._choose_condition_key(event.cluster, result)
         previous = self.conditions.get(key)
         if previous is not None and previous.present:
             self._on_condition_still_true(previous, event, result)
@@ -225,9 +225,9 @@ class IncidentTracker:
             changes=earlier_changes,
         )
 
-        if result.must_last and self._suspended_for_ms:
+        if result.waits_before_firing and self._suspended_for_ms:
             self._set_condition(replace(condition, look_at=event.at + self._suspended_for_ms))
-        elif self._needs_more_zones(event.cluster, result.rule, event.at):
+        elif self._is_lost_in_too_few_zones(event.cluster, result.rule, event.at):
             self._set_condition(replace(condition, look_at=event.at + _ZONE_CHECK_INTERVAL_MS))
         else:
             self._fire(condition, event.at)
@@ -244,12 +244,12 @@ class IncidentTracker:
             self._set_condition(replace(condition, severity=result.severity, changes=(), look_at=None))
         self._set_incident(replace(incident, last_seen_at=event.at))
 
-    def _choose_key(self, cluster: str, result: RuleResult) -> IncidentKey:
+    def _choose_condition_key(self, cluster: str, result: RuleResult) -> IncidentKey:
         """The rules in CLUSTER_IS_GONE use the key of the first that was true, so that an outage is one incident."""
         if result.rule in CLUSTER_IS_GONE:
             for rule in CLUSTER_IS_GONE:
                 key = IncidentKey(cluster, rule, subject="")
-                if key in self.open or self._is_true(key):
+                if key in self.open or self._is_condition_true(key):
                     return key
         return IncidentKey(cluster, result.rule, result.subject)
 
@@ -260,12 +260,12 @@ class IncidentTracker:
             return min(suspension.since, event.at)
         return event.at
 
-    def _needs_more_zones(self, cluster: str, rule: str, at: int) -> bool:
-        return rule in CLUSTER_IS_GONE and not self._names.counts_as_lost(cluster, at)
+    def _is_lost_in_too_few_zones(self, cluster: str, rule: str, at: int) -> bool:
+        return rule in CLUSTER_IS_GONE and not self._cluster_lookup.counts_as_lost(cluster, at)
 
     def _fire(self, condition: Condition, at: int) -> None:
         """Open an incident for a condition that counts now, or update the one that is open."""
-        condition = self._count_change(condition, at)
+        condition = self._add_change_time(condition, at)
         incident = self._find_incident(condition.key) or self._create_incident(condition, at)
 
         has_worsened = _is_worse(condition.severity, than=incident.severity)
@@ -282,7 +282,9 @@ class IncidentTracker:
 
         if incident.is_flapping or self._changes_too_often(condition):
             incident = replace(incident, flapping_since=incident.flapping_since or at)
-            condition = replace(condition, look_at=at + self._ms_until_lasting(condition.changes))
+            condition = replace(
+                condition, look_at=at + self._compute_ms_until_flapping_counts_as_firing(condition.changes)
+            )
 
         self._set_condition(condition)
         self._set_incident(replace(incident, last_seen_at=at))
@@ -290,10 +292,10 @@ class IncidentTracker:
     def _create_incident(self, condition: Condition, at: int) -> Incident:
         is_ensemble_lost = self._is_whole_ensemble_lost(condition)
         if is_ensemble_lost:
-            self._mark_other_paths_lost(condition)
+            self._mark_siblings_lost(condition)
 
-        incident_id = self._next_id
-        self._next_id -= 1
+        incident_id = self._next_temporary_id
+        self._next_temporary_id -= 1
         return Incident(
             id=incident_id,
             cluster=condition.cluster,
@@ -331,7 +333,7 @@ class IncidentTracker:
         incident = self._find_incident(condition.key)
         if incident is None or not incident.firing:
             self._cancel_waiting(condition, incident)
-        elif result.present is False:
+        elif result.is_true is False:
             self._stop_firing(condition, incident, event, result)
 
     def _cancel_waiting(self, condition: Condition, incident: Incident | None) -> None:
@@ -344,9 +346,9 @@ class IncidentTracker:
     def _stop_firing(self, condition: Condition, incident: Incident, event: Event, result: RuleResult) -> None:
         is_flapping = incident.is_flapping
         if condition.rule == LOST and event.at - condition.since < _MIN_FLAPPING_LOSS_MS:
-            condition = replace(condition, changes=condition.changes[:-1])
+            condition = replace(condition, changes=condition.changes[:-1])  # its start doesn't count either
         else:
-            condition = self._count_change(condition, event.at)
+            condition = self._add_change_time(condition, event.at)
             is_flapping = is_flapping or self._changes_too_often(condition)
 
         stable_at = event.at + self._stable_after_ms if is_flapping else None
@@ -370,7 +372,7 @@ class IncidentTracker:
 
     # Flapping
 
-    def _count_change(self, condition: Condition, at: int) -> Condition:
+    def _add_change_time(self, condition: Condition, at: int) -> Condition:
         window_start = at - self._flap_window_ms
         changes = [changed_at for changed_at in condition.changes if window_start < changed_at <= at]
         changes.append(at)
@@ -379,13 +381,14 @@ class IncidentTracker:
     def _changes_too_often(self, condition: Condition) -> bool:
         return len(condition.changes) >= self._config.flap_changes
 
-    def _ms_until_lasting(self, changes: Sequence[int]) -> int:
+    def _compute_ms_until_flapping_counts_as_firing(self, change_times: Sequence[int]) -> int:
         """Return how long a flapping incident must fire until it's a lasting problem: twice as long as ever before.
 
-        `changes` end with the one that made it fire. Before that, every second one ended a period of firing.
+        `change_times` end with the one that made it fire. Before that, every second one ended a period of firing.
         """
-        ends = range(len(changes) - 2, 0, -2)
-        longest_period_ms = max((changes[end] - changes[end - 1] for end in ends), default=self._stable_after_ms)
+        end_indexes = range(len(change_times) - 2, 0, -2)
+        firing_periods_ms = [change_times[index] - change_times[index - 1] for index in end_indexes]
+        longest_period_ms = max(firing_periods_ms, default=self._stable_after_ms)
         return min(self._stable_after_ms, max(_MIN_LASTING_PROBLEM_MS, 2 * longest_period_ms))
 
     def _end_flapping(self, condition: Condition, incident: Incident, at: int) -> None:
@@ -409,22 +412,22 @@ class IncidentTracker:
         if key in self.open:
             return self.open[key]
 
-        for rule in _equivalent_rules(key.rule):
-            owners = self._owners_of_shared[rule, key.subject]
-            for path in self._names.clusters_on_same_ensemble(key.cluster):
-                if path not in owners or path == key.cluster:
+        for rule in _list_equivalent_rules(key.rule):
+            clusters_with_incident = self._clusters_with_shared_incident[rule, key.subject]
+            for sibling in self._cluster_lookup.clusters_on_same_ensemble(key.cluster):
+                if sibling not in clusters_with_incident or sibling == key.cluster:
                     continue
-                incident = self.open.get(IncidentKey(path, rule, key.subject))
-                if incident is not None and key.cluster in self._names.affected_clusters(incident):
+                incident = self.open.get(IncidentKey(sibling, rule, key.subject))
+                if incident is not None and key.cluster in self._cluster_lookup.affected_clusters(incident):
                     return incident
         return None
 
     def _find_other_conditions(self, condition: Condition, incident: Incident) -> list[Condition]:
         """Return the incident's other conditions, including those of other paths."""
         others = []
-        for path in self._names.affected_clusters(incident):
-            for rule in _equivalent_rules(incident.rule):
-                key = IncidentKey(path, rule, incident.subject)
+        for sibling in self._cluster_lookup.affected_clusters(incident):
+            for rule in _list_equivalent_rules(incident.rule):
+                key = IncidentKey(sibling, rule, incident.subject)
                 has_another_incident = key in self.open and key != incident.key
                 if key in self.conditions and key != condition.key and not has_another_incident:
                     others.append(self.conditions[key])
@@ -437,21 +440,21 @@ class IncidentTracker:
         if condition.cause is Cause.AUTH_FAILED:
             return False  # credentials belong to one path, so the others may still be about to connect
 
-        other_paths = self._find_other_paths(condition.cluster)
-        return bool(other_paths) and not any(self._names.is_connected(path) for path in other_paths)
+        siblings = self._find_sibling_clusters(condition.cluster)
+        return bool(siblings) and not any(self._cluster_lookup.is_connected(sibling) for sibling in siblings)
 
-    def _mark_other_paths_lost(self, condition: Condition) -> None:
+    def _mark_siblings_lost(self, condition: Condition) -> None:
         """In the next outage, another path may be lost first. So each of them has to count this one."""
-        for path in self._find_other_paths(condition.cluster):
-            if not any(self._is_true(IncidentKey(path, rule, subject="")) for rule in CLUSTER_IS_GONE):
-                self._set_condition(replace(condition, cluster=path, look_at=None))
+        for sibling in self._find_sibling_clusters(condition.cluster):
+            if not any(self._is_condition_true(IncidentKey(sibling, rule, subject="")) for rule in CLUSTER_IS_GONE):
+                self._set_condition(replace(condition, cluster=sibling, look_at=None))
 
-    def _find_other_paths(self, cluster: str) -> list[str]:
-        return [path for path in self._names.clusters_on_same_ensemble(cluster) if path != cluster]
+    def _find_sibling_clusters(self, cluster: str) -> list[str]:
+        return [sibling for sibling in self._cluster_lookup.clusters_on_same_ensemble(cluster) if sibling != cluster]
 
     # Bookkeeping
 
-    def _is_true(self, key: IncidentKey) -> bool:
+    def _is_condition_true(self, key: IncidentKey) -> bool:
         return key in self.conditions and self.conditions[key].present
 
     def _set_condition(self, condition: Condition) -> None:
@@ -461,11 +464,11 @@ class IncidentTracker:
     def _set_incident(self, incident: Incident) -> None:
         self.open[incident.key] = incident
         self.changed_incidents[incident.id] = incident
-        self._index_if_shared(incident)
+        self._remember_if_shared(incident)
 
-    def _index_if_shared(self, incident: Incident) -> None:
+    def _remember_if_shared(self, incident: Incident) -> None:
         if incident.all_paths or not is_about_one_cluster(incident.rule):
-            self._owners_of_shared[incident.rule, incident.subject].add(incident.cluster)
+            self._clusters_with_shared_incident[incident.rule, incident.subject].add(incident.cluster)
 
 
 def _is_firing(incident: Incident | None) -> bool:
@@ -476,6 +479,6 @@ def _is_worse(severity: Severity, *, than: Severity) -> bool:
     return severity.rank < than.rank
 
 
-def _equivalent_rules(rule: str) -> Sequence[str]:
+def _list_equivalent_rules(rule: str) -> Sequence[str]:
     """Return the rules that describe the same problem."""
     return CLUSTER_IS_GONE if rule in CLUSTER_IS_GONE else (rule,)

@@ -34,22 +34,22 @@ def describe_in_general(incident: Incident) -> Wording:
     return Wording(affected=describe_impact(incident, ClusterLookup()))
 
 
-def find_quorum_loss(incident: Incident, names: ClusterLookup) -> QuorumLoss | None:
+def find_quorum_loss(incident: Incident, cluster_lookup: ClusterLookup) -> QuorumLoss | None:
     """Return what probes know now about the lost quorum behind an open incident."""
     is_outage = incident.rule in (*CLUSTER_IS_GONE, "no-leader")
     if is_outage and incident.is_open:
-        return names.quorum_loss(incident.cluster)
+        return cluster_lookup.quorum_loss(incident.cluster)
     return None
 
 
-def describe_impact(incident: Incident, names: ClusterLookup) -> str:
+def describe_impact(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     """Return what an incident means for clients or, if that isn't known, which clients it affects. Never empty."""
-    return describe_known_impact(incident, names) or f"Clients of {incident.subject or 'the cluster'}."
+    return describe_known_impact(incident, cluster_lookup) or f"Clients of {incident.subject or 'the cluster'}."
 
 
-def describe_known_impact(incident: Incident, names: ClusterLookup) -> str:
+def describe_known_impact(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     """Return what an incident means for clients as a sentence; empty if nothing specific is known."""
-    loss = find_quorum_loss(incident, names)
+    loss = find_quorum_loss(incident, cluster_lookup)
     if loss is not None:
         return loss.clients
 
@@ -57,15 +57,15 @@ def describe_known_impact(incident: Incident, names: ClusterLookup) -> str:
     return "" if incident_type is None else incident_type.affected
 
 
-def find_advice(incident: Incident, names: ClusterLookup) -> str:
+def find_advice(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     """Return what to check first: "The server's log." Never empty."""
     _observation, advice_in_reason = incident.split_reason()
-    return _find_advice_for_rule(incident, names) or capitalise(advice_in_reason) or _DEFAULT_ADVICE
+    return _find_advice_for_rule(incident, cluster_lookup) or capitalise(advice_in_reason) or _DEFAULT_ADVICE
 
 
-def format_advice_as_instruction(incident: Incident, names: ClusterLookup) -> str:
+def format_advice_as_instruction(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     """Return the advice as a sentence: "Check the server's log."; empty if there is none."""
-    advice_for_rule = _find_advice_for_rule(incident, names)
+    advice_for_rule = _find_advice_for_rule(incident, cluster_lookup)
     if advice_for_rule:
         return f"Check {_decapitalise(advice_for_rule)}"
 
@@ -73,11 +73,13 @@ def format_advice_as_instruction(incident: Incident, names: ClusterLookup) -> st
     return f"Check {advice_in_reason}" if advice_in_reason else ""
 
 
-def _find_advice_for_rule(incident: Incident, names: ClusterLookup) -> str:
-    loss = find_quorum_loss(incident, names)
+def _find_advice_for_rule(incident: Incident, cluster_lookup: ClusterLookup) -> str:
+    loss = find_quorum_loss(incident, cluster_lookup)
     if loss is not None:
         return loss.look_at
-    if incident.rule in (LOST, NO_ANSWER) and names.has_single_server(incident.cluster):  # don't mention a quorum
+    if incident.rule in (LOST, NO_ANSWER) and cluster_lookup.has_single_server(
+        incident.cluster
+    ):  # don't mention a quorum
         return "Whether the server runs, its log and free disk space, and whether the network reaches it from here."
 
     incident_type = incident_types().get(incident.rule)
@@ -90,11 +92,11 @@ def _decapitalise(text: str) -> str:
     return text[0].lower() + text[1:] if first_word.istitle() else text
 
 
-def format_headline(incident: Incident, names: ClusterLookup, *, has_recurred: bool = False) -> str:
+def format_headline(incident: Incident, cluster_lookup: ClusterLookup, *, has_recurred: bool = False) -> str:
     """Describe an incident in one line. `has_recurred`: it has resolved, but the problem has already come back."""
-    affected = names.describe_affected(incident)
+    affected = cluster_lookup.describe_affected(incident)
     is_problem = incident.is_open or incident.is_flapping or has_recurred
-    if incident.rule == "no-leader" and names.has_single_server(incident.cluster):
+    if incident.rule == "no-leader" and cluster_lookup.has_single_server(incident.cluster):
         headline = f"{affected} isn't serving" if is_problem else f"{affected} is serving again"
     else:
         headline = format_rule_statement(incident.rule, incident.subject, is_open=is_problem, where=affected)
@@ -138,11 +140,11 @@ def describe_preceding_changes(group: IncidentGroup, history: Sequence[Event]) -
     Those are changes of applications, and other rules that had begun to fire and were still firing.
     """
     # Only the newest event of each rule and subject counts, and none of the group's own.
-    handled = {(incident.rule, incident.subject) for incident in group.incidents}
+    seen_rules_and_subjects = {(incident.rule, incident.subject) for incident in group.incidents}
     changes = []
     for event in history:
-        was_still_firing = event.cause is Cause.FIRING and (event.rule, event.subject) not in handled
-        handled.add((event.rule, event.subject))
+        was_still_firing = event.cause is Cause.FIRING and (event.rule, event.subject) not in seen_rules_and_subjects
+        seen_rules_and_subjects.add((event.rule, event.subject))
         if not was_still_firing and event.kind is not EventKind.APPLICATION:
             continue
         if group.first.began_at - event.at <= _MAX_AGE_OF_RELATED_CHANGE_MS:

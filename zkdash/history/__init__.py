@@ -71,7 +71,7 @@ class HistoryService(Service):
         self._last_states: dict[tuple[str, str], tuple[bool, str]] = {}
         """Whether each server was serving, and its role, by cluster and server."""
         self._due = Wakeup(later)
-        self._task: asyncio.Task[None] | None = None
+        self._upkeep_task: asyncio.Task[None] | None = None
         self._is_recording = False
         SERVERS_SAMPLED.subscribe(self._bus, self._on_sampled)
         HOUSEKEEPING.subscribe(self._bus, self._on_housekeeping)
@@ -91,12 +91,14 @@ class HistoryService(Service):
         self._is_recording = records
         if records:
             self._writer.start()
-        self._task = asyncio.create_task(self._run_upkeep_forever(), name="zkdash: keep the servers' history small")
+        self._upkeep_task = asyncio.create_task(
+            self._run_upkeep_forever(), name="zkdash: keep the servers' history small"
+        )
 
     async def stop(self) -> None:
         """Write the queued samples, with a timeout of 2 s."""
-        task = self._task
-        self._task = None
+        task = self._upkeep_task
+        self._upkeep_task = None
         if task is not None:
             await cancel(task, at_most_s=GRACE_S)
         await self._writer.stop(_STOP_DEADLINE_S)
@@ -148,7 +150,10 @@ class HistoryService(Service):
                 points=max(1, min(points, _MAX_POINTS)),
             )
             rows = await rollups.read_series_rows(
-                connection, query, oldest=self._upkeep.size.oldest, rolled_up_until=self._upkeep.rolled_up_until
+                connection,
+                query,
+                oldest_at_by_step_s=self._upkeep.size.oldest,
+                rolled_up_until_by_server=self._upkeep.rolled_up_until,
             )
         return await asyncio.to_thread(rollups.build_series, query, rows)
 
@@ -197,10 +202,11 @@ class HistoryService(Service):
 
     def _build_rows(self, batch: list[tuple[str, Sample]]) -> list[dict[str, Any]]:
         """Return the rows of samples. Raises StoreUnavailable if the free space is reserved for the log of events."""
-        free = self._find_free_bytes()
-        if free is not None and free < self._keep_free_bytes:
+        free_bytes = self._find_free_bytes()
+        if free_bytes is not None and free_bytes < self._keep_free_bytes:
+            free_mib = free_bytes // _MIB
             raise StoreUnavailable(
-                f"{free // _MIB} MiB are free on the store's disk, and {self._keep_free_bytes // _MIB} MiB are kept"
+                f"{free_mib} MiB are free on the store's disk, and {self._keep_free_bytes // _MIB} MiB are kept"
                 " for the log of events ([store] keep_free)"
             )
         return [sample_to_row(sample) for _, sample in batch]

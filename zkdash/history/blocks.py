@@ -29,7 +29,7 @@ _MAX_UNPACKED_BYTES = 1 << 20
 _FLOAT_BYTES = 4
 _MAX_FLOAT32 = 3.4e38
 _COLUMNS_PER_METRIC = 3
-_COARSE_MASK = (0xFFFF_E000).to_bytes(_FLOAT_BYTES, "little")
+_HIGH_BITS_MASK = (0xFFFF_E000).to_bytes(_FLOAT_BYTES, "little")
 """Averages and rates keep a precision of 1/1024. The other digits are noise, and would take the most space."""
 _UNKNOWN_BUCKET = (math.nan, math.nan, math.nan)
 
@@ -40,21 +40,21 @@ class BrokenBlock(ValueError):
 
 def pack(buckets_by_metric: Mapping[str, Buckets]) -> bytes:
     """Return a block of metrics that have equally many buckets. Those without any values are left out."""
-    with_values = {metric: buckets for metric, buckets in buckets_by_metric.items() if any(buckets)}
-    bucket_count = max((len(buckets) for buckets in with_values.values()), default=0)
+    metrics_with_values = {metric: buckets for metric, buckets in buckets_by_metric.items() if any(buckets)}
+    bucket_count = max((len(buckets) for buckets in metrics_with_values.values()), default=0)
 
-    parts = [struct.pack(">H", len(with_values))]
-    for metric in with_values:
+    parts = [struct.pack(">H", len(metrics_with_values))]
+    for metric in metrics_with_values:
         name = metric.encode()
         parts.append(struct.pack("B", len(name)) + name)
     parts.append(struct.pack(">H", bucket_count))
 
-    for metric, buckets in with_values.items():
+    for metric, buckets in metrics_with_values.items():
         minimums, averages, maximums = zip(*(bucket or _UNKNOWN_BUCKET for bucket in buckets), strict=True)
         is_rate = metric in COUNTERS
-        parts.append(_encode_column(minimums, coarse=is_rate))
-        parts.append(_encode_column(averages, coarse=True))
-        parts.append(_encode_column(maximums, coarse=is_rate))
+        parts.append(_encode_column(minimums, drop_low_bits=is_rate))
+        parts.append(_encode_column(averages, drop_low_bits=True))
+        parts.append(_encode_column(maximums, drop_low_bits=is_rate))
     return VERSION + zstd.compress(b"".join(parts), level=_COMPRESSION_LEVEL)
 
 
@@ -108,15 +108,15 @@ def _decode_buckets(data: bytes) -> Buckets:
     ]
 
 
-def _encode_column(values: Iterable[float], *, coarse: bool) -> bytes:
+def _encode_column(values: Iterable[float], *, drop_low_bits: bool) -> bytes:
     clamped = [math.nan if math.isnan(value) else max(-_MAX_FLOAT32, min(value, _MAX_FLOAT32)) for value in values]
     numbers = array("f", clamped)
     if sys.byteorder == "big":
         numbers.byteswap()
     data = numbers.tobytes()
 
-    if coarse:  # mask all numbers at once, as one long integer
-        mask = int.from_bytes(_COARSE_MASK * len(numbers), "little")
+    if drop_low_bits:  # mask all numbers at once, as one long integer
+        mask = int.from_bytes(_HIGH_BITS_MASK * len(numbers), "little")
         data = (int.from_bytes(data, "little") & mask).to_bytes(len(data), "little")
     return b"".join(data[significance::_FLOAT_BYTES] for significance in range(_FLOAT_BYTES))
 

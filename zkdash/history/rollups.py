@@ -24,6 +24,10 @@ QUARTER_MS = 15 * MINUTE_MS
 SAMPLES_STEP_S = 0
 """Stands for the samples themselves where resolutions are keyed by their step in seconds."""
 _MIN_STEP_MS = 1000
+# The indexes in a row of samples.
+_SERVER_ID_COLUMN = 0
+_AT_COLUMN = 1
+_FIRST_METRIC_COLUMN = 2
 
 
 def compute_rates(
@@ -46,8 +50,13 @@ def _compute_transaction_rates(points: Sequence[tuple[int, int | None]]) -> Iter
     Across an election, it's unknown. The zxid falls if somebody restores a backup.
     """
     known_points = ((at, zxid) for at, zxid in points if zxid is not None)
-    for _epoch, points_of_epoch in groupby(known_points, key=lambda point: point[1] >> 32):
+    for _epoch, points_of_epoch in groupby(known_points, key=_get_epoch):
         yield from compute_rates(points_of_epoch, begins_at_0=False)
+
+
+def _get_epoch(point: tuple[int, int]) -> int:
+    _at, zxid = point
+    return zxid >> 32
 
 
 def collect_into_buckets(points: Iterable[tuple[int, float | None]], start: int, step: int, count: int) -> Buckets:
@@ -111,24 +120,23 @@ _MAX_MS_PER_POINT_FOR_SAMPLES = 30_000
 _MAX_MS_PER_POINT_FOR_MINUTES = 5 * MINUTE_MS
 
 
-def choose_resolution(since: int, until: int, points: int, oldest: Mapping[int, int]) -> Resolution | None:
+def choose_resolution(since: int, until: int, points: int, oldest_at_by_step_s: Mapping[int, int]) -> Resolution | None:
     """Return the resolution for a chart; None for the samples themselves.
 
-    `oldest` is {step in seconds, 0 for samples: start of the oldest data}, UTC ms. A resolution without data at
-    `since` is skipped if another one has some. Blocks may begin before their first data, so a block that contains the
-    oldest data of a finer resolution adds none.
+    A resolution without data at `since` is skipped if another one has some. Blocks may begin before their first data,
+    so a block that contains the oldest data of a finer resolution adds none.
     """
-    oldest = dict(oldest)
+    oldest_at_by_step_s = dict(oldest_at_by_step_s)
     for resolution, finer_step_s in ((MINUTES, SAMPLES_STEP_S), (QUARTERS, MINUTES.step_s)):
-        block_at = oldest.get(resolution.step_s)
-        finer_at = oldest.get(finer_step_s)
+        block_at = oldest_at_by_step_s.get(resolution.step_s)
+        finer_at = oldest_at_by_step_s.get(finer_step_s)
         if block_at is not None and finer_at is not None and block_at <= finer_at < block_at + resolution.span_ms:
-            oldest[resolution.step_s] = finer_at
+            oldest_at_by_step_s[resolution.step_s] = finer_at
 
     ms_per_point = (until - since) / max(1, points)
-    data_begins_at = max(since, min(oldest.values(), default=since))
-    samples_reach_back = oldest.get(SAMPLES_STEP_S, data_begins_at) <= data_begins_at
-    minutes_reach_back = oldest.get(MINUTES.step_s, data_begins_at) <= data_begins_at + MINUTE_MS
+    data_begins_at = max(since, min(oldest_at_by_step_s.values(), default=since))
+    samples_reach_back = oldest_at_by_step_s.get(SAMPLES_STEP_S, data_begins_at) <= data_begins_at
+    minutes_reach_back = oldest_at_by_step_s.get(MINUTES.step_s, data_begins_at) <= data_begins_at + MINUTE_MS
 
     if samples_reach_back and ms_per_point <= _MAX_MS_PER_POINT_FOR_SAMPLES:
         return None
@@ -187,7 +195,7 @@ def to_chart_points(metric: str, points: Sequence[tuple[int, Any]]) -> Points:
 
 def _extract_points(metric: str, metric_index: int, rows: Iterable[tuple[Any, ...]]) -> Points:
     """Return the values for charts from rows of (server, at, one column for each metric)."""
-    return to_chart_points(metric, [(row[1], row[2 + metric_index]) for row in rows])
+    return to_chart_points(metric, [(row[_AT_COLUMN], row[_FIRST_METRIC_COLUMN + metric_index]) for row in rows])
 
 
 def add_samples_to_block(
@@ -256,14 +264,18 @@ class SeriesRows:
 
 
 async def read_series_rows(
-    connection: Connection, query: SeriesQuery, *, oldest: Mapping[int, int], rolled_up_until: Mapping[int, int]
+    connection: Connection,
+    query: SeriesQuery,
+    *,
+    oldest_at_by_step_s: Mapping[int, int],
+    rolled_up_until_by_server: Mapping[int, int],
 ) -> SeriesRows:
     """Read blocks as far as each server's samples are rolled up, and samples for the rest."""
-    resolution = choose_resolution(query.since, query.until, query.points, oldest)
+    resolution = choose_resolution(query.since, query.until, query.points, oldest_at_by_step_s)
     if resolution is None:
         rows = SeriesRows(None, samples_since=dict.fromkeys(query.servers, query.since))
     else:
-        samples_since = {server: max(query.since, rolled_up_until.get(server, 0)) for server in query.servers}
+        samples_since = {server: max(query.since, rolled_up_until_by_server.get(server, 0)) for server in query.servers}
         first_block_at = query.since // resolution.span_ms * resolution.span_ms
         blocks = await server_history.find_blocks(
             connection, list(query.servers), resolution.step_s, since=first_block_at, until=query.until
@@ -291,7 +303,7 @@ def build_series(query: SeriesQuery, rows: SeriesRows) -> Series:
 
     samples_by_server: dict[int, list[tuple[Any, ...]]] = {server: [] for server in query.servers}
     for sample in rows.samples:
-        samples_by_server[sample[0]].append(sample)
+        samples_by_server[sample[_SERVER_ID_COLUMN]].append(sample)
     blocks_by_server: dict[int, dict[int, dict[str, Buckets]]] = {server: {} for server in query.servers}
     for block in rows.blocks:
         blocks_by_server[block.server_id][block.at] = _unpack_or_ignore(block.data, query.metrics)
@@ -308,8 +320,8 @@ def build_series(query: SeriesQuery, rows: SeriesRows) -> Series:
 
             # The newest samples are rolled up like the older ones, so that they have the same weight.
             parts = [(at, block[metric]) for at, block in blocks_by_server[server].items() if metric in block]
-            tail = _align_grid(since, query.until, step=resolution.step_ms)
-            parts.append((tail.start, collect_into_buckets(points, *tail)))
+            unrolled_grid = _align_grid(since, query.until, step=resolution.step_ms)
+            parts.append((unrolled_grid.start, collect_into_buckets(points, *unrolled_grid)))
             series[name, metric] = merge_buckets(parts, resolution.step_ms, *grid)
 
     times = [grid.start + index * grid.step for index in range(grid.intervals)]
@@ -318,7 +330,11 @@ def build_series(query: SeriesQuery, rows: SeriesRows) -> Series:
 
 def _estimate_sample_interval_ms(samples: Sequence[tuple[Any, ...]]) -> int:
     """Return the smallest step that leaves no gaps in a chart of these rows of (server, at, …)."""
-    gaps_ms = sorted(later[1] - earlier[1] for earlier, later in pairwise(samples) if earlier[0] == later[0])
+    gaps_ms = []
+    for earlier, later in pairwise(samples):
+        if earlier[_SERVER_ID_COLUMN] == later[_SERVER_ID_COLUMN]:
+            gaps_ms.append(later[_AT_COLUMN] - earlier[_AT_COLUMN])
+    gaps_ms.sort()
     median_ms = gaps_ms[len(gaps_ms) // 2] if gaps_ms else _MIN_STEP_MS
 
     with_margin_ms = median_ms + median_ms // 10  # samples aren't exactly periodic

@@ -7,7 +7,7 @@ from typing import Any
 
 from zkdash.ensemble.samples import Sample, get_metric
 from zkdash.store.rows import to_storable_text
-from zkdash.store.schema import FRACTIONS, WHOLE
+from zkdash.store.schema import FLOAT_METRICS, INTEGER_METRICS
 
 _MAX_INT64 = 2**63 - 1
 _MAX_INT32 = 2**31 - 1
@@ -30,8 +30,8 @@ def sample_to_row(sample: Sample) -> dict[str, Any]:
         "took_ms": max(0, min(round(sample.took_ms), _MAX_INT32)),
         "zxid": _to_int64(sample.zxid),
         "uptime_ms": _to_int64(sample.uptime_ms),
-        **{name: _to_int64(get_metric(metrics, name)) for name in WHOLE},
-        **{name: _to_finite(metrics.get(name)) for name in FRACTIONS},
+        **{name: _to_int64(get_metric(metrics, name)) for name in INTEGER_METRICS},
+        **{name: _to_finite(metrics.get(name)) for name in FLOAT_METRICS},
     }
 
 

@@ -66,21 +66,21 @@ class ServerStateLog(Service):
         self._statuses: dict[tuple[str, str], ServerStatus] = {}
         """By server and the first cluster on its ensemble."""
         self._probed_servers: dict[str, frozenset[str]] = {}
-        self._containers: dict[str, object] = {}
+        self._cluster_by_name: dict[str, object] = {}
         self._watched_since: dict[str, int] = {}
         """The time (UTC ms) when continuous monitoring of each cluster began. Earlier states are recorded again."""
         self._recorded_at: dict[tuple[str, str], int] = {}
-        self._clock = ClockWatch(self._on_clock_set)
+        self._clock_watch = ClockWatch(self._on_clock_set)
         self._writer: BatchWriter[ServerStateChange | ProbedServers] = BatchWriter(
-            "The log of server states", self._write, max_waiting=MAX_WAITING_CHANGES
+            "The log of server states", self._save_entries, max_waiting=MAX_WAITING_CHANGES
         )
         SERVERS_SAMPLED.subscribe(self._bus, self._on_sampled)
         CLUSTERS_CHANGED.subscribe(self._bus, self._on_clusters_changed)
-        CLUSTER_NOTICE.subscribe(self._bus, self._on_notice)
+        CLUSTER_NOTICE.subscribe(self._bus, self._check_whether_ever_connected)
 
     async def start(self) -> None:
         self._probed_servers = {}  # servers may have been removed while another replica or none was recording
-        self._watched_since = dict.fromkeys(self._containers, self._now())
+        self._watched_since = dict.fromkeys(self._cluster_by_name, self._now())
         self._writer.start()
 
     async def stop(self) -> None:
@@ -92,25 +92,25 @@ class ServerStateLog(Service):
         return [
             from_row(ServerStateChange, row)
             for row in await self._store.read(
-                server_history.state_changes_between, cluster, since, until, _MAX_CHANGES_PER_READ
+                server_history.find_state_changes_between, cluster, since, until, _MAX_CHANGES_PER_READ
             )
         ]
 
     async def restarts_since(self, since: int) -> dict[str, dict[str, int]]:
         """Return the last restart of each server after `since`: cluster -> server -> time (UTC ms)."""
         restarts: dict[str, dict[str, int]] = {}
-        for row in await self._store.read(server_history.restarts_since, since):
+        for row in await self._store.read(server_history.find_restarts_since, since):
             restarts.setdefault(row["cluster"], {})[row["server"]] = row["at"]
         return restarts
 
-    def _on_clock_set(self, by_ms: int) -> None:
+    def _on_clock_set(self, _jump_ms: int) -> None:
         """Forget all times, because later ones can't be compared with them: servers would seem to have restarted."""
         self._watched_since = {}
         self._recorded_at = {}
         self._statuses = {key: replace(status, counted=None) for key, status in self._statuses.items()}
 
     def _on_sampled(self, message: str, clusters: Sequence[str], samples: Collection[Sample]) -> None:
-        self._clock.check_for_jump()
+        self._clock_watch.check_for_jump()
         self._update_probed_servers(clusters, min((sample.at for sample in samples), default=self._now()))
         watched_since = max(self._watched_since.get(cluster, 0) for cluster in clusters)
 
@@ -143,18 +143,18 @@ class ServerStateLog(Service):
             self._writer.add([ProbedServers(cluster, at, names) for cluster in changed])
 
     def _on_clusters_changed(self, message: str) -> None:
-        previous_containers = self._containers
-        self._containers = {name: self._clusters.get(name) for name in self._clusters.names()}
+        previous_cluster_by_name = self._cluster_by_name
+        self._cluster_by_name = {name: self._clusters.get(name) for name in self._clusters.names()}
 
         watched_since = {}
-        for name, container in self._containers.items():
-            is_unchanged = previous_containers.get(name) is container
+        for name, cluster in self._cluster_by_name.items():
+            is_unchanged = previous_cluster_by_name.get(name) is cluster
             watched_since[name] = self._watched_since.get(name, 0) if is_unchanged else self._now()
         self._watched_since = watched_since
 
-        for removed in self._probed_servers.keys() - self._containers.keys():
+        for removed in self._probed_servers.keys() - self._cluster_by_name.keys():
             del self._probed_servers[removed]
-        self._forget_servers(lambda cluster, _server: cluster not in self._containers)
+        self._forget_servers(lambda cluster, _server: cluster not in self._cluster_by_name)
 
     def _forget_servers(self, is_gone: Callable[[str, str], bool]) -> None:
         for cluster, server in list(self._statuses):
@@ -162,20 +162,20 @@ class ServerStateLog(Service):
                 del self._statuses[cluster, server]
                 self._recorded_at.pop((cluster, server), None)
 
-    async def _on_notice(self, _message: str, cluster: ClusterFacts) -> None:
+    async def _check_whether_ever_connected(self, _message: str, facts: ClusterFacts) -> None:
         """Find out whether a cluster that hasn't answered since zkdash was started has ever worked at its addresses."""
-        container = self._clusters.get(cluster.name)
-        observation = cluster.observation
-        if container is None or observation is None or observation.cause is not Cause.NEVER_CONNECTED:
+        cluster = self._clusters.get(facts.name)
+        if cluster is None or facts.observation is None or facts.observation.cause is not Cause.NEVER_CONNECTED:
             return
 
         with contextlib.suppress(StoreUnavailable):
-            filters: Any = {"clusters": [container.name], "states": [State.CONNECTED]}
-            once_connected = {row["server"] for row in await self._store.read(events.find, **filters)}
-            container.has_worked = any(server_name(*server) in once_connected for server in container.config.servers)
-            self._bus.publish(REASON_CHANGED, container)
+            filters: Any = {"clusters": [cluster.name], "states": [State.CONNECTED]}
+            connection_events = await self._store.read(events.find, **filters)
+            once_connected = {event["server"] for event in connection_events}
+            cluster.has_worked = any(server_name(*server) in once_connected for server in cluster.config.servers)
+            self._bus.publish(REASON_CHANGED, cluster)
 
-    async def _write(self, entries: list[ServerStateChange | ProbedServers]) -> None:
+    async def _save_entries(self, entries: list[ServerStateChange | ProbedServers]) -> None:
         async with self._store.begin() as connection:
             changes: list[ServerStateChange] = []
             for entry in entries:
@@ -184,8 +184,10 @@ class ServerStateLog(Service):
                     continue
 
                 await _insert_changes(connection, changes)  # the next query must see them
-                rows = await server_history.last_state_changes(connection, entry.cluster)
-                changes = list(_list_removals(entry, [from_row(ServerStateChange, row) for row in rows]))
+                rows = await server_history.find_last_state_changes(connection, entry.cluster)
+                changes = list(
+                    _build_changes_for_removed_servers(entry, [from_row(ServerStateChange, row) for row in rows])
+                )
             await _insert_changes(connection, changes)
 
 
@@ -194,10 +196,12 @@ async def _insert_changes(connection: Connection, changes: Sequence[ServerStateC
         await server_history.add_state_changes(connection, [_change_to_row(change) for change in changes])
 
 
-def _list_removals(probed: ProbedServers, last: Iterable[ServerStateChange]) -> Iterator[ServerStateChange]:
-    """Yield a change to NOT_PROBED for each server that is no longer probed. `last` are the servers' last changes."""
+def _build_changes_for_removed_servers(
+    probed: ProbedServers, last_changes: Iterable[ServerStateChange]
+) -> Iterator[ServerStateChange]:
+    """Yield a change to NOT_PROBED for each server that is no longer probed."""
     names = set(map(to_storable_name, probed.names))
-    for change in last:
+    for change in last_changes:
         if change.server not in names and change.now is not ServerState.NOT_PROBED:
             yield ServerStateChange(probed.cluster, change.server, probed.at, change.now, ServerState.NOT_PROBED)
 

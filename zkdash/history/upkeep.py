@@ -137,8 +137,8 @@ class Upkeep:
         deleted = 0
         for cutoff, server_ids in servers_by_cutoff.items():
             for start in range(0, len(server_ids), _SERVERS_PER_DELETION):
-                some_ids = server_ids[start : start + _SERVERS_PER_DELETION]
-                deleted += await self._store.write(server_history.prune_samples, some_ids, cutoff)
+                batch_ids = server_ids[start : start + _SERVERS_PER_DELETION]
+                deleted += await self._store.write(server_history.prune_samples, batch_ids, cutoff)
         return deleted
 
     async def _delete_some_blocks(self, step_s: int, *, before: int) -> int:
@@ -173,7 +173,7 @@ class Upkeep:
 
     async def _update_size(self) -> None:
         async with self._store.connect() as connection:
-            sample_count, legacy_bytes = await server_history.count_samples(connection)
+            sample_count, legacy_bytes = await server_history.count_samples_and_legacy_bytes(connection)
             block_totals = await server_history.sum_up_blocks(connection)
             oldest_sample_at = await server_history.find_oldest_sample_time(connection)
 

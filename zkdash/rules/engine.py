@@ -46,12 +46,12 @@ class RuleLog:
     """The log of events, as used by the rules.
 
     `record` adds an observation to the log. `offline` returns why rules can't be evaluated now, "" if they can.
-    `expect` is called with a cluster, a tracker, and its rules that will fire if nothing changes, whenever
+    `set_pending` is called with a cluster, a tracker, and its rules that will fire if nothing changes, whenever
     these change.
     """
 
     record: Callable[[Observation], None]
-    offline: Callable[[], str] = str
+    offline: Callable[[], str] = lambda: ""
     now: Callable[[], int] = now_ms
     set_pending: Callable[[str, object, tuple[PendingRule, ...]], None] = lambda _cluster, _tracker, _pending: None
 
@@ -78,18 +78,18 @@ class RuleEngine(Service):
     def add(self, tracker: RuleTracker[Any]) -> None:
         self._trackers.append(tracker)
 
-    def load(self, firing: Iterable[FiringRule]) -> None:
+    def load(self, firing_rules: Iterable[FiringRule]) -> None:
         """Take over the rules that fire according to the log. They aren't recorded again, and may have to resolve."""
-        for entry in firing:
-            state = RuleState(since=entry.since, last_seen_at=entry.since, firing=entry.severity)
+        for firing_rule in firing_rules:
+            state = RuleState(since=firing_rule.since, last_seen_at=firing_rule.since, firing=firing_rule.severity)
             for tracker in self._trackers:
-                if tracker.tracks(entry.rule):
-                    states = tracker.states_by_cluster.setdefault(entry.cluster, {})
-                    states.setdefault((entry.rule, entry.subject), state)
+                if tracker.tracks(firing_rule.rule):
+                    states = tracker.states_by_cluster.setdefault(firing_rule.cluster, {})
+                    states.setdefault((firing_rule.rule, firing_rule.subject), state)
 
-    def forget_resolved(self, written: Iterable[Observation]) -> None:
-        """Forget loaded rules that `written` observations have resolved, so that they aren't resolved twice."""
-        rule_events = [event for event in written if event.kind is EventKind.RULE]
+    def forget_resolved(self, saved_observations: Iterable[Observation]) -> None:
+        """Forget loaded rules that saved observations have resolved, so that they aren't resolved twice."""
+        rule_events = [event for event in saved_observations if event.kind is EventKind.RULE]
         last_events = {(event.cluster, event.rule, event.subject): event for event in rule_events}
 
         for event in last_events.values():
@@ -126,7 +126,7 @@ class RuleTracker(Generic[E]):
     def __init__(self, engine: RuleEngine, rules: Iterable[Rule[E]]) -> None:
         self._engine = engine
         self._pending_rules: dict[str, tuple[PendingRule, ...]] = {}
-        self._clock = ClockWatch(self.shift_times)
+        self._clock_watch = ClockWatch(self.shift_times)
         self.rules = list(rules)
         self.states_by_cluster: dict[str, dict[RuleKey, RuleState]] = {}
         """The rules whose condition is true, by cluster."""
@@ -140,15 +140,15 @@ class RuleTracker(Generic[E]):
             self.report(cluster, self.check_conditions(cluster, evidence), self._engine.log.now())
 
     def check_conditions(self, cluster: str, evidence: E) -> dict[RuleKey, Evaluation]:
-        """Return the readings of the rules that are on."""
+        """Return the evaluations of the rules that are on."""
         settings_by_rule = self._engine.config().rules.for_cluster(cluster)
-        readings = {}
+        evaluations = {}
         for rule in self.rules:
             settings = settings_by_rule.get(rule.name)
             if settings is not None:
-                for subject, reading in rule.condition(evidence, settings).items():
-                    readings[rule.name, subject] = reading
-        return readings
+                for subject, evaluation in rule.condition(evidence, settings).items():
+                    evaluations[rule.name, subject] = evaluation
+        return evaluations
 
     def get_settings_lookup(self, cluster: str) -> SettingsLookup:
         settings_by_rule = self._engine.config().rules.for_cluster(cluster)
@@ -160,13 +160,13 @@ class RuleTracker(Generic[E]):
         return find_settings
 
     def report(
-        self, cluster: str, readings: Mapping[RuleKey, Evaluation], now: int, servers: Collection[str] = ()
+        self, cluster: str, evaluations: Mapping[RuleKey, Evaluation], now: int, servers: Collection[str] = ()
     ) -> None:
         """Record the rules that fire or resolve, and announce those that will fire."""
-        self._clock.check_for_jump()
+        self._clock_watch.check_for_jump()
         find_settings = self.get_settings_lookup(cluster)
         states, transitions = apply_evaluations(
-            self.states_by_cluster.get(cluster, {}), readings, find_settings, servers=servers, now=now
+            self.states_by_cluster.get(cluster, {}), evaluations, find_settings, servers=servers, now=now
         )
         self.states_by_cluster[cluster] = states
 
@@ -178,21 +178,21 @@ class RuleTracker(Generic[E]):
         for transition in transitions:
             self.record_change(cluster, transition, now)
 
-    def record_change(self, cluster: str, change: RuleTransition, now: int) -> None:
+    def record_change(self, cluster: str, transition: RuleTransition, now: int) -> None:
         """Record that a rule fires or resolves."""
         observation = Observation(
             cluster=cluster,
             at=now,
             kind=EventKind.RULE,
-            cause=Cause.FIRING if change.firing else Cause.RESOLVED,
-            rule=change.rule,
-            subject=change.subject,
-            severity=change.severity,
+            cause=Cause.FIRING if transition.firing else Cause.RESOLVED,
+            rule=transition.rule,
+            subject=transition.subject,
+            severity=transition.severity,
         )
-        self._engine.record(observation, change.reason, since=change.since, advice=change.advice)
+        self._engine.record(observation, transition.reason, since=transition.since, advice=transition.advice)
 
-    def shift_times(self, by_ms: int) -> None:
+    def shift_times(self, jump_ms: int) -> None:
         """Shift all times after the wall clock was set, so that the rules' delays remain right."""
         for states in self.states_by_cluster.values():
             for key, state in states.items():
-                states[key] = replace(state, since=state.since + by_ms, last_seen_at=state.last_seen_at + by_ms)
+                states[key] = replace(state, since=state.since + jump_ms, last_seen_at=state.last_seen_at + jump_ms)

@@ -7,7 +7,7 @@ from zkdash.common.words import count, listed
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.ensemble.samples import MemberType, Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.rules.interruptions import COUNTED_MS, Interruption, InterruptionKind
+from zkdash.rules.interruptions import INTERRUPTION_WINDOW_MS, Interruption, InterruptionKind
 from zkdash.rules.metric import format_amount
 from zkdash.rules.probes import WINDOW_MS, Probes, for_each_server, for_whole_cluster
 from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Rule
@@ -16,35 +16,41 @@ from zkdash.zookeeper.states import CheckStatus, Severity
 _SERVER_LOG = "the server's log"
 _MIN_REPETITIONS = 3
 """How often the same thing must happen to a server. In a rolling restart, it happens once."""
-_MAX_RECOGNITION_MS = 2 * MINUTE_MS
+_MAX_TIME_TO_RECOGNISE_FOREIGN_MS = 2 * MINUTE_MS
 """How long it may take to recognise a server of another ensemble by its transactions."""
 
 
-def _build_reading(
-    is_true: bool | None, *, problem: str, fine: str, advice: str, severity: Severity = Severity.CRITICAL
+def _build_evaluation(
+    is_true: bool | None,
+    *,
+    summary_if_true: str,
+    summary_if_false: str,
+    advice: str,
+    severity: Severity = Severity.CRITICAL,
 ) -> Evaluation:
-    """Return a reading with the text `problem` if the condition is is_true, else with the text `fine`."""
-    return Evaluation(is_true, severity, problem if is_true else fine, advice=advice)
+    """Return an evaluation with one of two summaries. `is_true` is None if unknown."""
+    return Evaluation(is_true, severity, summary_if_true if is_true else summary_if_false, advice=advice)
 
 
 def _check_quorum_at_risk(probes: Probes) -> Evaluation:
-    verdict = probes.status.verdict
-    if not probes.has_verdict or verdict.may_fail is None or verdict.voters is None:
+    tolerated_failures = probes.status.verdict.may_fail
+    voter_count = probes.status.verdict.voters
+    if not probes.has_verdict or tolerated_failures is None or voter_count is None:
         return UNKNOWN
 
     summary = "one more failure would lose the quorum"
-    if verdict.may_fail:
-        summary = f"{count(verdict.may_fail, 'more server')} may fail without losing the quorum"
-    is_at_risk = verdict.voters >= 3 and verdict.may_fail <= 0
+    if tolerated_failures != 0:
+        summary = f"{count(tolerated_failures, 'more server')} may fail without losing the quorum"
+    is_at_risk = voter_count >= 3 and tolerated_failures <= 0
     return Evaluation(is_at_risk, summary=summary, advice="the servers that don't serve")
 
 
 def _check_several_leaders(probes: Probes) -> Evaluation:
     leaders = _find_claimed_leaders(probes.status)
-    return _build_reading(
+    return _build_evaluation(
         len(leaders) > 1 if probes.status.samples else None,
-        problem=f"{len(leaders)} servers say that they lead: {', '.join(sorted(leaders))}",
-        fine="no more than one server says that it leads",
+        summary_if_true=f"{len(leaders)} servers say that they lead: {', '.join(sorted(leaders))}",
+        summary_if_false="no more than one server says that it leads",
         advice="the network between the servers: the ensemble may be split",
     )
 
@@ -96,10 +102,10 @@ def _check_no_leader(probes: Probes) -> Evaluation:
 
 
 def _check_sync_timeout(probes: Probes) -> Evaluation:
-    return _check_unanswered(
+    return _check_write_probe(
         probes.status.writes.sync,
-        stuck="no server answers a sync, so nothing can be written",
-        fine="the leader answers syncs again",
+        summary_if_stuck="no server answers a sync, so nothing can be written",
+        summary_if_answered="the leader answers syncs again",
         advice="the leader: its log, a thread dump, and its disk",
     )
 
@@ -108,42 +114,47 @@ def _check_commit_timeout(probes: Probes) -> Evaluation:
     writes = probes.status.writes
     if writes.sync.answered is False:
         return UNKNOWN  # sessions can't be opened then either, which is one incident and not two
-    return _check_unanswered(
+    return _check_write_probe(
         writes.commits,
-        stuck="no session can be opened and closed, so nothing is committed",
-        fine="sessions can be opened and closed again",
+        summary_if_stuck="no session can be opened and closed, so nothing is committed",
+        summary_if_answered="sessions can be opened and closed again",
         advice="the disks of dataLogDir on all servers, and their logs",
     )
 
 
-def _check_unanswered(check: CheckStatus, *, stuck: str, fine: str, advice: str) -> Evaluation:
+def _check_write_probe(
+    check: CheckStatus, *, summary_if_stuck: str, summary_if_answered: str, advice: str
+) -> Evaluation:
     if check.is_switched_off:
         return Evaluation(False, Severity.CRITICAL, "it's no longer checked")
     is_stuck = None if check.answered is None else not check.answered
-    return _build_reading(is_stuck, problem=stuck, fine=fine, advice=advice)
+    return _build_evaluation(
+        is_stuck, summary_if_true=summary_if_stuck, summary_if_false=summary_if_answered, advice=advice
+    )
 
 
 def _check_followers_behind(probes: Probes) -> Evaluation:
     verdict = probes.status.verdict
     sample = probes.fresh_samples.get(verdict.leader) if verdict.leader else None
-    synced = sample.metrics.get("synced_followers") if sample else None
-    if sample is None or synced is None or verdict.quorum_size is None:
+    synced_followers = sample.metrics.get("synced_followers") if sample else None
+    if sample is None or synced_followers is None or verdict.quorum_size is None:
         return UNKNOWN
 
     # Some versions include observers in the followers.
-    synced -= sample.metrics.get("synced_non_voting_followers", 0)
-    needed = verdict.quorum_size - 1
+    synced_followers -= sample.metrics.get("synced_non_voting_followers", 0)
+    needed_followers = verdict.quorum_size - 1
+    followers_text = count(round(synced_followers), "follower")
     return Evaluation(
-        synced < needed,
-        summary=f"{verdict.leader} has {count(round(synced), 'follower')} in sync, and needs {needed} for a quorum",
+        synced_followers < needed_followers,
+        summary=f"{verdict.leader} has {followers_text} in sync, and needs {needed_followers} for a quorum",
         advice="the followers' disks and the network to them",
     )
 
 
 def _check_election(probes: Probes) -> Evaluation:
-    voters = dict.fromkeys(counter.server for counter in probes.elections if counter.growth > 0)
-    if voters:
-        summary = f"{', '.join(voters)} took part in an election in the last 5 minutes"
+    electing_servers = dict.fromkeys(counter.server for counter in probes.elections if counter.growth > 0)
+    if electing_servers:
+        summary = f"{', '.join(electing_servers)} took part in an election in the last 5 minutes"
         return Evaluation(True, Severity.INFO, summary=summary, advice="which server stopped leading, and why")
 
     is_fully_observed = probes.elections and all(
@@ -155,19 +166,19 @@ def _check_election(probes: Probes) -> Evaluation:
 def _check_unstable(probes: Probes) -> Evaluation:
     if probes.interruptions is None:
         return UNKNOWN
-    counts = probes.interruptions.count()
+    interruption_counts = probes.interruptions.count()
 
-    worst: dict[str, str] = {}
-    for interruption, times in counts.most_common():
-        if times >= _MIN_REPETITIONS:
-            worst.setdefault(interruption.server, _describe_interruption(interruption, times))
-    if worst:
+    description_by_server: dict[str, str] = {}
+    for interruption, occurrences in interruption_counts.most_common():
+        if occurrences >= _MIN_REPETITIONS:
+            description_by_server.setdefault(interruption.server, _describe_interruption(interruption, occurrences))
+    if description_by_server:
         advice = "the logs of these servers for OutOfMemoryError, their liveness probes, and their disks and network"
-        if len(worst) == 1:
+        if len(description_by_server) == 1:
             advice = f"{_SERVER_LOG} for OutOfMemoryError, its liveness probe, and its disk and network"
-        return Evaluation(True, summary=f"{listed(worst.values())} within 15 minutes", advice=advice)
+        return Evaluation(True, summary=f"{listed(description_by_server.values())} within 15 minutes", advice=advice)
 
-    if counts or probes.watched_ms < COUNTED_MS:
+    if interruption_counts or probes.watched_ms < INTERRUPTION_WINDOW_MS:
         return UNKNOWN  # one incident lasts until it's over
     if probes.status.verdict.servers == 1:
         return Evaluation(False, summary="zkdash has seen no restart for 15 minutes")
@@ -175,7 +186,7 @@ def _check_unstable(probes: Probes) -> Evaluation:
 
 
 def _describe_interruption(interruption: Interruption, times: int) -> str:
-    """Describe it in words that stay is_true while the incident is open, and it happens again."""
+    """Describe it in words that stay true while the incident is open, and it happens again."""
     match interruption.kind:
         case InterruptionKind.RESTARTED:
             return f"{interruption.server} has restarted at least {times} times"
@@ -202,7 +213,7 @@ def _check_foreign_server(probes: Probes) -> Evaluation:
             advice="the addresses that zkdash and the clients use, and that server's zoo.cfg",
         )
 
-    if not probes.has_verdict or probes.watched_ms < _MAX_RECOGNITION_MS:
+    if not probes.has_verdict or probes.watched_ms < _MAX_TIME_TO_RECOGNISE_FOREIGN_MS:
         return UNKNOWN
     return Evaluation(False, summary="no configured server is known to serve another ensemble")
 
@@ -210,25 +221,27 @@ def _check_foreign_server(probes: Probes) -> Evaluation:
 def _check_diverged(probes: Probes) -> Evaluation:
     diverged = probes.status.verdict.diverged
     sides = " against ".join(", ".join(servers) for servers in diverged.values())
-    return _build_reading(
+    return _build_evaluation(
         bool(diverged) if probes.has_verdict else None,
-        problem=f"the servers have different data at the same transaction: {sides}",
-        fine="the servers have the same data again",
+        summary_if_true=f"the servers have different data at the same transaction: {sides}",
+        summary_if_false="the servers have the same data again",
         advice="the logs of these servers before anything is restarted",
     )
 
 
 def _check_drift(probes: Probes) -> Evaluation:
-    verdict = probes.status.verdict
+    differing_versions = probes.status.verdict.skew
+    differing_settings = probes.status.verdict.drift
+
     differences = []
-    if verdict.skew:
-        differences.append(f"versions ({', '.join(verdict.skew)})")
-    if verdict.drift:
-        differences.append(f"settings ({', '.join(verdict.drift)})")
-    return _build_reading(
+    if differing_versions:
+        differences.append(f"versions ({', '.join(differing_versions)})")
+    if differing_settings:
+        differences.append(f"settings ({', '.join(differing_settings)})")
+    return _build_evaluation(
         bool(differences) if probes.has_verdict else None,
-        problem=f"the servers have different {' and '.join(differences)}",
-        fine="the servers have the same version and settings again",
+        summary_if_true=f"the servers have different {' and '.join(differences)}",
+        summary_if_false="the servers have the same version and settings again",
         advice="the versions and settings of the servers",
         severity=Severity.INFO,
     )
@@ -237,17 +250,17 @@ def _check_drift(probes: Probes) -> Evaluation:
 def _check_servers_down(probes: Probes, _settings: RuleConfig) -> Evaluations:
     """Judge every server, also the address of a load balancer."""
     return {
-        server.name: _check_server_down(probes.status, server.name, votes=server.peer is not MemberType.OBSERVER)
+        server.name: _check_server_down(probes.status, server.name, is_voter=server.peer is not MemberType.OBSERVER)
         for server in probes.status.servers
     }
 
 
-def _check_server_down(status: EnsembleStatus, server: str, *, votes: bool) -> Evaluation:
+def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -> Evaluation:
     verdict = status.verdict
     if server in verdict.unknown or server in verdict.unreachable:
         # zkdash can't see it, but the leader may.
         are_all_voters_synced = verdict.voters and (verdict.synced or 0) >= verdict.voters
-        if votes and are_all_voters_synced:
+        if is_voter and are_all_voters_synced:
             return Evaluation(False, summary="All voting servers are in sync with the leader")
         return UNKNOWN
 
@@ -264,11 +277,11 @@ def _check_server_down(status: EnsembleStatus, server: str, *, votes: bool) -> E
     elif is_idle:
         problem = f"{server} doesn't serve, although there is a quorum"
 
-    no_other_may_fail = votes and verdict.may_fail is not None and verdict.may_fail <= 0
-    return _build_reading(
+    no_other_may_fail = is_voter and verdict.may_fail is not None and verdict.may_fail <= 0
+    return _build_evaluation(
         bool(problem),
-        problem=problem,
-        fine=f"{server} serves again",
+        summary_if_true=problem,
+        summary_if_false=f"{server} serves again",
         advice=_advise_on_down_server(closes_connections=server in verdict.closing),
         severity=Severity.CRITICAL if no_other_may_fail else Severity.WARNING,
     )
@@ -288,10 +301,10 @@ def _advise_on_down_server(*, closes_connections: bool) -> str:
 
 def _check_restarted(probes: Probes, server: str, _settings: RuleConfig) -> Evaluation:
     restarted_at = probes.status.restarts.get(server)
-    return _build_reading(
+    return _build_evaluation(
         restarted_at is not None and probes.now - restarted_at < WINDOW_MS,
-        problem=f"{server} has restarted in the last 5 minutes",
-        fine=f"{server} last restarted some minutes ago",
+        summary_if_true=f"{server} has restarted in the last 5 minutes",
+        summary_if_false=f"{server} last restarted some minutes ago",
         advice=_SERVER_LOG,
         severity=Severity.INFO,
     )
@@ -308,7 +321,7 @@ def _check_lag(probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
         limit is not None and transactions_behind > limit,
         severity=Severity.INFO,
         summary=f"{server} is {count(transactions_behind, 'transaction')} behind the leader",
-        limit="" if limit is None else format_amount(limit, ""),
+        limit="" if limit is None else format_amount(limit, unit=""),
         advice="the server's disk and the network to the leader",
     )
 

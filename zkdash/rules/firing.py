@@ -15,7 +15,7 @@ from zkdash.config.rules import RuleConfig
 from zkdash.rules.rule import Evaluation
 from zkdash.zookeeper.states import Severity
 
-STALE_MS = 60_000
+MAX_UNKNOWN_MS = 60_000
 """If a condition has been unknown for longer than this, its delay starts again."""
 _GROWTH_REPORT_INTERVAL_MS = 30_000
 """How often a firing rule is recorded again while its number grows."""
@@ -29,9 +29,9 @@ SettingsLookup = Callable[[RuleKey], RuleConfig | None]
 class RuleState:
     """A rule whose condition is true.
 
-    `since` is the time (UTC ms) when it became true, and `seen` when it was last observed. `firing` is the severity
-    with which the rule fires, None during its delay. `severity` is that of the last reading. `number` is
-    how many were affected when it was last recorded, at `recorded`; None if the rule has no such number.
+    `since` is the time (UTC ms) when it became true. `firing` is the severity with which the rule fires, None during
+    its delay. `severity` is that of the last evaluation. `number` is how many were affected when it was last recorded;
+    None if the rule has no such number.
     """
 
     since: int
@@ -67,12 +67,12 @@ class RuleTransition:
 
 def apply_evaluations(
     states: Mapping[RuleKey, RuleState],
-    readings: Mapping[RuleKey, Evaluation],
+    evaluations: Mapping[RuleKey, Evaluation],
     find_settings: SettingsLookup,
     servers: Collection[str],
     now: int,
 ) -> tuple[dict[RuleKey, RuleState], tuple[RuleTransition, ...]]:
-    """Return the new states after the readings at `now` (UTC ms), and the transitions.
+    """Return the new states after the evaluations at `now` (UTC ms), and the transitions.
 
     `servers` are the cluster's servers, empty if unknown.
     """
@@ -80,23 +80,25 @@ def apply_evaluations(
     transitions = []
 
     for key, state in states.items():
-        reason = _explain_if_obsolete(key, is_on=find_settings(key) is not None, readings=readings, servers=servers)
+        reason = _explain_if_obsolete(
+            key, is_on=find_settings(key) is not None, evaluations=evaluations, servers=servers
+        )
         if reason:
             del new_states[key]
             if state.firing is not None:
                 transitions.append(_build_resolution(key, state.firing, reason))
 
-    for key, reading in readings.items():
+    for key, evaluation in evaluations.items():
         config = find_settings(key)
-        if config is None or reading.is_true is None:
+        if config is None or evaluation.is_true is None:
             continue
 
-        if reading.is_true:
-            new_states[key], transition = _apply_true_reading(
-                key, states.get(key), reading, for_s=config.for_s, now=now
+        if evaluation.is_true:
+            new_states[key], transition = _apply_true_evaluation(
+                key, states.get(key), evaluation, delay_s=config.for_s, now=now
             )
         else:
-            transition = _apply_false_reading(key, new_states.pop(key, None), reading, now=now)
+            transition = _apply_false_evaluation(key, new_states.pop(key, None), evaluation, now=now)
         if transition is not None:
             transitions.append(transition)
 
@@ -125,24 +127,26 @@ def find_pending_rules(
     return tuple(pending_rules)
 
 
-def _explain_if_obsolete(key: RuleKey, *, is_on: bool, readings: Container[RuleKey], servers: Collection[str]) -> str:
+def _explain_if_obsolete(
+    key: RuleKey, *, is_on: bool, evaluations: Container[RuleKey], servers: Collection[str]
+) -> str:
     """Return the reason why a rule no longer applies, or "" if it does."""
     if not is_on:
         return "The rule is off."
 
     _rule, subject = key
-    if key not in readings and subject and servers and subject not in servers:
+    if key not in evaluations and subject and servers and subject not in servers:
         return "The server is not part of the ensemble any more."
     return ""
 
 
-def _apply_false_reading(
-    key: RuleKey, state: RuleState | None, reading: Evaluation, *, now: int
+def _apply_false_evaluation(
+    key: RuleKey, state: RuleState | None, evaluation: Evaluation, *, now: int
 ) -> RuleTransition | None:
     if state is None or state.firing is None:
         return None
     timing = Phrase(f" (resolved after {format_duration(now - state.since)})", is_timing=True)
-    return _build_resolution(key, state.firing, to_phrases(reading.summary, timing, "."))
+    return _build_resolution(key, state.firing, to_phrases(evaluation.summary, timing, "."))
 
 
 def _build_resolution(key: RuleKey, severity: Severity, reason: Text) -> RuleTransition:
@@ -150,64 +154,66 @@ def _build_resolution(key: RuleKey, severity: Severity, reason: Text) -> RuleTra
     return RuleTransition(rule, subject, firing=False, severity=severity, reason=reason)
 
 
-def _apply_true_reading(
-    key: RuleKey, state: RuleState | None, reading: Evaluation, *, for_s: float, now: int
+def _apply_true_evaluation(
+    key: RuleKey, state: RuleState | None, evaluation: Evaluation, *, delay_s: float, now: int
 ) -> tuple[RuleState, RuleTransition | None]:
-    if state is None or (state.firing is None and now - state.last_seen_at > STALE_MS):
+    if state is None or (state.firing is None and now - state.last_seen_at > MAX_UNKNOWN_MS):
         state = RuleState(since=now, last_seen_at=now)
-    state = replace(state, last_seen_at=now, severity=reading.severity)
+    state = replace(state, last_seen_at=now, severity=evaluation.severity)
 
-    severity = _choose_severity_to_report(state, reading, for_s=for_s, now=now)
+    severity = _choose_severity_to_report(state, evaluation, delay_s=delay_s, now=now)
     if severity is None:
         if state.firing is not None and state.number is None:  # it was loaded from the log, which has no number
-            state = replace(state, number=reading.number)
+            state = replace(state, number=evaluation.number)
         return state, None
 
-    if reading.number is not None:
-        state = replace(state, number=reading.number, number_recorded_at=now)
+    if evaluation.number is not None:
+        state = replace(state, number=evaluation.number, number_recorded_at=now)
     rule, subject = key
     transition = RuleTransition(
         rule=rule,
         subject=subject,
         firing=True,
         severity=severity,
-        reason=_explain_firing(reading, state.since, for_s),
+        reason=_explain_firing(evaluation, state.since, delay_s),
         since=state.since,
-        advice=reading.advice,
+        advice=evaluation.advice,
     )
     return replace(state, firing=severity), transition
 
 
-def _choose_severity_to_report(state: RuleState, reading: Evaluation, *, for_s: float, now: int) -> Severity | None:
+def _choose_severity_to_report(
+    state: RuleState, evaluation: Evaluation, *, delay_s: float, now: int
+) -> Severity | None:
     """Return the severity with which a rule fires now, for the first time or again; None if there is no news."""
     if state.firing is None:
-        has_lasted = now - state.since >= for_s * 1000
-        return reading.severity if has_lasted and reading.is_confirmed else None
-    if reading.severity.rank < state.firing.rank:
-        return reading.severity
-    if _has_number_grown(state, reading, now):
+        has_lasted = now - state.since >= delay_s * 1000
+        return evaluation.severity if has_lasted and evaluation.is_confirmed else None
+    if evaluation.severity.rank < state.firing.rank:
+        return evaluation.severity
+    if _has_affected_number_grown(state, evaluation, now):
         return state.firing
     return None
 
 
-def _has_number_grown(state: RuleState, reading: Evaluation, now: int) -> bool:
-    if state.number is None or reading.number is None:
+def _has_affected_number_grown(state: RuleState, evaluation: Evaluation, now: int) -> bool:
+    if state.number is None or evaluation.number is None:
         return False
     since_last_report_ms = abs(now - state.number_recorded_at)  # the clock may have been set back
-    return reading.number > state.number and since_last_report_ms >= _GROWTH_REPORT_INTERVAL_MS
+    return evaluation.number > state.number and since_last_report_ms >= _GROWTH_REPORT_INTERVAL_MS
 
 
-def _explain_firing(reading: Evaluation, since: int, for_s: float) -> tuple[Phrase, ...]:
+def _explain_firing(evaluation: Evaluation, since: int, delay_s: float) -> tuple[Phrase, ...]:
     """Describe why a rule fires: the value, the limit, the start time and what to check next."""
     limit = ""
-    if reading.limit and for_s:
-        limit = f" (limit {reading.limit}, for {format_duration(for_s * 1000)})"
-    elif reading.limit:
-        limit = f" (limit {reading.limit})"
+    if evaluation.limit and delay_s:
+        limit = f" (limit {evaluation.limit}, for {format_duration(delay_s * 1000)})"
+    elif evaluation.limit:
+        limit = f" (limit {evaluation.limit})"
 
-    texts: list[Text] = [reading.summary, limit, Phrase(f", since {format_iso_time(since)}", is_timing=True), "."]
-    if reading.cause:
-        texts += [" The cause: ", reading.cause, "."]
-    if reading.advice:
-        texts.append(Phrase(f" Look at {reading.advice}.", is_advice=True))
+    texts: list[Text] = [evaluation.summary, limit, Phrase(f", since {format_iso_time(since)}", is_timing=True), "."]
+    if evaluation.cause:
+        texts += [" The cause: ", evaluation.cause, "."]
+    if evaluation.advice:
+        texts.append(Phrase(f" Look at {evaluation.advice}.", is_advice=True))
     return to_phrases(*texts)

@@ -11,7 +11,7 @@ from zkdash.rules.probes import Probes
 from zkdash.rules.rule import UNKNOWN, Evaluation, Evaluations
 from zkdash.zookeeper.states import Severity
 
-_UNITS = ("ms", "%", "bytes", "day")
+_PHYSICAL_UNITS = ("ms", "%", "bytes", "day")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,20 +45,20 @@ class MetricAbove:
     observed_if_negative: str = ""
 
     def __call__(self, probes: Probes, settings: RuleConfig) -> Evaluations:
-        return {server: self.read(probes, server, settings) for server in probes.servers}
+        return {server: self.evaluate_server(probes, server, settings) for server in probes.servers}
 
-    def violates(self, value: float, limit: float) -> bool:
+    def is_beyond_limit(self, value: float, limit: float) -> bool:
         """Return whether a value is on the wrong side of a limit."""
         return value > limit
 
-    def read(self, probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
+    def evaluate_server(self, probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
         if server not in probes.fresh_samples:
             return UNKNOWN
         if self.window_ms:
-            value = self._measure_increase(probes, server)
+            measurement = self._measure_increase(probes, server)
         else:
-            value = self._measure(probes.fresh_samples[server].metrics)
-        return UNKNOWN if value is None else self._compare_with_limits(server, value, settings)
+            measurement = self._measure(probes.fresh_samples[server].metrics)
+        return UNKNOWN if measurement is None else self._compare_with_limits(server, measurement, settings)
 
     def _measure(self, metrics: Mapping[str, float]) -> _Measurement | None:
         number = metrics.get(self.names[0])
@@ -92,38 +92,40 @@ class MetricAbove:
         grown_counters = tuple(name for name, growth in growths.items() if growth)
         return _Measurement(total, is_complete=is_complete, grown_counters=grown_counters)
 
-    def _compare_with_limits(self, server: str, value: _Measurement, settings: RuleConfig) -> Evaluation:
+    def _compare_with_limits(self, server: str, measurement: _Measurement, settings: RuleConfig) -> Evaluation:
         severity = self.severity
         limit = settings.warning
-        if settings.critical is not None and (limit is None or self.violates(value.number, settings.critical)):
+        if settings.critical is not None and (
+            limit is None or self.is_beyond_limit(measurement.number, settings.critical)
+        ):
             severity = Severity.CRITICAL
             limit = settings.critical
 
-        is_violated: bool | None = limit is not None and self.violates(value.number, limit)
-        if not is_violated and not value.is_complete:
+        is_violated: bool | None = limit is not None and self.is_beyond_limit(measurement.number, limit)
+        if not is_violated and not measurement.is_complete:
             is_violated = None
 
-        unit = self.counts if self.counts in _UNITS else ""
+        unit = self.counts if self.counts in _PHYSICAL_UNITS else ""
         return Evaluation(
             is_violated,
             severity=severity,
-            summary=self._describe(server, value),
+            summary=self._describe(server, measurement),
             limit="" if limit is None else format_amount(limit, unit),
             advice=self.look_at,
         )
 
-    def _describe(self, server: str, value: _Measurement) -> str:
-        observed = self.observed_if_negative if value.number < 0 and self.observed_if_negative else self.observed
-        text = f"{server} {observed.format(format_amount(abs(value.number), self.counts))}"
-        if value.grown_counters and self.counts not in _UNITS:
-            text += f", according to {' and '.join(value.grown_counters)}"
+    def _describe(self, server: str, measurement: _Measurement) -> str:
+        observed = self.observed_if_negative if measurement.number < 0 and self.observed_if_negative else self.observed
+        text = f"{server} {observed.format(format_amount(abs(measurement.number), self.counts))}"
+        if measurement.grown_counters and self.counts not in _PHYSICAL_UNITS:
+            text += f", according to {' and '.join(measurement.grown_counters)}"
         return text
 
 
 class MetricBelow(MetricAbove):
     """True for each server whose value is below a limit."""
 
-    def violates(self, value: float, limit: float) -> bool:
+    def is_beyond_limit(self, value: float, limit: float) -> bool:
         return value < limit
 
 
@@ -139,6 +141,6 @@ def format_amount(value: float, unit: str) -> str:
     plural = irregular_plural or f"{singular}s"
     if value == 1:
         return f"{number} {singular}"
-    if value == 0 and unit not in _UNITS:
+    if value == 0 and unit not in _PHYSICAL_UNITS:
         return f"no {plural}"
     return f"{number} {plural}"

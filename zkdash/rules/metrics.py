@@ -11,21 +11,21 @@ from zkdash.zookeeper.states import Severity
 
 
 class _RecentLatency(MetricAbove):
-    def read(self, probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
+    def evaluate_server(self, probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
         sample = probes.fresh_samples.get(server)
         if sample is not None and "avg_latency" in sample.metrics and "recent_latency" not in sample.metrics:
             # An incident from before this was known would never resolve.
             return Evaluation(False, summary=f"{server} doesn't report its recent latency")
-        return super().read(probes, server, settings)
+        return super().evaluate_server(probes, server, settings)
 
 
 class _ThreadErrors(MetricAbove):
-    def read(self, probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
+    def evaluate_server(self, probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
         disturbed_servers = {counter.server for counter in probes.elections if counter.growth > 0}
         disturbed_servers |= {name for name, at in probes.status.restarts.items() if probes.now - at < WINDOW_MS}
         if disturbed_servers - {server}:
             return UNKNOWN  # a follower that loses its leader reports such an error, too
-        return super().read(probes, server, settings)
+        return super().evaluate_server(probes, server, settings)
 
 
 RULES: tuple[Rule[Probes], ...] = (

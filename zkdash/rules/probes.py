@@ -58,10 +58,10 @@ class Probes:
     def fresh_samples(self) -> Mapping[str, Sample]:
         """The last full sample of each server that is still answering."""
         samples = {}
-        for server, full in self.status.full.items():
+        for server, full_sample in self.status.full.items():
             latest = self.status.samples.get(server)
-            if latest is not None and latest.ok and full.ok and self.now - full.at <= _MAX_SAMPLE_AGE_MS:
-                samples[server] = full
+            if latest is not None and latest.ok and full_sample.ok and self.now - full_sample.at <= _MAX_SAMPLE_AGE_MS:
+                samples[server] = full_sample
         return samples
 
     @cached_property
@@ -79,11 +79,11 @@ class Probes:
 Condition = Callable[[Probes, RuleConfig], Evaluations]
 
 
-def for_whole_cluster(read: Callable[[Probes], Evaluation]) -> Condition:
+def for_whole_cluster(evaluate: Callable[[Probes], Evaluation]) -> Condition:
     """Return the condition of a rule about the whole cluster."""
-    return lambda probes, _settings: {"": read(probes)}
+    return lambda probes, _settings: {"": evaluate(probes)}
 
 
-def for_each_server(read: Callable[[Probes, str, RuleConfig], Evaluation]) -> Condition:
+def for_each_server(evaluate: Callable[[Probes, str, RuleConfig], Evaluation]) -> Condition:
     """Return the condition of a rule about single servers."""
-    return lambda probes, settings: {server: read(probes, server, settings) for server in probes.servers}
+    return lambda probes, settings: {server: evaluate(probes, server, settings) for server in probes.servers}

@@ -16,12 +16,12 @@ E = TypeVar("E")
 
 @dataclass(frozen=True, slots=True)
 class Evaluation:
-    """The current result of a rule's condition. `true` is None if unknown.
+    """The current result of a rule's condition. `is_true` is None if unknown.
 
-    `saw` describes what was observed, or the normal state if the condition is false. `limit` is the limit, and `next`
-    says what to check next. A reading that isn't `sure` starts the rule's delay, but only a sure one makes it fire.
-    `cause` is why it's true, if that's known. In `saw` and `cause`, whatever names znodes or clients is a `Phrase`.
-    `number` is how many are affected, if `saw` says so: an open incident is updated when it grows.
+    `summary` describes what was observed, or the normal state if the condition is false. `advice` says what to check
+    next. Any true evaluation starts the rule's delay, but only one that `is_confirmed` makes it fire. `cause` is why
+    it's true, if that's known. In `summary` and `cause`, whatever names znodes or clients is a `Phrase`. `number` is
+    how many are affected, if `summary` says so: an open incident is updated when it grows.
     """
 
     is_true: bool | None
@@ -36,7 +36,7 @@ class Evaluation:
 
 UNKNOWN = Evaluation(None)
 Evaluations = Mapping[str, Evaluation]
-"""Readings by subject: a server, an application, or "" for the whole cluster."""
+"""Evaluations by subject: a server, an application, or "" for the whole cluster."""
 Explanations = Mapping[str, tuple[Text, str]]
 """Why something is wrong and what to check next, by subject."""
 
@@ -69,7 +69,7 @@ class IncidentType:
     affected: str = ""
     """What it means for clients, as a sentence. Without it, notifications say nothing about that."""
     advice: str = ""
-    """What to check first, unless its reading says so."""
+    """What to check first, unless its evaluation says so."""
     cause: CauseGroup | None = None
     """None if it's a cause of its own."""
     rank_in_cause: int = 0

@@ -40,11 +40,11 @@ class ServerRules(Service):
         self._ensemble = ensemble
         self._engine = engine
         self.tracker = engine.track([*ensemble_rules.RULES, *metric_rules.RULES])
-        self._explainers: dict[str, Callable[[str], Explanations | None]] = {}
+        self._cause_finder_by_rule: dict[str, Callable[[str], Explanations | None]] = {}
         self._counters: dict[str, Counters] = {}
         self._interruptions: dict[str, Interruptions] = {}
-        self._clock = ClockWatch(self.shift_times)
-        self._quiet_clusters: dict[str, tuple[Verdict, bool]] = {}
+        self._clock_watch = ClockWatch(self.shift_times)
+        self._fingerprint_by_quiet_cluster: dict[str, tuple[Verdict, bool]] = {}
         """The last verdict and whether writes were stuck, for clusters where no rule's condition is true. Only a change
         of these, a failing server or a full round can make one true.
         """
@@ -63,22 +63,22 @@ class ServerRules(Service):
 
     def explain(self, rules: Iterable[str], find_causes: Callable[[str], Explanations | None]) -> None:
         """Let these rules name the cause that `find_causes` returns for a cluster and their subject."""
-        self._explainers |= dict.fromkeys(rules, find_causes)
+        self._cause_finder_by_rule |= dict.fromkeys(rules, find_causes)
 
-    def shift_times(self, by_ms: int) -> None:
+    def shift_times(self, jump_ms: int) -> None:
         """Shift the times of counters and interruptions after the wall clock was set."""
         for interruptions in self._interruptions.values():
-            interruptions.shift_times(by_ms)
+            interruptions.shift_times(jump_ms)
         for counters in self._counters.values():
-            counters.shift_times(by_ms)
+            counters.shift_times(jump_ms)
 
     def forget_quiet_clusters(self) -> None:
         """Evaluate even quiet clusters after their next round, because the settings or firing rules have changed."""
-        self._quiet_clusters = {}
+        self._fingerprint_by_quiet_cluster = {}
 
     def evaluate(self, status: EnsembleStatus, samples: Collection[Sample], now: int) -> None:
         """Evaluate the rules of a cluster after a round of probes. `samples` are the new samples."""
-        self._clock.check_for_jump()
+        self._clock_watch.check_for_jump()
         cluster = status.cluster
         if cluster not in self._counters:
             self._counters[cluster] = Counters(self._list_counted_metrics())
@@ -91,9 +91,9 @@ class ServerRules(Service):
             if sample.full and sample.ok and sample.server in probes.servers:
                 probes.counters.add(sample)
 
-        readings = self.tracker.check_conditions(cluster, probes)
-        self._add_causes(cluster, readings)
-        self.tracker.report(cluster, readings, now, servers={server.name for server in status.servers})
+        evaluations = self.tracker.check_conditions(cluster, probes)
+        self._add_causes(cluster, evaluations)
+        self.tracker.report(cluster, evaluations, now, servers={server.name for server in status.servers})
 
     def _list_counted_metrics(self) -> frozenset[str]:
         names = set(ELECTION_COUNTERS)
@@ -102,12 +102,12 @@ class ServerRules(Service):
                 names.update(rule.condition.names)
         return frozenset(names)
 
-    def _add_causes(self, cluster: str, readings: dict[RuleKey, Evaluation]) -> None:
-        for rule, find_causes in self._explainers.items():
+    def _add_causes(self, cluster: str, evaluations: dict[RuleKey, Evaluation]) -> None:
+        for rule, find_causes in self._cause_finder_by_rule.items():
             explanations = find_causes(cluster) or {}
             for subject, (cause, advice) in explanations.items():
-                if (rule, subject) in readings:
-                    readings[rule, subject] = replace(readings[rule, subject], cause=cause, advice=advice)
+                if (rule, subject) in evaluations:
+                    evaluations[rule, subject] = replace(evaluations[rule, subject], cause=cause, advice=advice)
 
     def _find_reporting_cluster(self, cluster: str) -> str:
         """Return the cluster under which this one's incidents are reported: itself, or one with the same ensemble."""
@@ -129,19 +129,19 @@ class ServerRules(Service):
 
         fingerprint = status.verdict, status.writes.stuck_since is not None
         has_new_evidence = any(sample.full or not sample.ok for sample in samples)
-        if self._quiet_clusters.get(cluster) == fingerprint and not has_new_evidence:
+        if self._fingerprint_by_quiet_cluster.get(cluster) == fingerprint and not has_new_evidence:
             return
 
         self.evaluate(status, samples, self._engine.log.now())
         if self.tracker.states_by_cluster.get(cluster):
-            self._quiet_clusters.pop(cluster, None)
+            self._fingerprint_by_quiet_cluster.pop(cluster, None)
         else:
-            self._quiet_clusters[cluster] = fingerprint
+            self._fingerprint_by_quiet_cluster[cluster] = fingerprint
 
     def _on_clusters_changed(self, _message: str) -> None:
         """Forget removed clusters, and resolve rules that are now reported elsewhere."""
         for cluster in self._counters.keys() - set(self._clusters.names()):
-            self._quiet_clusters.pop(cluster, None)
+            self._fingerprint_by_quiet_cluster.pop(cluster, None)
             del self._counters[cluster]
             del self._interruptions[cluster]
 
@@ -152,6 +152,6 @@ class ServerRules(Service):
             for (rule, subject), state in states.items():
                 if state.firing is not None:
                     reason = f"It is now reported for {reporting_cluster}, which is the same ensemble."
-                    change = RuleTransition(rule, subject, firing=False, severity=state.firing, reason=reason)
-                    self.tracker.record_change(cluster, change, self._engine.log.now())
+                    transition = RuleTransition(rule, subject, firing=False, severity=state.firing, reason=reason)
+                    self.tracker.record_change(cluster, transition, self._engine.log.now())
             states.clear()

@@ -39,7 +39,7 @@ T = TypeVar("T")
 _BUSY_POLL_INTERVAL_S = 0.05
 _CONNECT_TIMEOUT_S = 5.0
 _COMMAND_TIMEOUT_S = 10.0
-_CLOSE_S = 1.0
+_CLOSE_TIMEOUT_S = 1.0
 BATCH = 500
 _EXAMPLE_URLS = "sqlite:///zkdash.db or postgresql://user:password@host/database"
 _SESSION_SETTINGS = "SET jit = off; SET idle_in_transaction_session_timeout = '5s'"
@@ -56,9 +56,9 @@ class Store:
 
     def __init__(self, url: str, busy_s: float = 2.5) -> None:
         self._configured_url = url
-        self._busy_s = busy_s
+        self._busy_timeout_s = busy_s
         self._writer: AsyncEngine | None = None
-        self._renewer: AsyncEngine | None = None
+        self._lease_engine: AsyncEngine | None = None
         """A connection that is always open and free for the lease, however slow others are. None with SQLite."""
         self._recorder: AsyncEngine | None = None
         """The only connection that writes events and alert state, and is open before they are. None with SQLite."""
@@ -89,15 +89,17 @@ class Store:
         self.where = errors.describe_location(url)
         async with self._close_on_failure(url):
             if url.get_backend_name() == "sqlite":
-                await asyncio.to_thread(_prepare_file, Path(url.database or ""), self._busy_s)
-            self._writer = self._create_engine(url, writes=True)
-            self._reader = self._create_engine(url, writes=False)
+                await asyncio.to_thread(_prepare_file, Path(url.database or ""), self._busy_timeout_s)
+            self._writer = self._create_engine(url, is_for_writing=True)
+            self._reader = self._create_engine(url, is_for_writing=False)
             if not self.is_sqlite:
-                self._renewer = self._create_engine(url, writes=True).execution_options(isolation_level="AUTOCOMMIT")
-                self._recorder = self._create_engine(url, writes=True, connections=1)
+                self._lease_engine = self._create_engine(url, is_for_writing=True).execution_options(
+                    isolation_level="AUTOCOMMIT"
+                )
+                self._recorder = self._create_engine(url, is_for_writing=True, pool_size=1)
                 self._recorder = self._recorder.execution_options(isolation_level="AUTOCOMMIT")
-                if await self._shares_backends():
-                    raise StartError(f"can't use {self.where}: {errors.POOLING}; {errors.POOL_BY_SESSION}")
+                if await self._is_behind_transaction_pooler():
+                    raise StartError(f"can't use {self.where}: {errors.POOLING_PROBLEM}; {errors.POOLING_ADVICE}")
 
             if not await self._has_compatible_tables(self._writer):
                 await self._create_or_migrate_tables(self._writer)
@@ -111,7 +113,7 @@ class Store:
         if url.get_backend_name() == "sqlite" and not await asyncio.to_thread(Path(url.database or "").is_file):
             raise StartError(f"there is no log yet: {self.where}")
         async with self._close_on_failure(url):
-            self._reader = self._create_engine(url, writes=False)
+            self._reader = self._create_engine(url, is_for_writing=False)
             if not await self._has_compatible_tables(self._reader):
                 raise StartError(f"{self.where} was written by another version of zkdash: start this one on it first")
 
@@ -128,12 +130,12 @@ class Store:
 
     async def close(self) -> None:
         """Close every connection, even if it's in use. The store can be opened again."""
-        engines = self._writer, self._reader, self._renewer, self._recorder
-        self._writer = self._reader = self._renewer = self._recorder = None
+        engines = self._writer, self._reader, self._lease_engine, self._recorder
+        self._writer = self._reader = self._lease_engine = self._recorder = None
         for engine in engines:
             if engine is not None:
                 try:
-                    async with asyncio.timeout(_CLOSE_S):
+                    async with asyncio.timeout(_CLOSE_TIMEOUT_S):
                         await engine.dispose()
                 except TimeoutError:
                     L.warning("The store's connections could not be closed in time.")
@@ -142,7 +144,7 @@ class Store:
             connection.stop()  # SQLAlchemy only closes those that aren't in use
         # Such a connection closes in its own thread, like a cancelled one. The thread must not outlive the event loop.
         if self._threads:
-            await asyncio.to_thread(_join_threads, list(self._threads), _CLOSE_S)
+            await asyncio.to_thread(_join_threads, list(self._threads), _CLOSE_TIMEOUT_S)
 
     @asynccontextmanager
     async def begin(self, *, lease: bool = False, records: bool = False) -> AsyncIterator[AsyncConnection]:
@@ -152,7 +154,7 @@ class Store:
         """
         engine = self._writer  # SQLite has no other
         if lease:
-            engine = self._renewer or engine
+            engine = self._lease_engine or engine
         elif records:
             engine = self._recorder or engine
 
@@ -224,27 +226,27 @@ class Store:
             raise StoreUnavailable("the store is closed")
         return engine
 
-    def _create_engine(self, url: URL, *, writes: bool, connections: int = 3) -> AsyncEngine:
+    def _create_engine(self, url: URL, *, is_for_writing: bool, pool_size: int = 3) -> AsyncEngine:
         if url.get_backend_name() == "sqlite":
             engine = create_async_engine(
                 url,
-                pool_size=1 if writes else 2,
+                pool_size=1 if is_for_writing else 2,
                 max_overflow=0,
-                connect_args={"timeout": self._busy_s, "async_creator_fn": self._connect_sqlite},
+                connect_args={"timeout": self._busy_timeout_s, "async_creator_fn": self._connect_sqlite},
             )
             # Don't let pysqlite decide when a transaction begins. A writer takes its lock at the start, so it waits
             # for other writers there instead of failing halfway.
-            begin = "BEGIN IMMEDIATE" if writes else "BEGIN"
+            begin = "BEGIN IMMEDIATE" if is_for_writing else "BEGIN"
             event.listen(engine.sync_engine, "begin", lambda connection: connection.exec_driver_sql(begin))
             return engine
 
         engine = create_async_engine(
             url,
-            pool_size=connections,
+            pool_size=pool_size,
             max_overflow=0,
             pool_pre_ping=True,
             pool_use_lifo=True,  # the last one used knows most statements, so that it needs fewer requests
-            isolation_level="READ COMMITTED" if writes else "REPEATABLE READ",
+            isolation_level="READ COMMITTED" if is_for_writing else "REPEATABLE READ",
             connect_args={
                 "timeout": _CONNECT_TIMEOUT_S,
                 "command_timeout": _COMMAND_TIMEOUT_S,
@@ -253,7 +255,7 @@ class Store:
                 "prepared_statement_cache_size": 500,
             },
         )
-        engine.dialect.do_ping = _is_open  # type: ignore[assignment, method-assign]  # its own ping takes round trips
+        engine.dialect.do_ping = _is_connection_open  # type: ignore[assignment, method-assign]  # its own ping takes round trips
         return engine
 
     def _connect_sqlite(self, *args: Any, **options: Any) -> aiosqlite.Connection:
@@ -264,7 +266,7 @@ class Store:
         self._threads.add(thread)
         return connection
 
-    async def _shares_backends(self) -> bool:
+    async def _is_behind_transaction_pooler(self) -> bool:
         """Return whether two open connections share a PostgreSQL process, which means that a pooler is in between."""
         async with (
             self._engine_for(self._writer).connect() as writer,
@@ -279,7 +281,7 @@ class Store:
         """Create the tables of a new database, or migrate those of another version, in one transaction."""
         async with engine.begin() as connection:
             await take_event_lock(connection)  # two processes may start at once
-            if await connection.run_sync(_has_version):
+            if await connection.run_sync(_has_version_table):
                 from zkdash.store.migrations import upgrade  # loads Alembic, which is slow
 
                 await connection.run_sync(upgrade, self.where)
@@ -297,20 +299,20 @@ class Store:
         It can also use those of a newer version that only added tables or columns.
         """
         async with engine.connect() as connection:
-            if not await connection.run_sync(_has_version):
+            if not await connection.run_sync(_has_version_table):
                 return False
             stored_version: str = await connection.scalar(select(version)) or ""
             if stored_version <= HEAD:
                 return stored_version == HEAD
-            oldest: str = await connection.scalar(select(compatibility)) or stored_version
-            return oldest <= HEAD
+            oldest_compatible_version: str = await connection.scalar(select(compatibility)) or stored_version
+            return oldest_compatible_version <= HEAD
 
 
-def _has_version(connection: Connection) -> bool:
+def _has_version_table(connection: Connection) -> bool:
     return inspect(connection).has_table(version.name)
 
 
-def _prepare_file(path: Path, busy_s: float) -> None:
+def _prepare_file(path: Path, busy_timeout_s: float) -> None:
     """Create the database's directory for this user only, and check that the file doesn't belong to another program."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     if path.is_dir():
@@ -323,27 +325,27 @@ def _prepare_file(path: Path, busy_s: float) -> None:
     if tables and "alembic_version" not in tables:
         raise sqlite3.DatabaseError("it is a database of another program")
 
-    _enable_wal(path, busy_s)
+    _enable_wal(path, busy_timeout_s)
 
 
-def _enable_wal(path: Path, busy_s: float) -> None:
+def _enable_wal(path: Path, busy_timeout_s: float) -> None:
     """Switch the file to WAL mode. Retry if another process is doing the same, because SQLite fails without waiting."""
-    end = time.monotonic() + busy_s
+    deadline = time.monotonic() + busy_timeout_s
     while True:
-        with closing(sqlite3.connect(path, timeout=busy_s)) as connection:
+        with closing(sqlite3.connect(path, timeout=busy_timeout_s)) as connection:
             try:
                 connection.execute("PRAGMA journal_mode = WAL")
                 return
             except sqlite3.OperationalError:
-                if time.monotonic() > end:
+                if time.monotonic() > deadline:
                     raise
                 time.sleep(_BUSY_POLL_INTERVAL_S)
 
 
-def _join_threads(threads: Iterable[threading.Thread], deadline_s: float) -> None:
-    end = time.monotonic() + deadline_s
+def _join_threads(threads: Iterable[threading.Thread], timeout_s: float) -> None:
+    deadline = time.monotonic() + timeout_s
     for thread in threads:
-        thread.join(max(0.0, end - time.monotonic()))
+        thread.join(max(0.0, deadline - time.monotonic()))
 
 
 def _open_sqlite(*args: Any, **options: Any) -> sqlite3.Connection:
@@ -357,7 +359,7 @@ def _open_sqlite(*args: Any, **options: Any) -> sqlite3.Connection:
     return connection
 
 
-def _is_open(connection: Any) -> bool:
+def _is_connection_open(connection: Any) -> bool:
     """Return whether a connection is still open, without a request. The pool replaces it otherwise."""
     return not connection.driver_connection.is_closed()
 
@@ -390,17 +392,17 @@ async def prune(store: Store, before: int, *deletions: Callable[[AsyncConnection
         L.warning("Old data couldn't be deleted.", struct_data={"why": str(error)})
 
 
-def to_asyncpg_arguments(configured: str) -> dict[str, Any]:
+def to_asyncpg_arguments(configured_url: str) -> dict[str, Any]:
     """Return the arguments with which `asyncpg.connect` reaches a PostgreSQL database in the same way as a Store."""
-    url = async_url(configured)
+    url = async_url(configured_url)
     _, arguments = url.get_dialect()().create_connect_args(url)
     return dict(arguments)
 
 
-def async_url(configured: str) -> URL:
+def async_url(configured_url: str) -> URL:
     """Return the URL for the async driver. Raises StartError if it's neither SQLite nor PostgreSQL."""
     try:
-        url = make_url(configured)
+        url = make_url(configured_url)
     except (ArgumentError, ValueError):
         raise StartError(f"[store] url is not the URL of a database; it looks like {_EXAMPLE_URLS}") from None
     if url.drivername in ("postgresql", "postgres", "postgresql+asyncpg"):

@@ -108,13 +108,13 @@ async def release_share(connection: Connection, share_id: int, seen: str, maskin
 
 async def find_valid_shares(connection: Connection, via: str, made_before: int, now: int) -> list[Row]:
     """Return the id, title and creator of the valid share links that were created before a given time."""
-    valid = (
+    conditions = (
         shares.c.via == via,
         shares.c.made_at < made_before,
         shares.c.revoked_at.is_(None),
         shares.c.expires_at > now,
     )
-    query = select(shares.c.id, shares.c.title, shares.c.made_by).where(*valid)
+    query = select(shares.c.id, shares.c.title, shares.c.made_by).where(*conditions)
     return await fetch(connection, query)
 
 
@@ -143,8 +143,8 @@ async def change_groups(
     """Update the user's groups (JSON) in their sessions, tokens and share links."""
     for table, owner in ((sessions, sessions.c.who), (tokens, tokens.c.who), (shares, shares.c.made_by)):
         names = await find_spellings(connection, owner, [user], normalize)
-        outdated = (owner.in_(names), table.c.via == via, table.c.groups != groups)
-        await connection.execute(update(table).where(*outdated).values(groups=groups))
+        conditions = (owner.in_(names), table.c.via == via, table.c.groups != groups)
+        await connection.execute(update(table).where(*conditions).values(groups=groups))
 
 
 async def remove_rows(connection: Connection, table: Table, row_ids: Collection[str | int]) -> None:

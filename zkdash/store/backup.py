@@ -16,11 +16,11 @@ from zkdash.store import async_url
 from zkdash.store.revocations import RestoredAccess, keep_revocations
 from zkdash.store.schema import HEAD
 
-OTHER_TOOLS = "zkdash only backs up and restores SQLite. For PostgreSQL, use pg_dump and pg_restore"
-BUSY_S = 5.0
-OWN_TABLES = {"alembic_version", "runs", "events", "incidents", "deliveries", "sessions", "tokens", "shares"}
+_ONLY_SQLITE_MESSAGE = "zkdash only backs up and restores SQLite. For PostgreSQL, use pg_dump and pg_restore"
+_BUSY_TIMEOUT_S = 5.0
+_ZKDASH_TABLES = {"alembic_version", "runs", "events", "incidents", "deliveries", "sessions", "tokens", "shares"}
 """Every release has these tables, so they tell a database of zkdash from that of another program."""
-SIDE_FILES = ("-wal", "-shm", "-journal")
+_SIDE_FILE_SUFFIXES = ("-wal", "-shm", "-journal")
 """The suffixes of the files that SQLite keeps beside a database."""
 
 
@@ -36,7 +36,7 @@ def database_file(url: str) -> Path:
     """Return the file of an SQLite database. Raises StartError for PostgreSQL."""
     location = async_url(url)
     if location.get_backend_name() != "sqlite":
-        raise StartError(OTHER_TOOLS)
+        raise StartError(_ONLY_SQLITE_MESSAGE)
     return Path(location.database or "").resolve()
 
 
@@ -90,18 +90,18 @@ def restore(backup: Path, database: Path) -> RestoreReport:
     try:
         database.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=database.parent, prefix=f".{database.name}.") as folder:
-            return _restore_through(Path(folder, "new"), backup, database)
+            return _restore_via_temporary_file(Path(folder, "new"), backup, database)
     except (OSError, sqlite3.Error) as error:
         raise StartError(f"can't restore {database}: {error}") from error
 
 
-def _restore_through(new: Path, backup: Path, database: Path) -> RestoreReport:
+def _restore_via_temporary_file(new_file: Path, backup: Path, database: Path) -> RestoreReport:
     """Prepare the new database in another file, so that nothing is lost if this fails half-way."""
     is_readable = _check_replaceable(database)
-    new.touch(mode=0o600)
-    _copy_database(backup, new, _choose_open_mode(backup))
+    new_file.touch(mode=0o600)
+    _copy_database(backup, new_file, _choose_open_mode(backup))
 
-    with closing(_connect(new, "rw")) as restored, restored:
+    with closing(_connect(new_file, "rw")) as restored, restored:
         if is_readable:
             _check_replaceable(database)  # zkdash may have started while the backup was copied
             with closing(_connect(database, "ro")) as replaced:
@@ -112,7 +112,7 @@ def _restore_through(new: Path, backup: Path, database: Path) -> RestoreReport:
     kept_as = None
     if database.exists():
         kept_as = _find_unused_name(database, "replaced" if is_readable else "damaged")
-    _replace(database, new=new, kept_as=kept_as)
+    _replace_database_file(database, new_file=new_file, kept_as=kept_as)
     return RestoreReport(kept_as, access)
 
 
@@ -124,7 +124,7 @@ def _check_replaceable(database: Path) -> bool:
     try:
         with closing(_connect(database, "rw")) as connection:
             tables = _list_tables(connection)
-            if tables - {"alembic_version"} and not tables >= OWN_TABLES:
+            if tables - {"alembic_version"} and not tables >= _ZKDASH_TABLES:
                 raise StartError(f"{database} is not a database of zkdash: check [store] url, or move that file away")
             connection.execute("PRAGMA journal_mode = WAL")
             connection.execute("PRAGMA journal_mode = DELETE")  # fails as long as others have it open
@@ -146,31 +146,31 @@ def _find_unused_name(database: Path, suffix: str) -> Path:
     return file
 
 
-def _replace(database: Path, *, new: Path, kept_as: Path | None) -> None:
-    """Put the new file in the place of the database, which moves to `kept_as` if it exists."""
+def _replace_database_file(database: Path, *, new_file: Path, kept_as: Path | None) -> None:
+    """Upsert the new file in the place of the database, which moves to `kept_as` if it exists."""
     if kept_as is None:
-        copy_owner_and_mode(new, database, 0o600)
+        copy_owner_and_mode(new_file, database, 0o600)
         for side_file in _list_side_files(database):
             side_file.unlink(missing_ok=True)  # they belong to another database
-        new.rename(database)
+        new_file.rename(database)
         return
 
     for side_file, kept_side_file in zip(_list_side_files(database), _list_side_files(kept_as), strict=True):
         if side_file.exists():
             shutil.move(side_file, kept_side_file)
     try:
-        copy_owner_and_mode(new, database, 0o600)
+        copy_owner_and_mode(new_file, database, 0o600)
         database.rename(kept_as)
     except OSError:  # somebody else's file, or a mounted one
         kept_as.touch(mode=0o600)
         shutil.copyfile(database, kept_as)
-        shutil.copyfile(new, database)
+        shutil.copyfile(new_file, database)
     else:
-        new.rename(database)
+        new_file.rename(database)
 
 
 def _list_side_files(database: Path) -> list[Path]:
-    return [database.with_name(database.name + suffix) for suffix in SIDE_FILES]
+    return [database.with_name(database.name + suffix) for suffix in _SIDE_FILE_SUFFIXES]
 
 
 def _list_tables(connection: sqlite3.Connection) -> set[str]:
@@ -181,7 +181,7 @@ def _is_backup(file: Path) -> bool:
     """Return whether a file has zkdash's tables. This changes nothing in it or beside it."""
     try:
         with closing(_connect(file, "ro&immutable=1")) as connection:
-            return _list_tables(connection) >= OWN_TABLES
+            return _list_tables(connection) >= _ZKDASH_TABLES
     except sqlite3.Error:
         return False
 
@@ -201,7 +201,7 @@ def _copy_database(source: Path, target: Path, mode: str = "ro") -> None:
 
 
 def _connect(path: Path, mode: str) -> sqlite3.Connection:
-    return sqlite3.connect(f"{path.absolute().as_uri()}?mode={mode}", uri=True, timeout=BUSY_S)
+    return sqlite3.connect(f"{path.absolute().as_uri()}?mode={mode}", uri=True, timeout=_BUSY_TIMEOUT_S)
 
 
 def _check_backup(backup: Path) -> None:
@@ -210,16 +210,16 @@ def _check_backup(backup: Path) -> None:
         raise StartError(f"there is no backup {backup}")
     try:
         with closing(_connect(backup, _choose_open_mode(backup))) as connection:
-            if not _list_tables(connection) >= OWN_TABLES:
+            if not _list_tables(connection) >= _ZKDASH_TABLES:
                 raise StartError(f"{backup} is not a backup of zkdash: it doesn't have zkdash's tables")
-            (result,) = connection.execute("PRAGMA quick_check(1)").fetchone()
+            (integrity,) = connection.execute("PRAGMA quick_check(1)").fetchone()
             (version,) = connection.execute("SELECT version_num FROM alembic_version").fetchone()
-            oldest = version
+            oldest_compatible_version = version
             with suppress(sqlite3.Error, TypeError):
-                (oldest,) = connection.execute("SELECT oldest FROM compatibility").fetchone()
+                (oldest_compatible_version,) = connection.execute("SELECT oldest FROM compatibility").fetchone()
     except (sqlite3.Error, TypeError) as error:
         raise StartError(f"{backup} is not a backup of zkdash: {error}") from error
-    if result != "ok":
-        raise StartError(f"{backup} is damaged: {result}")
-    if min(version, oldest) > HEAD:
+    if integrity != "ok":
+        raise StartError(f"{backup} is damaged: {integrity}")
+    if min(version, oldest_compatible_version) > HEAD:
         raise StartError(f"{backup} was written by a newer zkdash: install that version to restore it")

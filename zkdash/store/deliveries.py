@@ -9,13 +9,13 @@ from typing import Any
 from sqlalchemy import BigInteger, String, and_, bindparam, func, literal_column, or_, select, update
 from sqlalchemy.sql import ColumnElement, Select
 
-from zkdash.store.queries import Put, delete_first, execute_batch, fetch, fetch_one, insert_into, save, update_row
+from zkdash.store.queries import Upsert, delete_first, execute_batch, fetch, fetch_one, insert_into, save, update_row
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, attempts, deliveries, delivery_incidents, events, incidents
 
 # A literal instead of a parameter, so that the query planner can use the partial index.
-_PENDING = literal_column("'owed'", String)
-_IS_PENDING = deliveries.c.state == _PENDING
+_PENDING_STATE = literal_column("'owed'", String)
+_IS_PENDING = deliveries.c.state == _PENDING_STATE
 # The receiver didn't respond or had a server error. 429 and 503 don't count, because they ask zkdash to wait.
 _RECEIVER_WAS_DOWN = deliveries.c.last_status.is_(None) | deliveries.c.last_status.in_((500, 502, 504))
 
@@ -41,10 +41,14 @@ async def find_next_number(connection: Connection) -> int:
 
 
 async def add(
-    connection: Connection, rows: Sequence[Row], incident_links: Sequence[Row] = (), *, also: Iterable[Put] = ()
+    connection: Connection,
+    rows: Sequence[Row],
+    incident_links: Sequence[Row] = (),
+    *,
+    other_upserts: Iterable[Upsert] = (),
 ) -> None:
-    """Insert deliveries and their rows of `schema.delivery_incidents`. `also` is saved in the same request."""
-    await save(connection, Put(deliveries, rows), Put(delivery_incidents, incident_links), *also)
+    """Insert deliveries and their rows of `schema.delivery_incidents`. `other_upserts` join the same request."""
+    await save(connection, Upsert(deliveries, rows), Upsert(delivery_incidents, incident_links), *other_upserts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,16 +64,16 @@ async def read_message_background(
     connection: Connection,
     *,
     event_ids: Collection[int],
-    history_ends: Iterable[tuple[str, int]],
+    histories_before: Iterable[tuple[str, int]],
     events_per_history: int,
 ) -> MessageBackground:
-    """Read the events with these ids, and for each (cluster, event id) in `history_ends`, the events before that."""
+    """Read the events with these ids, and for each (cluster, event id) in `histories_before`, those before it."""
     history_queries = [
         select(events)
         .where(events.c.cluster == cluster, events.c.id < event_id)
         .order_by(events.c.id.desc())
         .limit(events_per_history)
-        for cluster, event_id in history_ends
+        for cluster, event_id in histories_before
     ]
     (last_delivery,), event_rows, *histories = await execute_batch(
         connection, _SELECT_LAST_NUMBER, select(events).where(events.c.id.in_(event_ids)), *history_queries
@@ -92,7 +96,7 @@ def _build_select_next_pending() -> Select[Any]:
             links.c.delivery_id == deliveries.c.id,
             earlier.c.route == deliveries.c.route,
             earlier.c.number < deliveries.c.number,
-            earlier.c.state == _PENDING,
+            earlier.c.state == _PENDING_STATE,
         )
     )
 

@@ -12,8 +12,10 @@ from sqlalchemy.exc import TimeoutError as PoolTimeoutError
 
 from zkdash.common.files import read_toml
 
-_MEANINGS: dict[str, list[tuple[str, str, str]]] = read_toml(__file__, "errors.toml")
-_, POOLING, POOL_BY_SESSION = next(row for row in _MEANINGS["postgresql"] if row[0] == "prepared statement")
+_KNOWN_ERRORS_BY_ENGINE: dict[str, list[tuple[str, str, str]]] = read_toml(__file__, "errors.toml")
+_, POOLING_PROBLEM, POOLING_ADVICE = next(
+    row for row in _KNOWN_ERRORS_BY_ENGINE["postgresql"] if row[0] == "prepared statement"
+)
 
 
 class StoreUnavailable(Exception):
@@ -38,7 +40,7 @@ def describe_open_failure(url: URL, error: BaseException) -> str:
 
 def _find_advice(url: URL, error: BaseException) -> str:
     message = _extract_driver_message(error).lower()
-    for driver_text, _meaning, advice in _MEANINGS["sqlite" if _is_sqlite(url) else "postgresql"]:
+    for driver_text, _meaning, advice in _KNOWN_ERRORS_BY_ENGINE["sqlite" if _is_sqlite(url) else "postgresql"]:
         if driver_text in message:
             return advice
     return "choose another file" if _is_sqlite(url) else "check that it's running and reachable from here"
@@ -47,7 +49,7 @@ def _find_advice(url: URL, error: BaseException) -> str:
 def explain_error(error: BaseException) -> str:
     """Return a short explanation of a database driver's error."""
     message = _extract_driver_message(error)
-    for driver_text, meaning, _ in itertools.chain(*_MEANINGS.values()):
+    for driver_text, meaning, _ in itertools.chain(*_KNOWN_ERRORS_BY_ENGINE.values()):
         if driver_text in message.lower():
             return meaning or message
     return message

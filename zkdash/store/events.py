@@ -9,12 +9,12 @@ from sqlalchemy import ColumnElement, Text, case, column, func, select, text, up
 from sqlalchemy.ext.asyncio import AsyncConnection
 from sqlalchemy.sql import Select
 
-from zkdash.store.queries import Put, build_conditions, delete_first, execute_batch, fetch, fetch_one
+from zkdash.store.queries import Upsert, build_conditions, delete_first, execute_batch, fetch, fetch_one
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, conditions, deliveries, delivery_incidents, events, incidents, runs
 
 # The key of PostgreSQL's advisory lock for assigning event ids. Any number works if all replicas use the same.
-EVENT_LOCK = 7_264_737_001
+EVENT_LOCK_KEY = 7_264_737_001
 
 
 async def take_event_lock(connection: AsyncConnection) -> None:
@@ -24,16 +24,16 @@ async def take_event_lock(connection: AsyncConnection) -> None:
     "everything after id n" would then miss the lower one. SQLite only has one writer.
     """
     if connection.dialect.name == "postgresql":
-        await connection.execute(text("SELECT pg_advisory_xact_lock(:key)"), {"key": EVENT_LOCK})
+        await connection.execute(text("SELECT pg_advisory_xact_lock(:key)"), {"key": EVENT_LOCK_KEY})
 
 
 async def add(connection: Connection, rows: Sequence[Row], run: Row) -> list[int]:
     """Insert events in this order, and save the present state of their run. Returns their ids, which increase."""
-    inserted, _ = await execute_batch(connection, Put(events, rows, returning="id"), Put(runs, [run]))
+    inserted, _ = await execute_batch(connection, Upsert(events, rows, returning="id"), Upsert(runs, [run]))
     return sorted(row["id"] for row in inserted)
 
 
-async def link_notices(connection: Connection, notices: Collection[int]) -> dict[int, int]:
+async def link_notices(connection: Connection, notice_ids: Collection[int]) -> dict[int, int]:
     """Link each notice to the last transition to LOST before it. Returns {notice id: transition id}."""
     earlier = events.alias("earlier")
     last_loss_id = (
@@ -47,15 +47,22 @@ async def link_notices(connection: Connection, notices: Collection[int]) -> dict
         .scalar_subquery()
     )
     statement = (
-        update(events).where(events.c.id.in_(notices)).values(about=last_loss_id).returning(events.c.id, events.c.about)
+        update(events)
+        .where(events.c.id.in_(notice_ids))
+        .values(about=last_loss_id)
+        .returning(events.c.id, events.c.about)
     )
     links = await connection.execute(statement)
     return {notice_id: loss_id for notice_id, loss_id in links if loss_id is not None}
 
 
-async def find_by_run(connection: Connection, run_id: int, first: int, last: int) -> list[Row]:
-    """Return the events numbered `first` to `last` of the process `run_id`, in order."""
-    query = select(events).where(events.c.run_id == run_id, events.c.seq.between(first, last)).order_by(events.c.seq)
+async def find_by_run(connection: Connection, run_id: int, first_seq: int, last_seq: int) -> list[Row]:
+    """Return the events numbered `first_seq` to `last_seq` of the process `run_id`, in order."""
+    query = (
+        select(events)
+        .where(events.c.run_id == run_id, events.c.seq.between(first_seq, last_seq))
+        .order_by(events.c.seq)
+    )
     return await fetch(connection, query)
 
 
@@ -130,12 +137,12 @@ async def find_transitions(connection: Connection, clusters: Collection[str], si
     """Return all transitions in a time range, and each cluster's last transition before it, sorted by id."""
     if not clusters:
         return []
-    within: Select[Any] = select(*_TRANSITION_COLUMNS).where(
+    select_in_range: Select[Any] = select(*_TRANSITION_COLUMNS).where(
         events.c.cluster.in_(clusters), events.c.kind == "state", events.c.at >= since, events.c.at < until
     )
     last_ids = _select_last_event_ids(clusters, events.c.kind == "state", events.c.at < since)
-    before: Select[Any] = select(*_TRANSITION_COLUMNS).where(events.c.id.in_(last_ids))
-    rows = await fetch(connection, before) + await fetch(connection, within)
+    select_last_before: Select[Any] = select(*_TRANSITION_COLUMNS).where(events.c.id.in_(last_ids))
+    rows = await fetch(connection, select_last_before) + await fetch(connection, select_in_range)
     return sorted(rows, key=lambda row: int(row["id"]))
 
 
@@ -144,17 +151,17 @@ def _select_last_event_ids(
 ) -> Select[Any]:
     """Select the id of each cluster's last event that meets the conditions: the latest, or the last recorded one."""
     # One index lookup per cluster instead of a scan of the whole table.
-    names = values(column("name", Text), name="lanes").data([(name,) for name in clusters]).cte("lanes")
+    cluster_names = values(column("name", Text), name="lanes").data([(name,) for name in clusters]).cte("lanes")
     order = [events.c.at.desc(), events.c.id.desc()] if by_time else [events.c.id.desc()]
     last_id = (
         select(events.c.id)
-        .where(events.c.cluster == names.c.name, *conditions)
+        .where(events.c.cluster == cluster_names.c.name, *conditions)
         .order_by(*order)
         .limit(1)
-        .correlate(names)
+        .correlate(cluster_names)
         .scalar_subquery()
     )
-    return select(last_id).select_from(names)
+    return select(last_id).select_from(cluster_names)
 
 
 async def find_last_addresses(connection: Connection, clusters: Collection[str]) -> dict[str, str]:
@@ -178,15 +185,17 @@ async def read_recorded_state(
     return run_rows[0] if run_rows else None, transition_rows, condition_rows
 
 
-async def find_notices_after(connection: Connection, transitions: Mapping[str, int]) -> list[Row]:
+async def find_notices_after(connection: Connection, transition_id_by_cluster: Mapping[str, int]) -> list[Row]:
     """Return the notices about these clusters that were recorded after the given event of each, in order."""
-    if not transitions:
+    if not transition_id_by_cluster:
         return []
     query = select(events).where(
-        events.c.cluster.in_(transitions), events.c.id > min(transitions.values()), events.c.kind == "notice"
+        events.c.cluster.in_(transition_id_by_cluster),
+        events.c.id > min(transition_id_by_cluster.values()),
+        events.c.kind == "notice",
     )
     rows = await fetch(connection, query.order_by(events.c.id))
-    return [row for row in rows if row["id"] > transitions[row["cluster"]]]
+    return [row for row in rows if row["id"] > transition_id_by_cluster[row["cluster"]]]
 
 
 async def find_application_events(connection: Connection, since: int) -> list[Row]:
@@ -197,8 +206,12 @@ async def find_application_events(connection: Connection, since: int) -> list[Ro
 
 async def find_application_subjects(connection: Connection, cluster: str, since: int) -> list[str]:
     """Return the subjects of a cluster's events about applications after a time (UTC ms): "kafka /prod", "locks"."""
-    is_about = (events.c.kind == "application") | events.c.rule.startswith("app-")
-    query = select(events.c.subject).where(events.c.cluster == cluster, events.c.at > since, is_about).distinct()
+    is_about_application = (events.c.kind == "application") | events.c.rule.startswith("app-")
+    query = (
+        select(events.c.subject)
+        .where(events.c.cluster == cluster, events.c.at > since, is_about_application)
+        .distinct()
+    )
     return [row["subject"] for row in await fetch(connection, query)]
 
 

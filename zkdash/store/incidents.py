@@ -21,7 +21,7 @@ from sqlalchemy import (
 )
 from sqlalchemy.sql import ColumnElement, Update
 
-from zkdash.store.queries import Put, delete_first, execute_batch, fetch, fetch_one
+from zkdash.store.queries import Upsert, delete_first, execute_batch, fetch, fetch_one
 from zkdash.store.rows import Row
 from zkdash.store.schema import (
     Connection,
@@ -217,16 +217,16 @@ async def find_page(
     """
 
     def affects_any(clusters: Collection[str]) -> ColumnElement[bool]:
-        other_paths: set[str] = set()
+        sibling_clusters: set[str] = set()
         for cluster in clusters:
-            other_paths.update(clusters_on_same_ensemble(cluster))
-        other_paths.difference_update(clusters)
+            sibling_clusters.update(clusters_on_same_ensemble(cluster))
+        sibling_clusters.difference_update(clusters)
 
         is_own = incidents.c.cluster.in_(clusters)
-        if not other_paths:
+        if not sibling_clusters:
             return is_own
         is_shared = incidents.c.rule.not_in(single_cluster_rules) | incidents.c.all_paths
-        return is_own | (incidents.c.cluster.in_(other_paths) & is_shared)
+        return is_own | (incidents.c.cluster.in_(sibling_clusters) & is_shared)
 
     query = select(incidents)
     if filters.rules:
@@ -299,7 +299,7 @@ async def add(connection: Connection, rows: Sequence[Row]) -> list[int]:
     """Insert incidents and return their ids in order."""
     if not rows:
         return []
-    (inserted_rows,) = await execute_batch(connection, Put(incidents, rows, returning="id"))
+    (inserted_rows,) = await execute_batch(connection, Upsert(incidents, rows, returning="id"))
     return sorted(row["id"] for row in inserted_rows)
 
 

@@ -35,8 +35,11 @@ class NoticeChannel:
         with _translate_errors("listen"):
             arguments = to_asyncpg_arguments(self._url)
             self._connection = await asyncpg.connect(**arguments, timeout=_TIMEOUT_S, command_timeout=_TIMEOUT_S)
-            await self._connection.add_listener(_CHANNEL, lambda *notice: self._on_notice(notice[-1]))
+            await self._connection.add_listener(_CHANNEL, self._on_notification)
         return True
+
+    def _on_notification(self, _connection: object, _pid: int, _channel: str, payload: str) -> None:
+        self._on_notice(payload)
 
     async def send(self, notice: str) -> None:
         """Send a notice to all replicas."""

@@ -29,7 +29,7 @@ async def fetch_one(connection: Connection, query: Executable) -> Row | None:
 
 
 @dataclass(frozen=True, slots=True)
-class Put:
+class Upsert:
     """Inserts rows with the same columns, or replaces those that have the same primary key.
 
     Rows without ids are new and get increasing ones. The column `returning` is returned in any order.
@@ -44,15 +44,15 @@ class Put:
         return tuple(str(name) for name in self.rows[0])
 
 
-async def save(connection: Connection, *puts: Put) -> None:
+async def save(connection: Connection, *upserts: Upsert) -> None:
     """Make several changes in one batch. Those without rows are left out."""
-    puts_with_rows = [put for put in puts if put.rows]
-    if puts_with_rows:
-        await execute_batch(connection, *puts_with_rows)
+    upserts_with_rows = [upsert for upsert in upserts if upsert.rows]
+    if upserts_with_rows:
+        await execute_batch(connection, *upserts_with_rows)
 
 
 async def execute_batch(connection: Connection, *queries: Any, **parameters: object) -> list[list[Row]]:
-    """Run several queries or `Put`s, and return the rows of each.
+    """Run several queries or `Upsert`s, and return the rows of each.
 
     PostgreSQL gets all in a single request, because the connection may be slow. So none of them may depend on what
     another one changes.
@@ -67,7 +67,7 @@ async def _execute_one_by_one(
 ) -> list[list[Row]]:
     results = []
     for query in queries:
-        if isinstance(query, Put):
+        if isinstance(query, Upsert):
             statement = _build_upsert(query.table, query.column_names, returning=query.returning)
             results.append(await connection.execute(statement, query.rows))
         else:
@@ -78,31 +78,33 @@ async def _execute_one_by_one(
 async def _execute_in_one_request(
     connection: Connection, queries: Sequence[Any], parameters: Mapping[str, object]
 ) -> list[list[Row]]:
-    """Make each query a part (CTE) of one statement, which returns a JSON array with the rows of each part."""
+    """Make each query a CTE of one statement, which returns a JSON array with the rows of each."""
     parameters = dict(parameters)
-    parts = []
+    ctes = []
     for index, query in enumerate(queries):
         statement = query
-        if isinstance(query, Put):
-            name = f"rows{index}"
-            parameters[name] = json.dumps([dict(row) for row in query.rows])
-            statement = _build_upsert(query.table, query.column_names, returning=query.returning, json_parameter=name)
-        parts.append(statement.cte(f"part{index}"))
+        if isinstance(query, Upsert):
+            parameter_name = f"rows{index}"
+            parameters[parameter_name] = json.dumps([dict(row) for row in query.rows])
+            statement = _build_upsert(
+                query.table, query.column_names, returning=query.returning, json_parameter=parameter_name
+            )
+        ctes.append(statement.cte(f"part{index}"))
 
-    rows_of_parts = func.json_build_array(*[_aggregate_as_json(part) for part in parts])
-    result = await connection.execute(select(cast(rows_of_parts, Text)).add_cte(*parts), parameters)
+    results_json = func.json_build_array(*[_aggregate_as_json(cte) for cte in ctes])
+    result = await connection.execute(select(cast(results_json, Text)).add_cte(*ctes), parameters)
     return [rows or [] for rows in json.loads(result.scalar_one())]
 
 
-def _aggregate_as_json(part: CTE) -> ColumnElement[Any]:
-    if len(part.columns) == 0:  # a change that returns nothing
+def _aggregate_as_json(cte: CTE) -> ColumnElement[Any]:
+    if len(cte.columns) == 0:  # a change that returns nothing
         return literal_column("NULL")
-    return select(func.json_agg(literal_column(part.name))).select_from(part).scalar_subquery()
+    return select(func.json_agg(literal_column(cte.name))).select_from(cte).scalar_subquery()
 
 
 @cache  # building it takes longer than running it
 def _build_upsert(table: Table, column_names: tuple[str, ...], *, returning: str, json_parameter: str = "") -> Any:
-    """Return the statement of a `Put`: for SQLite, or for PostgreSQL, which gets all rows as one `json_parameter`."""
+    """Return the statement of an `Upsert`. PostgreSQL gets all rows as one `json_parameter`."""
     statement: Any
     if json_parameter:
         row_type: ColumnElement[Any] = literal_column(f"NULL::{table.name}")

@@ -18,7 +18,7 @@ from zkdash.common.clock import now_ms
 
 ALWAYS = sys.maxsize
 NEVER = -1
-_GROWING_TABLES = ("runs", "audit", "shares")
+_TABLES_WITH_INCREASING_IDS = ("runs", "audit", "shares")
 """Their ids are never reused, so a database whose last id is lower than the backup's doesn't continue the backup."""
 
 
@@ -63,12 +63,12 @@ class _RevocationCopier:
         self._restored = restored
         self._replaced = replaced
         self._now = now_ms()
-        self._shared_until = self._find_end_of_shared_history()
+        self._common_history_until = self._find_end_of_common_history()
 
     def remove_ended(self, table: str, kind: str) -> None:
         """Delete the tokens or sessions that the replaced database once had, and no longer has."""
-        later_rows = self._read_replaced(f"SELECT key, groups FROM {table}")
-        groups_by_key = {row["key"]: row["groups"] for row in later_rows or ()}
+        replaced_rows = self._read_replaced(f"SELECT key, groups FROM {table}")
+        groups_by_key = {row["key"]: row["groups"] for row in replaced_rows or ()}
 
         for row in map(dict, self._restored.execute(f"SELECT * FROM {table} ORDER BY who, created_at").fetchall()):
             if row["key"] in groups_by_key:
@@ -76,7 +76,7 @@ class _RevocationCopier:
                 self._restored.execute(f"UPDATE {table} SET groups = ? WHERE id = ?", (groups, row["id"]))
                 continue
 
-            has_ended = later_rows is not None and row["created_at"] <= self._shared_until
+            has_ended = replaced_rows is not None and row["created_at"] <= self._common_history_until
             if has_ended:
                 self._restored.execute(f"DELETE FROM {table} WHERE id = ?", (row["id"],))
             if row["ends_at"] > self._now:
@@ -86,58 +86,58 @@ class _RevocationCopier:
     def revoke_shares(self) -> None:
         """Revoke the share links that the replaced database has revoked, and delete their snapshots as it did."""
         columns = "id, token_hash, title, made_by, groups, expires_at, revoked_at, revoked_by, content = '' AS is_empty"
-        later_rows = self._read_replaced(f"SELECT {columns} FROM shares")
-        later_by_hash = {row["token_hash"]: row for row in later_rows or ()}
+        replaced_rows = self._read_replaced(f"SELECT {columns} FROM shares")
+        replaced_by_hash = {row["token_hash"]: row for row in replaced_rows or ()}
 
         for row in self._restored.execute(f"SELECT {columns} FROM shares ORDER BY id").fetchall():
-            later = later_by_hash.get(row["token_hash"])
-            if later is not None:
-                self._update_share(row["id"], later)
+            replaced_row = replaced_by_hash.get(row["token_hash"])
+            if replaced_row is not None:
+                self._update_share(row["id"], replaced_row)
             if row["revoked_at"] is not None or row["expires_at"] <= self._now:
                 continue
 
             credential = Credential("share link", row["title"], row["made_by"])
-            if later is None:
+            if replaced_row is None:
                 self.access.unverified.append(credential)
-            elif later["revoked_at"] is not None:
+            elif replaced_row["revoked_at"] is not None:
                 self.access.revoked.append(credential)
 
-    def _update_share(self, share_id: int, later: sqlite3.Row) -> None:
-        self._restored.execute("UPDATE shares SET groups = ? WHERE id = ?", (later["groups"], share_id))
-        if later["revoked_at"] is None:
+    def _update_share(self, share_id: int, replaced_row: sqlite3.Row) -> None:
+        self._restored.execute("UPDATE shares SET groups = ? WHERE id = ?", (replaced_row["groups"], share_id))
+        if replaced_row["revoked_at"] is None:
             return
 
-        revocation = later["revoked_at"], later["revoked_by"], share_id
+        revocation = replaced_row["revoked_at"], replaced_row["revoked_by"], share_id
         self._restored.execute("UPDATE shares SET revoked_at = ?, revoked_by = ? WHERE id = ?", revocation)
-        if later["is_empty"]:
+        if replaced_row["is_empty"]:
             self._restored.execute("UPDATE shares SET content = '' WHERE id = ?", (share_id,))
 
-    def _find_end_of_shared_history(self) -> int:
+    def _find_end_of_common_history(self) -> int:
         """Return the time (UTC ms) up to which the replaced database has seen everything that the backup has."""
         runs_query = "SELECT id, started_at, alive_at FROM runs ORDER BY id"
-        later_runs = self._read_replaced(runs_query)
-        if later_runs is None:
+        replaced_runs = self._read_replaced(runs_query)
+        if replaced_runs is None:
             return ALWAYS  # it's damaged, and revoking too much is the harmless mistake
 
-        later_by_id = {run["id"]: run for run in later_runs}
-        shared_until = NEVER
+        replaced_by_id = {run["id"]: run for run in replaced_runs}
+        common_until = NEVER
         has_diverged = self._has_lower_ids()
         for run in self._restored.execute(runs_query):
-            later = later_by_id.get(run["id"])
-            if later is None:
+            replaced_row = replaced_by_id.get(run["id"])
+            if replaced_row is None:
                 continue  # it was pruned, or the ids are lower
-            if later["started_at"] != run["started_at"]:
-                return shared_until
-            shared_until = later["alive_at"]
-            has_diverged = has_diverged or later["alive_at"] < run["alive_at"]
-        return shared_until if has_diverged else ALWAYS
+            if replaced_row["started_at"] != run["started_at"]:
+                return common_until
+            common_until = replaced_row["alive_at"]
+            has_diverged = has_diverged or replaced_row["alive_at"] < run["alive_at"]
+        return common_until if has_diverged else ALWAYS
 
     def _has_lower_ids(self) -> bool:
         """Return whether the backup has assigned ids that the replaced database hasn't reached."""
         query = "SELECT name, seq FROM sqlite_sequence"
-        last_ids = {row["name"]: row["seq"] for row in self._restored.execute(query)}
-        later_ids = {row["name"]: row["seq"] for row in self._read_replaced(query) or ()}
-        return any(later_ids.get(table, 0) < last_ids.get(table, 0) for table in _GROWING_TABLES)
+        restored_ids = {row["name"]: row["seq"] for row in self._restored.execute(query)}
+        replaced_ids = {row["name"]: row["seq"] for row in self._read_replaced(query) or ()}
+        return any(replaced_ids.get(table, 0) < restored_ids.get(table, 0) for table in _TABLES_WITH_INCREASING_IDS)
 
     def _read_replaced(self, query: str) -> list[sqlite3.Row] | None:
         """Return the rows of a query on the replaced database; None if they can't be read."""

@@ -12,11 +12,11 @@ from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.demo.measuring import Measurement
 from zkdash.store import Store, events, server_history
 from zkdash.store.queries import insert_one, update_row
-from zkdash.store.schema import FRACTIONS, WHOLE, Connection, runs
+from zkdash.store.schema import FLOAT_METRICS, INTEGER_METRICS, Connection, runs
 
 _SESSION_TIMEOUT_MS = 6_000
-_SAMPLED_MS = 6 * HOUR_MS
-_COUNTERS = ("sum_", "cnt_", "packets_", "response_")
+_SAMPLED_PERIOD_MS = 6 * HOUR_MS
+_COUNTER_PREFIXES = ("sum_", "cnt_", "packets_", "response_")
 
 
 async def record_history(
@@ -34,9 +34,9 @@ async def record_history(
         transitions += _invent_transitions(cluster, outage_count, begin, now)
     transitions.sort(key=lambda row: int(row["at"]))
 
-    unchanged = {"at": begin, "was": None, "restarted": False, "epoch": None, "version": "", "why": ""}
+    common_columns = {"at": begin, "was": None, "restarted": False, "epoch": None, "version": "", "why": ""}
     states = [
-        unchanged | {"cluster": cluster, "server": address, "now": measurement.role}
+        common_columns | {"cluster": cluster, "server": address, "now": measurement.role}
         for cluster, by_address in servers.items()
         for address, measurement in by_address.items()
     ]
@@ -45,15 +45,15 @@ async def record_history(
     await store.open()
     try:
         async with store.begin() as connection:
-            state = {"started_at": begin, "alive_at": now}
-            run = await insert_one(connection, runs, state)
-            numbered = [row | {"run_id": run, "seq": seq} for seq, row in enumerate(transitions, 1)]
-            await events.add(connection, numbered, state | {"id": run})
-            await update_row(connection, runs, run, stopped_at=now)
+            run_row = {"started_at": begin, "alive_at": now}
+            run_id = await insert_one(connection, runs, run_row)
+            numbered = [row | {"run_id": run_id, "seq": seq} for seq, row in enumerate(transitions, 1)]
+            await events.add(connection, numbered, run_row | {"id": run_id})
+            await update_row(connection, runs, run_id, stopped_at=now)
             if states:
                 await server_history.add_state_changes(connection, states)
             for cluster, by_address in servers.items():
-                await _add_samples(connection, cluster, by_address, max(begin, now - _SAMPLED_MS), now)
+                await _add_samples(connection, cluster, by_address, max(begin, now - _SAMPLED_PERIOD_MS), now)
     finally:
         await store.close()
 
@@ -72,10 +72,12 @@ def _invent_samples(address: str, measurement: Measurement, begin: int, end: int
 
     Counters count backwards from their real values, also below 0, because charts only show their growth.
     """
-    chance = random.Random(address)  # noqa: S311 - a made-up history need not be unguessable
-    wave_ms = chance.uniform(3, 9) * MINUTE_MS
-    metrics = {name: measurement.metrics.get(name) for name in (*WHOLE, *FRACTIONS)}
-    counters = {name: value for name, value in metrics.items() if value is not None and name.startswith(_COUNTERS)}
+    generator = random.Random(address)  # noqa: S311 - a made-up history need not be unguessable
+    wave_ms = generator.uniform(3, 9) * MINUTE_MS
+    metrics = {name: measurement.metrics.get(name) for name in (*INTEGER_METRICS, *FLOAT_METRICS)}
+    counters = {
+        name: value for name, value in metrics.items() if value is not None and name.startswith(_COUNTER_PREFIXES)
+    }
     common_columns = {"ok": True, "role": measurement.role, "way": "", "took_ms": 2}
 
     at = end
@@ -85,7 +87,7 @@ def _invent_samples(address: str, measurement: Measurement, begin: int, end: int
 
         age_ms = end - at
         step_ms = 15_000 if age_ms < HOUR_MS else MINUTE_MS
-        load = 1 + 0.3 * math.sin(age_ms / wave_ms) + 0.2 * math.sin(age_ms / HOUR_MS) + chance.uniform(-0.1, 0.1)
+        load = 1 + 0.3 * math.sin(age_ms / wave_ms) + 0.2 * math.sin(age_ms / HOUR_MS) + generator.uniform(-0.1, 0.1)
         for name in counters:
             slowdown = load if name.startswith("sum_") else 1  # busy servers also take longer for each request
             counters[name] -= measurement.growth[name] * load * slowdown * step_ms / 1000
@@ -93,18 +95,18 @@ def _invent_samples(address: str, measurement: Measurement, begin: int, end: int
         at -= step_ms
 
 
-def _invent_transitions(cluster: str, outages: int, begin: int, end: int) -> Iterator[dict[str, Any]]:
+def _invent_transitions(cluster: str, outage_count: int, begin: int, end: int) -> Iterator[dict[str, Any]]:
     """Yield the events of one cluster. Each outage has its own share of the time, so that none overlap."""
-    chance = random.Random(cluster)  # noqa: S311 - a made-up history need not be unguessable
+    generator = random.Random(cluster)  # noqa: S311 - a made-up history need not be unguessable
     steps = [(begin, "LOST", "starting"), (begin + 300, "CONNECTED", "connected")]
-    for number in range(outages):
-        start = begin + int((number + chance.uniform(0.1, 0.7)) * (end - begin) / outages)
+    for number in range(outage_count):
+        start = begin + int((number + generator.uniform(0.1, 0.7)) * (end - begin) / outage_count)
         steps.append((start, "SUSPENDED", "connection-lost"))
-        if number == 0 or chance.random() < 0.5:
+        if number == 0 or generator.random() < 0.5:
             steps.append((start + _SESSION_TIMEOUT_MS, "LOST", "session-timeout"))
-            steps.append((start + chance.randrange(90_000, 420_000), "CONNECTED", "connected"))
+            steps.append((start + generator.randrange(90_000, 420_000), "CONNECTED", "connected"))
         else:
-            steps.append((start + chance.randrange(800, 4_000), "CONNECTED", "reconnected"))
+            steps.append((start + generator.randrange(800, 4_000), "CONNECTED", "reconnected"))
 
     common_columns = {"kind": "state", "cluster": cluster, "session_id": None, "server": None, "about": None}
     common_columns |= {"reason": "", "rule": "", "subject": ""}

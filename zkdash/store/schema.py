@@ -22,30 +22,30 @@ metadata = sa.MetaData(
 )
 
 
-def _numbered(name: str, *parts: SchemaItem) -> Table:
+def _table_with_ids(name: str, *parts: SchemaItem) -> Table:
     """Declare a table whose rows get increasing ids. The ids of deleted rows aren't reused."""
     return Table(
         name, metadata, Column("id", _Id, primary_key=True, autoincrement=True), *parts, sqlite_autoincrement=True
     )
 
 
-def _columns(kind: type[sa.types.TypeEngine[Any]], *names: str, nullable: bool = False) -> list[Column[Any]]:
+def _columns(column_type: type[sa.types.TypeEngine[Any]], *names: str, nullable: bool = False) -> list[Column[Any]]:
     """Declare columns of the same type."""
-    return [Column(name, kind, nullable=nullable) for name in names]
+    return [Column(name, column_type, nullable=nullable) for name in names]
 
 
-def _phrases(name: str) -> Column[str]:
+def _phrases_column(name: str) -> Column[str]:
     """Declare a column with a `Sentence` as JSON. It's empty in rows of earlier versions, and for changes of state."""
     return Column(name, Text, nullable=False, server_default="")
 
 
-audit = _numbered(
+audit = _table_with_ids(
     "audit",
     Column("at", BigInteger, nullable=False, index=True),
     *_columns(Text, "who", "via", "address", "action", "what", "cluster"),
     Column("details", Text, nullable=False),  # JSON
 )
-public_notes = _numbered(
+public_notes = _table_with_ids(
     "public_notes",
     Column("incident_id", _Id, ForeignKey("incidents.id", ondelete="CASCADE"), nullable=False, index=True),
     Column("at", BigInteger, nullable=False),
@@ -53,10 +53,10 @@ public_notes = _numbered(
 )
 Connection: TypeAlias = AsyncConnection
 """A connection to the store, in a transaction."""
-probed_servers = _numbered(
+probed_servers = _table_with_ids(
     "probed_servers", *_columns(Text, "cluster", "server"), sa.UniqueConstraint("cluster", "server")
 )
-WHOLE = (
+INTEGER_METRICS = (
     "min_latency", "max_latency", "outstanding_requests", "packets_received", "packets_sent", "num_alive_connections",
     "znode_count", "watch_count", "ephemerals_count", "approximate_data_size", "sum_fsynctime", "cnt_fsynctime",
     "sum_snapshottime", "cnt_snapshottime", "sum_election_time", "cnt_election_time", "sum_jvm_pause_time_ms",
@@ -65,7 +65,7 @@ WHOLE = (
     "sum_proposal_latency", "cnt_proposal_latency", "sum_node_changed_watch_count", "response_bytes", "disk_bytes",
 )  # fmt: skip
 """The integer metrics that have their own columns."""
-FRACTIONS = ("avg_latency", "sync_latency", "commit_latency")
+FLOAT_METRICS = ("avg_latency", "sync_latency", "commit_latency")
 """The floating-point metrics that have their own columns."""
 # One row per server and sample.
 samples = Table(
@@ -76,8 +76,8 @@ samples = Table(
     Column("ok", Boolean, nullable=False),
     *_columns(Text, "role", "way"),
     Column("took_ms", Integer, nullable=False),
-    *_columns(BigInteger, "zxid", "uptime_ms", *WHOLE, nullable=True),
-    *(Column(name, sa.Float) for name in FRACTIONS),
+    *_columns(BigInteger, "zxid", "uptime_ms", *INTEGER_METRICS, nullable=True),
+    *(Column(name, sa.Float) for name in FLOAT_METRICS),
     Column("rest", LargeBinary),  # earlier versions kept all other metrics here
 )
 # Roll-ups: one row per server and hour (1-minute steps) or day (15-minute steps). See zkdash.history.rollups.
@@ -93,7 +93,7 @@ sample_blocks = Table(
     sa.UniqueConstraint("server_id", "step_s", "at"),
     Index(None, "step_s", "at", "bytes"),
 )
-saved_views = _numbered(
+saved_views = _table_with_ids(
     "saved_views",
     *_columns(Text, "name", "address"),
     Column("owner", Text, nullable=False, index=True),  # empty for a view of the team
@@ -138,13 +138,13 @@ leases = Table(
     *_columns(BigInteger, "term", "renewed_at", "until"),
 )
 # One row per recording process. No process was recording outside these times.
-runs = _numbered(
+runs = _table_with_ids(
     "runs",
     Column("started_at", BigInteger, nullable=False),
     Column("alive_at", BigInteger, nullable=False, index=True),
     Column("stopped_at", BigInteger),
 )
-events = _numbered(
+events = _table_with_ids(
     "events",
     Column("run_id", _Id, ForeignKey("runs.id"), nullable=False),
     # The event's number within the process, so that repeating a transaction of unknown outcome adds no duplicates.
@@ -162,13 +162,13 @@ events = _numbered(
     Column("rule", Text, nullable=False),  # the rule that fires or resolves; like the subject, empty for other events
     Column("subject", Text, nullable=False),
     Column("severity", Text),
-    _phrases("reason_phrases"),
+    _phrases_column("reason_phrases"),
     Column("diagnosis", Text),  # why no server accepted a session, if that's known
     sa.UniqueConstraint("run_id", "seq"),
     Index(None, "cluster", "at", "id"),
     Index(None, "cluster", "id"),
 )
-incidents = _numbered(
+incidents = _table_with_ids(
     "incidents",
     *_columns(Text, "cluster", "rule", "subject", "severity", "cause", "reason"),
     Column("opened_at", BigInteger, nullable=False),
@@ -182,8 +182,8 @@ incidents = _numbered(
     Column("resolved_event_id", _Id, ForeignKey("events.id"), index=True),
     Column("resolved_why", Text, nullable=False),
     Column("all_paths", Boolean, nullable=False, server_default=sa.false()),
-    _phrases("reason_phrases"),
-    _phrases("resolved_why_phrases"),
+    _phrases_column("reason_phrases"),
+    _phrases_column("resolved_why_phrases"),
 )
 # Whether each rule fires for each subject, with the data for its delay and for detecting flapping.
 conditions = Table(
@@ -198,10 +198,10 @@ conditions = Table(
     *_columns(Text, "severity", "cause", "reason"),
     Column("changes", Text, nullable=False),  # its recent changes: JSON
     Column("look_at", BigInteger, index=True),  # when to check whether it has lasted, or been stable, for long enough
-    _phrases("reason_phrases"),
+    _phrases_column("reason_phrases"),
 )
 # The state of each route's notifications about an incident.
-notifications = _numbered(
+notifications = _table_with_ids(
     "notifications",
     Column("route", Text, nullable=False),
     Column("incident_id", _Id, ForeignKey("incidents.id", ondelete="CASCADE"), nullable=False, index=True),
@@ -219,7 +219,7 @@ notifications = _numbered(
     Column("severity", Text, nullable=False, server_default=""),  # as the route was last notified; empty if it wasn't
     sa.UniqueConstraint("route", "incident_id"),
 )
-silences = _numbered(
+silences = _table_with_ids(
     "silences",
     Column("name", Text, nullable=False),  # only for silences from the configuration; else empty
     Column("matchers", Text, nullable=False),  # JSON
@@ -278,7 +278,7 @@ attempts = Table(
     Column("status", Integer),
     *_columns(Text, "error", "request", "response"),
 )
-server_changes = _numbered(
+server_changes = _table_with_ids(
     "server_changes",
     *_columns(Text, "cluster", "server"),
     Column("at", BigInteger, nullable=False, index=True),
@@ -290,7 +290,7 @@ server_changes = _numbered(
     Index(None, "cluster", "server", "at"),
 )
 # Each recorded change of a znode, with the value after it. See zkdash.features.recorder.changes.
-znode_changes = _numbered(
+znode_changes = _table_with_ids(
     "znode_changes",
     *_columns(Text, "cluster", "path", "operation"),
     Column("at", BigInteger, nullable=False),
@@ -308,7 +308,7 @@ znode_changes = _numbered(
     Index(None, "cluster", "id"),
 )
 # Times when a recorded subtree wasn't watched. Without `until`, it still isn't.
-recorder_gaps = _numbered(
+recorder_gaps = _table_with_ids(
     "recorder_gaps",
     *_columns(Text, "cluster", "path"),
     Column("since", BigInteger, nullable=False),
@@ -324,7 +324,7 @@ recorder_positions = Table(
     *_columns(BigInteger, "zxid", "at"),
 )
 # Sessions that were lost together, and why. See zkdash.features.sessions.
-losses = _numbered(
+losses = _table_with_ids(
     "losses",
     Column("first", BigInteger, nullable=False),  # when the first of them ended
     Column("last", BigInteger, nullable=False, index=True),
@@ -336,7 +336,7 @@ losses = _numbered(
     Column("finding", Text),  # null in rows of versions up to 1.1
     Index(None, "cluster", "last"),
 )
-shares = _numbered(
+shares = _table_with_ids(
     "shares",
     Column("token_hash", Text, nullable=False, unique=True),
     *_columns(Text, "title", "address"),
@@ -385,13 +385,13 @@ tokens = Table(
 )
 
 
-def _partial(name: str, *columns: Column[Any], where: str, unique: bool = False) -> None:
+def _declare_partial_index(name: str, *columns: Column[Any], where: str, unique: bool = False) -> None:
     """Declare an index that only includes the rows that meet a condition."""
     Index(name, *columns, unique=unique, sqlite_where=sa.text(where), postgresql_where=sa.text(where))
 
 
-_partial("ix_events_about", events.c.about, where="about IS NOT NULL")
-_partial(
+_declare_partial_index("ix_events_about", events.c.about, where="about IS NOT NULL")
+_declare_partial_index(
     "uq_incidents_open",
     incidents.c.cluster,
     incidents.c.rule,
@@ -399,8 +399,10 @@ _partial(
     where="resolved_at IS NULL",
     unique=True,
 )
-_partial("ix_notifications_live", notifications.c.route, notifications.c.next_at, where="state IN ('waiting', 'told')")
-_partial("ix_deliveries_owed", deliveries.c.route, deliveries.c.next_try_at, where="state = 'owed'")
+_declare_partial_index(
+    "ix_notifications_live", notifications.c.route, notifications.c.next_at, where="state IN ('waiting', 'told')"
+)
+_declare_partial_index("ix_deliveries_owed", deliveries.c.route, deliveries.c.next_try_at, where="state = 'owed'")
 for _table, _column in ((samples, "rest"), (sample_blocks, "data")):  # they are compressed already
     _storage = sa.DDL(f"ALTER TABLE {_table.name} ALTER {_column} SET STORAGE EXTERNAL")  # type: ignore[no-untyped-call]  # SQLAlchemy hasn't typed DDL
     sa.event.listen(_table, "after_create", _storage.execute_if(dialect="postgresql"))

@@ -82,9 +82,9 @@ async def put_block(connection: Connection, server_id: int, *, step_s: int, at: 
     """Insert or replace a block."""
     row = {"server_id": server_id, "step_s": step_s, "at": at, "bytes": len(data), "data": data}
     statement = insert_into(connection, sample_blocks).values(row)
-    changed = {name: statement.excluded[name] for name in ("bytes", "data")}
+    new_values = {name: statement.excluded[name] for name in ("bytes", "data")}
     await connection.execute(
-        statement.on_conflict_do_update(index_elements=["server_id", "step_s", "at"], set_=changed)
+        statement.on_conflict_do_update(index_elements=["server_id", "step_s", "at"], set_=new_values)
     )
 
 
@@ -112,10 +112,11 @@ async def find_extents(connection: Connection, step_s: int) -> list[Extent]:
     return [Extent(*row) for row in await connection.execute(query)]
 
 
-async def count_samples(connection: Connection) -> tuple[int, int]:
+async def count_samples_and_legacy_bytes(connection: Connection) -> tuple[int, int]:
     """Return the number of samples, and the bytes in their column `rest`, which only earlier versions filled."""
-    bytes_in_rest = func.coalesce(func.sum(func.length(_sample.rest)), 0)
-    result = await connection.execute(select(func.count(), bytes_in_rest).select_from(samples))
+    legacy_metrics = _sample.rest
+    sum_of_legacy_bytes = func.coalesce(func.sum(func.length(legacy_metrics)), 0)
+    result = await connection.execute(select(func.count(), sum_of_legacy_bytes).select_from(samples))
     count, legacy_bytes = result.one()
     return count, legacy_bytes
 
@@ -157,35 +158,42 @@ async def add_state_changes(connection: Connection, rows: Sequence[Row]) -> None
     await connection.execute(insert(server_changes), rows)
 
 
-async def state_changes_between(connection: Connection, cluster: str, since: int, until: int, limit: int) -> list[Row]:
+async def find_state_changes_between(
+    connection: Connection, cluster: str, since: int, until: int, limit: int
+) -> list[Row]:
     """Return each server's last change up to `since`, then the first `limit` changes up to `until`, sorted by time."""
-    of_cluster = _change.cluster == cluster
-    within = select(server_changes).where(of_cluster, _change.at > since, _change.at <= until)
-    last_ids = select(func.max(_change.id)).where(of_cluster, _change.at <= since).group_by(_change.server)
+    is_in_cluster = _change.cluster == cluster
+    select_in_range = select(server_changes).where(is_in_cluster, _change.at > since, _change.at <= until)
+    last_ids = select(func.max(_change.id)).where(is_in_cluster, _change.at <= since).group_by(_change.server)
     rows = await fetch(connection, select(server_changes).where(_change.id.in_(last_ids)))
-    rows += await fetch(connection, within.order_by(_change.at, _change.id).limit(limit))
+    rows += await fetch(connection, select_in_range.order_by(_change.at, _change.id).limit(limit))
     return sorted(rows, key=lambda row: (int(row["at"]), int(row["id"])))
 
 
-async def restarts_since(connection: Connection, since: int) -> list[Row]:
+async def find_restarts_since(connection: Connection, since: int) -> list[Row]:
     """Return `cluster`, `server` and `at` of the last restart of each server that has restarted since a given time."""
     query = select(_change.cluster, _change.server, func.max(_change.at).label("at"))
     query = query.where(_change.at >= since, _change.restarted).group_by(_change.cluster, _change.server)
     return await fetch(connection, query)
 
 
-async def last_state_changes(connection: Connection, cluster: str) -> list[Row]:
+async def find_last_state_changes(connection: Connection, cluster: str) -> list[Row]:
     """Return the last state change of every server of a cluster, including former servers."""
     last_ids = select(func.max(_change.id)).where(_change.cluster == cluster).group_by(_change.server)
     return await fetch(connection, select(server_changes).where(_change.id.in_(last_ids)))
 
 
-async def servers_with_state(connection: Connection, states: Collection[str]) -> set[tuple[str, str]]:
+async def find_servers_ever_in_state(connection: Connection, states: Collection[str]) -> set[tuple[str, str]]:
     """Return the (cluster, server) pairs that have ever been in one of these states and were probed until now."""
     last_ids = select(func.max(_change.id)).group_by(_change.cluster, _change.server)
-    removed = select(_change.cluster, _change.server).where(_change.id.in_(last_ids), _change.now == "not probed")
-    query = select(_change.cluster, _change.server).where(_change.now.in_(states)).distinct()
-    return set(map(tuple, await connection.execute(query))) - set(map(tuple, await connection.execute(removed)))
+    select_removed = select(_change.cluster, _change.server).where(
+        _change.id.in_(last_ids), _change.now == "not probed"
+    )
+    select_matching = select(_change.cluster, _change.server).where(_change.now.in_(states)).distinct()
+
+    matching = {(cluster, server) for cluster, server in await connection.execute(select_matching)}
+    removed = {(cluster, server) for cluster, server in await connection.execute(select_removed)}
+    return matching - removed
 
 
 async def prune_state_changes(connection: Connection, before: int, limit: int) -> int:

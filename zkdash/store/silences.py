@@ -36,11 +36,11 @@ def select_not_ended(at: int) -> Select[Any]:
     return _SELECT_NEWEST_FIRST.where(silences.c.ended_at.is_(None), has_not_expired)
 
 
-async def record_mutes(connection: Connection, pairs: Sequence[tuple[int, int]], at: int) -> None:
-    """Record that silences muted incidents. `pairs` are (silence id, incident id); known pairs are skipped."""
+async def record_mutes(connection: Connection, silence_and_incident_ids: Sequence[tuple[int, int]], at: int) -> None:
+    """Record that silences muted incidents. Known pairs are skipped."""
     rows = [
         {"silence_id": silence_id, "incident_id": incident_id, "at": at}
-        for silence_id, incident_id in sorted(set(pairs))
+        for silence_id, incident_id in sorted(set(silence_and_incident_ids))
     ]
     if rows:
         await connection.execute(insert_into(connection, mutes).on_conflict_do_nothing(), rows)

@@ -47,7 +47,7 @@ class _EagerCursor(aiosqlite.Cursor):
 
     async def execute(self, sql: str, parameters: Iterable[Any] | None = None) -> Self:
         self._rows = None
-        self._rows = await self._execute(self._run, sql, parameters or ())  # type: ignore[no-untyped-call]  # private
+        self._rows = await self._execute(self._execute_and_fetch, sql, parameters or ())  # type: ignore[no-untyped-call]  # private
         return self
 
     async def fetchall(self) -> list[sqlite3.Row]:
@@ -58,5 +58,5 @@ class _EagerCursor(aiosqlite.Cursor):
         if self._rows is None:
             await super().close()
 
-    def _run(self, sql: str, parameters: Any) -> list[sqlite3.Row]:
+    def _execute_and_fetch(self, sql: str, parameters: Any) -> list[sqlite3.Row]:
         return self._cursor.execute(sql, parameters).fetchall()

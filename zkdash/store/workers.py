@@ -65,7 +65,7 @@ class BatchWriter(Generic[Item]):
         self._problem: _WriteProblem | None = None
 
         self._items_added = Wakeup(self.later)
-        self._delay = Wakeup(self.later)
+        self._delay_wakeup = Wakeup(self.later)
         """Woken to end a delay early when the writer is about to stop."""
         self.stopping = False
         """Whether the writer is stopping, and only writes the remaining items."""
@@ -114,7 +114,7 @@ class BatchWriter(Generic[Item]):
 
         self.stopping = True
         self._items_added.wake()
-        self._delay.wake()
+        self._delay_wakeup.wake()
         await asyncio.wait({task}, timeout=deadline_s)
         await cancel(task, at_most_s=GRACE_S)
 
@@ -154,7 +154,7 @@ class BatchWriter(Generic[Item]):
         if not self.stopping and self.gather is not None:
             await self.gather()
         if not self.stopping and self.gather_s and self.waiting < BATCH_SIZE:
-            await self._delay.sleep(self.gather_s)
+            await self._delay_wakeup.sleep(self.gather_s)
 
     async def _save_next_batch(self) -> None:
         """Write a batch, and retry until the store accepts it."""
@@ -172,7 +172,7 @@ class BatchWriter(Generic[Item]):
                 await self.write(items)
             except StoreUnavailable as error:
                 self._report_problem(str(error))
-                await self._delay.sleep(delay_s)
+                await self._delay_wakeup.sleep(delay_s)
                 delay_s = min(2 * delay_s, max_delay_s)
                 continue
             except Exception:
@@ -215,7 +215,7 @@ class Worker:
     def __init__(
         self, what: str, work: Callable[[], Awaitable[float]], later: Later, *, min_interval_s: float = 0.0
     ) -> None:
-        self._what = what
+        self._description = what
         self._work = work
         self._min_interval = MinInterval(min_interval_s)
         self._wakeup = Wakeup(later)
@@ -233,7 +233,7 @@ class Worker:
 
     def start(self) -> None:
         self._stopping = False
-        self._task = asyncio.create_task(self._run_until_stopped(), name=f"zkdash: {self._what}")
+        self._task = asyncio.create_task(self._run_until_stopped(), name=f"zkdash: {self._description}")
 
     async def stop(self) -> None:
         """Run once more, and stop within a second."""
@@ -261,8 +261,8 @@ class Worker:
         try:
             return min(await self._work(), MAX_WAIT_S)
         except StoreUnavailable as error:
-            L.warning(f"zkdash can't {self._what}.", struct_data={"why": str(error)})
+            L.warning(f"zkdash can't {self._description}.", struct_data={"why": str(error)})
             return STORE_RETRY_DELAY_S
         except Exception:
-            L.exception(f"zkdash can't {self._what}.")
+            L.exception(f"zkdash can't {self._description}.")
             return MAX_WAIT_S

@@ -86,13 +86,13 @@ async def test_loss_is_a_new_incident_while_the_acknowledgement_is_being_saved(
 
         sender = here.alerts._sender
         may_save = asyncio.Event()
-        save = sender._results.write
+        save = sender._attempt_writer.write
 
         async def save_when_allowed(attempts: list) -> None:
             await may_save.wait()
             await save(attempts)
 
-        sender._results.write = save_when_allowed
+        sender._attempt_writer.write = save_when_allowed
         (warning,) = [row["id"] for row in await store.read(find_open)]
         await here.alerts.acknowledge(warning, "Ann")
         await until(lambda: states(services) == ["acknowledged"], what="the warning to be acknowledged")

@@ -229,7 +229,7 @@ async def test_all_invalid_links_get_the_same_response(site: Site, monkeypatch: 
     link = await share(site, "/clusters/prod")
     await site.text(link)
     site.platform.access.permissions_of["ada"] = someone(Role.OPERATOR, "other").permissions
-    site.client.server.app[SHARING]._views.clear()  # type: ignore[attr-defined]  # of a TestServer
+    site.client.server.app[SHARING]._view_cache.clear()  # type: ignore[attr-defined]  # of a TestServer
     await over(site, link)
     site.platform.access.permissions_of["ada"] = someone(Role.VIEWER, "prod").permissions
     await over(site, link)
@@ -332,7 +332,7 @@ async def test_link_asks_for_its_password(site: Site) -> None:
         assert (refused.status, "Wrong password." in await refused.text()) == (403, True)
     opened = await site.client.post(link, data={"password": "sesame"}, headers=ours)
     assert (opened.status, "Session timeout" in await opened.text()) == (200, True)
-    cookie = next(each for each in opened.history[0].cookies.values() if each.key == viewer.COOKIE)
+    cookie = next(each for each in opened.history[0].cookies.values() if each.key == viewer.TICKET_COOKIE)
     assert (cookie["path"], cookie["httponly"], cookie["samesite"]) == (link, True, "Strict")
     await site.text(f"{link}/live")
 
@@ -388,8 +388,8 @@ async def test_password_is_valid_for_one_link_only(site: Site) -> None:
     opened = await site.client.post(
         link, data={"password": "sesame"}, headers={"Sec-Fetch-Site": "same-origin"}, allow_redirects=False
     )
-    ticket = opened.cookies[viewer.COOKIE].value
-    assert "Password required" in await site.text(other, cookies={viewer.COOKIE: ticket})
+    ticket = opened.cookies[viewer.TICKET_COOKIE].value
+    assert "Password required" in await site.text(other, cookies={viewer.TICKET_COOKIE: ticket})
 
 
 @READS
@@ -399,7 +399,7 @@ async def test_share_token_is_not_accepted_by_other_routes(site: Site) -> None:
     token = link.removeprefix("/s/")
     headers = {
         "Authorization": f"Bearer {token}",
-        "Cookie": f"{viewer.COOKIE}={token}",
+        "Cookie": f"{viewer.TICKET_COOKIE}={token}",
         "Referer": link,
         "Sec-Fetch-Site": "same-origin",
     }

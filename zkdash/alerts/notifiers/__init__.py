@@ -65,39 +65,46 @@ def keeps_incidents(route: AlertConfig) -> bool:
 def load_notifier_types() -> Mapping[str, NotifierType]:
     """Return all notifier types, keyed by name. Raises StartError if a module can't be loaded."""
     types: dict[str, NotifierType] = {}
-    for entry in pkgutil.iter_modules(__path__):
+    for module_info in pkgutil.iter_modules(__path__):
         try:
-            kind = getattr(importlib.import_module(f"{__name__}.{entry.name}"), "KIND", None)
+            notifier_type = getattr(importlib.import_module(f"{__name__}.{module_info.name}"), "KIND", None)
         except Exception as error:  # somebody's own module may raise anything
-            file = f"{getattr(entry.module_finder, 'path', '')}/{entry.name}.py"
+            file = f"{getattr(module_info.module_finder, 'path', '')}/{module_info.name}.py"
             raise StartError(f"{file}: this notifier can't be loaded: {type(error).__name__}: {error}") from error
-        if kind:
-            types[kind.name] = kind
+        if notifier_type:
+            types[notifier_type.name] = notifier_type
     return types
 
 
 async def send(
-    delivery: Delivery, route: AlertConfig, now: int, special_threads: Collection[str] = (), *, is_over: bool = False
+    delivery: Delivery,
+    route: AlertConfig,
+    now: int,
+    threads_to_reopen_or_spare: Collection[str] = (),
+    *,
+    is_already_resolved: bool = False,
 ) -> SendResult:
     """Make one attempt. Errors of the receiver or the network are returned, never raised.
 
-    For a firing message, `special_threads` are those that a pager must open again, because something worse has happened
-    since they were acknowledged. Otherwise, they are those that it must not resolve or acknowledge yet, because of
-    their other incidents. `is_over`: everything in this late message has resolved, and its title says so.
+    For a firing message, a pager must open `threads_to_reopen_or_spare` again, because something worse has happened
+    since they were acknowledged. For others, it must not resolve or acknowledge them yet, because of their other
+    incidents. `is_already_resolved`: everything in this late message has resolved, and its title says so.
     """
     if not isinstance(route.settings, Receiver):
         return SendResult(error=f"there is no notifier of type {route.type}", permanent=True)
 
     message = json.loads(delivery.payload)
     data = message["data"]
-    if is_over:
+    if is_already_resolved:
         _prefix, _, headline_of_title = data["title"].partition(": ")
         data["title"] = f"Already resolved: {headline_of_title}"
 
-    if special_threads and data["kind"] == "firing":
-        message["reopened"] = special_threads
-    elif special_threads:
-        data["incidents"] = [incident for incident in data["incidents"] if thread_of(incident) not in special_threads]
+    if threads_to_reopen_or_spare and data["kind"] == "firing":
+        message["reopened"] = threads_to_reopen_or_spare
+    elif threads_to_reopen_or_spare:
+        data["incidents"] = [
+            incident for incident in data["incidents"] if thread_of(incident) not in threads_to_reopen_or_spare
+        ]
         if not data["incidents"]:
             return SendResult(note="nothing was sent: the receiver's incident includes others that are still open")
 
@@ -142,15 +149,15 @@ class Secrets:
         spellings: set[str] = set()
         for secret in secrets:
             if len(secret) >= _MIN_SECRET_LENGTH:
-                spellings.update(_list_spellings(secret))
-        self._longest_first = sorted(spellings, key=len, reverse=True)
+                spellings.update(_list_encoded_spellings(secret))
+        self._spellings_longest_first = sorted(spellings, key=len, reverse=True)
 
     def __repr__(self) -> str:
-        return f"Secrets({len(self._longest_first)})"
+        return f"Secrets({len(self._spellings_longest_first)})"
 
     def hide(self, text: str) -> str:
         """Replace each secret in a text, also where it's encoded as JSON, in a URL or as base64."""
-        for secret in self._longest_first:
+        for secret in self._spellings_longest_first:
             text = text.replace(secret, HIDDEN)
         return text
 
@@ -196,14 +203,21 @@ def build_excerpt(first_line: str, headers: Mapping[str, str], body: bytes, secr
 
 def bounded(text: str) -> str:
     """Return at most 2 KB, with unprintable characters escaped."""
-    escaped = "".join(char if char.isprintable() or char == "\n" else ascii(char)[1:-1] for char in text)
+    escaped = "".join(_escape_if_unprintable(char) for char in text)
     encoded = escaped.encode(errors="backslashreplace")
     if len(encoded) <= LONGEST_BYTES:
         return encoded.decode()
     return encoded[: LONGEST_BYTES - len("…".encode())].decode(errors="ignore") + "…"
 
 
-def _list_spellings(secret: str) -> Iterator[str]:
+def _escape_if_unprintable(char: str) -> str:
+    if char.isprintable() or char == "\n":
+        return char
+    quoted_escape = ascii(char)
+    return quoted_escape[1:-1]
+
+
+def _list_encoded_spellings(secret: str) -> Iterator[str]:
     yield secret
     yield json.dumps(secret)[1:-1]
     yield json.dumps(secret, ensure_ascii=False)[1:-1]

@@ -20,39 +20,48 @@ from zkdash.config.cleaning import Form
 from zkdash.config.options import SectionReader, combined, option, options_of
 from zkdash.zookeeper.states import Severity
 
-PATH = "/api/v2/alerts"
+_ALERTS_PATH = "/api/v2/alerts"
 _MIN_REFRESHES_PER_HOLD = 5
 """The minimum number of refreshes before an alert would expire."""
 _MAX_REFRESH_INTERVAL_S = 60.0
 _TEST_ALERT_LIFETIME_S = 60.0
+_API_PATH_AT_END = re.compile(r"/(?:api/v\d/alerts/?)?$")
+_SEPARATOR_BEFORE_LABEL = re.compile(r"[,;，；\s]+(?=\w+\s*=)")
 
 
 def _parse_urls(text: str) -> tuple[str, ...]:
-    urls_without_path = (re.sub(r"/(?:api/v\d/alerts/?)?$", "", values.http_url(word)) for word in values.words(text))
-    urls = tuple(dict.fromkeys(urls_without_path))
-    if not urls or any("?" in url for url in urls):
+    urls = [values.http_url(word) for word in values.words(text)]
+    base_urls = [_API_PATH_AT_END.sub("", url) for url in urls]
+    if not base_urls or any("?" in url for url in base_urls):
         raise ValueError("write URLs such as http://am1:9093, http://am2:9093, without a ?")
-    return urls
+    return tuple(dict.fromkeys(base_urls))
 
 
 def _parse_labels(text: str) -> tuple[tuple[str, str], ...]:
     labels = values.named("\n".join(_split_labels(text)))
     for name, _value in labels:
-        if name in _OWN_LABELS:
+        if name in _RESERVED_LABELS:
             raise ValueError(f"the label {name} is set by zkdash itself")
-    return tuple((name, re.sub(r"""^(["'])(.*)\1$""", r"\2", value)) for name, value in labels if value)
+    return tuple((name, _strip_quotes(value)) for name, value in labels if value)
+
+
+def _strip_quotes(text: str) -> str:
+    return re.sub(r"""^(["'])(.*)\1$""", r"\2", text)
 
 
 def _split_labels(text: str) -> Iterator[str]:
+    def begins_label(_before: object, _separator: object, part: str) -> bool:
+        return re.match(r"\w+=", part) is not None
+
     for line in grammar.split_lines(text):
-        for item in grammar.split_items(line.text, lambda _before, _separator, part: bool(re.match(r"\w+=", part))):
+        for item in grammar.split_items(line.text, begins_label):
             if item.is_verbatim:
                 yield item.text
             else:
-                yield from re.split(r"[,;，；\s]+(?=\w+\s*=)", item.text)
+                yield from _SEPARATOR_BEFORE_LABEL.split(item.text)
 
 
-_OWN_LABELS = ("alertname", "cluster", "rule", "server", "severity", "service")
+_RESERVED_LABELS = ("alertname", "cluster", "rule", "server", "severity", "service")
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,12 +114,14 @@ class AlertmanagerSettings:
         body = json.dumps(alerts).encode()
         secrets = self.secrets()
 
-        attempts = (self.connection.send("POST", f"{url}{PATH}", headers, body, secrets, now) for url in self.urls)
+        attempts = (
+            self.connection.send("POST", f"{url}{_ALERTS_PATH}", headers, body, secrets, now) for url in self.urls
+        )
         results = await asyncio.gather(*attempts)
         return _combine_results({shown_url(url): result for url, result in zip(self.urls, results, strict=True)})
 
 
-def _read(reader: SectionReader) -> AlertmanagerSettings | None:
+def _read_settings(reader: SectionReader) -> AlertmanagerSettings | None:
     reader.require("url", "set the URL: url = http://alertmanager:9093")
     settings = AlertmanagerSettings(connection=read_connection(reader), **reader.fields(AlertmanagerSettings))
     return settings if reader.is_valid else None
@@ -120,7 +131,7 @@ KIND = NotifierType(
     "alertmanager",
     "Prometheus Alertmanager (API version 2): one alert for each incident, refreshed while it's open.",
     options_of(AlertmanagerSettings),
-    _read,
+    _read_settings,
 )
 
 

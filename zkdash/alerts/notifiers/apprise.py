@@ -36,9 +36,9 @@ from zkdash.config.alerts import DEFAULT_TYPE, SEVERITIES, NotifierType, find_no
 from zkdash.config.clusters import TlsConfig
 from zkdash.config.options import Option, SectionReader
 
-_MAX_THREADS = 16
+_MAX_WORKER_THREADS = 16
 """The maximum number of concurrent attempts. One that has timed out keeps its thread until the library returns."""
-_FREE_THREADS = threading.Semaphore(_MAX_THREADS)
+_FREE_WORKER_THREADS = threading.Semaphore(_MAX_WORKER_THREADS)
 # These log whole URLs, which contain tokens.
 _SILENCED_LOGGERS = ("apprise", "urllib3", "requests", "requests_oauthlib", "oauthlib", "markdown", "slixmpp", "paho")
 _RECOGNISED_URLS = (
@@ -49,10 +49,10 @@ _RECOGNISED_URLS = (
     "mailto://*",
     "mailtos://*",
 )
-_DISCORD = r"([\w-]+\.)?discord(app)?\.com(:\d+)?/api/(v\d+/)?webhooks/"
+_DISCORD_URL_PATTERN = r"([\w-]+\.)?discord(app)?\.com(:\d+)?/api/(v\d+/)?webhooks/"
 _URL_PATTERN_BY_NOTIFIER = {
     "teams": r"[\w.-]+\.(logic\.azure|powerplatform)\.[\w.]+(:\d+)?/.*workflows/",
-    "discord": _DISCORD,
+    "discord": _DISCORD_URL_PATTERN,
     "apprise": r"(hooks\.slack(-gov)?\.com|outlook\.office(365)?\.com/webhook)/",
 }
 """The URLs of services that are recognised if nothing says that they are webhooks, by the notifiers' names."""
@@ -61,7 +61,9 @@ _MAX_BODY_BYTES = {"Ntfy": 4096}
 """Limits in bytes that Apprise doesn't respect. ntfy turns longer texts into attachments."""
 _MAX_TITLE_BYTES = 500
 """In bytes. In the header of a mail, each takes more, and all of them have to fit into a line of 998."""
-_MAX_PARTLY_ACCEPTED = 1000
+_MAX_PARTLY_ACCEPTED_DELIVERIES = 1000
+_MAX_LOG_LINES = 20
+_MAX_LOG_LINE_LENGTH = 500
 _SERVICES_WITHOUT_THROTTLE = ("CUPS", "DeltaChat", "Streamlabs")
 """Services to which Apprise sends without saying so before."""
 
@@ -81,8 +83,8 @@ _ESCAPE_BY_SERVICE: Mapping[str, Callable[[str], str]] = {
 """How to write plain text for services for which Apprise doesn't escape it, or escapes too much."""
 
 
-_Send = Callable[[PagerIncident], Awaitable[SendResult]]
-_ACCEPTED_THREADS: dict[str, set[str]] = {}
+_SendIncident = Callable[[PagerIncident], Awaitable[SendResult]]
+_ACCEPTED_PAGER_THREADS: dict[str, set[str]] = {}
 """The threads that were accepted of deliveries that weren't accepted as a whole, by delivery and receiver."""
 
 
@@ -107,9 +109,8 @@ class AppriseSettings:
     def secrets(self) -> Secrets:
         """Return every part of the URL, because Apprise's URLs may have a token in place of the host."""
         parts = re.split(r"[:/?&=@,;]+", self.url.partition(":")[2])
-        return Secrets(
-            [self.url, self.url.partition("://")[2], *find_secrets_in_url(_strip_brackets(self.url)), *parts]
-        )
+        _scheme, _, after_scheme = self.url.partition("://")
+        return Secrets([self.url, after_scheme, *find_secrets_in_url(_strip_brackets(self.url)), *parts])
 
     async def send(self, delivery: Delivery, message: Message, now: int) -> SendResult:
         """Make one attempt. If it fails, the library's log messages become the response."""
@@ -119,12 +120,12 @@ class AppriseSettings:
 
         try:
             async with asyncio.timeout(self.timeout_s):
-                is_accepted, logged = await _run_in_thread(lambda: _notify(self.url, delivery, message))
+                is_accepted, log_lines = await _run_in_thread(lambda: _notify(self.url, delivery, message))
         except TimeoutError:
             return SendResult(error=f"no answer within {self.timeout_s:g} s", request=request)
 
-        response = bounded(secrets.hide("\n".join(logged)))
-        error = "" if is_accepted else explain_log(logged, secrets.hide)
+        response = bounded(secrets.hide("\n".join(log_lines)))
+        error = "" if is_accepted else explain_log(log_lines, secrets.hide)
         return SendResult(error=error, request=request, response=response)
 
     async def post(self, url: str, content: Mapping[str, Any], now: int, **headers: str) -> SendResult:
@@ -133,36 +134,38 @@ class AppriseSettings:
         http = HttpOptions(timeout_s=self.timeout_s, tls=tls)
         body = json.dumps(content).encode()
         headers = {"Content-Type": "application/json", **headers}
-        answer = await http.send("POST", url, headers, body, self.secrets(), now)
+        result = await http.send("POST", url, headers, body, self.secrets(), now)
 
-        _head, _, response_body = answer.response.partition("\n\n")
+        _head, _, response_body = result.response.partition("\n\n")
         reason = extract_reason(response_body, self.secrets().hide)
-        if answer.error and reason:
-            return replace(answer, error=f"{answer.error}: {reason}"[:300])
-        return answer
+        if result.error and reason:
+            return replace(result, error=f"{result.error}: {reason}"[:300])
+        return result
 
-    async def send_incidents(self, delivery: Delivery, incidents: Iterable[PagerIncident], send: _Send) -> SendResult:
+    async def send_incidents(
+        self, delivery: Delivery, incidents: Iterable[PagerIncident], send: _SendIncident
+    ) -> SendResult:
         """Send the incidents of a delivery, and return the first error. The next attempt skips what was accepted."""
         key = f"{delivery.id} {self.url}"
-        accepted = _ACCEPTED_THREADS.setdefault(key, set())
+        accepted = _ACCEPTED_PAGER_THREADS.setdefault(key, set())
         results = [SendResult()]
         for incident in incidents:
             if incident.thread in accepted:
                 continue
-            answer = await send(incident)
-            results.append(answer)
-            if not answer.error:
+            result = await send(incident)
+            results.append(result)
+            if not result.error:
                 accepted.add(incident.thread)
-            elif not answer.permanent:
+            elif not result.permanent:
                 break  # the service is busy or away
 
-        error = next((answer for answer in results if answer.error), None)
-        if error is None or len(_ACCEPTED_THREADS) > _MAX_PARTLY_ACCEPTED:
-            del _ACCEPTED_THREADS[key]
+        error = next((result for result in results if result.error), None)
+        if error is None or len(_ACCEPTED_PAGER_THREADS) > _MAX_PARTLY_ACCEPTED_DELIVERIES:
+            del _ACCEPTED_PAGER_THREADS[key]
         return error or results[-1]
 
 
-async def reopen(incident: PagerIncident, *, close: _Send, open_again: _Send) -> SendResult:
+async def reopen(incident: PagerIncident, *, close: _SendIncident, open_again: _SendIncident) -> SendResult:
     """Replace an acknowledged incident at a pager with a new one.
 
     What is added to an acknowledged incident pages nobody, so the attempt fails unless both requests are accepted.
@@ -197,23 +200,23 @@ def find_notifier_for_url(url: str) -> NotifierType | None:
     return find_notifier_type({"url": url})
 
 
-def _read(reader: SectionReader) -> Any:
+def _read_settings(reader: SectionReader) -> Any:
     """Read the settings, with the notifier that zkdash has for the service, if there is one."""
-    kind = find_notifier_for_url(reader.read("url") or "")
-    if kind is None or kind.name in (KIND.name, DEFAULT_TYPE):
-        return _read_service(reader, AppriseSettings, _EXAMPLE)
-    return kind.read(reader)
+    notifier_type = find_notifier_for_url(reader.read("url") or "")
+    if notifier_type is None or notifier_type.name in (KIND.name, DEFAULT_TYPE):
+        return _read_service(reader, AppriseSettings, _EXAMPLE_URL)
+    return notifier_type.read(reader)
 
 
 def _parse_url(text: str, example: str) -> str:
     """Return the URL. Errors never contain any part of it, but say how it should look."""
-    scheme, separator, rest = text.partition("://")
+    scheme, separator, after_scheme = text.partition("://")
     scheme = scheme.lower()
     if not separator or not text.isprintable() or " " in text:
         raise ValueError("write one URL of Apprise, such as slack://… or mailto://…, without spaces")
 
     service = parse_apprise_url(text)
-    if _has_unencoded_credentials(rest, service, scheme):
+    if _has_unencoded_credentials(after_scheme, service, scheme):
         raise ValueError(
             "percent-encode the user and the password: write %40 for @, %3A for :, %2F for /, %23 for #, %3F for ?"
         )
@@ -230,9 +233,9 @@ def _parse_url(text: str, example: str) -> str:
     raise ValueError(f"the format of this URL is wrong: write {example if example.startswith(scheme) else template}")
 
 
-def _has_unencoded_credentials(rest: str, service: Any, scheme: str) -> bool:
+def _has_unencoded_credentials(after_scheme: str, service: Any, scheme: str) -> bool:
     """Return whether the user or the password seems to end early, because its signs aren't percent-encoded."""
-    authority = re.split("[/?#]", rest)[0]
+    authority = re.split("[/?#]", after_scheme)[0]
     credentials, at_sign, _host = authority.rpartition("@")
     user, _, password = credentials.partition(":")
     password_start = re.split("[:@]", password)[0]
@@ -242,7 +245,7 @@ def _has_unencoded_credentials(rest: str, service: Any, scheme: str) -> bool:
         return password_has_signs and service.password == unquote(password_start)
 
     # In "user:pass/word@host", the authority ends within the password. In "host:25/?to=a@b", it ends with a port.
-    ends_within_password = not at_sign and re.search(r":\D.*@", rest) is not None
+    ends_within_password = not at_sign and re.search(r":\D.*@", after_scheme) is not None
     return password_has_signs or "@" in user or (scheme.startswith("mailto") and ends_within_password)
 
 
@@ -271,8 +274,11 @@ def _describe_url_format(scheme: str) -> str:
     from apprise import manager_plugins
 
     manager: Any = manager_plugins.NotificationManager
-    templates = manager()[scheme].templates if scheme in manager().schemas() else ("",)
-    return re.sub(r"\{(\w+)\}", lambda name: name[1].upper(), templates[0].replace("{schema}", scheme))
+    if scheme not in manager().schemas():
+        return ""
+
+    template = manager()[scheme].templates[0].replace("{schema}", scheme)
+    return re.sub(r"\{(\w+)\}", lambda placeholder: placeholder[1].upper(), template)
 
 
 def parse_apprise_url(url: str) -> Any:
@@ -282,7 +288,7 @@ def parse_apprise_url(url: str) -> Any:
         app_id="zkdash", app_desc="zkdash", app_url="", http_redirects=False, storage_mode="memory", async_mode=False
     )
     try:
-        service = apprise.Apprise.instantiate(_spell_for_apprise(url), asset=asset, suppress_exceptions=True)
+        service = apprise.Apprise.instantiate(_to_apprise_url(url), asset=asset, suppress_exceptions=True)
     except Exception:  # plugins by many authors may raise anything
         return None
     if service is not None:
@@ -290,16 +296,16 @@ def parse_apprise_url(url: str) -> Any:
     return service
 
 
-def _spell_for_apprise(url: str) -> str:
+def _to_apprise_url(url: str) -> str:
     """Return a URL in the form that Apprise understands. It knows only one of Discord's, and not its `thread_id`."""
-    url = re.sub(f"^https://{_DISCORD}", "https://discord.com/api/webhooks/", url, flags=re.I)
+    url = re.sub(f"^https://{_DISCORD_URL_PATTERN}", "https://discord.com/api/webhooks/", url, flags=re.I)
     if url.lower().startswith(("https://discord.com/", "discord://")):
         return re.sub(r"(?<=[?&])thread_id=", "thread=", url)
     return url
 
 
 def define_apprise_notifier(
-    name: str, description: str, example: str, settings: type[AppriseSettings], *urls: str
+    name: str, description: str, example: str, settings: type[AppriseSettings], *url_patterns: str
 ) -> NotifierType:
     """Return a notifier for a service that Apprise knows."""
     parse = partial(_parse_url, example=example)
@@ -308,36 +314,37 @@ def define_apprise_notifier(
         Option("timeout", "30s", partial(values.seconds, low=0.1, high=300), "Timeout of an attempt, 100ms to 5m."),
     )
     read = partial(_read_service, settings_type=settings, example=example)
-    return NotifierType(name, description, options, read, urls, settings=settings)
+    return NotifierType(name, description, options, read, url_patterns, settings=settings)
 
 
 _DESCRIPTION = (
     "mail, Slack, Google Chat, ntfy and over a hundred more services through Apprise (see "
     "https://appriseit.com/services/). One URL for each alert."
 )
-_EXAMPLE = "mailtos://user:password@mail.example.com?to=ops@example.com"
+_EXAMPLE_URL = "mailtos://user:password@mail.example.com?to=ops@example.com"
 KIND = replace(
-    define_apprise_notifier("apprise", _DESCRIPTION, _EXAMPLE, AppriseSettings, *_RECOGNISED_URLS), read=_read
+    define_apprise_notifier("apprise", _DESCRIPTION, _EXAMPLE_URL, AppriseSettings, *_RECOGNISED_URLS),
+    read=_read_settings,
 )
 
 
 async def _run_in_thread(work: Callable[[], tuple[bool, list[str]]]) -> tuple[bool, list[str]]:
     """Return the result of `work`, which runs on a thread that doesn't block the exit of the process."""
-    if not _FREE_THREADS.acquire(blocking=False):
-        return False, [f"{_MAX_THREADS} earlier attempts are still running"]
-    done: Future[tuple[bool, list[str]]] = Future()
+    if not _FREE_WORKER_THREADS.acquire(blocking=False):
+        return False, [f"{_MAX_WORKER_THREADS} earlier attempts are still running"]
+    future_result: Future[tuple[bool, list[str]]] = Future()
 
     def run() -> None:
-        done.set_running_or_notify_cancel()  # a caller that stops waiting can't cancel it from now on
+        future_result.set_running_or_notify_cancel()  # a caller that stops waiting can't cancel it from now on
         try:
             result = work()
         except Exception as error:
             result = False, [f"Apprise failed: {type(error).__name__}"]
-        _FREE_THREADS.release()
-        done.set_result(result)
+        _FREE_WORKER_THREADS.release()
+        future_result.set_result(result)
 
     threading.Thread(target=run, name="zkdash: apprise", daemon=True).start()
-    return await asyncio.wrap_future(done)
+    return await asyncio.wrap_future(future_result)
 
 
 def _notify(url: str, delivery: Delivery, message: Message) -> tuple[bool, list[str]]:
@@ -345,7 +352,7 @@ def _notify(url: str, delivery: Delivery, message: Message) -> tuple[bool, list[
     service = parse_apprise_url(url)
     if service is None:
         return False, ["Apprise doesn't accept the url"]
-    logged = _LOG_CAPTURE.begin()
+    log_lines = _LOG_CAPTURE.begin()
 
     # Apprise calls `throttle` before each request.
     request_count = 0
@@ -361,10 +368,10 @@ def _notify(url: str, delivery: Delivery, message: Message) -> tuple[bool, list[
     notify_type = _choose_notify_type(delivery, message)
     accepted = [_notify_one(service, incident, notify_type) for incident in _fit_to_service(service, delivery, message)]
     if not all(accepted):
-        return False, logged
+        return False, log_lines
     if request_count == 0 and _get_service_name(service) not in _SERVICES_WITHOUT_THROTTLE:
         return False, ["Apprise sent nothing"]
-    return True, logged
+    return True, log_lines
 
 
 def _fit_to_service(service: Any, delivery: Delivery, message: Message) -> list[PagerIncident]:
@@ -387,7 +394,8 @@ def _fit_to_service(service: Any, delivery: Delivery, message: Message) -> list[
 
 def _keeps_incidents(service: Any) -> bool:
     """Such a service has a key `dedup`, which is None unless the URL sets it."""
-    return getattr(service, "dedup", "") is None
+    supports_dedup_key = hasattr(service, "dedup")
+    return supports_dedup_key and service.dedup is None
 
 
 def _get_service_name(service: Any) -> str:
@@ -406,8 +414,8 @@ def _notify_one(service: Any, incident: PagerIncident, notify_type: str) -> bool
 
     escape_text = _ESCAPE_BY_SERVICE.get(_get_service_name(service))
     if escape_text is None:  # Apprise escapes it
-        return bool(sender.notify(incident.text, incident.title, notify_type, "text"))
-    return bool(sender.notify(escape_text(incident.text), escape_text(incident.title), notify_type, None))
+        return bool(sender.notify(incident.text, incident.title, notify_type, body_format="text"))
+    return bool(sender.notify(escape_text(incident.text), escape_text(incident.title), notify_type, body_format=None))
 
 
 class _LogCapture(logging.Filter):
@@ -418,17 +426,17 @@ class _LogCapture(logging.Filter):
         self._lines: ContextVar[list[str] | None] = ContextVar("lines", default=None)
 
     def begin(self) -> list[str]:
-        """Return a list that will receive the lines logged in this context, at most 20."""
+        """Return a list that will receive the lines logged in this context."""
         lines: list[str] = []
         self._lines.set(lines)
         return lines
 
     def filter(self, record: logging.LogRecord) -> bool:
         lines = self._lines.get()
-        if lines is not None and len(lines) < 20:
+        if lines is not None and len(lines) < _MAX_LOG_LINES:
             text = record.getMessage()
             if record.levelno >= logging.WARNING or re.match(r"[\w ]*Exception|Response Details", text):
-                lines.append(text[:500])
+                lines.append(text[:_MAX_LOG_LINE_LENGTH])
         return False
 
 

@@ -16,7 +16,7 @@ from zkdash.config.asab import ALERT_PROVIDERS
 from zkdash.config.options import Option, SectionReader
 
 PROVIDERS = ("opsgenie", "pagerduty")
-PREFIX = "asab:alert:"
+_SECTION_PREFIX = "asab:alert:"
 _REQUIRED_OPTIONS = {"opsgenie": ("api_key",), "pagerduty": ("integration_key",)}
 Section: TypeAlias = tuple[str, tuple[tuple[str, str], ...]]
 """A provider's name, and the options of its section."""
@@ -40,10 +40,10 @@ class AsabSettings:
 
     async def send(self, delivery: Delivery, message: Message, now: int) -> SendResult:
         """Make one attempt at each service. Returns the first error, if there is one."""
-        answers = [
+        results = [
             await _create_receiver(name, dict(options)).send(delivery, message, now) for name, options in self.sections
         ]
-        return next((answer for answer in answers if answer.error), answers[0])
+        return next((result for result in results if result.error), results[0])
 
 
 def _create_receiver(name: str, options: dict[str, str]) -> JiraSettings | PagerDutySettings:
@@ -56,11 +56,11 @@ def _create_receiver(name: str, options: dict[str, str]) -> JiraSettings | Pager
     return JiraSettings(url, base_url=options.get("url") or "https://api.eu.opsgenie.com")
 
 
-def _read(reader: SectionReader) -> AsabSettings | None:
+def _read_settings(reader: SectionReader) -> AsabSettings | None:
     document = reader.document
-    configured = [name for name in PROVIDERS if f"{PREFIX}{name}" in document.values]
+    configured = [name for name in PROVIDERS if f"{_SECTION_PREFIX}{name}" in document.values]
     if not configured:
-        section_names = " or ".join(f"[{PREFIX}{name}]" for name in PROVIDERS)
+        section_names = " or ".join(f"[{_SECTION_PREFIX}{name}]" for name in PROVIDERS)
         reader.error("type", f"there is no {section_names} to send through")
         return None
 
@@ -68,13 +68,13 @@ def _read(reader: SectionReader) -> AsabSettings | None:
     sections = []
     for name in requested:
         if name not in configured:
-            reader.error("providers", f"there is no [{PREFIX}{name}]: write {' or '.join(configured)}")
+            reader.error("providers", f"there is no [{_SECTION_PREFIX}{name}]: write {' or '.join(configured)}")
             break
-        section = f"{PREFIX}{name}"
-        provider = SectionReader(document, section, ALERT_PROVIDERS[section])
-        provider.read("url")
+        section = f"{_SECTION_PREFIX}{name}"
+        provider_reader = SectionReader(document, section, ALERT_PROVIDERS[section])
+        provider_reader.read("url")
         for key in _REQUIRED_OPTIONS[name]:
-            provider.require(key, "it is needed to send alerts")
+            provider_reader.require(key, "it is needed to send alerts")
 
         options = tuple((key, value) for key, value in document.section(section).items() if value is not None)
         sections.append((name, options))
@@ -92,5 +92,5 @@ KIND = NotifierType(
             "The providers to use: opsgenie, pagerduty. Empty: all that are configured.",
         ),
     ),
-    _read,
+    _read_settings,
 )

@@ -81,22 +81,22 @@ class CommandSettings:
         output = bytearray()
         try:
             async with asyncio.timeout(self.timeout_s):
-                code = await _communicate(process, delivery.payload.encode(), output)
+                exit_code = await _run_until_exit(process, delivery.payload.encode(), output)
         except TimeoutError:
             error_text = f"it didn't finish within {self.timeout_s:g} s and was killed"
             return SendResult(error=error_text, request=request, response=_build_output_excerpt(output, secrets))
         finally:
             await end(process)
         return SendResult(
-            code,
-            _describe_exit_code(code),
-            permanent=code in _PERMANENT_EXIT_CODES,
+            status=exit_code,
+            error=_describe_exit_code(exit_code),
+            permanent=exit_code in _PERMANENT_EXIT_CODES,
             request=request,
             response=_build_output_excerpt(output, secrets),
         )
 
 
-def _read(reader: SectionReader) -> CommandSettings | None:
+def _read_settings(reader: SectionReader) -> CommandSettings | None:
     reader.require("command", "set the program: command = /usr/local/bin/page --team ops")
     settings = CommandSettings(**reader.fields(CommandSettings))
     if not reader.is_valid:
@@ -111,7 +111,7 @@ KIND = NotifierType(
     "a program that receives the message on its standard input, as JSON (see docs/schemas/message.json). "
     "Exit code 0 means accepted.",
     options_of(CommandSettings),
-    _read,
+    _read_settings,
 )
 
 
@@ -119,19 +119,19 @@ def _build_environment(delivery: Delivery) -> dict[str, str]:
     return {"ZKDASH_DELIVERY": delivery.id, "ZKDASH_ROUTE": delivery.route, "ZKDASH_KIND": delivery.kind.value}
 
 
-async def _communicate(process: asyncio.subprocess.Process, payload: bytes, output: bytearray) -> int:
+async def _run_until_exit(process: asyncio.subprocess.Process, payload: bytes, output: bytearray) -> int:
     """Return the exit code as soon as the program ends. Its children may keep its pipes open for longer."""
-    feeding = asyncio.ensure_future(_write_input(process, payload))
-    collecting = asyncio.ensure_future(_collect_output(process, output))
+    input_task = asyncio.ensure_future(_write_input(process, payload))
+    output_task = asyncio.ensure_future(_collect_output(process, output))
     try:
         # asyncio's wait() would also wait for the end of its output.
         while process.returncode is None:  # noqa: ASYNC110 - there is no event for that
             await asyncio.sleep(_EXIT_POLL_INTERVAL_S)
-        await asyncio.wait({collecting}, timeout=_FINAL_OUTPUT_TIMEOUT_S)
+        await asyncio.wait({output_task}, timeout=_FINAL_OUTPUT_TIMEOUT_S)
         return process.returncode
     finally:
-        feeding.cancel()
-        collecting.cancel()
+        input_task.cancel()
+        output_task.cancel()
 
 
 async def _write_input(process: asyncio.subprocess.Process, payload: bytes) -> None:
@@ -147,14 +147,20 @@ async def _write_input(process: asyncio.subprocess.Process, payload: bytes) -> N
 
 async def _collect_output(process: asyncio.subprocess.Process, output: bytearray) -> None:
     """Collect the beginning of the output, and discard the rest so that the program isn't blocked."""
-    while process.stdout is not None and (piece := await process.stdout.read(65_536)):
-        output += piece[: 4 * LONGEST_BYTES - len(output)]
+    while process.stdout is not None and (chunk := await process.stdout.read(65_536)):
+        output += chunk[: 4 * LONGEST_BYTES - len(output)]
 
 
-def _describe_exit_code(code: int) -> str:
-    if code < 0:
-        return f"it was killed by signal {signal.Signals(-code).name if -code in set(signal.Signals) else -code}"
-    return "" if code == 0 else f"it exited with code {code}"
+def _describe_exit_code(exit_code: int) -> str:
+    if exit_code == 0:
+        return ""
+    if exit_code > 0:
+        return f"it exited with code {exit_code}"
+
+    signal_number = -exit_code
+    if signal_number in set(signal.Signals):
+        return f"it was killed by signal {signal.Signals(signal_number).name}"
+    return f"it was killed by signal {signal_number}"
 
 
 def _build_output_excerpt(output: bytearray, secrets: Secrets) -> str:

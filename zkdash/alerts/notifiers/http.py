@@ -71,15 +71,15 @@ def parse_retry_after(value: str | None, now_ms: int) -> float | None:
         return None
 
 
-def _interpret_error(error: Exception, deadline_s: float) -> SendResult:
+def _interpret_error(error: Exception, timeout_s: float) -> SendResult:
     """Return the result of a failed request. It contains no URL or headers, because they may contain secrets."""
     is_invalid_url = isinstance(error, (aiohttp.InvalidURL, ValueError)) and not isinstance(error, OSError)
-    return SendResult(error=_describe_error(error, deadline_s), permanent=is_invalid_url)
+    return SendResult(error=_describe_error(error, timeout_s), permanent=is_invalid_url)
 
 
-def _describe_error(error: Exception, deadline_s: float) -> str:
+def _describe_error(error: Exception, timeout_s: float) -> str:
     if isinstance(error, TimeoutError):
-        return f"no answer within {deadline_s:g} s"
+        return f"no answer within {timeout_s:g} s"
     if isinstance(error, aiohttp.ClientHttpProxyError):
         return f"the proxy answered {error.status} {error.message}".rstrip()
     if isinstance(error, aiohttp.ClientProxyConnectionError):
@@ -172,7 +172,7 @@ class HttpOptions:
         """
         request = build_excerpt(f"{method} {shown_url(url)}", headers, body, secrets)
         try:
-            context = True if self.tls is None else await asyncio.to_thread(create_tls_context, self.tls)
+            tls_context = True if self.tls is None else await asyncio.to_thread(create_tls_context, self.tls)
         except (OSError, ValueError):  # the error's text would reveal a path
             return SendResult(error="the files of ca, cert or key can't be used any more", request=request)
 
@@ -182,7 +182,7 @@ class HttpOptions:
             async with (
                 asyncio.timeout(self.timeout_s),
                 aiohttp.ClientSession(
-                    connector=aiohttp.TCPConnector(resolver=Resolver(), force_close=True, ssl=context),
+                    connector=aiohttp.TCPConnector(resolver=Resolver(), force_close=True, ssl=tls_context),
                     timeout=aiohttp.ClientTimeout(total=None),
                     headers={"User-Agent": f"zkdash/{__version__}", "Accept-Encoding": "identity"},
                     auto_decompress=False,
@@ -193,7 +193,7 @@ class HttpOptions:
                     data=body,
                     headers=headers,
                     allow_redirects=False,
-                    proxy=None if self.proxy == "off" else self.proxy or find_proxy(url),
+                    proxy=self._choose_proxy(url),
                 ) as response,
             ):
                 response_headers = {
@@ -213,6 +213,11 @@ class HttpOptions:
             text = secrets.hide(response_body.decode(errors="replace"))
             result = replace(result, response=bounded(f"{result.response}\n\n{text}"))
         return replace(result, error=secrets.hide(result.error), request=request)
+
+    def _choose_proxy(self, url: str) -> str | None:
+        if self.proxy == "off":
+            return None
+        return self.proxy or find_proxy(url)
 
 
 HEADERS = tuple(declared for declared in options_of(HttpOptions) if declared.key == "headers")

@@ -18,7 +18,7 @@ _ACTIONS = {DeliveryKind.ACKNOWLEDGED: "acknowledge", DeliveryKind.RESOLVED: "cl
 _PRIORITIES = {"critical": 1, "warning": 3, "info": 5}
 _MAX_MESSAGE_LENGTH = 130
 _MAX_TEXT_LENGTH = 15_000
-_JIRA = "https://api.atlassian.com/jsm/ops/integration/v2/alerts"
+_JIRA_ALERTS_URL = "https://api.atlassian.com/jsm/ops/integration/v2/alerts"
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,31 +32,31 @@ class JiraSettings(AppriseSettings):
         """Make one attempt."""
         service = parse_apprise_url(self.url)
         url = self._build_alerts_url(service)
-        key = f"GenieKey {service.apikey}"
+        authorization = f"GenieKey {service.apikey}"
 
-        async def create(incident: PagerIncident) -> SendResult:
-            return await self.post(url, self._build_alert(service, incident), now, Authorization=key)
+        async def create_alert(incident: PagerIncident) -> SendResult:
+            return await self.post(url, self._build_alert(service, incident), now, Authorization=authorization)
 
-        async def change(action: str, incident: PagerIncident) -> SendResult:
+        async def change_alert(action: str, incident: PagerIncident) -> SendResult:
             action_url = f"{url}/{quote(incident.thread, safe='')}/{action}?identifierType=alias"
             note = {"source": "zkdash", "note": cut(f"{message['data']['title']}\n\n{incident.text}", _MAX_TEXT_LENGTH)}
-            return await self.post(action_url, note, now, Authorization=key)
+            return await self.post(action_url, note, now, Authorization=authorization)
 
         async def send_incident(incident: PagerIncident) -> SendResult:
             if delivery.kind in _ACTIONS:
-                return await change(_ACTIONS[delivery.kind], incident)
+                return await change_alert(_ACTIONS[delivery.kind], incident)
             if incident.reopened:
-                return await reopen(incident, close=partial(change, "close"), open_again=create)
-            return await create(incident)
+                return await reopen(incident, close=partial(change_alert, "close"), open_again=create_alert)
+            return await create_alert(incident)
 
-        answer = await self.send_incidents(
+        result = await self.send_incidents(
             delivery, build_pager_incidents(delivery, message, _MAX_TEXT_LENGTH), send_incident
         )
-        return answer if answer.error else replace(answer, note="queued: the service processes it in a moment")
+        return result if result.error else replace(result, note="queued: the service processes it in a moment")
 
     def _build_alerts_url(self, service: Any) -> str:
         if not self.url.lower().startswith("opsgenie"):
-            return _JIRA
+            return _JIRA_ALERTS_URL
         region = "eu." if service.region_name == "eu" else ""
         base_url = self.base_url or f"https://api.{region}opsgenie.com"
         return f"{base_url}/v2/alerts"

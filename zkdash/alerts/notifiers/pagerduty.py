@@ -28,7 +28,8 @@ class PagerDutySettings(AppriseSettings):
         """Make one attempt."""
         service = parse_apprise_url(self.url)
         region = "eu." if service.region_name == "eu" else ""
-        url = f"{self.base_url or f'https://events.{region}pagerduty.com'}/v2/enqueue"
+        base_url = self.base_url or f"https://events.{region}pagerduty.com"
+        url = f"{base_url}/v2/enqueue"
 
         async def send_event(action: str, incident: PagerIncident) -> SendResult:
             return await self.post(url, build_event(service, incident, action), now)
@@ -51,10 +52,13 @@ def build_event(service: Any, incident: PagerIncident, action: str) -> dict[str,
     if action != "trigger":
         return content
 
-    fields_from_url = {name: getattr(service, name) for name in ("source", "component", "group")} | {
-        "class": service.class_id
+    fields_from_url = {
+        "source": service.source,
+        "component": service.component,
+        "group": service.group,
+        "class": service.class_id,
     }
-    defaults = (None, *(token.get("default") for token in service.template_tokens.values()))
+    apprise_defaults = (None, *(token.get("default") for token in service.template_tokens.values()))
     links = [{"href": url, "text": "Open in zkdash"} for url in (incident.url, service.click) if url]
     return content | {
         "client": "zkdash",
@@ -63,7 +67,7 @@ def build_event(service: Any, incident: PagerIncident, action: str) -> dict[str,
             "summary": cut(incident.title, _MAX_SUMMARY_LENGTH),
             "severity": service.severity or incident.severity,
             "source": incident.cluster,
-            **{name: text for name, text in fields_from_url.items() if text not in defaults},
+            **{name: text for name, text in fields_from_url.items() if text not in apprise_defaults},
             "custom_details": {**service.details, "text": incident.text},
         },
     }

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 _MAX_REASON_LENGTH = 160
 _REASON_FIELDS = ("errors", "error", "message", "description", "detail", "error_description")
-_ADVICE = {
+_ADVICE_BY_STATUS = {
     401: "Check the key or token in its URL",
     403: "Check the key or token in its URL, and what it's allowed to do",
     404: "Check whether the channel or webhook in its URL still exists",
@@ -22,41 +22,43 @@ _NETWORK_ERRORS = {
     "CERTIFICATE_VERIFY_FAILED": "has a TLS certificate that zkdash doesn't trust",
     "timed out": "didn't answer in time",
 }
-_BYTES = re.compile(r"""b(['"])(?:\\.|(?!\1).)*\1""")
+_BYTES_LITERAL = re.compile(r"""b(['"])(?:\\.|(?!\1).)*\1""")
 
 
-def explain_log(logged: Sequence[str], hide: Callable[[str], str]) -> str:
-    """Explain a failed attempt from what Apprise has logged. `hide` removes secrets from what is quoted."""
-    log = "\n".join(logged)
-    reason = extract_reason(_extract_response_body(log), hide)
-    because = f": {reason}" if reason else ""
+def explain_log(log_lines: Sequence[str], hide_secrets: Callable[[str], str]) -> str:
+    """Explain a failed attempt from what Apprise has logged. `hide_secrets` removes secrets from what is quoted."""
+    log = "\n".join(log_lines)
+    reason = extract_reason(_extract_response_body(log), hide_secrets)
+    reason_clause = f": {reason}" if reason else ""
 
     if match := re.search(r"error=(\d{3})", log):  # ntfy adds two digits of its own
         status = int(match[1])
         answer = f"{status} {http.client.responses.get(status, '')}".rstrip()
-        advice = f". {_ADVICE[status]}" if status in _ADVICE else ""
-        return f"the service answered {answer}{because}{advice}"
+        advice = f". {_ADVICE_BY_STATUS[status]}" if status in _ADVICE_BY_STATUS else ""
+        return f"the service answered {answer}{reason_clause}{advice}"
     if match := re.search(r"\(([45]\d\d), b['\"]", log):
         advice = ". Check the user and password in its URL" if match[1] == "535" else ""
-        return f"the mail server answered {match[1]}{because}{advice}"
+        return f"the mail server answered {match[1]}{reason_clause}{advice}"
     for pattern, explanation in _NETWORK_ERRORS.items():
         if re.search(pattern, log):
             return f"the service {explanation}"
     if reason:
-        return f"the service didn't accept the message{because}"
-    if not logged:
+        return f"the service didn't accept the message{reason_clause}"
+    if not log_lines:
         return "Apprise could not send it"
-    first_line = " ".join(hide(logged[0]).split())
+    first_line = " ".join(hide_secrets(log_lines[0]).split())
     return first_line[:300].rstrip(".")
 
 
-def extract_reason(body: str, hide: Callable[[str], str]) -> str:
+def extract_reason(body: str, hide_secrets: Callable[[str], str]) -> str:
     """Return the reason that the body of a response gives; empty if it's a web page or gives none."""
     try:
         reason = _extract_reason_from_json(json.loads(body))
     except (ValueError, RecursionError):
         reason = "" if body.lstrip().startswith(("<", "{", "[")) else body
-    reason = "".join(filter(str.isprintable, " ".join(hide(reason).split()))).rstrip(".")
+
+    one_line = " ".join(hide_secrets(reason).split())
+    reason = "".join(char for char in one_line if char.isprintable()).rstrip(".")
     return reason if len(reason) <= _MAX_REASON_LENGTH else f"{reason[:_MAX_REASON_LENGTH]}…"
 
 
@@ -76,7 +78,7 @@ def _extract_reason_from_json(value: object) -> str:
 
 def _extract_response_body(log: str) -> str:
     """Return the service's answer, which Apprise logs as a literal of bytes."""
-    match = _BYTES.search(log)
+    match = _BYTES_LITERAL.search(log)
     try:
         return str(ast.literal_eval(match[0]).decode(errors="replace")) if match else ""
     except (ValueError, SyntaxError):

@@ -27,9 +27,9 @@ class TeamsSettings(AppriseSettings):
         text = fit_paragraphs(
             extract_paragraphs(data), _MAX_CARD_LENGTH, lambda text: len(json.dumps(_build_card(data, text)))
         )
-        answer = await self.post(build_workflow_url(self.url), _build_card(data, text), now)
+        result = await self.post(build_workflow_url(self.url), _build_card(data, text), now)
         note = "the workflow has started; whether it could post the message is in its run history"
-        return answer if answer.error else replace(answer, note=note)
+        return result if result.error else replace(result, note=note)
 
 
 def build_workflow_url(url: str) -> str:
@@ -38,12 +38,12 @@ def build_workflow_url(url: str) -> str:
         return url
 
     service = parse_apprise_url(url)
-    start = ""
+    path_prefix = ""
     if service.power_automate:
-        start = "/powerautomate/automations/direct"
-        if route := getattr(service, "routing_id", None):  # older versions of Apprise don't have it
-            start += f"/cu/{route}"
-    path = f"{start}/workflows/{service.workflow}/triggers/manual/paths/invoke"
+        path_prefix = "/powerautomate/automations/direct"
+        if routing_id := getattr(service, "routing_id", None):  # older versions of Apprise don't have it
+            path_prefix += f"/cu/{routing_id}"
+    path = f"{path_prefix}/workflows/{service.workflow}/triggers/manual/paths/invoke"
     query = f"api-version={service.api_version}&sp=%2Ftriggers%2Fmanual%2Frun&sv=1.0&sig={service.signature}"
     return f"https://{service.host}:{service.port or 443}{path}?{query}"
 
@@ -51,7 +51,7 @@ def build_workflow_url(url: str) -> str:
 def _build_card(data: dict[str, Any], text: str) -> dict[str, Any]:
     """Return a message with an Adaptive Card. Each line has a block, because Teams joins the lines of a block."""
     title = _build_text_block(
-        escape_markdown(cut(data["title"], _MAX_TITLE_LENGTH)), "None", weight="Bolder", size="Medium"
+        escape_markdown(cut(data["title"], _MAX_TITLE_LENGTH)), spacing="None", weight="Bolder", size="Medium"
     )
     content = {
         "type": "AdaptiveCard",
@@ -59,17 +59,22 @@ def _build_card(data: dict[str, Any], text: str) -> dict[str, Any]:
         "body": [title, *_build_text_blocks(text)],
         "msteams": {"width": "full"},
     }
-    kind = "application/vnd.microsoft.card.adaptive"
-    return {"type": "message", "attachments": [{"contentType": kind, "contentUrl": None, "content": content}]}
+    content_type = "application/vnd.microsoft.card.adaptive"
+    return {"type": "message", "attachments": [{"contentType": content_type, "contentUrl": None, "content": content}]}
 
 
 def _build_text_blocks(text: str) -> Iterator[dict[str, Any]]:
     for paragraph in text.split("\n\n"):
-        for number, line in enumerate(paragraph.split("\n")):
-            markdown = (
-                f"[Open in zkdash]({line})" if line.startswith(("http://", "https://")) else escape_markdown(line)
-            )
-            yield _build_text_block(markdown, "None" if number else "Medium")
+        first_line, *other_lines = paragraph.split("\n")
+        yield _build_text_block(_line_to_markdown(first_line), spacing="Medium")
+        for line in other_lines:
+            yield _build_text_block(_line_to_markdown(line), spacing="None")
+
+
+def _line_to_markdown(line: str) -> str:
+    if line.startswith(("http://", "https://")):
+        return f"[Open in zkdash]({line})"
+    return escape_markdown(line)
 
 
 def _build_text_block(text: str, spacing: str, **style: str) -> dict[str, Any]:

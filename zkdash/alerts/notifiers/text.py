@@ -17,9 +17,9 @@ _MIN_LINE_WIDTH = 200
 _KEPT_FIRST_LINES = 3
 _KEPT_LAST_LINES = 3
 _MAX_NAMED_CLUSTERS = 3
-_MAY_BE_FILTERED = (DeliveryKind.RESOLVED.value, DeliveryKind.ACKNOWLEDGED.value)
+_KINDS_WITH_FILTERED_INCIDENTS = (DeliveryKind.RESOLVED.value, DeliveryKind.ACKNOWLEDGED.value)
 """Pagers get these messages without some of the incidents that their text describes."""
-_MARKDOWN = re.compile(r"(?P<url>https?://\S+)|[\\`*~|<\[]|(?<!\w)_|_(?!\w)|^[-+#>]", re.M)
+_URL_OR_MARKDOWN_SIGN = re.compile(r"(?P<url>https?://\S+)|[\\`*~|<\[]|(?<!\w)_|_(?!\w)|^[-+#>]", re.M)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class PagerIncident:
 
 
 def build_pager_incidents(
-    delivery: Delivery, message: Message, max_size: int, size: Callable[[str], int] = len
+    delivery: Delivery, message: Message, max_size: int, measure: Callable[[str], int] = len
 ) -> list[PagerIncident]:
     """Return an incident for each thread of a message, or one for a test. `max_size` limits their texts."""
     data = message["data"]
@@ -53,7 +53,7 @@ def build_pager_incidents(
         PagerIncident(
             thread=thread,
             title=_write_title(incidents, default=data["title"]),
-            text=fit_paragraphs(extract_paragraphs(data, incidents), max_size, size),
+            text=fit_paragraphs(extract_paragraphs(data, incidents), max_size, measure),
             severity=incidents[0]["severity"],
             cluster=_name_clusters(incidents),
             url=incidents[0].get("url") or "",
@@ -65,8 +65,8 @@ def build_pager_incidents(
 
 def _write_title(incidents: Sequence[Mapping[str, Any]], *, default: str) -> str:
     title: str = incidents[0].get("headline", default)
-    other_causes = len({incident.get("group") for incident in incidents}) - 1
-    return f"{title}, and {other_causes} more" if other_causes else title
+    other_cause_count = len({incident.get("group") for incident in incidents}) - 1
+    return f"{title}, and {other_cause_count} more" if other_cause_count else title
 
 
 def _name_clusters(incidents: Sequence[Mapping[str, Any]]) -> str:
@@ -81,21 +81,23 @@ def _name_clusters(incidents: Sequence[Mapping[str, Any]]) -> str:
 
 def extract_paragraphs(data: Mapping[str, Any], incidents: Sequence[Mapping[str, Any]] | None = None) -> list[str]:
     """Return the paragraphs of a message, or those about some of its incidents, the most important one first."""
-    doubt = f"zkdash itself may have a problem: {data['doubt']}\n\n" if data.get("doubt") else ""
+    own_problem_notice = f"zkdash itself may have a problem: {data['doubt']}\n\n" if data.get("doubt") else ""
 
     paragraphs = []
     if incidents is not None:
-        text_may_say_more = data.get("kind") in _MAY_BE_FILTERED or len(incidents) < len(data["incidents"])
+        text_may_say_more = data.get("kind") in _KINDS_WITH_FILTERED_INCIDENTS or len(incidents) < len(
+            data["incidents"]
+        )
         if text_may_say_more:
             paragraphs = [incident["text"] for incident in incidents if incident.get("text")]
     if not paragraphs:
-        paragraphs = data["text"].removeprefix(doubt).split("\n\n")
+        paragraphs = data["text"].removeprefix(own_problem_notice).split("\n\n")
 
-    paragraphs[0] = doubt + paragraphs[0]
+    paragraphs[0] = own_problem_notice + paragraphs[0]
     return paragraphs
 
 
-def fit_paragraphs(paragraphs: Sequence[str], max_size: int, size: Callable[[str], int] = len) -> str:
+def fit_paragraphs(paragraphs: Sequence[str], max_size: int, measure: Callable[[str], int] = len) -> str:
     """Join paragraphs about incidents to a text of at most `max_size`.
 
     If they don't fit, or are too many to read, only the first one stays complete, or none. The next ones keep their
@@ -103,27 +105,27 @@ def fit_paragraphs(paragraphs: Sequence[str], max_size: int, size: Callable[[str
     because its last line is a link.
     """
     text = "\n\n".join(paragraphs)
-    if size(text) <= max_size and len(paragraphs) <= _MAX_FULL_PARAGRAPHS:
+    if measure(text) <= max_size and len(paragraphs) <= _MAX_FULL_PARAGRAPHS:
         return text
 
     if len(paragraphs) == 1:
-        if size(_cut_lines(text, _MIN_LINE_WIDTH)) <= max_size:
-            return _cut_lines_until_fitting(text, max_size, size)
+        if measure(_cut_lines(text, _MIN_LINE_WIDTH)) <= max_size:
+            return _cut_lines_until_fitting(text, max_size, measure)
         lines = text.split("\n")
         if len(lines) > _KEPT_FIRST_LINES + _KEPT_LAST_LINES:
-            return fit_paragraphs([_drop_middle_line(lines)], max_size, size)
+            return fit_paragraphs([_drop_middle_line(lines)], max_size, measure)
 
-    if size(paragraphs[0]) > max_size:
+    if measure(paragraphs[0]) > max_size:
         paragraphs = [_cut_lines(paragraphs[0], _MIN_LINE_WIDTH), *paragraphs[1:]]
-    return _fit_as_summary(paragraphs, max_size, size)
+    return _fit_as_summary(paragraphs, max_size, measure)
 
 
-def _fit_as_summary(paragraphs: Sequence[str], max_size: int, size: Callable[[str], int]) -> str:
+def _fit_as_summary(paragraphs: Sequence[str], max_size: int, measure: Callable[[str], int]) -> str:
     """Keep the first paragraph complete, unless only without it all of them can be named."""
 
     def count_fitting(*, with_details: bool) -> int:
         counts = range(1, len(paragraphs) + 1)
-        return bisect_right(counts, max_size, key=lambda count: size(_summarize(paragraphs, count, with_details)))
+        return bisect_right(counts, max_size, key=lambda count: measure(_summarize(paragraphs, count, with_details)))
 
     count_with_details = count_fitting(with_details=True)
     count_without = count_fitting(with_details=False)
@@ -133,7 +135,7 @@ def _fit_as_summary(paragraphs: Sequence[str], max_size: int, size: Callable[[st
         return _summarize(paragraphs, count_with_details, with_details=True)
     if count_without:
         return _summarize(paragraphs, count_without, with_details=False)
-    return cut(paragraphs[0], max_size, size)
+    return cut(paragraphs[0], max_size, measure)
 
 
 def _summarize(paragraphs: Sequence[str], count: int, with_details: bool) -> str:
@@ -151,9 +153,9 @@ def _drop_middle_line(lines: Sequence[str]) -> str:
     return "\n".join([*lines[: -_KEPT_LAST_LINES - 2], "…", *lines[-_KEPT_LAST_LINES:]])
 
 
-def _cut_lines_until_fitting(text: str, max_size: int, size: Callable[[str], int]) -> str:
+def _cut_lines_until_fitting(text: str, max_size: int, measure: Callable[[str], int]) -> str:
     widths = range(_MIN_LINE_WIDTH, len(text))
-    fitting_widths = bisect_right(widths, max_size, key=lambda width: size(_cut_lines(text, width)))
+    fitting_widths = bisect_right(widths, max_size, key=lambda width: measure(_cut_lines(text, width)))
     return _cut_lines(text, widths[fitting_widths - 1])
 
 
@@ -171,4 +173,4 @@ def cut(text: str, longest: int, size: Callable[[str], int] = len) -> str:
 
 def escape_markdown(text: str) -> str:
     """Escape what Markdown would format. URLs stay as they are."""
-    return _MARKDOWN.sub(lambda match: match["url"] or f"\\{match[0]}", text)
+    return _URL_OR_MARKDOWN_SIGN.sub(lambda match: match["url"] or f"\\{match[0]}", text)

@@ -33,9 +33,9 @@ _TYPE_PREFIX = "zkdash."
 _DEFAULT_EVENT_SOURCE = "urn:zkdash"
 _BASE64_KEY_PREFIX = "whsec_"
 METHODS = ("POST", "PUT", "PATCH")
-_JSON = "application/json"
+_JSON_CONTENT_TYPE = "application/json"
 _OPTIONS_OF_ALL_SERVICES = {"url", "timeout"}
-_NOT_WEBHOOKS = {
+_REPLACEMENT_BY_NON_WEBHOOK_URL = {
     r"events\.pagerduty\.com(/v2/enqueue)?/?(\?|$)": "pagerduty://KEY@zkdash",
     r"events\.eu\.pagerduty\.com(/v2/enqueue)?/?(\?|$)": "pagerduty://KEY@zkdash?region=eu",
     r"api\.opsgenie\.com(/v2/alerts)?/?(\?|$)": "opsgenie://KEY",
@@ -50,7 +50,7 @@ _NOT_WEBHOOKS = {
 
 Other paths of the same hosts accept any JSON, such as PagerDuty's /integration/KEY/enqueue.
 """
-_WORKFLOW = re.compile(r"/paths/invoke.*[?&]sig=|//hooks\.slack(-gov)?\.com/(triggers|workflows)/")
+_WORKFLOW_URL = re.compile(r"/paths/invoke.*[?&]sig=|//hooks\.slack(-gov)?\.com/(triggers|workflows)/")
 """The whole URL of a workflow of Azure or Slack, which accepts any JSON."""
 
 
@@ -77,9 +77,10 @@ def _build_binary_headers(message_id: str, message: Mapping[str, Any]) -> dict[s
 
     Unprintable and non-ASCII characters, " and % are written as %XX (HTTP protocol binding 3.1.3.2).
     """
-    safe = "".join(chr(code) for code in range(0x21, 0x7F) if chr(code) not in '"%')
+    unescaped_characters = "".join(chr(code) for code in range(0x21, 0x7F) if chr(code) not in '"%')
     return {
-        f"ce-{name}": quote(value, safe=safe) for name, value in _build_event_attributes(message_id, message).items()
+        f"ce-{name}": quote(value, safe=unescaped_characters)
+        for name, value in _build_event_attributes(message_id, message).items()
     }
 
 
@@ -109,8 +110,8 @@ def _build_signature_headers(secret: bytes | None, message_id: str, timestamp_s:
     """Return the headers of one attempt. Without a secret there is no signature."""
     headers = {"webhook-id": message_id, "webhook-timestamp": str(timestamp_s)}
     if secret:
-        signed = b".".join((message_id.encode(), str(timestamp_s).encode(), body))
-        digests = (hmac.digest(key, signed, "sha256") for key in _derive_signing_keys(secret))
+        signed_content = b".".join((message_id.encode(), str(timestamp_s).encode(), body))
+        digests = (hmac.digest(key, signed_content, "sha256") for key in _derive_signing_keys(secret))
         headers[SIGNATURE] = " ".join(f"v1,{base64.b64encode(digest).decode()}" for digest in digests)
     return headers
 
@@ -154,14 +155,14 @@ async def render(template: str, message: Message) -> str:
     """Render a template in a separate process, so that it can't harm zkdash. Raises TemplateTrouble."""
     values = {**message, "title": message["data"].get("title", ""), "text": message["data"].get("text", "")}
     try:
-        answer = await run_limited_async(render_in_sandbox, template, values)
+        result = await run_limited_async(render_in_sandbox, template, values)
     except Unavailable:
         raise TemplateTrouble("the process that renders it failed") from None
     except Failed:
         raise TemplateTrouble(f"it wasn't rendered within {SECONDS} s") from None
-    if answer.error:
-        raise TemplateTrouble(answer.error)
-    return answer.text
+    if result.error:
+        raise TemplateTrouble(result.error)
+    return result.text
 
 
 def checked_template(text: str) -> str:
@@ -217,12 +218,12 @@ class WebhookSettings:
         return f"{shown_url(self.url)}, {'signed' if self.secret else 'not signed'}"
 
     def secrets(self) -> Secrets:
-        own = () if self.secret is None else (self.secret.decode(errors="replace"),)
-        return self.connection.secrets([self.url], (*own, *self.hidden))
+        signing_secrets = () if self.secret is None else (self.secret.decode(errors="replace"),)
+        return self.connection.secrets([self.url], (*signing_secrets, *self.hidden))
 
     async def send(self, delivery: Delivery, message: Message, now: int) -> SendResult:
         """Make one attempt."""
-        headers = CIMultiDict({"Content-Type": _JSON})
+        headers = CIMultiDict({"Content-Type": _JSON_CONTENT_TYPE})
         headers.update(self.connection.headers)
 
         body = delivery.payload.encode()
@@ -237,18 +238,18 @@ class WebhookSettings:
         if self.template:
             try:
                 body = await self._render_body(message, headers["Content-Type"])
-            except TemplateTrouble as trouble:
-                reason = self.secrets().hide(str(trouble))
+            except TemplateTrouble as error:
+                reason = self.secrets().hide(str(error))
                 note = f"the template wasn't used, and the default message was sent: {reason}"
-                headers["Content-Type"] = _JSON
+                headers["Content-Type"] = _JSON_CONTENT_TYPE
 
         headers.update(_build_signature_headers(self.secret, delivery.id, now // 1000, body))
-        answer = await self.connection.send(self.method, self.url, headers, body, self.secrets(), now)
-        return replace(answer, note=note)
+        result = await self.connection.send(self.method, self.url, headers, body, self.secrets(), now)
+        return replace(result, note=note)
 
     async def _render_body(self, message: Message, content_type: str) -> bytes:
         text = await render(self.template, message)
-        if content_type.partition(";")[0].strip().lower() == _JSON:
+        if content_type.partition(";")[0].strip().lower() == _JSON_CONTENT_TYPE:
             try:
                 json.loads(text)
             except ValueError as error:
@@ -256,12 +257,12 @@ class WebhookSettings:
         return text.encode()
 
 
-def _check_address(reader: SectionReader, url: str) -> None:
+def _report_if_not_a_webhook(reader: SectionReader, url: str) -> None:
     """Note an error if the URL is known to reject zkdash's JSON, or a warning if the route insists on a webhook."""
     parts = urlsplit(url)
     address = parts._replace(scheme="", netloc=parts.hostname or "").geturl().removeprefix("//")
 
-    for pattern, replacement in _NOT_WEBHOOKS.items():
+    for pattern, replacement in _REPLACEMENT_BY_NON_WEBHOOK_URL.items():
         if not re.match(pattern, address):
             continue
         advice = f"this address doesn't understand webhooks: write url = {replacement}"
@@ -276,20 +277,22 @@ def _choose_notifier(reader: SectionReader, url: str) -> NotifierType:
     webhook_options = {option.key for option in KIND.options if reader.has(option.key)} - _OPTIONS_OF_ALL_SERVICES
     if webhook_options or reader.has("type"):
         return KIND
-    if _WORKFLOW.search(url) and parse_apprise_url(url) is None:
+    if _WORKFLOW_URL.search(url) and parse_apprise_url(url) is None:
         return KIND  # somebody's own workflow, not one that posts to a chat
     return find_notifier_for_url(url) or KIND
 
 
-def _read(reader: SectionReader) -> Any:
+def _read_settings(reader: SectionReader) -> Any:
     reader.require("url", "set the URL: url = https://example.com/hook")
     url = reader.read("url") or ""
     if not reader.has("template") and not reader.has("template_file"):
-        _check_address(reader, url)
+        _report_if_not_a_webhook(reader, url)
 
-    kind = _choose_notifier(reader, url)
-    if kind is not KIND:
-        return kind.read(SectionReader(reader.document, reader.section, (*options_of(AlertConfig), *kind.options)))
+    notifier_type = _choose_notifier(reader, url)
+    if notifier_type is not KIND:
+        return notifier_type.read(
+            SectionReader(reader.document, reader.section, (*options_of(AlertConfig), *notifier_type.options))
+        )
 
     if reader.document.section(reader.section).get("secret") == "" and not reader.has("secret_file"):
         reader.error("secret", "it is empty; leave it out to send without a signature")
@@ -308,6 +311,6 @@ KIND = NotifierType(
     "webhook",
     "an HTTP request with JSON (see docs/schemas/message.json), signed according to Standard Webhooks.",
     options_of(WebhookSettings),
-    _read,
+    _read_settings,
     settings=WebhookSettings,
 )

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+from collections.abc import Awaitable
+from typing import Annotated, Any, Literal, TypeVar
 
 from aiohttp import web
 
@@ -15,10 +16,10 @@ from zkdash.alerts.silences import MAX_PATTERNS, MAX_TEXT_LENGTH, Silence, Silen
 from zkdash.common.clock import now_ms
 from zkdash.config.alerts import AlertConfig
 from zkdash.features.alerts import deliveries, silences
-from zkdash.features.alerts import incidents as alerts_incidents
-from zkdash.features.alerts import routes as alerts_routes
+from zkdash.features.alerts import incidents as incident_pages
+from zkdash.features.alerts import routes as route_pages
 from zkdash.features.alerts.incidents import MAX_NOTE_LENGTH
-from zkdash.features.alerts.routes import PREVIEWING, SPANS_MS, Preview
+from zkdash.features.alerts.routes import PREVIEW_LOCK, PREVIEW_SPANS_MS, Preview
 from zkdash.features.alerts.silences import MAX_PATTERN_LENGTH, MAX_WINDOW_LENGTH
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
@@ -41,6 +42,10 @@ from zkdash.web.core.visibility import VisibleAlerts, visible_to
 from zkdash.web.core.words import silence_state
 from zkdash.zookeeper.states import Severity
 
+T = TypeVar("T")
+# The statuses with which an operation may fail, besides those that all have.
+_ERROR_IF_TOO_LATE = 409
+_ERROR_IF_STORE_IS_DOWN = 503
 Patterns = Annotated[
     list[Annotated[str, Keywords(minLength=1, maxLength=MAX_PATTERN_LENGTH)]], Keywords(maxItems=MAX_PATTERNS), list
 ]
@@ -373,10 +378,10 @@ class ReplayQuery(Fields):
     send_resolved: Whether to send resolved notices: yes or no.
     """
 
-    since: Annotated[str, Keywords(enum=list(SPANS_MS), default="7d")]
+    since: Annotated[str, Keywords(enum=list(PREVIEW_SPANS_MS), default="7d")]
 
 
-@get("/api/v1/incidents", "alerts", 503, query=IncidentsParameters)
+@get("/api/v1/incidents", "alerts", _ERROR_IF_STORE_IS_DOWN, query=IncidentsParameters)
 async def list_incidents(request: web.Request) -> Incidents:
     """List incidents, open ones first."""
     query = Query(request)
@@ -389,10 +394,10 @@ async def list_incidents(request: web.Request) -> Incidents:
     )
     alerts = visible_to(request).alerts
     page = await alerts.find_incidents(filters, read_limit(query), open_first=filters.before is None)
-    return Incidents(incidents=[incident_json(alerts, incident) for incident in page])
+    return Incidents(incidents=[_incident_to_json(alerts, incident) for incident in page])
 
 
-def incident_json(alerts: VisibleAlerts, incident: Incident) -> IncidentJson:
+def _incident_to_json(alerts: VisibleAlerts, incident: Incident) -> IncidentJson:
     """Return an incident as somebody may see it, with all clusters that it is about."""
     return IncidentJson.of(
         incident,
@@ -403,37 +408,37 @@ def incident_json(alerts: VisibleAlerts, incident: Incident) -> IncidentJson:
     )
 
 
-def delivery_json(delivery: Delivery) -> DeliveryJson:
+def _delivery_to_json(delivery: Delivery) -> DeliveryJson:
     """Return a delivery as JSON."""
     return DeliveryJson.of(
         delivery, next_try_at=delivery.next_try_at if delivery.state is DeliveryState.PENDING else None
     )
 
 
-def silence_json(silence: Silence) -> SilenceJson:
+def _silence_to_json(silence: Silence) -> SilenceJson:
     """Return a silence as JSON."""
     return SilenceJson.of(silence, state=silence_state(silence, now_ms()))
 
 
-def route_json(route: AlertConfig, failing: bool) -> AlertRoute:
+def _route_to_json(route: AlertConfig, is_failing: bool) -> AlertRoute:
     """Return a route without its secrets."""
-    return AlertRoute.of(route, send_resolved=route.notifies_resolved, failing=failing)
+    return AlertRoute.of(route, send_resolved=route.notifies_resolved, failing=is_failing)
 
 
-@get("/api/v1/incidents/{id}", "alerts", 503)
+@get("/api/v1/incidents/{id}", "alerts", _ERROR_IF_STORE_IS_DOWN)
 async def get_incident(request: web.Request) -> IncidentDetails:
     """Get an incident and its notifications."""
     return await _read_incident_details(request)
 
 
-@act("POST", "/api/v1/incidents/{id}/acknowledge", 409, body=Acknowledgement)
+@act("POST", "/api/v1/incidents/{id}/acknowledge", _ERROR_IF_TOO_LATE, body=Acknowledgement)
 async def acknowledge_incident(request: web.Request) -> IncidentDetails:
     """Acknowledge an incident.
 
     This stops repeat notifications and escalation, also for other open incidents with the same `group`, except more
     severe ones. The resolved notice is still sent.
     """
-    person, incident = await alerts_incidents.find_incident_as_operator(request)
+    person, incident = await incident_pages.find_incident_as_operator(request)
     body = await read_json(request, ("by", "note"))
     errors: dict[str, str] = {}
     note = read_text_field(body, "note", MAX_NOTE_LENGTH, errors)
@@ -441,26 +446,27 @@ async def acknowledge_incident(request: web.Request) -> IncidentDetails:
     if errors:
         raise InvalidFields(errors)
 
+    alerts = request.app[ZKDASH].alerts
     await _run_action(
-        "note", request.app[ZKDASH].alerts.acknowledge(incident.id, by, note, operates=person.permissions.operates)
+        alerts.acknowledge(incident.id, by, note, operates=person.permissions.operates), error_field="note"
     )
-    await alerts_incidents.audit_incident(request, "incident-acknowledge", incident, by)
+    await incident_pages.audit_incident(request, "incident-acknowledge", incident, by)
     return await _read_incident_details(request)
 
 
-@act("POST", "/api/v1/incidents/{id}/unacknowledge", 409, body=Actor)
+@act("POST", "/api/v1/incidents/{id}/unacknowledge", _ERROR_IF_TOO_LATE, body=Actor)
 async def unacknowledge_incident(request: web.Request) -> IncidentDetails:
     """Remove the acknowledgement of an incident."""
-    person, incident = await alerts_incidents.find_incident_as_operator(request)
+    person, incident = await incident_pages.find_incident_as_operator(request)
     by = _read_optional_actor(request, await read_json(request, ("by",)))
-    await _run_action(
-        "by", request.app[ZKDASH].alerts.unacknowledge(incident.id, by, operates=person.permissions.operates)
-    )
-    await alerts_incidents.audit_incident(request, "incident-unacknowledge", incident, by)
+
+    alerts = request.app[ZKDASH].alerts
+    await _run_action(alerts.unacknowledge(incident.id, by, operates=person.permissions.operates), error_field="by")
+    await incident_pages.audit_incident(request, "incident-unacknowledge", incident, by)
     return await _read_incident_details(request)
 
 
-@get("/api/v1/deliveries", "alerts", 503, query=DeliveriesParameters)
+@get("/api/v1/deliveries", "alerts", _ERROR_IF_STORE_IS_DOWN, query=DeliveriesParameters)
 async def list_deliveries(request: web.Request) -> Deliveries:
     """List deliveries, which are the messages to receivers, newest first."""
     query = Query(request)
@@ -474,20 +480,22 @@ async def list_deliveries(request: web.Request) -> Deliveries:
 
     filters = DeliveryFilter(routes=routes, states=states, incident=incident_id, event=event_id)
     page = await visible_to(request).alerts.deliveries(filters, limit)
-    return Deliveries(deliveries=[delivery_json(delivery) for delivery in page])
+    return Deliveries(deliveries=[_delivery_to_json(delivery) for delivery in page])
 
 
-@get("/api/v1/deliveries/{id}", "alerts", 503)
+@get("/api/v1/deliveries/{id}", "alerts", _ERROR_IF_STORE_IS_DOWN)
 async def get_delivery(request: web.Request) -> DeliveryDetails:
     """Get a delivery with its message and attempts."""
     delivery = await deliveries.find_delivery(request)
     attempts = await visible_to(request).alerts.attempts(delivery.id)
     return DeliveryDetails(
-        delivery_json(delivery), payload=delivery.payload, attempts=[AttemptJson.of(attempt) for attempt in attempts]
+        _delivery_to_json(delivery),
+        payload=delivery.payload,
+        attempts=[AttemptJson.of(attempt) for attempt in attempts],
     )
 
 
-@act("POST", "/api/v1/deliveries/{id}/resend", 409, body=Actor, ok=202)
+@act("POST", "/api/v1/deliveries/{id}/resend", _ERROR_IF_TOO_LATE, body=Actor, ok=202)
 async def resend_delivery(request: web.Request) -> DeliveryJson:
     """Send a message again.
 
@@ -497,18 +505,18 @@ async def resend_delivery(request: web.Request) -> DeliveryJson:
     delivery = await deliveries.find_delivery(request)
     await deliveries.require_right_to_resend(request, delivery)
     by = _read_optional_actor(request, await read_json(request, ("by",)))
-    queued = await _run_action("by", request.app[ZKDASH].alerts.resend(delivery.id, by))
+    queued = await _run_action(request.app[ZKDASH].alerts.resend(delivery.id, by), error_field="by")
     await deliveries.audit_resend(request, delivery, by)
-    return delivery_json(queued)
+    return _delivery_to_json(queued)
 
 
-@get("/api/v1/silences", "alerts", 503)
+@get("/api/v1/silences", "alerts", _ERROR_IF_STORE_IS_DOWN)
 async def list_silences(request: web.Request) -> Silences:
     """List all silences."""
-    return Silences(silences=[silence_json(silence) for silence in await visible_to(request).alerts.silences()])
+    return Silences(silences=[_silence_to_json(silence) for silence in await visible_to(request).alerts.silences()])
 
 
-@get("/api/v1/silences/{id}", "alerts", 503)
+@get("/api/v1/silences/{id}", "alerts", _ERROR_IF_STORE_IS_DOWN)
 async def get_silence(request: web.Request) -> SilenceDetails:
     """Get a silence and the incidents whose notifications it held back."""
     return await _read_silence_details(request, await silences.find_silence(request))
@@ -528,14 +536,14 @@ async def add_silence(request: web.Request) -> web.Response:
     if draft is None:
         raise InvalidFields(errors)
 
-    silence = await _run_action("silence", request.app[ZKDASH].alerts.add_silence(draft))
+    silence = await _run_action(request.app[ZKDASH].alerts.add_silence(draft), error_field="silence")
     await silences.audit_silence(request, "silence-create", silence, silence.author)
-    response = json_response(silence_json(silence), status=201)
+    response = json_response(_silence_to_json(silence), status=201)
     response.headers["Location"] = at(f"/api/v1/silences/{silence.id}")
     return response
 
 
-@act("DELETE", "/api/v1/silences/{id}", 409, query=EndParameters)
+@act("DELETE", "/api/v1/silences/{id}", _ERROR_IF_TOO_LATE, query=EndParameters)
 async def end_silence(request: web.Request) -> SilenceDetails:
     """End a silence now.
 
@@ -544,7 +552,7 @@ async def end_silence(request: web.Request) -> SilenceDetails:
     silence = await silences.find_silence(request)
     silences.require_right_to_end(require_person(request), silence)
     by = _read_optional_actor(request, {"by": Query(request).text("by")})
-    ended = await _run_action("id", request.app[ZKDASH].alerts.end_silence(silence.id, by))
+    ended = await _run_action(request.app[ZKDASH].alerts.end_silence(silence.id, by), error_field="id")
     await silences.audit_silence(request, "silence-end", ended, by)
     return await _read_silence_details(request, await silences.find_silence(request))
 
@@ -553,8 +561,8 @@ async def end_silence(request: web.Request) -> SilenceDetails:
 async def list_alert_routes(request: web.Request) -> AlertRoutes:
     """List the alert routes."""
     alerts = visible_to(request).alerts
-    failing = set(alerts.list_failing_routes())
-    return AlertRoutes(routes=[route_json(route, route.name in failing) for route in alerts.routes()])
+    failing_routes = set(alerts.list_failing_routes())
+    return AlertRoutes(routes=[_route_to_json(route, route.name in failing_routes) for route in alerts.routes()])
 
 
 @act("POST", "/api/v1/alert-routes/{route}/test", body=Actor, ok=202)
@@ -563,50 +571,50 @@ async def test_alert_route(request: web.Request) -> DeliveryJson:
 
     To see whether the receiver has accepted it, get the returned delivery a moment later.
     """
-    route = alerts_routes.find_route(request)
+    route = route_pages.find_route(request)
     require_operator_somewhere(require_person(request))
     by = _read_optional_actor(request, await read_json(request, ("by",)))
-    queued = await _run_action("by", request.app[ZKDASH].alerts.send_test(route.name, by))
+    queued = await _run_action(request.app[ZKDASH].alerts.send_test(route.name, by), error_field="by")
     await write_audit_entry(request, "route-test", f"route {route.name}", by=by)
-    return delivery_json(queued)
+    return _delivery_to_json(queued)
 
 
-@get("/api/v1/alert-routes/{route}/replay", "alerts", 503, query=ReplayQuery)
+@get("/api/v1/alert-routes/{route}/replay", "alerts", _ERROR_IF_STORE_IS_DOWN, query=ReplayQuery)
 async def replay_alert_route(request: web.Request) -> ReplayJson:
     """List the messages that a route would have sent for past events.
 
     Nothing is sent. The parameters replace settings of the route, so that you can try other values.
     """
     query = Query(request)
-    form = alerts_routes.RoutePreviewForm(alerts_routes.find_route(request), query)
+    form = route_pages.RoutePreviewForm(route_pages.find_route(request), query)
     if form.problems:
         raise InvalidFields(form.problems)
-    replay = await alerts_routes.compute_preview(visible_to(request), form, request.app[PREVIEWING])
-    return ReplayJson.of(replay, messages=replay.messages[::-1])
+    preview = await route_pages.compute_preview(visible_to(request), form, request.app[PREVIEW_LOCK])
+    return ReplayJson.of(preview, messages=preview.messages[::-1])
 
 
-async def _run_action(field: str, action: Any) -> Any:
+async def _run_action(action: Awaitable[T], *, error_field: str) -> T:
     """Return the result of an action. Raises 400 for an error in this field, and 409 if it's no longer possible."""
     try:
         return await action
     except ValueError as error:
-        raise InvalidFields({field: f"{field}: {error}."}) from None
+        raise InvalidFields({error_field: f"{error_field}: {error}."}) from None
     except LookupError as error:
         raise as_conflict(error) from None
 
 
 async def _read_incident_details(request: web.Request) -> IncidentDetails:
-    incident = await alerts_incidents.find_incident(request)
+    incident = await incident_pages.find_incident(request)
     alerts = visible_to(request).alerts
     by_incident = await alerts.notifications([incident.id])
     notifications = [NotificationJson.of(notification) for notification in by_incident[incident.id]]
-    return IncidentDetails(incident_json(alerts, incident), notifications=notifications)
+    return IncidentDetails(_incident_to_json(alerts, incident), notifications=notifications)
 
 
 async def _read_silence_details(request: web.Request, silence: Silence) -> SilenceDetails:
     alerts = visible_to(request).alerts
-    muted = [incident_json(alerts, incident) for incident in await alerts.muted_by(silence.id)]
-    return SilenceDetails(silence_json(silence), muted=muted)
+    muted = [_incident_to_json(alerts, incident) for incident in await alerts.muted_by(silence.id)]
+    return SilenceDetails(_silence_to_json(silence), muted=muted)
 
 
 def _read_optional_actor(request: web.Request, body: dict[str, Any]) -> str:

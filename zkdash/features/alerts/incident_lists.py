@@ -63,7 +63,7 @@ class IncidentRow:
 
 
 @dataclass(frozen=True, slots=True)
-class _Notified:
+class _NotificationData:
     """What was sent about some incidents, and what was held back, by incident id."""
 
     notifications: Mapping[int, list[Notification]] = field(default_factory=dict)
@@ -99,7 +99,7 @@ async def _render_overview(visible: Visible) -> Markup:
         label=visible.clusters.label,
         incidents=await _read_rows(alerts, open_groups),
         has_more=len(open_incidents) > MAX_LISTED,
-        resolved_rows=[_build_row(alerts, group, _Notified()) for group in resolved_groups],
+        resolved_rows=[_build_row(alerts, group, _NotificationData()) for group in resolved_groups],
         deliveries=await alerts.deliveries(DeliveryFilter(), _MAX_RECENT),
         routes=routes,
         has_file=bool(visible.unfiltered.config.files),
@@ -121,12 +121,12 @@ def _render_overview_from_memory(visible: Visible) -> Markup:
             groups_by_id[visible_group.first.id] = visible_group
 
     groups = sorted(groups_by_id.values(), key=lambda group: group.rank)
-    rows = [_build_row(visible.alerts, group, _Notified()) for group in groups]
+    rows = [_build_row(visible.alerts, group, _NotificationData()) for group in groups]
     return fragment("alerts/_remembered.html", incidents=rows, label=visible.clusters.label)
 
 
 async def _find_last_delivery(alerts: VisibleAlerts, route: str) -> Delivery | None:
-    deliveries = await alerts.deliveries(DeliveryFilter(routes=[route]), 1)
+    deliveries = await alerts.deliveries(DeliveryFilter(routes=[route]), limit=1)
     return deliveries[0] if deliveries else None
 
 
@@ -208,20 +208,20 @@ async def _read_rows(alerts: VisibleAlerts, groups: Sequence[IncidentGroup]) -> 
     incident_ids = []
     for group in groups:
         incident_ids += [incident.id for incident in group.incidents]
-    notified = _Notified(
+    notification_data = _NotificationData(
         notifications=await alerts.notifications(incident_ids),
         progress=await alerts.read_delivery_progress(incident_ids),
         mutes=await alerts.mutes(incident_ids, now_ms()),
     )
-    return [_build_row(alerts, group, notified) for group in groups]
+    return [_build_row(alerts, group, notification_data) for group in groups]
 
 
-def _build_row(alerts: VisibleAlerts, group: IncidentGroup, notified: _Notified) -> IncidentRow:
+def _build_row(alerts: VisibleAlerts, group: IncidentGroup, notification_data: _NotificationData) -> IncidentRow:
     clusters: list[str] = []
     active_mutes_by_silence = {}
     for incident in group.incidents:
         clusters += alerts.list_affected_clusters(incident)
-        for mute in notified.mutes.get(incident.id, ()):
+        for mute in notification_data.mutes.get(incident.id, ()):
             if not mute.over:
                 active_mutes_by_silence[mute.silence_id] = mute
 
@@ -229,7 +229,9 @@ def _build_row(alerts: VisibleAlerts, group: IncidentGroup, notified: _Notified)
     return IncidentRow(
         group=group,
         clusters=list(dict.fromkeys(clusters)),
-        notified=describe_group_notifications(group.incidents, notified.notifications, notified.progress, expected),
+        notified=describe_group_notifications(
+            group.incidents, notification_data.notifications, notification_data.progress, expected
+        ),
         mutes=tuple(active_mutes_by_silence.values()),
         known_at=alerts.find_time_of_last_data(group.first),
         lost_at_once_text=_describe_simultaneous_losses(alerts, group),

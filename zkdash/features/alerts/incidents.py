@@ -73,11 +73,11 @@ async def show_incident(request: web.Request) -> web.Response:
     return await _render_page(request, await find_incident(request))
 
 
-async def page_around_outage(
-    request: web.Request, incident: Incident, heading: str, link: str, parts: Markup
+async def render_page_with_outage(
+    request: web.Request, incident: Incident, heading: str, link: str, outage_parts: Markup
 ) -> web.Response:
     """Return the page for the URL of an event, with the parts that the timeline has rendered."""
-    return await _render_page(request, incident, timeline=_TimelineParts(heading, link, outage=parts))
+    return await _render_page(request, incident, timeline=_TimelineParts(heading, link, outage=outage_parts))
 
 
 async def _render_page(
@@ -127,7 +127,7 @@ async def _render_page(
         application=application,
         application_url=build_application_url,
         trouble_of=summarize_problems,
-        earlier_losses=await _find_outage_shortly_before(alerts, incident) if application else (),
+        earlier_outage=await _find_outage_shortly_before(alerts, incident) if application else None,
         recurrence=recurrence,
         others=[other for other in group.incidents if other.id != incident.id],
         earlier_incidents=await _find_earlier_occurrences(alerts, incident),
@@ -184,14 +184,15 @@ async def _find_earlier_occurrences(alerts: VisibleAlerts, incident: Incident) -
     return [other for other in await alerts.find_incidents(filters, MAX_LISTED) if other.subject == incident.subject]
 
 
-async def _find_outage_shortly_before(alerts: VisibleAlerts, incident: Incident) -> list[Incident]:
+async def _find_outage_shortly_before(alerts: VisibleAlerts, incident: Incident) -> Incident | None:
     filters = IncidentFilter(
         clusters=(incident.cluster,),
         rules=CLUSTER_IS_GONE,
         since=incident.opened_at - RECOVERY_SHOWN_FOR_MS,
         before=incident.id,
     )
-    return await alerts.find_incidents(filters, 1)
+    outages = await alerts.find_incidents(filters, limit=1)
+    return outages[0] if outages else None
 
 
 async def _find_group(alerts: VisibleAlerts, incident: Incident) -> IncidentGroup:
@@ -218,15 +219,21 @@ def find_status_pages(request: web.Request, cluster: str) -> list[StatusConfig]:
 
 async def _read_history(alerts: VisibleAlerts, incident: Incident, group: IncidentGroup) -> list[HistoryEntry]:
     """Return the history of an incident, which `group` contains, newest entry first. Raises StoreUnavailable."""
-    entries = [HistoryEntry(incident.opened_at, "circle-alert", "opened", href=url_for_event(incident.opened_event_id))]
+    entries = [
+        HistoryEntry(
+            at=incident.opened_at, icon="circle-alert", text="opened", href=url_for_event(incident.opened_event_id)
+        )
+    ]
 
     mutes = await alerts.mutes([incident.id], now_ms())
     for mute in mutes[incident.id]:
         text = f"silenced: {mute.reason}" if mute.reason else f"held back by silence {mute.silence_id}"
-        entries.append(HistoryEntry(mute.at, "bell-off", text, href=url_for_silence(mute.silence_id)))
+        entries.append(HistoryEntry(at=mute.at, icon="bell-off", text=text, href=url_for_silence(mute.silence_id)))
 
     notification_entries = await _read_notification_entries(alerts, incident, group)
-    entries += notification_entries or [HistoryEntry(None, "bell-off", "Nobody is notified: no route matches")]
+    entries += notification_entries or [
+        HistoryEntry(at=None, icon="bell-off", text="Nobody is notified: no route matches")
+    ]
     entries += _list_state_changes(incident)
 
     now = now_ms()
@@ -242,9 +249,11 @@ async def _read_notification_entries(
     notifications = await alerts.notifications([incident.id])
     expected = alerts.list_expected_notifications(group) if incident.is_open else ()
 
-    sent_to = {delivery.route for delivery in deliveries}
-    unsent = [notification for notification in notifications[incident.id] if notification.route not in sent_to]
-    still_expected = [notification for notification in expected if notification.route not in sent_to]
+    routes_with_delivery = {delivery.route for delivery in deliveries}
+    unsent = [
+        notification for notification in notifications[incident.id] if notification.route not in routes_with_delivery
+    ]
+    still_expected = [notification for notification in expected if notification.route not in routes_with_delivery]
 
     entries = []
     for line in describe_group_notifications([incident], {incident.id: unsent}, progress, still_expected):
@@ -255,28 +264,28 @@ async def _read_notification_entries(
 
 
 def _line_to_entry(line: NotificationLine, *, href: str) -> HistoryEntry:
-    if line.ahead and line.at:
-        return HistoryEntry(
-            at=None, icon="clock", text=f"{line.text} {format_iso_time(line.at)}", href=href, bad=line.bad
-        )
-    return HistoryEntry(at=line.at, icon="clock" if line.ahead else "bell", text=line.text, href=href, bad=line.bad)
+    is_planned = line.ahead
+    if is_planned and line.at:
+        text = f"{line.text} {format_iso_time(line.at)}"
+        return HistoryEntry(at=None, icon="clock", text=text, href=href, bad=line.bad)
+    return HistoryEntry(at=line.at, icon="clock" if is_planned else "bell", text=line.text, href=href, bad=line.bad)
 
 
 def _list_state_changes(incident: Incident) -> list[HistoryEntry]:
     entries = []
     if incident.is_flapping:
-        entries.append(HistoryEntry(incident.flapping_since, "activity", "started flapping"))
+        entries.append(HistoryEntry(at=incident.flapping_since, icon="activity", text="started flapping"))
 
     if incident.is_acknowledged:
         text = f"acknowledged by {incident.acknowledged_by}"
         if incident.acknowledged_note:
             text += f": {incident.acknowledged_note}"
-        entries.append(HistoryEntry(incident.acknowledged_at, "check", text))
+        entries.append(HistoryEntry(at=incident.acknowledged_at, icon="check", text=text))
 
     if not incident.is_open:
         text = f"resolved: {incident.resolved_why}" if incident.resolved_why else "resolved"
         href = "" if incident.resolved_event_id is None else url_for_event(incident.resolved_event_id)
-        entries.append(HistoryEntry(incident.resolved_at, "check", text, href=href))
+        entries.append(HistoryEntry(at=incident.resolved_at, icon="check", text=text, href=href))
     return entries
 
 

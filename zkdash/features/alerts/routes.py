@@ -26,14 +26,14 @@ from zkdash.web.core.visibility import Visible, visible_to
 
 _MAX_RECENT_DELIVERIES = 10
 """The maximum number of deliveries on a route's page, newest first."""
-FIELDS = ("for", "group_wait", "group_interval", "repeat_interval", "send_resolved", "since")
-SPANS_MS = parse_spans_ms("1d", "3d", "7d", "30d")
+_PREVIEW_FIELDS = ("for", "group_wait", "group_interval", "repeat_interval", "send_resolved", "since")
+PREVIEW_SPANS_MS = parse_spans_ms("1d", "3d", "7d", "30d")
 _DEFAULT_SPAN = "7d"
 MAX_PREVIEW_EVENTS = 20_000
 """How many of the newest events a preview uses. This takes a few seconds; `zkdash alerts replay` uses more."""
 _MAX_PREVIEW_MESSAGES = 200
 """The maximum number of messages in the preview, newest first."""
-PREVIEWING: web.AppKey[asyncio.Lock] = web.AppKey("previewing")
+PREVIEW_LOCK: web.AppKey[asyncio.Lock] = web.AppKey("previewing")
 """Held during a preview: only one runs at a time, because it uses a whole CPU core."""
 _BY_SEVERITY = "by severity"
 """Shown in the form if `group_wait` isn't set, because the default depends on the severity."""
@@ -42,12 +42,12 @@ _BY_SEVERITY = "by severity"
 async def show_route(request: web.Request) -> web.Response:
     """GET /alerts/routes/{route}?for=&group_wait=&group_interval=&repeat_interval=&send_resolved=&since="""
     route = find_route(request)
-    form = RoutePreviewForm(route, Query(request, FIELDS))
+    form = RoutePreviewForm(route, Query(request, _PREVIEW_FIELDS))
     visible = visible_to(request)
 
     preview = None
     if not form.problems and not is_update():
-        preview = await compute_preview(visible, form, request.app[PREVIEWING])
+        preview = await compute_preview(visible, form, request.app[PREVIEW_LOCK])
 
     return render(
         request,
@@ -59,7 +59,7 @@ async def show_route(request: web.Request) -> web.Response:
         deliveries=await visible.alerts.deliveries(DeliveryFilter(routes=[route.name]), _MAX_RECENT_DELIVERIES),
         form=form,
         preview=preview,
-        spans=format_spans(SPANS_MS),
+        spans=format_spans(PREVIEW_SPANS_MS),
         name=forms.read_remembered_name(request),
         may_test=get_permissions(request).operates_some,
     )
@@ -92,34 +92,38 @@ class RoutePreviewForm:
     """A route with changed settings to preview. `typed` are the form's fields, `problems` their errors."""
 
     def __init__(self, route: AlertConfig, query: Query) -> None:
-        self.configured = route
+        self.configured_route = route
         self.problems: dict[str, str] = {}
 
         self.typed = _format_settings(route)
-        for name in FIELDS:
+        for name in _PREVIEW_FIELDS:
             if name in query and query.text(name).strip():
                 self.typed[name] = query.text(name).strip()
 
-        if self.typed["since"] not in SPANS_MS:
-            self.problems["since"] = f"since: write one of {', '.join(SPANS_MS)}."
+        if self.typed["since"] not in PREVIEW_SPANS_MS:
+            self.problems["since"] = f"since: write one of {', '.join(PREVIEW_SPANS_MS)}."
         self.route = self._apply_typed_settings(route)
 
     @property
-    def differs(self) -> bool:
+    def differs_from_configuration(self) -> bool:
         """Whether any setting differs from the configuration."""
-        return self.route != self.configured
+        return self.route != self.configured_route
 
     @property
-    def since_ms(self) -> int:
+    def span_ms(self) -> int:
         """How far to look back, in ms."""
-        return SPANS_MS.get(self.typed["since"], SPANS_MS[_DEFAULT_SPAN])
+        return PREVIEW_SPANS_MS.get(self.typed["since"], PREVIEW_SPANS_MS[_DEFAULT_SPAN])
 
     def _apply_typed_settings(self, route: AlertConfig) -> AlertConfig:
         """Return the route with the entered settings, parsed like those in the configuration."""
         configured_texts = _format_settings(route)
         for field in fields(AlertConfig):
             option = field.metadata.get("option")
-            if option is None or option.key not in FIELDS or self.typed[option.key] == configured_texts[option.key]:
+            if (
+                option is None
+                or option.key not in _PREVIEW_FIELDS
+                or self.typed[option.key] == configured_texts[option.key]
+            ):
                 continue
 
             text = self.typed[option.key]
@@ -156,7 +160,7 @@ async def compute_preview(visible: Visible, form: RoutePreviewForm, lock: asynci
     """Preview the messages that a route would have sent. Raises the store's exceptions."""
     dashboard = visible.unfiltered
     now = now_ms()
-    since = now - form.since_ms
+    since = now - form.span_ms
     events, is_truncated = await read_events_since(
         dashboard.store, since, MAX_PREVIEW_EVENTS, visible.events.limit_to_visible()
     )
@@ -164,12 +168,20 @@ async def compute_preview(visible: Visible, form: RoutePreviewForm, lock: asynci
 
     async def replay_route(route: AlertConfig) -> list[PastMessage]:
         return await asyncio.to_thread(
-            replay, route, events, silences, now, alerting=dashboard.config.alerting, names=dashboard.alerts.names
+            replay,
+            route,
+            events,
+            silences,
+            now,
+            alerting=dashboard.config.alerting,
+            cluster_lookup=dashboard.alerts.names,
         )
 
     async with lock:
         messages = await replay_route(form.route)
-        count_as_configured = len(await replay_route(form.configured)) if form.differs else None
+        count_as_configured = (
+            len(await replay_route(form.configured_route)) if form.differs_from_configuration else None
+        )
 
     newest_first = []
     for message in reversed(messages[-_MAX_PREVIEW_MESSAGES:]):

@@ -32,7 +32,18 @@ from zkdash.zookeeper.states import Severity
 _MAX_ENDED_LISTED = 50
 """The maximum number of ended silences in the list."""
 MATCHER_FIELDS = ("clusters", "rules", "severities", "subjects", "labels")
-FIELDS = (*MATCHER_FIELDS, "starts_at", "lasts", "ends_at", "window", "reason", "by", "everything", "zone", "back")
+_FORM_FIELDS = (
+    *MATCHER_FIELDS,
+    "starts_at",
+    "lasts",
+    "ends_at",
+    "window",
+    "reason",
+    "by",
+    "everything",
+    "zone",
+    "back",
+)
 _ADVANCED_FIELDS = ("rules", "severities", "subjects", "labels", "starts_at", "ends_at", "window")
 """The fields in the collapsible part of the form, which is open if one of them is used."""
 _UNTIL_MORNING = "8:00"
@@ -77,16 +88,18 @@ async def show_silence(request: web.Request) -> web.Response:
 
 async def show_form(request: web.Request) -> web.Response:
     """GET /alerts/silences/new?clusters=&rules=&…: the form, filled in from the URL; for htmx, a small dialog."""
-    query = Query(request, FIELDS)
-    typed = {name: ", ".join(query.texts(name)) if name in MATCHER_FIELDS else query.text(name) for name in FIELDS}
+    query = Query(request, _FORM_FIELDS)
+    typed = {
+        name: ", ".join(query.texts(name)) if name in MATCHER_FIELDS else query.text(name) for name in _FORM_FIELDS
+    }
     typed["by"] = typed["by"] or forms.read_remembered_name(request)
     typed["lasts"] = typed["lasts"] or _DEFAULT_DURATION
     form = SilenceForm(typed)
     if not is_partial(request):
         return await _render_form(request, form)
 
-    opened_on = urlsplit(request.headers.get("HX-Current-URL", ""))
-    form.typed["back"] = urlunsplit(("", "", opened_on.path, opened_on.query, ""))
+    current_url = urlsplit(request.headers.get("HX-Current-URL", ""))
+    form.typed["back"] = urlunsplit(("", "", current_url.path, current_url.query, ""))
     return render(
         request,
         "alerts/_silence_now.html",
@@ -115,7 +128,7 @@ async def _render_form(request: web.Request, form: SilenceForm) -> web.Response:
 async def create_silence(request: web.Request) -> web.Response:
     """POST /alerts/silences"""
     person = require_person(request)
-    form = SilenceForm(await read_form(request, FIELDS))
+    form = SilenceForm(await read_form(request, _FORM_FIELDS))
     by = forms.determine_actor(request, person, form.typed, form.problems)
     draft = form.to_draft(by)
     if draft is None:
@@ -139,8 +152,8 @@ async def create_silence(request: web.Request) -> web.Response:
 
 async def preview_matches(request: web.Request) -> web.Response:
     """GET /alerts/silences/preview?clusters=&…: what the form would silence now"""
-    query = Query(request, FIELDS)
-    form = SilenceForm({name: ",".join(query.texts(name)) if name in MATCHER_FIELDS else "" for name in FIELDS})
+    query = Query(request, _FORM_FIELDS)
+    form = SilenceForm({name: ",".join(query.texts(name)) if name in MATCHER_FIELDS else "" for name in _FORM_FIELDS})
     return web.Response(text=escape(form.describe_matches(request)), content_type="text/html")
 
 
@@ -178,7 +191,7 @@ class SilenceForm:
     """The entered fields, and the errors by field; "form" is for the form as a whole."""
 
     def __init__(self, typed: Mapping[str, str]) -> None:
-        self.typed = {name: typed.get(name, "") for name in FIELDS}
+        self.typed = {name: typed.get(name, "") for name in _FORM_FIELDS}
         self.problems: dict[str, str] = {}
         self.is_everything = False
 
@@ -217,12 +230,12 @@ class SilenceForm:
         return patterns
 
 
-def next_morning(after: int, zone: str) -> int:
+def next_morning(after: int, time_zone: str) -> int:
     """Return the next 8:00 after a time (UTC ms) in a time zone, by default UTC. Raises ValueError."""
     try:
-        local = datetime.fromtimestamp(after / 1000, ZoneInfo(zone or "UTC"))
+        local = datetime.fromtimestamp(after / 1000, ZoneInfo(time_zone or "UTC"))
     except (ValueError, OSError, KeyError):
-        raise ValueError(f"there is no time zone “{zone[:40]}”") from None
+        raise ValueError(f"there is no time zone “{time_zone[:40]}”") from None
     morning = local.replace(hour=8, minute=0, second=0, microsecond=0)
     if morning <= local:
         morning += timedelta(days=1)
@@ -242,10 +255,10 @@ def parse_draft(
     starts_at = _parse_time(fields, "starts_at", problems)
     ends_at = _parse_time(fields, "ends_at", problems)
     if ends_at is None:
-        lasts = read_text_field(fields, "lasts", _MAX_TIME_LENGTH, problems)
-        if lasts:
+        duration_text = read_text_field(fields, "lasts", _MAX_TIME_LENGTH, problems)
+        if duration_text:
             try:
-                ends_at = _compute_end(starts_at or now, lasts, zone=fields.get("zone"))
+                ends_at = _compute_end(starts_at or now, duration_text, time_zone=fields.get("zone"))
             except ValueError as error:
                 problems["lasts"] = f"{capitalise(str(error))}."
         elif not window:
@@ -266,11 +279,12 @@ def _parse_time(fields: Mapping[str, Any], name: str, problems: dict[str, str]) 
     return parse_time(text, name, problems)
 
 
-def _compute_end(starts_at: int, lasts: str, *, zone: str | None) -> int:
-    """Return when a silence ends (UTC ms). Only the form has a `zone`, and "until 8:00". Raises ValueError."""
-    if lasts == _UNTIL_MORNING and zone is not None:
-        return next_morning(starts_at, zone)
-    return starts_at + round(1000 * seconds(lasts, 1, _MAX_DURATION_S))
+def _compute_end(starts_at: int, duration_text: str, *, time_zone: str | None) -> int:
+    """Return when a silence ends (UTC ms). Only the form has a time zone, and "until 8:00". Raises ValueError."""
+    if duration_text == _UNTIL_MORNING and time_zone is not None:
+        return next_morning(starts_at, time_zone)
+    duration_s = seconds(duration_text, low=1, high=_MAX_DURATION_S)
+    return starts_at + round(1000 * duration_s)
 
 
 def parse_json_matchers(fields: Any, errors: dict[str, str]) -> Matchers:

@@ -46,17 +46,21 @@ DOCUMENT: web.AppKey[ApiDocument] = web.AppKey("API document")
 
 
 @get(
-    "/api/openapi.json", "about", refused=(401, 403), answer=Annotated[dict[str, Any], "The document, in OpenAPI 3.1."]
+    "/api/openapi.json",
+    tag="about",
+    refused=(401, 403),
+    answer=Annotated[dict[str, Any], "The document, in OpenAPI 3.1."],
 )
 async def get_document(request: web.Request) -> web.Response:
     """Get this document."""
     document = request.app[DOCUMENT]
     content = await asyncio.to_thread(lambda: document.content)
-    body = orjson.dumps(content | {"servers": [{"url": at("/")}]}, option=orjson.OPT_INDENT_2)
+    root_url = at("/")
+    body = orjson.dumps(content | {"servers": [{"url": root_url}]}, option=orjson.OPT_INDENT_2)
     return web.Response(body=body, content_type="application/json")
 
 
-@get("/api/docs", "about", refused=(401, 403), answer=Annotated[str, "The web page."], of="text/html")
+@get("/api/docs", tag="about", refused=(401, 403), answer=Annotated[str, "The web page."], of="text/html")
 async def get_docs(request: web.Request) -> web.Response:
     """Get this document as a web page."""
     document = request.app[DOCUMENT]

@@ -11,4 +11,4 @@ from zkdash.web.core.menus import Menu, MenuItem
 def setup(app: App) -> None:
     app.site.provide(api.DOCUMENT, api.ApiDocument(app.site.operations))
     app.site.api(api)
-    menus.add(Menu.OTHERS, MenuItem("api", "API", "/api/docs", "", "json openapi"))
+    menus.add(Menu.OTHERS, MenuItem(key="api", text="API", href="/api/docs", also="json openapi"))

@@ -9,7 +9,8 @@ from zkdash.web.core.urls import at
 
 
 def setup(app: App) -> None:
+    base_path = at("")
     for path, handler in (("/healthz", api.healthz), ("/readyz", api.readyz)):
         app.site.resource(path, handler, RequiredRole.NOTHING)
-        if at(""):
+        if base_path:
             app.site.app.router.add_get(path, handler)  # health checks also work without base_path

@@ -21,7 +21,7 @@ ClusterAndServer = tuple[str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class MetricKind:
+class MetricDefinition:
     """A metric as metrics.toml describes it. `sources` and `scale` are those of a server's metric."""
 
     help: str
@@ -38,14 +38,16 @@ class MetricKind:
         return None
 
 
-METRIC_KINDS = {name: MetricKind(**kind) for name, kind in read_toml(__file__, "metrics.toml").items()}
+METRIC_KINDS = {
+    name: MetricDefinition(**definition) for name, definition in read_toml(__file__, "metrics.toml").items()
+}
 
 
 def build_family(name: str, values: Mapping[Labels, float | None]) -> Metric:
     """Return a metric. The keys of `values` are the values of its labels; None is a value that isn't known."""
-    kind = METRIC_KINDS[name]
-    family_type = CounterMetricFamily if kind.counter else GaugeMetricFamily
-    family = family_type(name, kind.help, labels=kind.labels)
+    definition = METRIC_KINDS[name]
+    family_type = CounterMetricFamily if definition.counter else GaugeMetricFamily
+    family = family_type(name, definition.help, labels=definition.labels)
     for labels, value in values.items():
         if value is not None:
             family.add_metric(labels, value)
@@ -101,11 +103,11 @@ def build_verdict_families(ensembles: Sequence[EnsembleStatus]) -> Iterator[Metr
 
 
 def build_server_families(
-    ensembles: Sequence[EnsembleStatus], now: int, reached_before_start: Collection[ClusterAndServer]
+    ensembles: Sequence[EnsembleStatus], now: int, servers_reached_in_earlier_runs: Collection[ClusterAndServer]
 ) -> Iterator[Metric]:
     """Yield the metrics of all servers at `now` (UTC ms)."""
     samples = _find_fresh_samples(ensembles, now)
-    yield build_family("zkdash_server_up", _assess_servers_up(ensembles, samples, reached_before_start))
+    yield build_family("zkdash_server_up", _assess_servers_up(ensembles, samples, servers_reached_in_earlier_runs))
     yield build_family(
         "zkdash_server_probe_seconds", {labels: _to_seconds(sample.took_ms) for labels, sample in samples.items()}
     )
@@ -121,9 +123,9 @@ def build_server_families(
     yield build_family("zkdash_server_role", has_role)
 
     full_samples = _find_fresh_full_samples(ensembles, samples, now)
-    for name, kind in METRIC_KINDS.items():
-        if kind.sources:
-            yield build_family(name, {labels: kind.read_value(sample) for labels, sample in full_samples.items()})
+    for name, definition in METRIC_KINDS.items():
+        if definition.sources:
+            yield build_family(name, {labels: definition.read_value(sample) for labels, sample in full_samples.items()})
 
 
 def _find_fresh_samples(ensembles: Iterable[EnsembleStatus], now: int) -> dict[ClusterAndServer, Sample]:
@@ -143,16 +145,16 @@ def _find_fresh_full_samples(
     ensembles_by_cluster = {ensemble.cluster: ensemble for ensemble in ensembles}
     full_samples = {}
     for (cluster, server), latest in latest_samples.items():
-        full = ensembles_by_cluster[cluster].full.get(server)
-        if latest.ok and full is not None and full.ok and now - full.at <= MAX_SAMPLE_AGE_MS:
-            full_samples[cluster, server] = full
+        full_sample = ensembles_by_cluster[cluster].full.get(server)
+        if latest.ok and full_sample is not None and full_sample.ok and now - full_sample.at <= MAX_SAMPLE_AGE_MS:
+            full_samples[cluster, server] = full_sample
     return full_samples
 
 
 def _assess_servers_up(
     ensembles: Iterable[EnsembleStatus],
     samples: Mapping[ClusterAndServer, Sample],
-    reached_before_start: Collection[ClusterAndServer],
+    servers_reached_in_earlier_runs: Collection[ClusterAndServer],
 ) -> dict[ClusterAndServer, float]:
     """Return 1 or 0 for each server that was ever reached.
 
@@ -160,18 +162,18 @@ def _assess_servers_up(
     """
     is_up = {}
     for labels, sample in samples.items():
-        if not sample.never_reached or labels in reached_before_start:
+        if not sample.never_reached or labels in servers_reached_in_earlier_runs:
             is_up[labels] = float(sample.ok)
 
     # If no server of a cluster answers, those that only the others could name have no sample.
-    silent_clusters = {ensemble.cluster for ensemble in ensembles if _is_silent(ensemble)}
-    for cluster, server in sorted(reached_before_start):
+    silent_clusters = {ensemble.cluster for ensemble in ensembles if _has_no_answering_server(ensemble)}
+    for cluster, server in sorted(servers_reached_in_earlier_runs):
         if cluster in silent_clusters:
             is_up.setdefault((cluster, server), 0.0)
     return is_up
 
 
-def _is_silent(ensemble: EnsembleStatus) -> bool:
+def _has_no_answering_server(ensemble: EnsembleStatus) -> bool:
     return bool(ensemble.samples) and not any(sample.ok for sample in ensemble.samples.values())
 
 

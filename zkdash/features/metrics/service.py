@@ -35,7 +35,7 @@ from zkdash.features.recorder.service import RecorderService
 from zkdash.features.sessions.topics import SESSIONS_LOST
 from zkdash.features.timeline.api import EventStreams
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.server_history import servers_with_state
+from zkdash.store.server_history import find_servers_ever_in_state
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.visibility import Visible, get_permissions_key
 from zkdash.web.live.service import LivePages
@@ -47,6 +47,8 @@ LAG_HELP = "The delay of the event loop."
 LAG_MEASURING_INTERVAL_S = 0.1
 STORE_RETRY_DELAY_S = 10.0
 LAG_BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0)
+ClusterStateAndCause = tuple[str, str, str]
+ClusterAndLossKind = tuple[str, str]
 METRICS: web.AppKey[Metrics] = web.AppKey("metrics")
 
 
@@ -62,12 +64,12 @@ class Metrics(SitePart, Collector):
         self._live_pages = live_pages
         self._streams = streams
         self._recorder = recorder
-        self._transitions: Counter[tuple[str, str, str]] = Counter()
-        self._lost_sessions: Counter[tuple[str, str]] = Counter()
-        self._reached_before_start: frozenset[ClusterAndServer] = frozenset()
+        self._transition_counts: Counter[ClusterStateAndCause] = Counter()
+        self._lost_session_counts: Counter[ClusterAndLossKind] = Counter()
+        self._servers_reached_in_earlier_runs: frozenset[ClusterAndServer] = frozenset()
 
         self.registry = CollectorRegistry()
-        self._lag = Histogram(LAG_NAME, LAG_HELP, buckets=LAG_BUCKETS_S, registry=self.registry)
+        self._event_loop_lag = Histogram(LAG_NAME, LAG_HELP, buckets=LAG_BUCKETS_S, registry=self.registry)
         self.registry.register(self)
         ProcessCollector(registry=self.registry)
         GCCollector(registry=self.registry)
@@ -79,7 +81,7 @@ class Metrics(SitePart, Collector):
         yield SESSIONS_LOST.subscriber(self._bus, self._on_lost_sessions)
 
     def background(self) -> Iterable[Work]:
-        return self._measure_lag, self._load_reached_servers
+        return self._measure_event_loop_lag, self._load_reached_servers
 
     def collect_visible(self, permissions: Permissions) -> Iterable[Metric]:
         """Return everything that somebody may see: all metrics, or those of visible clusters."""
@@ -97,8 +99,8 @@ class Metrics(SitePart, Collector):
         included = set(names)
         clusters = [cluster for cluster in self._dashboard.clusters if cluster.name in included]
         yield from build_state_families(clusters)
-        yield build_family("zkdash_transitions", _select_counts(self._transitions, included))
-        yield build_family("zkdash_sessions_lost", _select_counts(self._lost_sessions, included))
+        yield build_family("zkdash_transitions", _select_counts(self._transition_counts, included))
+        yield build_family("zkdash_sessions_lost", _select_counts(self._lost_session_counts, included))
 
         recorded_names = [cluster.name for cluster in clusters if cluster.config.record]
         has_recorder_error = {(name,): bool(self._recorder.trouble(name)) for name in recorded_names}
@@ -108,7 +110,7 @@ class Metrics(SitePart, Collector):
         latest_statuses = [self._dashboard.ensemble.latest(name) for name in names]
         ensembles = [status for status in latest_statuses if status is not None]
         yield from build_verdict_families(ensembles)
-        yield from build_server_families(ensembles, now_ms(), self._reached_before_start)
+        yield from build_server_families(ensembles, now_ms(), self._servers_reached_in_earlier_runs)
 
     def _collect_own_metrics(self) -> Iterator[Metric]:
         dashboard = self._dashboard
@@ -141,31 +143,31 @@ class Metrics(SitePart, Collector):
     def _on_state_changed(self, _message: str, cluster: ClusterFacts) -> None:
         observation = cluster.observation
         if observation is not None and observation.to_state is not None:
-            self._transitions[cluster.name, observation.to_state, observation.cause] += 1
+            self._transition_counts[cluster.name, observation.to_state, observation.cause] += 1
 
     def _on_lost_sessions(self, _message: str, cluster: str, counts_by_kind: Mapping[str, int]) -> None:
         for kind, count in counts_by_kind.items():
-            self._lost_sessions[cluster, kind] += count
+            self._lost_session_counts[cluster, kind] += count
 
     def _on_clusters_changed(self, _message: str) -> None:
         watched_clusters = set(self._dashboard.clusters.names())
-        self._transitions = Counter(_select_counts(self._transitions, watched_clusters))
+        self._transition_counts = Counter(_select_counts(self._transition_counts, watched_clusters))
 
     async def _load_reached_servers(self) -> None:
         serving_states = [state for state in ServerState if state.serves]
         while True:
             with suppress(StoreUnavailable):
-                servers = await self._dashboard.store.read(servers_with_state, serving_states)
-                self._reached_before_start = frozenset(servers)
+                servers = await self._dashboard.store.read(find_servers_ever_in_state, serving_states)
+                self._servers_reached_in_earlier_runs = frozenset(servers)
                 return
             await asyncio.sleep(STORE_RETRY_DELAY_S)
 
-    async def _measure_lag(self) -> None:
+    async def _measure_event_loop_lag(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
-            due = loop.time() + LAG_MEASURING_INTERVAL_S
+            due_at = loop.time() + LAG_MEASURING_INTERVAL_S
             await asyncio.sleep(LAG_MEASURING_INTERVAL_S)
-            self._lag.observe(max(0.0, loop.time() - due))
+            self._event_loop_lag.observe(max(0.0, loop.time() - due_at))
 
 
 def _select_counts(counts: Mapping[Labels, int], clusters: Collection[str]) -> dict[Labels, int]:

@@ -89,12 +89,12 @@ async def _may_see_title_and_url(request: web.Request, share: ShareLink) -> bool
 
 async def show_form(request: web.Request) -> web.Response:
     """GET /shares/new?of="""
-    _refuse_token(request)
-    address = spell_out_defaults(Query(request, ("of",)).text("of", "/"))
-    form = ShareForm({"of": address, "title": "", "lasts": DEFAULT_LIFETIME, "kind": "live", "password": ""})
+    _forbid_api_token_callers(request)
+    page_url = spell_out_defaults(Query(request, ("of",)).text("of", "/"))
+    form = ShareForm({"of": page_url, "title": "", "lasts": DEFAULT_LIFETIME, "kind": "live", "password": ""})
 
     try:
-        page = await find_shared_page(request, address)
+        page = await find_shared_page(request, page_url)
         form.can_be_live = page.can_be_live
         form.typed["title"] = await build_outage_title(page) or build_menu_title(page)
     except NotShared as error:
@@ -102,7 +102,7 @@ async def show_form(request: web.Request) -> web.Response:
     return _render_form(request, form)
 
 
-def _refuse_token(request: web.Request) -> None:
+def _forbid_api_token_callers(request: web.Request) -> None:
     """Raise 403 for a token, because the link wouldn't inherit the token's restrictions."""
     if require_person(request).via == "token":
         raise web.HTTPForbidden(text="A token can't create share links: sign in for that.")
@@ -124,12 +124,12 @@ def _list_lifetimes(request: web.Request) -> dict[str, str]:
 
 async def create_link(request: web.Request) -> web.Response:
     """POST /shares (of, title, lasts, kind, password): returns the page that shows the link once"""
-    _refuse_token(request)
+    _forbid_api_token_callers(request)
     person = require_person(request)
     unread_request = request.clone()  # a request can't be cloned once its body was read
     form = ShareForm(await read_form(request, FORM_FIELDS))
     title = read_text_field(form.typed, "title", MAX_TITLE_LENGTH, form.problems)
-    _check_options(request, form)
+    _validate_form_options(request, form)
 
     try:
         page = await find_shared_page(unread_request, form.typed["of"])
@@ -163,7 +163,7 @@ async def create_link(request: web.Request) -> web.Response:
     )
 
 
-def _check_options(request: web.Request, form: ShareForm) -> None:
+def _validate_form_options(request: web.Request, form: ShareForm) -> None:
     """Add the errors of the lifetime, the kind and the password to the form."""
     lifetimes = _list_lifetimes(request)
     if form.typed["lasts"] not in lifetimes:

@@ -45,12 +45,12 @@ class SharedPage:
     can_be_live: bool
 
 
-async def find_shared_page(request: web.Request, address: str) -> SharedPage:
+async def find_shared_page(request: web.Request, page_url: str) -> SharedPage:
     """Return the page at a URL, given without base_path. Raises NotShared."""
-    if len(address) > MAX_PAGE_URL_LENGTH or not address.startswith("/") or address.startswith("//"):
+    if len(page_url) > MAX_PAGE_URL_LENGTH or not page_url.startswith("/") or page_url.startswith("//"):
         raise NotShared("Only zkdash's own pages can be shared.")
     try:
-        page_request = await content_request(request, address)
+        page_request = await content_request(request, page_url)
     except ValueError:
         raise NotShared("The URL has parameters that can't be read.") from None
 
@@ -59,7 +59,7 @@ async def find_shared_page(request: web.Request, address: str) -> SharedPage:
     if page_request.match_info.http_exception is not None or sharing_mode is None:
         raise NotShared("This page can't be shared.")
     if route.endswith("/charts"):
-        url_of_tables = URL(address, encoded=True).update_query(form="tables")
+        url_of_tables = URL(page_url, encoded=True).update_query(form="tables")
         page_request = await content_request(request, str(url_of_tables))
 
     try:

@@ -19,7 +19,7 @@ from zkdash.web.core.rendering import is_partial
 from zkdash.web.core.urls import path_without_base
 from zkdash.web.core.visibility import visible_to
 
-MAX_VIEWS_KEPT = 5000
+MAX_CACHED_VIEWS = 5000
 MAX_VIEWS_CHECKED = 40
 """The limit for the views whose permissions are checked for one page."""
 MAX_VIEWS_SHOWN = 6
@@ -45,7 +45,7 @@ class ViewCache(SitePart):
     async def refresh(self) -> None:
         """Read the views again. While the database is away, the old ones stay."""
         with suppress(StoreUnavailable):
-            self._views = await self._saved_views.list_for_everybody(MAX_VIEWS_KEPT)
+            self._views = await self._saved_views.list_for_everybody(MAX_CACHED_VIEWS)
 
     def list_views_for(self, user: str) -> list[SavedView]:
         """Return the views of the team and of a user."""
@@ -87,6 +87,6 @@ async def is_view_visible(request: web.Request, view: SavedView) -> bool:
     if is_own:
         return True
 
-    address = await resolve_page(request, view.address)
-    clusters = [] if address is None else [cluster for cluster, _path in address.list_znodes()]
+    page = await resolve_page(request, view.address)
+    clusters = [] if page is None else [cluster for cluster, _path in page.list_znodes()]
     return visible_to(request).reader.may_read_name(view.name, clusters)

@@ -34,7 +34,7 @@ from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 
 TICKET_TTL_S = 12 * 3600
 VIEW_TTL_S = 1.0
-VIEW_TTL_FACTOR = 4.0
+VIEW_TTL_PER_RENDER_TIME = 4.0
 """A view is cached for this many times as long as rendering took, so that one link can't use a whole processor core."""
 VIEW_TOPICS: tuple[Topic[...], ...] = (
     ACCESS_CHANGED,
@@ -78,18 +78,18 @@ class Sharing(SitePart):
         self.links = ShareLinks(dashboard.store, dashboard.access.normalize)
         self.throttle = GuessThrottle()
         self._tickets_by_hash: dict[str, _Ticket] = {}
-        self._views = TimedCache[SharedView]()
+        self._view_cache = TimedCache[SharedView]()
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in VIEW_TOPICS:
-            yield topic.subscriber(self._bus, self._on_change)
+            yield topic.subscriber(self._bus, self._clear_view_cache)
 
     async def stop(self) -> None:
         await super().stop()
-        await self._views.stop()
+        await self._view_cache.stop()
 
-    def _on_change(self, _message: str, *_: object) -> None:
-        self._views.clear()
+    def _clear_view_cache(self, _message: str, *_: object) -> None:
+        self._view_cache.clear()
 
     def issue_ticket(self, share: ShareLink) -> str:
         """Return a cookie value that unlocks the link for somebody who has entered the password."""
@@ -139,8 +139,8 @@ class Sharing(SitePart):
         if is_update():  # all open pages of a link share it already, and it must not be older than they say
             return await _render_live_view(share, access)
         cache_key = (share.id, access.creator.permissions)
-        return await self._views.get(
-            cache_key, lambda: _render_live_view(share, access), VIEW_TTL_S, keep_times=VIEW_TTL_FACTOR
+        return await self._view_cache.get(
+            cache_key, lambda: _render_live_view(share, access), VIEW_TTL_S, keep_times=VIEW_TTL_PER_RENDER_TIME
         )
 
 

@@ -20,7 +20,7 @@ from zkdash.web.core.words import DisplayState
 
 STATUS_TTL_S = 5.0
 PUBLIC_CACHE_CONTROL = "public, max-age=30"
-SUFFIXES_FOR_PROGRAMS = (".svg", ".atom")
+BADGE_AND_FEED_SUFFIXES = (".svg", ".atom")
 BADGE_CHARACTER_PX = 6.6
 BADGE_PADDING_PX = 6.0
 BADGE_COLOURS: Mapping[str, str] = {
@@ -29,7 +29,7 @@ BADGE_COLOURS: Mapping[str, str] = {
     DisplayState.LOST: "#b91c2c",
 }
 UNKNOWN_COLOUR = "#5b5b64"
-STATUSES: web.AppKey[TimedCache[StatusPage]] = web.AppKey("statuses")
+STATUS_PAGE_CACHE: web.AppKey[TimedCache[StatusPage]] = web.AppKey("statuses")
 
 
 async def show_page(request: web.Request) -> web.Response:
@@ -97,7 +97,7 @@ async def _require_status_page(request: web.Request) -> StatusPage:
 
     is_public = config is not None and config.public
     if current_person(request) is None and not is_public:
-        if request.path.endswith(SUFFIXES_FOR_PROGRAMS):
+        if request.path.endswith(BADGE_AND_FEED_SUFFIXES):
             raise web.HTTPUnauthorized(text=SIGN_IN_MESSAGE)
         raise sign_in_required(request)
 
@@ -106,7 +106,7 @@ async def _require_status_page(request: web.Request) -> StatusPage:
         raise web.HTTPNotFound(text="Status page not found.")
 
     permissions = None if is_public else user_permissions
-    return await request.app[STATUSES].get(
+    return await request.app[STATUS_PAGE_CACHE].get(
         (config, permissions), lambda: build_status_page(dashboard, config, permissions), STATUS_TTL_S
     )
 

@@ -232,7 +232,7 @@ async def _build_public_incidents(
                 description=_describe_incident(main_incident),
                 server=_find_host(main_incident) if config.hostnames else "",
                 opened_at=min(incident.began_at for incident in group.incidents),
-                resolved_at=_find_end(most_severe, outages),
+                resolved_at=_find_resolution_time(most_severe, outages),
                 notes=tuple(notes),
                 outages=outages,
             )
@@ -280,7 +280,7 @@ def find_repeated_outages(incidents: Iterable[Incident], outages: Iterable[Outag
     return tuple(sorted(overlapping, key=lambda outage: outage.start))
 
 
-def _find_end(incidents: Sequence[Incident], outages: Sequence[Outage]) -> int | None:
+def _find_resolution_time(incidents: Sequence[Incident], outages: Sequence[Outage]) -> int | None:
     """Return when the most severe incidents of an entry were over (UTC ms); None if they aren't."""
     if outages and not any(incident.firing for incident in incidents):
         return outages[-1].end

@@ -23,11 +23,11 @@ from zkdash.web.core.rendering import environment
 from zkdash.web.core.urls import at
 from zkdash.web.live.endpoint import content_request, serve_pages
 
-COOKIE = "zkdash-share"
+TICKET_COOKIE = "zkdash-share"
 MIN_REJECTION_TIME_S = 0.3
 """The minimum response time for invalid links, so that timing doesn't reveal why a link was rejected."""
 RENDER_INTERVAL_S = 5.0
-HEADERS = {"X-Robots-Tag": "noindex, nofollow", "Referrer-Policy": "no-referrer", "Cache-Control": "no-store"}
+PRIVACY_HEADERS = {"X-Robots-Tag": "noindex, nofollow", "Referrer-Policy": "no-referrer", "Cache-Control": "no-store"}
 
 
 async def show_view(request: web.Request) -> web.Response:
@@ -69,9 +69,9 @@ async def unlock_view(request: web.Request) -> web.Response:
         return _render_password_form(was_wrong=True)
 
     link_url = _get_link_url(request)
-    response = web.Response(status=303, headers=HEADERS | {"Location": link_url})
+    response = web.Response(status=303, headers=PRIVACY_HEADERS | {"Location": link_url})
     response.set_cookie(
-        COOKIE,
+        TICKET_COOKIE,
         request.app[SHARING].issue_ticket(share),
         max_age=TICKET_TTL_S,
         path=link_url,
@@ -120,7 +120,7 @@ async def _render_update(request: web.Request) -> web.Response:
         share = await _require_link(request)
         view = await request.app[SHARING].get_view(request, share)
     except NotShared:
-        return _render_last_update()
+        return _end_updates_with_expiry_page()
 
     render_again(RENDER_INTERVAL_S)
     return _render_view(share, view, socket_url="")
@@ -132,10 +132,10 @@ async def end_updates_if_expired(request: web.Request) -> None:
         share = await _require_link(request)
         await request.app[SHARING].require_working_link(request, share)
     except NotShared:
-        _render_last_update()
+        _end_updates_with_expiry_page()
 
 
-def _render_last_update() -> web.Response:
+def _end_updates_with_expiry_page() -> web.Response:
     end_updates()
     return _render_bare_page("sharing/link_expired.html", status=410)
 
@@ -160,7 +160,7 @@ async def _require_link(request: web.Request) -> ShareLink:
 
 
 def _is_unlocked(request: web.Request, share: ShareLink) -> bool:
-    return request.app[SHARING].is_unlocked(share, request.cookies.get(COOKIE, ""))
+    return request.app[SHARING].is_unlocked(share, request.cookies.get(TICKET_COOKIE, ""))
 
 
 def _get_link_url(request: web.Request) -> str:
@@ -184,7 +184,7 @@ async def _reject_link(request: web.Request, started_at: float) -> web.Response:
 
 def _reject_too_many_guesses() -> web.Response:
     """Return 429 for a client that sends new guesses before its earlier ones were answered."""
-    return web.Response(status=429, text="Wait a little.", headers=HEADERS | {"Retry-After": "10"})
+    return web.Response(status=429, text="Wait a little.", headers=PRIVACY_HEADERS | {"Retry-After": "10"})
 
 
 def _render_view(share: ShareLink, view: SharedView, *, socket_url: str) -> web.Response:
@@ -202,4 +202,4 @@ def _render_password_form(*, was_wrong: bool) -> web.Response:
 def _render_bare_page(template: str, *, status: int = 200, **context: Any) -> web.Response:
     """Return a page without zkdash's usual layout and navigation."""
     html = environment().get_template(template).render(**context)
-    return web.Response(text=html, status=status, content_type="text/html", headers=HEADERS)
+    return web.Response(text=html, status=status, content_type="text/html", headers=PRIVACY_HEADERS)

@@ -22,10 +22,10 @@ EMPTY_FORM = {"of": "", "name": "", "for": "", "pinned": ""}
 
 async def list_views(request: web.Request) -> web.Response:
     """GET /views?of="""
-    address = Query(request, ("of",)).text("of")
-    if not await is_page(request, address):
-        address = ""
-    return await _render_list(request, form=EMPTY_FORM | {"of": address}, problems={})
+    page_url = Query(request, ("of",)).text("of")
+    if not await is_page(request, page_url):
+        page_url = ""
+    return await _render_list(request, form=EMPTY_FORM | {"of": page_url}, problems={})
 
 
 async def _render_list(request: web.Request, *, form: dict[str, str], problems: dict[str, str]) -> web.Response:
@@ -53,14 +53,14 @@ async def save_view(request: web.Request) -> web.Response:
     person = require_person(request)
     unread_request = request.clone()  # a request can't be cloned once its body was read
     form = await read_form(request, EMPTY_FORM)
-    address = form["of"]
+    page_url = form["of"]
     owner = person.name if form["for"] == "me" else ""
 
     problems: dict[str, str] = {}
     name = _read_name(form, problems)
-    if not await is_page(unread_request, address):
+    if not await is_page(unread_request, page_url):
         problems["of"] = "Only zkdash's own pages can be saved."
-    if not owner and not problems and not await _is_operator_of_page(unread_request, address):
+    if not owner and not problems and not await _is_operator_of_page(unread_request, page_url):
         problems["for"] = (
             "Saving for the team requires the role operator on every cluster in this view. Save it for yourself "
             "instead."
@@ -69,10 +69,10 @@ async def save_view(request: web.Request) -> web.Response:
         return await _render_list(unread_request, form=form, problems=problems)
 
     try:
-        await _get_saved_views(request).save(name, address, owner, person.name, pinned=form["pinned"] == "yes")
+        await _get_saved_views(request).save(name, page_url, owner, person.name, pinned=form["pinned"] == "yes")
     except ValueError as error:
         return await _render_list(unread_request, form=form, problems={"name": f"{str(error).capitalize()}."})
-    await write_audit_entry(request, "view-save", name, of=address[:MAX_AUDIT_TEXT_LENGTH])
+    await write_audit_entry(request, "view-save", name, of=page_url[:MAX_AUDIT_TEXT_LENGTH])
     await request.app[VIEW_CACHE].refresh()
     return forms.redirect(at("/views"), "saved")
 
@@ -134,12 +134,12 @@ async def _may_change(request: web.Request, view: SavedView) -> bool:
     return await _is_operator_of_page(request, view.address)
 
 
-async def _is_operator_of_page(request: web.Request, address: str) -> bool:
+async def _is_operator_of_page(request: web.Request, page_url: str) -> bool:
     """Return whether the user is an operator of everything that a URL names, or of a whole cluster if it names none."""
     permissions = require_person(request).permissions
     operator_permissions = permissions.at_least(Role.OPERATOR)
-    page = await resolve_page(request, address)
-    if page is None or not await is_page_visible(request, address, operator_permissions):
+    page = await resolve_page(request, page_url)
+    if page is None or not await is_page_visible(request, page_url, operator_permissions):
         return False
 
     znodes = page.list_znodes()

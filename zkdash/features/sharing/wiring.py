@@ -8,7 +8,7 @@ from zkdash.context import App
 from zkdash.features.sharing import links, status, viewer, views
 from zkdash.features.sharing.rail import VIEW_CACHE, ViewCache, add_rail_views
 from zkdash.features.sharing.service import SHARING, VIEW_TOPICS, Sharing
-from zkdash.features.sharing.status import STATUSES
+from zkdash.features.sharing.status import STATUS_PAGE_CACHE
 from zkdash.web.core import Live, menus
 from zkdash.web.core.menus import Menu, MenuItem
 
@@ -16,7 +16,7 @@ from zkdash.web.core.menus import Menu, MenuItem
 def setup(app: App) -> None:
     site = app.site
     site.provide(SHARING, app.services.add(Sharing(site.dashboard)))
-    site.provide(STATUSES, TimedCache())
+    site.provide(STATUS_PAGE_CACHE, TimedCache())
     site.provide(VIEW_CACHE, app.services.add(ViewCache(site.dashboard)))
     site.app.middlewares.append(add_rail_views)
 
@@ -40,5 +40,10 @@ def setup(app: App) -> None:
     site.resource("/status/{page}/badge.svg", status.show_badge, RequiredRole.NOTHING)
     site.resource("/status/{page}/feed.atom", status.show_feed, RequiredRole.NOTHING)
 
-    menus.add(Menu.OTHERS, MenuItem("views", "Saved views", "/views", "g v", "filters named pinned"))
-    menus.add(Menu.OTHERS, MenuItem("shares", "Shared links", "/shares", "g l", "links read-only"))
+    menus.add(
+        Menu.OTHERS,
+        MenuItem(key="views", text="Saved views", href="/views", shortcut="g v", also="filters named pinned"),
+    )
+    menus.add(
+        Menu.OTHERS, MenuItem(key="shares", text="Shared links", href="/shares", shortcut="g l", also="links read-only")
+    )

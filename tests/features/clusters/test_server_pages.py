@@ -192,10 +192,10 @@ async def test_samples_without_a_new_verdict_do_not_render_the_card(site: Site) 
     from zkdash.features.overview.board import BOARD
 
     board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
-    before = board.version
+    before = board.change_counter
     for number in range(50):  # no other task runs during this loop
         site.platform.ensemble.told(serving(LEADER, ServerRole.LEADER, avg_latency=float(number)))
-    assert board.version == before
+    assert board.change_counter == before
 
 
 @READS

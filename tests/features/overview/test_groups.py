@@ -10,7 +10,7 @@ from zkdash.features.overview.groups import (
     guess_grouping,
     list_groupings,
     parse_grouping,
-    stage_rank,
+    rank_environment,
 )
 from zkdash.web.components.labels import find_common_parts, split_label
 
@@ -59,26 +59,29 @@ def test_guessed_groups_have_reasonable_sizes() -> None:
     ids=["all parts", "one value for all and one for each", "nearly one for all", "few have it", "the same twice"],
 )
 def test_only_groups_that_help_to_find_a_cluster_are_offered(labels: list[str], offered: list[str]) -> None:
-    assert [grouping.key for grouping in list_groupings(tuple(labels))] == offered
+    assert [grouping.query_value for grouping in list_groupings(tuple(labels))] == offered
 
 
 def test_group_heading_shows_common_prefix() -> None:
     labels = tuple((label, label) for label in (*SIXTY, "lonely"))
     found = group_clusters(labels, Grouping((0,)))
-    assert found[0] == ("Ads", [(label, label.removeprefix("Ads ")) for label in SIXTY if label.startswith("Ads")])
-    assert ("lonely", [("lonely", "lonely")]) in found
-    assert group_clusters(labels, Grouping((1,)))[-1] == ("", [("lonely", "lonely")])
+    assert found[0] == ("Ads", [label for label in SIXTY if label.startswith("Ads")])
+    assert all(Grouping((0,)).split_off_group(label) == ("Ads", label.removeprefix("Ads ")) for label in found[0][1])
+    assert ("lonely", ["lonely"]) in found
+    assert Grouping((0,)).split_off_group("lonely") == ("lonely", "lonely")
+    assert Grouping((1,)).split_off_group("lonely") == ("", "lonely")
+    assert group_clusters(labels, Grouping((1,)))[-1] == ("", ["lonely"])
 
 
 def test_grouping_is_read_from_the_url() -> None:
     for grouping in (Grouping(), Grouping((1,)), Grouping((0, 2))):
-        assert parse_grouping(grouping.key) == grouping
+        assert parse_grouping(grouping.query_value) == grouping
     for text in ("", "size", "0", "1-2-3", "9"):
         assert parse_grouping(text) is None
 
 
 def test_production_comes_first() -> None:
-    assert sorted(["x-dev", "x", "x-prod", "preprod"], key=stage_rank) == ["x-prod", "x", "x-dev", "preprod"]
+    assert sorted(["x-dev", "x", "x-prod", "preprod"], key=rank_environment) == ["x-prod", "x", "x-dev", "preprod"]
 
 
 def test_common_parts_of_labels_are_found() -> None:

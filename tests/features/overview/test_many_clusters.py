@@ -115,7 +115,7 @@ async def test_clusters_on_the_same_servers_have_one_row_that_names_them(site: S
 
 
 async def test_clusters_with_the_same_problem_have_one_row(site: Site) -> None:
-    alerts = site.find(BOARD).alerts
+    alerts = site.find(BOARD).alert_cache
     reasons = dict.fromkeys(("ads-dev", "maps-dev", "video-dev"), "zk2 writes slowly.") | {"ads-qa": "zk3 is slow."}
     for name, reason in reasons.items():
         slow = {"rule": "fsync", "severity": Severity.WARNING, "reason": reason}
@@ -133,7 +133,7 @@ async def test_rail_lists_red_clusters_first_even_if_they_can_wait(site: Site) -
     site["video-dev"].time_out()
     form = {"clusters": "video-dev", "lasts": "1h", "reason": "maintenance", "by": "ada"}
     await site.client.post("/alerts/silences", data=form, headers=OURS)
-    await until(lambda: site.find(BOARD).alerts.get("video-dev").is_silenced)
+    await until(lambda: site.find(BOARD).alert_cache.get("video-dev").is_silenced)
     assert re.findall(r'<li id="side-([^"]+)"', await site.text("/alerts")) == ["video-dev", "ads-prod"]
 
 
@@ -177,7 +177,7 @@ async def test_open_page_is_updated(site: Site) -> None:
 
 
 async def test_alerts_of_several_clusters_can_be_acknowledged_together(site: Site) -> None:
-    alerts = site.client.app[BOARD].alerts  # type: ignore[union-attr]  # a running site has one
+    alerts = site.client.app[BOARD].alert_cache  # type: ignore[union-attr]  # a running site has one
     for name in ("ads-prod", "maps-prod"):
         site[name].drop()
         site[name].time_out()
@@ -207,7 +207,7 @@ async def test_applications_are_found_and_their_problems_shown(site: Site) -> No
     at = site["maps-qa"].status.since + 1
     slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
     site.platform.events.record(Observation("maps-qa", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
-    await until(lambda: board.alerts.get("maps-qa").waits)  # which gives the cluster a row
+    await until(lambda: board.alert_cache.get("maps-qa").waits)  # which gives the cluster a row
     page = await site.text("/?q=Kafka")
     assert (rows(page), healthy(page)) == (["maps-qa"], [])
     assert summarize_problems(statuses[0])[:20] in page
@@ -217,7 +217,7 @@ async def test_applications_are_found_and_their_problems_shown(site: Site) -> No
 
 
 async def test_open_incident_of_connected_cluster_needs_attention(site: Site) -> None:
-    alerts = site.client.app[BOARD].alerts  # type: ignore[union-attr]  # a running site has one
+    alerts = site.client.app[BOARD].alert_cache  # type: ignore[union-attr]  # a running site has one
     at = site["ads-dev"].status.since + 1
     slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
     site.platform.events.record(Observation("ads-dev", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
@@ -292,15 +292,15 @@ async def test_a_minute_of_60_busy_clusters_needs_less_than_300_kb(tmp_path: Pat
         probe(0)
         probe(1)
         for name in names:
-            board._cards.meters[name].requests.extend(100.0 + minute % 7 for minute in range(30))
+            board._cards.meters[name].request_rates.extend(100.0 + minute % 7 for minute in range(30))
         async with await site.listen("/?sort=-requests") as viewer:
             await message(viewer)
-            before = board.version.number
+            before = board.change_counter.number
             probe(30)
             probe(60)
-            assert board.version.number == before
+            assert board.change_counter.number == before
             for name in names:
-                board._end_minute(name)
+                board._record_numbers_and_refresh(name)
             sent = ""
             while sent.count(">5,060<") < len(names):
                 sent += await message(viewer)

@@ -6,7 +6,7 @@ from datetime import datetime
 
 from zkdash.common.spans import MINUTE_MS
 from zkdash.features.overview.groups import Grouping, group_clusters
-from zkdash.features.overview.night import Night, evening_before, summarize_night
+from zkdash.features.overview.night import Night, compute_night_start, summarize_night
 from zkdash.timeline.events import Outage
 from zkdash.web.components.labels import find_common_parts
 
@@ -14,7 +14,7 @@ from zkdash.web.components.labels import find_common_parts
 def test_night_counts_outages_since_yesterday_evening() -> None:
     now = round(datetime(2026, 12, 22, 9, 30).astimezone().timestamp() * 1000)
     since = round(datetime(2026, 12, 21, 18).astimezone().timestamp() * 1000)
-    assert evening_before(now) == since
+    assert compute_night_start(now) == since
 
     def outage(start: int, minutes: int, *, lost: bool = True) -> Outage:
         return Outage(start, start + minutes * MINUTE_MS, lost, ended=True)

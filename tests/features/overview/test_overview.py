@@ -32,7 +32,7 @@ from zkdash.config.rules import RulesConfig, default_rule_settings
 from zkdash.config.web import WebConfig
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.overview.board import BOARD, ClusterSummary
-from zkdash.features.overview.table import BY_NAME
+from zkdash.features.overview.table import DEFAULT_ORDER
 from zkdash.rules.firing import PendingRule
 from zkdash.web.components.applications import summarize_problems
 from zkdash.web.core.rendering import fragment
@@ -433,7 +433,7 @@ async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path
             task.cancel()  # they render cards as well
         for number in range(35):
             site[f"c{number}"].drop()
-        missing = partial(board._cards.list_unrendered, OPERATOR_OF_ALL, BY_NAME)
+        missing = partial(board._cards.list_unrendered_names, OPERATOR_OF_ALL, DEFAULT_ORDER)
         assert len(missing()) == 35
         turns: list[int] = []
 
@@ -443,7 +443,7 @@ async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path
                 await asyncio.sleep(0)
 
         watching = asyncio.create_task(other())
-        await board.render_missing_rows(OPERATOR_OF_ALL)
+        await board.render_uncached_rows(OPERATOR_OF_ALL)
         watching.cancel()
         assert missing() == []
         assert len(set(turns)) >= 3
@@ -538,6 +538,6 @@ async def test_a_visitor_does_not_see_what_another_one_has_typed_into_the_url(
 ) -> None:
     monkeypatch.setattr("zkdash.features.overview.pages.PAGE_TTL_S", 1e9)
     await site.text("/")
-    site.client.app[BOARD].version.increase()  # forget the kept page
+    site.client.app[BOARD].change_counter.increase()  # forget the kept page
     assert "zqtyped" in await site.text("/?next=zqtyped")
     assert "zqtyped" not in await site.text("/")

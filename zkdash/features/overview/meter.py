@@ -14,28 +14,29 @@ SPARKLINE_MINUTES = 30
 """The length of the sparkline of requests."""
 
 
-class Meter:
+class ClusterMeter:
     """A cluster's numbers, and its requests per second in each of the last minutes."""
 
     def __init__(self) -> None:
         self.numbers = Numbers()
-        self.requests: deque[float | None] = deque(maxlen=SPARKLINE_MINUTES)
+        self.request_rates: deque[float | None] = deque(maxlen=SPARKLINE_MINUTES)
         self._previous_samples: Sequence[Sample] = ()
 
-    def end_minute(self, ensemble_status: EnsembleStatus | None) -> None:
+    def record_minute(self, ensemble_status: EnsembleStatus | None) -> None:
         """Take the numbers at the end of a minute."""
         self.numbers = compute_numbers(ensemble_status, self._previous_samples)
-        self.requests.append(self.numbers.requests_per_s)
+        self.request_rates.append(self.numbers.requests_per_s)
         self._previous_samples = list_serving_samples(ensemble_status)
 
-    def fill_in_unknown(self, ensemble_status: EnsembleStatus | None) -> bool:
+    def update_if_more_is_known(self, ensemble_status: EnsembleStatus | None) -> bool:
         """Take the numbers before the minute ends if more of them are known now. Return whether that's so."""
         numbers = compute_numbers(ensemble_status, self._previous_samples)
         if numbers.requests_per_s is None:
             numbers = replace(numbers, requests_per_s=self.numbers.requests_per_s)
 
-        if len(self._previous_samples) < len(list_serving_samples(ensemble_status)):
-            self._previous_samples = list_serving_samples(ensemble_status)
+        samples = list_serving_samples(ensemble_status)
+        if len(samples) > len(self._previous_samples):
+            self._previous_samples = samples  # the next request rate can then include the servers that have joined
 
         if numbers.known_count <= self.numbers.known_count:
             return False

@@ -25,21 +25,28 @@ class Night:
     suspensions: int
 
 
-def evening_before(now: int) -> int:
+def compute_night_start(now: int) -> int:
     """Return 18:00 of the previous day (UTC ms)."""
-    evening = (
-        datetime.fromtimestamp(now / 1000).astimezone().replace(hour=EVENING_HOUR, minute=0, second=0, microsecond=0)
-    )
-    return round((evening - timedelta(days=1)).timestamp() * 1000)
+    local_now = datetime.fromtimestamp(now / 1000).astimezone()
+    this_evening = local_now.replace(hour=EVENING_HOUR, minute=0, second=0, microsecond=0)
+    yesterday_evening = this_evening - timedelta(days=1)
+    return round(yesterday_evening.timestamp() * 1000)
 
 
-def summarize_night(outages: Mapping[str, Collection[Outage]], names: Iterable[str], now: int) -> Night:
+def summarize_night(outages: Mapping[str, Collection[Outage]], cluster_names: Iterable[str], now: int) -> Night:
     """Summarise the outages of these clusters since yesterday evening."""
-    since = evening_before(now)
-    of_night = [outage for name in names for outage in outages.get(name, ()) if outage.start >= since]
-    lost = [outage for outage in of_night if outage.lost]
+    night_start = compute_night_start(now)
+    night_outages: list[Outage] = []
+    for name in cluster_names:
+        night_outages.extend(outage for outage in outages.get(name, ()) if outage.start >= night_start)
+    outages_with_loss = [outage for outage in night_outages if outage.lost]
 
     longest_ms = None
-    if lost and all(outage.ended for outage in lost):
-        longest_ms = max(outage.lasted_ms for outage in lost)
-    return Night(since, outages=len(lost), longest_ms=longest_ms, suspensions=len(of_night) - len(lost))
+    if outages_with_loss and all(outage.ended for outage in outages_with_loss):
+        longest_ms = max(outage.lasted_ms for outage in outages_with_loss)
+    return Night(
+        night_start,
+        outages=len(outages_with_loss),
+        longest_ms=longest_ms,
+        suspensions=len(night_outages) - len(outages_with_loss),
+    )

@@ -14,9 +14,9 @@ from markupsafe import Markup
 from zkdash.access.permissions import Permissions, Person
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
-from zkdash.features.overview.board import BOARD, Board
+from zkdash.features.overview.board import ANY_STATE, BOARD, Board
 from zkdash.features.overview.groups import Grouping, parse_grouping
-from zkdash.features.overview.table import BY_NAME, TITLES, Order, parse_order
+from zkdash.features.overview.table import COLUMN_TITLES, DEFAULT_ORDER, SortOrder, parse_order
 from zkdash.web.components.notified import AlertSummary
 from zkdash.web.core import RAIL_VIEWS, ZKDASH, forms
 from zkdash.web.core.assets import choose_encoding, compress, get_assets
@@ -39,10 +39,10 @@ PAGE_TTL_S = 1.0
 """How long a page is cached if nothing changes."""
 PAGE_CACHE: web.AppKey[PageCache] = web.AppKey("kept pages")
 GROUP_COOKIE = "zkdash-group"
-START_COOKIE = "zkdash-start"
+GETTING_STARTED_COOKIE = "zkdash-start"
 COOKIE_MAX_AGE_S = 365 * 86_400
-STATES = {
-    "": "All",
+STATE_LABELS = {
+    ANY_STATE: "All",
     "lost": "Lost",
     "critical": "Critical",
     "degraded": "Degraded",
@@ -53,9 +53,9 @@ STATES = {
 """The states to filter by, as in URLs."""
 RARE_STATES = ("critical", "unknown")
 """The states that are only offered while a cluster has them."""
-EARLIER_STATES = {"at-risk": "degraded"}
+RENAMED_STATES = {"at-risk": "degraded"}
 """Former names of states, which saved links may still contain."""
-FILTERABLE_TAG = re.compile(r'(?<=<)(tr|article)( [^>]*?data-find="([^"]*)")')
+FILTERABLE_TAG = re.compile(r'(?<=<)(?P<tag>tr|article)(?P<attributes> [^>]*?data-find="(?P<filter_text>[^"]*)")')
 
 
 class PageKey(NamedTuple):
@@ -74,46 +74,52 @@ class PageCache:
     """A cache of whole pages, already compressed, which is cleared after every change."""
 
     def __init__(self) -> None:
-        self._moment: object = None
+        self._cache_generation: object = None
         self._pages: dict[PageKey, bytes] = {}
 
-    def get(self, board: Board, key: PageKey, make: Callable[[], bytes]) -> bytes:
-        """Return the cached page if it's at most `PAGE_TTL_S` old; otherwise create it with `make`."""
-        moment = board.version.number, time.monotonic() // PAGE_TTL_S
-        if moment != self._moment:
-            self._moment = moment
+    def get_or_render(self, board: Board, key: PageKey, render_body: Callable[[], bytes]) -> bytes:
+        """Return the cached page if it's at most `PAGE_TTL_S` old and the board hasn't changed; otherwise render it."""
+        generation = (board.change_counter.number, time.monotonic() // PAGE_TTL_S)
+        if generation != self._cache_generation:
+            self._cache_generation = generation
             self._pages = {}
+
         if key not in self._pages:
-            self._pages[key] = make()
+            self._pages[key] = render_body()
         return self._pages[key]
 
 
-async def index(request: web.Request) -> web.Response:
+async def show_overview(request: web.Request) -> web.Response:
     """GET /?q=&state=&group=&sort=&view="""
     viewer = get_permissions_key(request)
     board = request.app[BOARD]
     order = _read_order(request)
-    await board.render_missing_rows(viewer, order)
+    await board.render_uncached_rows(viewer, order)
 
     _redirect_if_needed(request, viewer)
     if request.query.get("view") == "wall" and (is_update() or not is_partial(request)):
         return render(request, "overview/wall.html", content=board.render_wall(viewer))
 
     grouping, state = _read_grouping_and_state(request)
-    if not (request.query or is_partial(request) or read_flash_message(request)):  # else the page contains its own URL
+    is_cacheable = not (request.query or is_partial(request) or read_flash_message(request))
+    if is_cacheable:
         return _respond_from_cache(request, viewer, grouping)
 
-    variables = _build_variables(request, viewer, grouping, text=request.query.get("q", ""), state=state, order=order)
+    variables = _build_template_variables(
+        request, viewer, grouping, filter_text=request.query.get("q", ""), state_filter=state, order=order
+    )
     response = render(request, "overview/page.html", **variables)
     if group := request.query.get("group"):
         response.set_cookie(GROUP_COOKIE, group, max_age=COOKIE_MAX_AGE_S, path=at("/"), samesite="Strict")
     return response
 
 
-def _read_order(request: web.Request) -> Order:
+def _read_order(request: web.Request) -> SortOrder:
     order = parse_order(request.query.get("sort", ""))
     if order is None:
-        raise web.HTTPBadRequest(text=f"sort is one of {', '.join(TITLES)}, with - in front for the highest first.")
+        raise web.HTTPBadRequest(
+            text=f"sort is one of {', '.join(COLUMN_TITLES)}, with - in front for the highest first."
+        )
     return order
 
 
@@ -122,10 +128,10 @@ def _read_grouping_and_state(request: web.Request) -> tuple[Grouping | None, str
     group = request.query.get("group", "")
     grouping = parse_grouping(group or request.cookies.get(GROUP_COOKIE, ""))
     state = request.query.get("state", "")
-    state = EARLIER_STATES.get(state, state)
+    state = RENAMED_STATES.get(state, state)
 
-    if (group and grouping is None) or state not in STATES:
-        states = ", ".join(filter(None, STATES))
+    if (group and grouping is None) or state not in STATE_LABELS:
+        states = ", ".join(filter(None, STATE_LABELS))
         raise web.HTTPBadRequest(text=f"group counts the parts of names, such as 1 or 1-2; state is one of {states}.")
     return grouping, state
 
@@ -143,34 +149,36 @@ def _respond_from_cache(request: web.Request, viewer: Permissions, grouping: Gro
     )
 
     def render_body() -> bytes:
-        html = render_page(request, "overview/page.html", **_build_variables(request, viewer, grouping))
+        html = render_page(request, "overview/page.html", **_build_template_variables(request, viewer, grouping))
         return compress(html.encode(), encoding)
 
-    body = request.app[PAGE_CACHE].get(request.app[BOARD], key, render_body)
+    body = request.app[PAGE_CACHE].get_or_render(request.app[BOARD], key, render_body)
     headers = {"Vary": "HX-Request, Accept-Encoding, Cookie"}
     if encoding:
         headers["Content-Encoding"] = encoding
     return web.Response(body=body, content_type="text/html", charset="utf-8", headers=headers)
 
 
-async def frame(request: web.Request) -> web.Response:
+async def show_frame_updates(request: web.Request) -> web.Response:
     """GET /frame?pinned=&recent=&awaited=: what changes in the frame of a page.
 
     `pinned` and `recent` are the clusters in its sidebar, and `awaited` is the one that an error page waits for.
-    `own` is the released name of `pinned`.
     """
-    pinned = tuple(dict.fromkeys(request.query.getall("pinned", []) + request.query.getall("own", [])))
+    pinned_names = request.query.getall("pinned", []) + request.query.getall("own", [])  # "own" is its former name
+    pinned = tuple(dict.fromkeys(pinned_names))
     recent = tuple(name for name in dict.fromkeys(request.query.getall("recent", [])) if name not in pinned)
-    awaited = visible_to(request).clusters.get(request.query.get("awaited", ""))
-    return render(request, "overview/frame.html", own=(pinned, recent), awaited=awaited)
+    pinned_and_recent = (pinned, recent)
+
+    cluster_awaited_by_error_page = visible_to(request).clusters.get(request.query.get("awaited", ""))
+    return render(request, "overview/frame.html", own=pinned_and_recent, awaited=cluster_awaited_by_error_page)
 
 
-async def follow(request: web.Request) -> AsyncGenerator[None, None]:
+async def follow_board(request: web.Request) -> AsyncGenerator[None, None]:
     """Yield whenever the board has changed."""
-    version = request.app[BOARD].version
-    number = version.number
+    change_counter = request.app[BOARD].change_counter
+    last_seen = change_counter.number
     while True:
-        number = await version.wait_for_change(number)
+        last_seen = await change_counter.wait_for_change(last_seen)
         yield
 
 
@@ -178,92 +186,94 @@ def _redirect_if_needed(request: web.Request, viewer: Permissions) -> None:
     """Raise 302 after the user hides the getting-started section, or to open the only cluster that they can see."""
     if request.query.get("start") == "hide":
         response = web.HTTPFound(at("/"))
-        response.set_cookie(START_COOKIE, "hidden", max_age=COOKIE_MAX_AGE_S, path=at("/"), samesite="Strict")
+        response.set_cookie(GETTING_STARTED_COOKIE, "hidden", max_age=COOKIE_MAX_AGE_S, path=at("/"), samesite="Strict")
         raise response
 
-    names = list(request.app[BOARD].names(viewer))
-    is_partial_or_shared = is_partial(request) or require_person(request).via == "share"
-    if (
-        len(names) == 1
-        and not request.query
-        and not is_partial_or_shared
-        and not _shows_getting_started(request, viewer)
-    ):
-        raise web.HTTPFound(url_for_cluster(names[0]))
+    is_plain_visit = not (request.query or is_partial(request) or require_person(request).via == "share")
+    cluster_names = list(request.app[BOARD].get_visible_names(viewer))
+    if len(cluster_names) == 1 and is_plain_visit and not _shows_getting_started(request, viewer):
+        raise web.HTTPFound(url_for_cluster(cluster_names[0]))
 
 
 def _shows_getting_started(request: web.Request, viewer: Permissions) -> bool:
     """Return whether the overview should show the getting-started section."""
-    choice = request.query.get("start") or request.cookies.get(START_COOKIE)  # live updates have no cookies
-    hidden = choice == "hidden" or require_person(request).via == "share"
-    return request.app[BOARD].is_new and viewer.sees_every_cluster and not hidden
+    choice = request.query.get("start") or request.cookies.get(GETTING_STARTED_COOKIE)  # live updates have no cookies
+    is_hidden = choice == "hidden" or require_person(request).via == "share"
+    return request.app[BOARD].is_newly_installed and viewer.sees_every_cluster and not is_hidden
 
 
 def _may_add_clusters(request: web.Request) -> bool:
     return request.app[ZKDASH].access.may_add_clusters(require_person(request))
 
 
-def _build_variables(
+def _build_template_variables(
     request: web.Request,
     viewer: Permissions,
     grouping: Grouping | None,
-    text: str = "",
-    state: str = "",
-    order: Order = BY_NAME,
+    filter_text: str = "",
+    state_filter: str = "",
+    order: SortOrder = DEFAULT_ORDER,
 ) -> dict[str, Any]:
     """Return the template variables for the overview page."""
     board = request.app[BOARD]
     config = request.app[ZKDASH].config
-    shows_getting_started = bool(board.names(viewer)) and _shows_getting_started(request, viewer)
+    shows_getting_started = bool(board.get_visible_names(viewer)) and _shows_getting_started(request, viewer)
 
-    content = board.render_content(viewer, grouping, order, query={"q": text, "state": state})
-    filter_terms = text.lower().split()
-    if state:
-        filter_terms.append(f":{state}")
+    content = board.render_content(viewer, grouping, order, query={"q": filter_text, "state": state_filter})
+    filter_terms = filter_text.lower().split()
+    if state_filter:
+        filter_terms.append(f":{state_filter}")
 
-    live_query = {"q": text, "state": state, "group": grouping.key if grouping else None, "sort": order.key}
-    if board.is_new and not _shows_getting_started(request, viewer):
+    live_query = {
+        "q": filter_text,
+        "state": state_filter,
+        "group": grouping.query_value if grouping else None,
+        "sort": order.query_value,
+    }
+    if board.is_newly_installed and not _shows_getting_started(request, viewer):
         live_query["start"] = "hidden"
 
     return {
         "content": _hide_unmatched(content, filter_terms),
-        "night": board.render_night(viewer),
-        "sort": order.key,
+        "night_outages": board.render_night_outages(viewer),
+        "sort": order.query_value,
         "live_page": with_query("/", live_query),
-        "large": board.is_large(viewer),
-        "counts": board.count_by_state(viewer),
-        "states": STATES,
+        "has_many_clusters": board.is_large(viewer),
+        "cluster_counts": board.count_by_state(viewer),
+        "state_labels": STATE_LABELS,
         "rare_states": RARE_STATES,
-        "q": text,
-        "found": board.render_summaries(viewer) if shows_getting_started else "",
-        "starts": shows_getting_started,
-        "routes": config.alerts,
+        "filter_text": filter_text,
+        "cluster_summaries": board.render_cluster_summaries(viewer) if shows_getting_started else "",
+        "shows_getting_started": shows_getting_started,
+        "alert_routes": config.alerts,
         "may_add_clusters": _may_add_clusters(request),
-        "signs_in": config.access.sign_in != "none",
-        "state": state,
+        "requires_sign_in": config.access.sign_in != "none",
+        "state_filter": state_filter,
     }
 
 
-def _hide_unmatched(content: Markup, words: Sequence[str]) -> Markup:
-    """Hide the clusters that don't match all words; static/js/filter.js does the same while the user types."""
-    if not words or is_update():
+def _hide_unmatched(content: Markup, filter_terms: Sequence[str]) -> Markup:
+    """Hide the clusters that don't match all terms; static/js/filter.js does the same while the user types."""
+    if not filter_terms or is_update():
         return content
-    matching_rows = 0
+    matching_table_rows = 0
 
-    def hide(match: re.Match[str]) -> str:
-        nonlocal matching_rows
-        text = Markup(match[3]).unescape()  # noqa: S704 - only read
-        if all(word in text for word in words):
-            matching_rows += match[1] == "tr"
-            return match[0]
-        return f"{match[1]} hidden{match[2]}"
+    def hide_unless_matching(opening_tag: re.Match[str]) -> str:
+        nonlocal matching_table_rows
+        filter_text = Markup(opening_tag["filter_text"]).unescape()  # noqa: S704 - only read
+        if not all(term in filter_text for term in filter_terms):
+            return f"{opening_tag['tag']} hidden{opening_tag['attributes']}"
 
-    marked = FILTERABLE_TAG.sub(hide, str(content))
-    marked = marked.replace("<span data-shown></span>", f"<span data-shown>{matching_rows} of </span>", 1)
-    return Markup(marked)  # noqa: S704 - only attributes without text are added
+        if opening_tag["tag"] == "tr":
+            matching_table_rows += 1
+        return opening_tag.group()
+
+    html = FILTERABLE_TAG.sub(hide_unless_matching, str(content))
+    html = html.replace("<span data-shown></span>", f"<span data-shown>{matching_table_rows} of </span>", 1)
+    return Markup(html)  # noqa: S704 - only attributes without text are added
 
 
-async def favicon(request: web.Request) -> web.Response:
+async def serve_favicon(request: web.Request) -> web.Response:
     """GET /favicon.svg?state=…: the worst state as shape and colour."""
     files = get_assets().files
     asset = files.get(f"favicon/{request.query.get('state', 'none')}.svg") or files["favicon/none.svg"]
@@ -272,7 +282,7 @@ async def favicon(request: web.Request) -> web.Response:
     )
 
 
-async def acknowledge(request: web.Request) -> web.Response:
+async def acknowledge_clusters(request: web.Request) -> web.Response:
     """POST /acknowledge (clusters, by, back, undo): acknowledge all open incidents; `back` is the page to return to
 
     With `undo`, remove what the same person has acknowledged within the last minute.
@@ -282,16 +292,16 @@ async def acknowledge(request: web.Request) -> web.Response:
     clusters = _select_operated_clusters(request, person, form["clusters"])
 
     problems: dict[str, str] = {}
-    by = forms.determine_actor(request, person, form, problems)
+    actor = forms.determine_actor(request, person, form, problems)
     if problems:
         raise InvalidFields(problems)
 
     for cluster in clusters:
-        await _change_acknowledgements(request, cluster, by, undo=bool(form["undo"]))
+        await _change_acknowledgements(request, cluster, actor, undo=bool(form["undo"]))
 
     message = "unacknowledged" if form["undo"] else forms.to_acknowledged_flash(clusters)
     response = forms.redirect(find_form_page_url(request, form, at("/")), message)
-    return forms.remember_name(response, by)
+    return forms.remember_name(response, actor)
 
 
 def _select_operated_clusters(request: web.Request, person: Person, comma_separated: str) -> list[str]:
@@ -305,31 +315,40 @@ def _select_operated_clusters(request: web.Request, person: Person, comma_separa
         if visible_clusters.get(name) is None:
             raise cluster_not_found(name)
 
-    operated = [name for name in names if person.permissions.operates(name)]
-    if not operated:
-        require_operator(person, names[0])
-    return operated
+    operated_names = [name for name in names if person.permissions.operates(name)]
+    if not operated_names:
+        require_operator(person, names[0])  # raises 403 with the missing role
+    return operated_names
 
 
-async def _change_acknowledgements(request: web.Request, cluster: str, by: str, *, undo: bool) -> None:
-    alerts = request.app[ZKDASH].alerts
-    attention = request.app[BOARD].alerts.get(cluster)
-    incidents = _find_undoable_incidents(attention, by, now_ms()) if undo else attention.waiting
-    change: Callable[..., Awaitable[Incident]] = alerts.unacknowledge if undo else alerts.acknowledge
-    action = "incident-unacknowledge" if undo else "incident-acknowledge"
+async def _change_acknowledgements(request: web.Request, cluster: str, actor: str, *, undo: bool) -> None:
+    alert_service = request.app[ZKDASH].alerts
+    alert_summary = request.app[BOARD].alert_cache.get(cluster)
+    may_operate = require_person(request).permissions.operates
+
+    incidents: Sequence[Incident]
+    apply_change: Callable[..., Awaitable[Incident]]
+    if undo:
+        incidents = _find_undoable_incidents(alert_summary, actor, now_ms())
+        apply_change = alert_service.unacknowledge
+        audit_action = "incident-unacknowledge"
+    else:
+        incidents = alert_summary.waiting
+        apply_change = alert_service.acknowledge
+        audit_action = "incident-acknowledge"
 
     for incident in incidents:
         with suppress(LookupError):  # it has resolved in the meantime
-            await change(incident.id, by, operates=require_person(request).permissions.operates)
-            await write_audit_entry(request, action, f"incident {incident.id}", cluster=cluster, by=by)
+            await apply_change(incident.id, actor, operates=may_operate)
+            await write_audit_entry(request, audit_action, f"incident {incident.id}", cluster=cluster, by=actor)
 
 
-def _find_undoable_incidents(alerts: AlertSummary, by: str, now: int) -> list[Incident]:
+def _find_undoable_incidents(alerts: AlertSummary, actor: str, now: int) -> list[Incident]:
     """Return an incident of each cause that this person has acknowledged within the last minute."""
-    since = now - FLASH_TTL_S * 1000
+    undo_window_start = now - FLASH_TTL_S * 1000
     incidents = []
     for group in alerts.groups:
-        first = next((incident for incident in group.incidents if incident.acknowledged_by == by), None)
-        if first is not None and (first.acknowledged_at or 0) >= since:
+        first = next((incident for incident in group.incidents if incident.acknowledged_by == actor), None)
+        if first is not None and (first.acknowledged_at or 0) >= undo_window_start:
             incidents.append(first)
     return incidents

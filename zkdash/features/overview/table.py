@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from zkdash.web.components.numbers import Numbers
 
-TITLES = {
+COLUMN_TITLES = {
     "cluster": "Cluster",
     "applications": "Applications",
     "servers": "Servers",
@@ -18,24 +18,24 @@ TITLES = {
     "version": "Version",
 }
 """The columns by their names in URLs."""
-HIGHEST_FIRST = ("servers", "latency", "requests", "connections", "znodes")
+DESCENDING_FIRST_COLUMNS = ("servers", "latency", "requests", "connections", "znodes")
 """The columns that the first click sorts in descending order."""
-NOT_SHARED = ("requests", "znodes", "version")
+UNSHARED_COLUMNS = ("requests", "znodes", "version")
 """The columns that share links leave out."""
 DIGITS = re.compile(r"[0-9]+")
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class SortOrder:
     """The order of the rows. Only the default one has groups."""
 
     column: str = "cluster"
     is_descending: bool = False
 
     @property
-    def key(self) -> str:
+    def query_value(self) -> str:
         """The order as in URLs: "latency" or "-latency"; empty for the default."""
-        if self == BY_NAME:
+        if self == DEFAULT_ORDER:
             return ""
         return f"-{self.column}" if self.is_descending else self.column
 
@@ -43,36 +43,39 @@ class Order:
     def direction(self) -> str:
         return "descending" if self.is_descending else "ascending"
 
-    def after_click(self, column: str) -> Order:
+    def get_order_after_click(self, column: str) -> SortOrder:
         """Return the order that a click on a column's title chooses."""
         if column == self.column:
-            return Order(column, is_descending=not self.is_descending)
-        return Order(column, is_descending=column in HIGHEST_FIRST)
+            return SortOrder(column, is_descending=not self.is_descending)
+        return SortOrder(column, is_descending=column in DESCENDING_FIRST_COLUMNS)
 
-    def sort_key(self, name: str, label: str, applications: str, servers: int, numbers: Numbers) -> str:
+    def build_sort_key(self, name: str, label: str, applications: str, server_count: int, numbers: Numbers) -> str:
         """Return the text by which a row is sorted, also in the browser. Unknown values come last either way."""
-        texts = {
+        text_by_column = {
             "cluster": label.casefold(),
             "applications": applications.casefold(),
-            "servers": _pad_number(servers or None),
+            "servers": _pad_number(server_count or None),
             "latency": _pad_number(numbers.latency_ms),
             "requests": _pad_number(numbers.requests_per_s),
             "connections": _pad_number(numbers.connections),
             "znodes": _pad_number(numbers.znodes),
             "version": min((_pad_version(version) for version in numbers.versions), default=""),
         }
-        text = texts[self.column]
-        is_high = bool(text) == self.is_descending
-        return f"{is_high:d}{text} {name}"
+        text = text_by_column[self.column]
+        known_prefix, unknown_prefix = ("1", "0") if self.is_descending else ("0", "1")
+        prefix = known_prefix if text else unknown_prefix
+        return f"{prefix}{text} {name}"
 
 
-BY_NAME = Order()
+DEFAULT_ORDER = SortOrder()
 
 
-def parse_order(text: str) -> Order | None:
+def parse_order(text: str) -> SortOrder | None:
     """Parse an order; None if it's invalid."""
-    column = text.removeprefix("-") if text else BY_NAME.column
-    return Order(column, text.startswith("-")) if column in TITLES else None
+    column = text.removeprefix("-") if text else DEFAULT_ORDER.column
+    if column not in COLUMN_TITLES:
+        return None
+    return SortOrder(column, is_descending=text.startswith("-"))
 
 
 def _pad_number(value: float | None) -> str:

@@ -20,11 +20,11 @@ def setup(app: App) -> None:
     site.provide(FRAMES, board)
     site.provide(PAGE_CACHE, PageCache())
 
-    site.page("/", pages.index, live=Live(follow=pages.follow, urgent=True), shared=Shared.LIVE)
-    site.resource("/frame", pages.frame, live=Live(follow=pages.follow, urgent=True))
-    site.resource("/favicon.svg", pages.favicon, RequiredRole.NOTHING)
-    site.resource("/favicon.ico", pages.favicon, RequiredRole.NOTHING)
-    site.action("/acknowledge", pages.acknowledge)
+    site.page("/", pages.show_overview, live=Live(follow=pages.follow_board, urgent=True), shared=Shared.LIVE)
+    site.resource("/frame", pages.show_frame_updates, live=Live(follow=pages.follow_board, urgent=True))
+    site.resource("/favicon.svg", pages.serve_favicon, RequiredRole.NOTHING)
+    site.resource("/favicon.ico", pages.serve_favicon, RequiredRole.NOTHING)
+    site.action("/acknowledge", pages.acknowledge_clusters)
 
     menus.add(
         Menu.MAIN, MenuItem("overview", "Clusters", "/", "g o", "home overview", order=1, icon="layout-dashboard")

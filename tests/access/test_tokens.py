@@ -115,7 +115,7 @@ async def works(site: Site, secret: str, link: str) -> tuple[int, int]:
 async def test_tokens_and_links_of_a_removed_user_stay_revoked_when_the_name_is_reused(
     site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(passwords, "SETTLED_MS", 0)
+    monkeypatch.setattr(passwords, "MIN_UNCHANGED_MS", 0)
     secret, link = await made(site), await shared(site)
     assert await works(site, secret, link) == (200, 200)
     write_users(tmp_path / "users", [user("bob")])
@@ -134,7 +134,7 @@ async def test_tokens_of_a_user_removed_while_zkdash_was_stopped_are_revoked_at_
     secret, link = await made(site), await shared(site)
     assert await works(site, secret, link) == (200, 200)
     await site.platform.access.stop()
-    monkeypatch.setattr(passwords, "SETTLED_MS", 0)
+    monkeypatch.setattr(passwords, "MIN_UNCHANGED_MS", 0)
     write_users(tmp_path / "users", [user("bob")])
     again = AccessService(site.bus, lambda: site.platform.config, site.platform.store, site.platform.audit)
     await again.start()
@@ -152,7 +152,7 @@ async def test_incomplete_users_file_revokes_no_token(
     whole = path.read_text()
     for half in ("", "ada:$argon2id$v=1"):
         # A broken file revokes nothing even if it's old. An empty one may still be being written.
-        monkeypatch.setattr(passwords, "SETTLED_MS", 0 if half else 3_600_000)
+        monkeypatch.setattr(passwords, "MIN_UNCHANGED_MS", 0 if half else 3_600_000)
         path.write_text(half)
         await site.platform.access.sweep()
         path.write_text(whole)
@@ -160,7 +160,7 @@ async def test_incomplete_users_file_revokes_no_token(
 
 
 async def test_missing_users_file_removes_no_user(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(passwords, "SETTLED_MS", 0)
+    monkeypatch.setattr(passwords, "MIN_UNCHANGED_MS", 0)
     secret, link = await made(site), await shared(site)
     before = site.platform.config.access
     site.platform.access.reload(replace(before, sign_in="proxy", users_file=None, users=()))

@@ -19,7 +19,7 @@ from zkdash.store.queries import insert_one
 from zkdash.store.rows import from_row, to_row_without_id
 
 L = get_logger(__name__)
-BATCH = 500
+READ_BATCH_SIZE = 500
 """The number of entries that are read at a time when streaming."""
 VISITOR_ACTIONS = frozenset({"sign-in-failed", "share-open", "share-refused"})
 VISITS_PER_ADDRESS = 60
@@ -98,9 +98,9 @@ class AuditLog:
     async def all(self, audit_filter: AuditFilter) -> AsyncIterator[AuditEntry]:
         """Yield every entry, newest first. Raises StoreUnavailable."""
         while True:
-            entries = await self.entries(audit_filter, BATCH)
+            entries = await self.entries(audit_filter, READ_BATCH_SIZE)
             for entry in entries:
                 yield entry
-            if len(entries) < BATCH:
+            if len(entries) < READ_BATCH_SIZE:
                 return
             audit_filter = replace(audit_filter, before=entries[-1].id)

@@ -41,7 +41,7 @@ SIGN_IN_TIMEOUT_S = 600
 """How long a user may take to sign in at the provider, in seconds."""
 ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "Ed25519")
 """Only signatures with the provider's own keys: neither "none" nor HMAC with the client secret."""
-LEEWAY_S = 60
+CLOCK_SKEW_LEEWAY_S = 60
 
 
 class SignInRejected(Exception):
@@ -91,8 +91,10 @@ def _read_groups(claims: Mapping[str, Any], config: OidcConfig) -> tuple[str, ..
     names = value if isinstance(value, (list, dict)) else ()  # Zitadel sends an object whose keys are the roles
     groups = clean_group_names(name for name in names if isinstance(name, str) and name.isprintable())
 
-    are_left_out = value is None and (config.groups_claim in claims.get("_claim_names", ()) or "hasgroups" in claims)
-    if config.groups_claim and (are_left_out or len(groups) > MAX_GROUPS):
+    are_groups_omitted = value is None and (
+        config.groups_claim in claims.get("_claim_names", ()) or "hasgroups" in claims
+    )
+    if config.groups_claim and (are_groups_omitted or len(groups) > MAX_GROUPS):
         raise UnusableClaims("you are in more groups than the provider sends, so an admin has to limit them for zkdash")
     return groups
 
@@ -181,26 +183,26 @@ class Provider:
         endpoint = metadata["authorization_endpoint"]
         return f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(query)}"
 
-    async def finish(self, query: Mapping[str, str], flow: Flow, redirect_uri: str) -> Identity:
+    async def complete_sign_in(self, query: Mapping[str, str], flow: Flow, redirect_uri: str) -> Identity:
         """Return the user who signed in. Call `check_response` first. Raises SignInRejected."""
         metadata = await self._get_metadata()
         if query.get("iss", metadata["issuer"]) != metadata["issuer"]:
             raise SignInRejected("the response came from another provider")
 
-        tokens = await self._exchange(query["code"], flow, redirect_uri)
+        tokens = await self._exchange_code_for_tokens(query["code"], flow, redirect_uri)
         claims = await self._verify_with_current_keys(tokens.get("id_token"), flow.nonce)
 
         needed_claims = {self.config.user_claim, self.config.groups_claim}
         if any(_find_claim(claims, name) is None for name in needed_claims) and "userinfo_endpoint" in metadata:
             userinfo = await self._request_json(
-                metadata["userinfo_endpoint"], auth=f"Bearer {tokens.get('access_token', '')}"
+                metadata["userinfo_endpoint"], authorization=f"Bearer {tokens.get('access_token', '')}"
             )
             if userinfo.get("sub") != claims["sub"]:
                 raise SignInRejected("the userinfo belongs to another user")
             claims = userinfo | claims
         return read_identity(claims, self.config)
 
-    async def _exchange(self, code: str, flow: Flow, redirect_uri: str) -> dict[str, Any]:
+    async def _exchange_code_for_tokens(self, code: str, flow: Flow, redirect_uri: str) -> dict[str, Any]:
         metadata = await self._get_metadata()
         config = self.config
         form = {
@@ -210,16 +212,18 @@ class Provider:
             "code_verifier": flow.verifier,
         }
 
-        auth = ""
+        authorization = ""
         methods = metadata.get("token_endpoint_auth_methods_supported", ["client_secret_basic"])
         if config.client_secret and "client_secret_basic" in methods:
             # The client may only identify itself in one way (RFC 6749, section 2.3), and Okta insists on it.
-            auth = aiohttp.encode_basic_auth(quote(config.client_id, safe=""), quote(config.client_secret, safe=""))
+            authorization = aiohttp.encode_basic_auth(
+                quote(config.client_id, safe=""), quote(config.client_secret, safe="")
+            )
         else:
             form["client_id"] = config.client_id
             if config.client_secret:
                 form["client_secret"] = config.client_secret
-        return await self._request_json(metadata["token_endpoint"], form=form, auth=auth)
+        return await self._request_json(metadata["token_endpoint"], form=form, authorization=authorization)
 
     async def _verify_with_current_keys(self, id_token: object, nonce: str) -> dict[str, Any]:
         """Return the claims of an ID token after checking its issuer, audience, nonce and times."""
@@ -269,10 +273,12 @@ class Provider:
                 raise ProviderDown(f"its {name} is missing, or not https")
         return metadata
 
-    async def _request_json(self, url: str, *, form: dict[str, str] | None = None, auth: str = "") -> dict[str, Any]:
+    async def _request_json(
+        self, url: str, *, form: dict[str, str] | None = None, authorization: str = ""
+    ) -> dict[str, Any]:
         headers = {"Accept": "application/json"}
-        if auth:
-            headers["Authorization"] = auth
+        if authorization:
+            headers["Authorization"] = authorization
 
         timeout = aiohttp.ClientTimeout(total=TIMEOUT_S)
         try:
@@ -285,12 +291,12 @@ class Provider:
                     headers=headers,
                     allow_redirects=form is None,
                     proxy=find_proxy(url),
-                ) as answer,
+                ) as final_response,
             ):
-                if not all(_is_secure_url(f"{response.url}") for response in (*answer.history, answer)):
+                if not all(_is_secure_url(f"{response.url}") for response in (*final_response.history, final_response)):
                     raise ProviderDown(f"{urlsplit(url).netloc} redirects to an address that is not https")
-                body = await read_body(answer, MAX_RESPONSE_BYTES)
-                status = answer.status
+                body = await read_body(final_response, MAX_RESPONSE_BYTES)
+                status = final_response.status
             content = orjson.loads(body)
         except (aiohttp.ClientError, TimeoutError, ValueError) as error:
             raise ProviderDown(f"{urlsplit(url).netloc}: {error or type(error).__name__}") from None
@@ -317,7 +323,7 @@ def verify_id_token(id_token: str, keys: KeySet, issuer: str, client_id: str, no
     from joserfc.errors import InvalidKeyIdError, JoseError
 
     registry = jwt.JWTClaimsRegistry(
-        leeway=LEEWAY_S,
+        leeway=CLOCK_SKEW_LEEWAY_S,
         iss={"essential": True, "value": issuer},
         aud={"essential": True, "value": client_id},
         nonce={"essential": True, "value": nonce},
@@ -334,6 +340,7 @@ def verify_id_token(id_token: str, keys: KeySet, issuer: str, client_id: str, no
         raise SignInRejected(f"the ID token is invalid: {error}") from None
 
     has_several_audiences = isinstance(claims["aud"], list) and len(claims["aud"]) > 1
-    if claims.get("azp", None if has_several_audiences else client_id) != client_id:
+    authorized_party = claims.get("azp", None if has_several_audiences else client_id)
+    if authorized_party != client_id:
         raise SignInRejected("the ID token was issued for another client")
     return claims

@@ -22,18 +22,18 @@ from zkdash.config.access import AccessConfig, User, read_users
 MIN_PASSWORD_CHARS = 8
 MAX_PASSWORD_CHARS = 1024
 MAX_WAITING_PASSWORDS = 16
-"""The maximum number of passwords that wait in one lane. Further ones are rejected."""
-SETTLED_MS = 10_000
+"""The maximum number of passwords that wait in one queue. Further ones are rejected."""
+MIN_UNCHANGED_MS = 10_000
 """How long the users file must be unchanged before a missing user counts as removed: it may be half-written."""
 HASHER = PasswordHasher()
-_CHECKERS = ThreadPoolExecutor(3, thread_name_prefix="passwords")
+_PASSWORD_THREADS = ThreadPoolExecutor(3, thread_name_prefix="passwords")
 L = get_logger(__name__)
 
 
 class PasswordQueue(enum.Enum):
-    """A queue of passwords to check, so that a flood of attempts in one lane doesn't delay the others.
+    """A queue of passwords to check, so that a flood of attempts in one queue doesn't delay the others.
 
-    Each lane checks one password at a time, which briefly uses a CPU core and 64 MiB.
+    Each queue checks one password at a time, which briefly uses a CPU core and 64 MiB.
     """
 
     KNOWN = enum.auto()
@@ -60,45 +60,45 @@ class Passwords:
     """Checks passwords in dedicated threads, outside the event loop."""
 
     def __init__(self) -> None:
-        self._semaphores = {lane: asyncio.Semaphore() for lane in PasswordQueue}
-        self._waiting = Counter[PasswordQueue]()
-        self._closed = False
+        self._semaphores = {queue: asyncio.Semaphore() for queue in PasswordQueue}
+        self._waiting_counts = Counter[PasswordQueue]()
+        self._is_closed = False
 
     def close(self) -> None:
         """Reject the waiting passwords, because zkdash is stopping."""
-        self._closed = True
+        self._is_closed = True
 
-    def is_full(self, lane: PasswordQueue) -> bool:
+    def is_full(self, queue: PasswordQueue) -> bool:
         """Return whether the queue is full, so that another password would be rejected."""
-        return self._waiting[lane] >= MAX_WAITING_PASSWORDS
+        return self._waiting_counts[queue] >= MAX_WAITING_PASSWORDS
 
     async def check(
-        self, users: Mapping[str, User], name: str, password: str, lane: PasswordQueue = PasswordQueue.NEW
+        self, users: Mapping[str, User], name: str, password: str, queue: PasswordQueue = PasswordQueue.NEW
     ) -> User | None:
         """Return the user with this name and password, or None if either is wrong. Raises TooManySignIns."""
         user = users.get(name)
         password_hash = user.hash if user else ""
-        is_correct = await self.matches(password_hash, password, lane)
+        is_correct = await self.matches(password_hash, password, queue)
         return user if is_correct else None
 
-    async def matches(self, password_hash: str, password: str, lane: PasswordQueue) -> bool:
+    async def matches(self, password_hash: str, password: str, queue: PasswordQueue) -> bool:
         """Return whether the password matches the hash. Raises TooManySignIns.
 
         Without a hash (""), the check takes just as long, so that timing doesn't reveal which users exist.
         """
-        if self.is_full(lane):
+        if self.is_full(queue):
             raise TooManySignIns
 
-        self._waiting[lane] += 1
+        self._waiting_counts[queue] += 1
         try:
-            async with self._semaphores[lane]:
-                if self._closed:
+            async with self._semaphores[queue]:
+                if self._is_closed:
                     raise TooManySignIns
                 return await asyncio.get_running_loop().run_in_executor(
-                    _CHECKERS, _verify_password, password_hash, password
+                    _PASSWORD_THREADS, _verify_password, password_hash, password
                 )
         finally:
-            self._waiting[lane] -= 1
+            self._waiting_counts[queue] -= 1
 
 
 def _verify_password(password_hash: str, password: str) -> bool:
@@ -172,7 +172,7 @@ class Users:
         if self.trouble or state is None or state != _read_file_state(self._path):
             return None
         changed_at = state.ctime_ns // 1_000_000
-        return changed_at if now_ms() - changed_at >= SETTLED_MS else None
+        return changed_at if now_ms() - changed_at >= MIN_UNCHANGED_MS else None
 
     async def reload_if_changed(self) -> bool:
         """Reload the file if it changed, and return whether the users changed. An invalid file sets `trouble`.

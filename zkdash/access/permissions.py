@@ -12,7 +12,7 @@ from functools import lru_cache
 from zkdash.common.moments import is_moment, is_moment_without_cluster, to_cluster_name
 from zkdash.common.paths import is_within
 
-WILD = frozenset("*?[")
+WILDCARDS = frozenset("*?[")
 _ADDRESS = re.compile(r"\d\.\d{1,3}\.\d{1,3}\.\d|[\da-f]::|::[\da-f]|(?::[\da-f]{1,4}){7}", re.IGNORECASE)
 """A part of an IPv4 or IPv6 address."""
 
@@ -34,6 +34,13 @@ class Grant:
     unmask: bool = False
     unlikely_paths: frozenset[str] = frozenset()
 
+    @property
+    def is_denial(self) -> bool:
+        return self.role is None
+
+    def gives_at_least(self, role: Role) -> bool:
+        return self.role is not None and self.role >= role
+
     def is_for(self, user: str, groups: Collection[str]) -> bool:
         """Return whether the grant applies to somebody with this name and these groups."""
         if _matches_any(user, self.users):
@@ -42,7 +49,7 @@ class Grant:
 
     def covers_cluster(self, cluster: str) -> bool:
         """Return whether the grant covers a cluster, or the cluster that a past moment belongs to."""
-        if self.role is None and is_moment_without_cluster(cluster):
+        if self.is_denial and is_moment_without_cluster(cluster):
             return True  # its files may be those of any cluster
         name = to_cluster_name(cluster)
         return any(fnmatchcase(name, pattern) for pattern in self.clusters)
@@ -52,20 +59,24 @@ class Grant:
         return self.covers_cluster(cluster) and any(is_within(path, root) for root in self.paths)
 
 
+def _has_wildcards(pattern: str) -> bool:
+    return not WILDCARDS.isdisjoint(pattern)
+
+
 def _matches_any(name: str, patterns: Iterable[str]) -> bool:
     return any(fnmatchcase(name, pattern) for pattern in patterns)
 
 
-QUOTAS = "/zookeeper/quota"
-QUOTA_VALUES = ("/zookeeper_limits", "/zookeeper_stats")
+QUOTA_ROOT = "/zookeeper/quota"
+QUOTA_VALUE_SUFFIXES = ("/zookeeper_limits", "/zookeeper_stats")
 
 
 def quota_target(path: str) -> str | None:
     """Return the znode whose quota is stored at `path`, or None if `path` isn't below /zookeeper/quota."""
-    if not path.startswith(f"{QUOTAS}/"):
+    if not path.startswith(f"{QUOTA_ROOT}/"):
         return None
-    target = path[len(QUOTAS) :]
-    for value in QUOTA_VALUES:
+    target = path[len(QUOTA_ROOT) :]
+    for value in QUOTA_VALUE_SUFFIXES:
         target = target.removesuffix(value)
     return target or "/"
 
@@ -82,7 +93,7 @@ def restrict_to_scope(permissions: Permissions, scope: Scope) -> Permissions:
     """Limit permissions to viewing a scope with secrets masked. Denied znodes stay denied."""
     grants = set()
     for grant in permissions.grants:
-        if grant.role is None:
+        if grant.is_denial:
             grants.add(grant)
             continue
 
@@ -106,19 +117,19 @@ def covers(permissions: Permissions, scope: Scope, clusters: Collection[str] = (
     return permissions.role_anywhere is not None
 
 
-def sees_no_less(now: Permissions, then: Permissions, clusters: Collection[str]) -> bool:
-    """Return whether every znode of these clusters that is visible with `then` is also visible with `now`.
+def sees_no_less(current: Permissions, earlier: Permissions, clusters: Collection[str]) -> bool:
+    """Return whether every znode of these clusters that is visible with `earlier` is also visible with `current`.
 
     Only the paths in grants need to be checked, because visibility can only change there. Unlikely ones don't
     count, or a new comment in the configuration would end every snapshot.
     """
     unlikely_paths: set[str] = set()
-    for grant in now.grants:
+    for grant in current.grants:
         unlikely_paths |= grant.unlikely_paths
 
     for cluster in clusters:
-        for path in then.paths(cluster) | (now.paths(cluster) - unlikely_paths):
-            if then.sees(cluster, path) and not now.sees(cluster, path):
+        for path in earlier.paths(cluster) | (current.paths(cluster) - unlikely_paths):
+            if earlier.sees(cluster, path) and not current.sees(cluster, path):
                 return False
     return True
 
@@ -177,19 +188,19 @@ class Decision(enum.Enum):
     """The user may see the cluster, but their role isn't sufficient."""
 
 
-def decide(person: Person | None, need: RequiredRole, cluster: str | None = None) -> Decision:
+def decide(person: Person | None, required_role: RequiredRole, cluster: str | None = None) -> Decision:
     """Decide whether somebody may use a route, for a specific cluster if the route has one."""
-    if need is RequiredRole.NOTHING:
+    if required_role is RequiredRole.NOTHING:
         return Decision.YES
     if person is None:
         return Decision.SIGN_IN
-    if need is RequiredRole.ADMIN and cluster is None:
+    if required_role is RequiredRole.ADMIN and cluster is None:
         return Decision.YES if person.is_admin else Decision.FORBIDDEN
 
     role = person.permissions.role_anywhere if cluster is None else person.permissions.role_on(cluster)
     if role is None:
         return Decision.FORBIDDEN if cluster is None else Decision.NOT_THERE
-    return Decision.YES if role >= need.value else Decision.FORBIDDEN
+    return Decision.YES if role >= required_role.value else Decision.FORBIDDEN
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,16 +221,16 @@ class Permissions:
         A quota reveals a znode's name, and the number and size of the znodes below it, so it's only visible to people
         who may see those.
         """
-        target = quota_target(path)
-        if target is not None:
-            may_see = self.sees_whole if path.endswith(QUOTA_VALUES) else self.sees_name
-            if not may_see(cluster, target):
+        quota_owner = quota_target(path)
+        if quota_owner is not None:
+            may_see = self.sees_whole if path.endswith(QUOTA_VALUE_SUFFIXES) else self.sees_name
+            if not may_see(cluster, quota_owner):
                 return None
 
-        covering = [grant for grant in self.grants if grant.covers(cluster, path)]
-        if not covering or any(grant.role is None for grant in covering):
+        covering_grants = [grant for grant in self.grants if grant.covers(cluster, path)]
+        if not covering_grants or any(grant.is_denial for grant in covering_grants):
             return None
-        return min(max(grant.role for grant in covering if grant.role is not None), self.ceiling)
+        return min(max(grant.role for grant in covering_grants if grant.role is not None), self.ceiling)
 
     def role_on(self, cluster: str) -> Role | None:
         """Return the person's highest role on any znode of a cluster, or None if they have no access to it."""
@@ -237,7 +248,7 @@ class Permissions:
     def operates_some(self) -> bool:
         """Whether the person is an operator of at least one whole cluster, not only of some paths."""
         return self.ceiling >= Role.OPERATOR and any(
-            grant.role is not None and grant.role >= Role.OPERATOR and "/" in grant.paths for grant in self.grants
+            grant.gives_at_least(Role.OPERATOR) and "/" in grant.paths for grant in self.grants
         )
 
     def sees_cluster(self, cluster: str) -> bool:
@@ -245,12 +256,12 @@ class Permissions:
 
     def sees_whole(self, cluster: str, path: str = "/") -> bool:
         """Return whether the person may see this znode and its whole subtree."""
-        if not self.sees(cluster, path) or any(is_within(denied, path) for denied in self.denied(cluster)):
+        if not self.sees(cluster, path) or any(is_within(denied_path, path) for denied_path in self.denied(cluster)):
             return False
-        if path != "/" and is_within(QUOTAS, path):
+        if path != "/" and is_within(QUOTA_ROOT, path):
             return self.sees_whole(cluster)  # any znode may have a quota there
-        target = quota_target(path)
-        return target is None or self.sees_whole(cluster, target)
+        quota_owner = quota_target(path)
+        return quota_owner is None or self.sees_whole(cluster, quota_owner)
 
     def sees_in_all(self, clusters: Iterable[str], path: str = "/") -> bool:
         """Return whether the person may see a whole subtree in each of these clusters.
@@ -261,7 +272,7 @@ class Permissions:
 
     def denied(self, cluster: str) -> set[str]:
         """Return the paths in a cluster to which access is denied."""
-        denying = (grant for grant in self.grants if grant.role is None and grant.covers_cluster(cluster))
+        denying = (grant for grant in self.grants if grant.is_denial and grant.covers_cluster(cluster))
         return {path for grant in denying for path in grant.paths}
 
     def sees(self, cluster: str, path: str) -> bool:
@@ -277,7 +288,7 @@ class Permissions:
     def unmasks(self, cluster: str, path: str) -> bool:
         """Return whether the person may see secrets in this znode."""
         return self.sees(cluster, path) and any(
-            grant.unmask and grant.role is not None and grant.covers(cluster, path) for grant in self.grants
+            grant.unmask and not grant.is_denial and grant.covers(cluster, path) for grant in self.grants
         )
 
     @property
@@ -289,7 +300,7 @@ class Permissions:
     @property
     def sees_every_cluster(self) -> bool:
         """Whether the person may see all current and future clusters, but maybe only some of their znodes."""
-        if any(grant.role is None for grant in self.grants):
+        if any(grant.is_denial for grant in self.grants):
             return False
         return any("*" in grant.clusters for grant in self.grants)
 
@@ -303,17 +314,15 @@ class Permissions:
         """Whether the person is an admin of all current and future clusters, even if some paths are denied."""
         return self.has_role("*", Role.ADMIN)
 
-    def has_role(self, pattern: str, role: Role) -> bool:
+    def has_role(self, cluster_pattern: str, role: Role) -> bool:
         """Return whether the person has this role on every current and future cluster that a pattern can match."""
-        if not WILD & set(pattern):
-            return (self.role(pattern) or 0) >= role
+        if not _has_wildcards(cluster_pattern):
+            return (self.role(cluster_pattern) or 0) >= role
 
         root_grants = [grant for grant in self.grants if "/" in grant.paths]
-        if self.ceiling < role or any(grant.role is None for grant in root_grants):
+        if self.ceiling < role or any(grant.is_denial for grant in root_grants):
             return False  # a matching cluster may be denied
-        return any(
-            grant.role is not None and grant.role >= role and _covers_pattern(grant, pattern) for grant in root_grants
-        )
+        return any(grant.gives_at_least(role) and _covers_pattern(grant, cluster_pattern) for grant in root_grants)
 
     @property
     def level(self) -> Permissions:
@@ -328,7 +337,7 @@ class Permissions:
         """Return these permissions without the grants of lower roles."""
         if self.ceiling < role:
             return NO_PERMISSIONS
-        return Permissions(frozenset(grant for grant in self.grants if grant.role is None or grant.role >= role))
+        return Permissions(frozenset(grant for grant in self.grants if grant.is_denial or grant.gives_at_least(role)))
 
     def capped_at(self, ceiling: Role) -> Permissions:
         """Return these permissions, capped at the given role."""
@@ -401,7 +410,7 @@ def permissions_for(grants: Iterable[Grant], user: str, groups: Collection[str] 
 def _reduce_to_viewing(permissions: Permissions, masking: str) -> Permissions:
     grants = set()
     for grant in permissions.grants:
-        role = None if grant.role is None else Role.VIEWER
+        role = None if grant.is_denial else Role.VIEWER
         grants.add(Grant(name="", role=role, clusters=grant.clusters, paths=grant.paths, unmask=grant.unmask))
     return Permissions(frozenset(grants), masking=masking)
 
@@ -440,7 +449,7 @@ class ZnodePermissions:
     def hides_a_child(self, path: str) -> bool:
         """Return whether any children of a znode may be hidden, so that their number must not be revealed."""
         prefix = path.rstrip("/")
-        if is_within(path, QUOTAS) and not self.sees_whole(path):
+        if is_within(path, QUOTA_ROOT) and not self.sees_whole(path):
             return True
         return any(denied.rpartition("/")[0] == prefix for denied in self.level.denied(self.cluster))
 
@@ -473,15 +482,15 @@ def may_read_text(permissions: Permissions, clusters: Collection[str], text: str
 
     If it may name a znode, people with denied paths may only read it if they see all of these clusters.
     """
-    has_denials = any(grant.role is None for grant in permissions.grants)
+    has_denials = any(grant.is_denial for grant in permissions.grants)
     if has_denials and ("/" in text or names_denied_znode(permissions, text)):
-        return bool(clusters) and all(not WILD & set(name) and permissions.sees_whole(name) for name in clusters)
+        return bool(clusters) and all(not _has_wildcards(name) and permissions.sees_whole(name) for name in clusters)
     return all(permissions.has_role(pattern, Role.VIEWER) for pattern in clusters or ["*"])
 
 
 def names_denied_znode(permissions: Permissions, text: str) -> bool:
     """Return whether a text contains the name of a znode that a grant denies, in any cluster."""
-    paths = (path for grant in permissions.grants if grant.role is None for path in grant.paths)
+    paths = (path for grant in permissions.grants if grant.is_denial for path in grant.paths)
     names = {path.rpartition("/")[2] for path in paths} - {""}
     return any(re.search(rf"(?<![a-z]){re.escape(name)}(?![a-z])", text, re.IGNORECASE) for name in names)
 
@@ -491,13 +500,13 @@ def has_address(text: str) -> bool:
     return _ADDRESS.search(text) is not None
 
 
-def _covers_pattern(grant: Grant, pattern: str) -> bool:
+def _covers_pattern(grant: Grant, cluster_pattern: str) -> bool:
     """Return whether a grant covers every cluster that the pattern can match."""
-    for granted in grant.clusters:
-        if granted in ("*", pattern):
+    for granted_pattern in grant.clusters:
+        if granted_pattern in ("*", cluster_pattern):
             return True
-        # If `granted` has no wildcard but *, it includes every pattern whose text it matches.
-        has_only_stars = "?" not in granted and "[" not in granted
-        if has_only_stars and "[" not in pattern and fnmatchcase(pattern, granted):
+        # If `granted_pattern` has no wildcard but *, it includes every pattern whose text it matches.
+        has_only_stars = "?" not in granted_pattern and "[" not in granted_pattern
+        if has_only_stars and "[" not in cluster_pattern and fnmatchcase(cluster_pattern, granted_pattern):
             return True
     return False

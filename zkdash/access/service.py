@@ -48,12 +48,12 @@ MAX_PROXY_NAME_CHARS = 200
 L = get_logger(__name__)
 SWEEP_INTERVAL_S = 2.0
 """How often to check for ended sessions and changes of the users file."""
-KEEP_EXPIRED_MS = 7 * 86_400_000
+EXPIRED_TOKEN_RETENTION_MS = 7 * 86_400_000
 """How long expired tokens are kept in the list."""
 MAX_CACHED_PEOPLE = 10_000
 """The number of people whose permissions, and groups from a proxy, are cached."""
 REMOVED_REASON = "removed from the users file"
-BEARER = "bearer "
+BEARER_PREFIX = "bearer "
 LIVE_PATH_SUFFIX = "/live"
 """The suffix of paths that open pages request automatically. These requests don't count as user activity."""
 
@@ -78,12 +78,12 @@ async def sign_in_with_password(
     if (wait_s := access.throttle.wait_s(name, address)) > 0:
         raise RetryLater(wait_s)
 
-    lane = PasswordQueue.KNOWN if access.throttle.trusts(name, address) else PasswordQueue.NEW
-    if access.passwords.is_full(lane):
+    queue = PasswordQueue.KNOWN if access.throttle.trusts(name, address) else PasswordQueue.NEW
+    if access.passwords.is_full(queue):
         raise TooManySignIns  # before the attempt counts as a failure of this user
 
     access.throttle.record_attempt(name, address)
-    user = await access.passwords.check(access.users.by_name, name, password, lane)
+    user = await access.passwords.check(access.users.by_name, name, password, queue)
     if user is None:
         await access.audit.record("sign-in-failed", None, _shorten_typed_name(name), address=address)
         return None
@@ -166,9 +166,9 @@ def _read_proxy_headers(request: web.Request, config: AccessConfig) -> tuple[str
 def _read_bearer_token(request: web.Request) -> str:
     """Return the API token in the Authorization header; "" if there is none, or if it isn't one of zkdash's."""
     header = request.headers.get("Authorization", "")
-    scheme = header[: len(BEARER)]
-    credentials = header[len(BEARER) :]
-    if scheme.lower() == BEARER and credentials.startswith(TOKEN_PREFIX):
+    scheme = header[: len(BEARER_PREFIX)]
+    credentials = header[len(BEARER_PREFIX) :]
+    if scheme.lower() == BEARER_PREFIX and credentials.startswith(TOKEN_PREFIX):
         return credentials.strip()
     return ""
 
@@ -189,7 +189,9 @@ class AccessService(Service):
         self.sessions = Sessions(store)
         self.tokens = Tokens(store)
         self.throttle = Throttle(time.monotonic)
-        self.codes = RateLimit(CODES_PER_ADDRESS, CODES_PER_MINUTE, period_s=60.0, is_known=self.throttle.is_known)
+        self.oidc_code_limit = RateLimit(
+            CODES_PER_ADDRESS, CODES_PER_MINUTE, period_s=60.0, is_known=self.throttle.is_known
+        )
         """Limits codes from the OpenID provider, because checking one takes a request to it."""
         self.crowded = ""
         """An address from which zkdash accepts no more connections, probably because it's a proxy's; else empty."""
@@ -238,16 +240,16 @@ class AccessService(Service):
 
     def _build_grant(self, config: GrantConfig) -> Grant:
         role = Role[config.role.upper()] if config.role != "none" else None
-        covered = add_unlikely(config, config.unlikely)
+        with_all_readings = add_unlikely(config, config.unlikely)
         return Grant(
             name=config.name,
             role=role,
-            users=tuple(map(self.config.normalize, covered.users)),
-            groups=tuple(map(self.config.normalize, covered.groups)),
-            clusters=covered.clusters,
-            paths=covered.paths,
+            users=tuple(map(self.config.normalize, with_all_readings.users)),
+            groups=tuple(map(self.config.normalize, with_all_readings.groups)),
+            clusters=with_all_readings.clusters,
+            paths=with_all_readings.paths,
             unmask=config.unmask,
-            unlikely_paths=frozenset(covered.paths) - frozenset(config.paths),
+            unlikely_paths=frozenset(with_all_readings.paths) - frozenset(config.paths),
         )
 
     def permissions(self, user: str, groups: tuple[str, ...] = ()) -> Permissions:
@@ -346,8 +348,11 @@ class AccessService(Service):
 
         Raises StoreUnavailable, but the sessions and tokens in memory are updated even then.
         """
-        owned: list[Session | Token] = [*self.sessions.list_entries(user), *self.tokens.list_entries(user)]
-        for entry in owned:
+        sessions_and_tokens: list[Session | Token] = [
+            *self.sessions.list_entries(user),
+            *self.tokens.list_entries(user),
+        ]
+        for entry in sessions_and_tokens:
             if entry.via == via:
                 entry.groups = groups
         await self._store.write(change_groups, user, via, orjson.dumps(groups).decode(), self.config.normalize)
@@ -387,13 +392,13 @@ class AccessService(Service):
 
         if person.via == "token":
             token = self.tokens.get(person.session)
-            current = None if token is None else self._get_token_owner(token)
+            current_person = None if token is None else self._get_token_owner(token)
         else:
             session = self.sessions.get(person.session)
-            current = (
+            current_person = (
                 self.get_session_owner(session) if session is not None and self._is_session_valid(session) else None
             )
-        return current is not None and current.permissions == person.permissions
+        return current_person is not None and current_person.permissions == person.permissions
 
     def get_session_owner(self, session: Session) -> Person:
         """Return the signed-in person with their current groups."""
@@ -498,8 +503,8 @@ class AccessService(Service):
             await self._end_invalid_sessions()
             await self._remove_long_expired_tokens()
             await self._revoke_access_of_removed_users()
-            await self.sessions.write()
-            await self.tokens.write()
+            await self.sessions.save_changes()
+            await self.tokens.save_changes()
         except StoreUnavailable as error:
             L.warning("Sessions can't be saved.", struct_data={"error": f"{error}"})
 
@@ -521,5 +526,5 @@ class AccessService(Service):
 
     async def _remove_long_expired_tokens(self) -> None:
         for token in self.tokens.list_entries():
-            if token.ends_at + KEEP_EXPIRED_MS < now_ms():
+            if token.ends_at + EXPIRED_TOKEN_RETENTION_MS < now_ms():
                 await self.tokens.end([token])

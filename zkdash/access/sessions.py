@@ -94,27 +94,27 @@ class _Entries(Generic[Entry]):
     LAST_USE_COLUMNS: ClassVar[tuple[str, ...]]
     """The columns that are updated when an entry is used. The first one is the time."""
     SORT_FIELD: ClassVar[str]
-    """The time by which `of` sorts entries."""
+    """The time by which `list_entries` sorts entries."""
 
     def __init__(self, store: Store, clock: Callable[[], int] = now_ms) -> None:
         self._store = store
         self._normalize: Callable[[str], str] = str
         self._original_names: dict[str, str] = {}
         self._clock = clock
-        self._by_key: dict[str, Entry] = {}
-        self._saved_last_use: dict[str, int] = {}
+        self._by_secret_hash: dict[str, Entry] = {}
+        self._saved_last_use_by_id: dict[str, int] = {}
         self._ids_to_delete: set[str] = set()
         self._look_up_lock = asyncio.Lock()
         """Held during a look-up, so that a flood of invalid secrets uses only one connection."""
 
     async def look_up(self, secret: str) -> None:
         """Load the entry for an unknown secret, in case another replica created it."""
-        key = hash_secret(secret)
-        if self._store.is_sqlite or self._store.is_unavailable or key in self._by_key:
+        secret_hash = hash_secret(secret)
+        if self._store.is_sqlite or self._store.is_unavailable or secret_hash in self._by_secret_hash:
             return
         try:
             async with self._look_up_lock, self._store.connect() as connection:
-                row = await find_row(connection, self.TABLE, key=key)
+                row = await find_row(connection, self.TABLE, key=secret_hash)
         except StoreUnavailable:
             return  # the secret stays unknown for now
         if row is not None and row["id"] not in self._ids_to_delete:
@@ -123,33 +123,33 @@ class _Entries(Generic[Entry]):
     def set_normalizer(self, normalize: Callable[[str], str]) -> None:
         """Compare names of users as `normalize` returns them. The store keeps their spelling."""
         self._normalize = normalize
-        for entry in self._by_key.values():
+        for entry in self._by_secret_hash.values():
             entry.who = normalize(self._original_names[entry.id])
 
     async def refresh(self) -> bool:
         """Load all entries, with the changes of other replicas. Returns whether another replica has ended any."""
-        previous_keys = set(self._by_key)  # entries that are created while the store is read must stay
+        previous_keys = set(self._by_secret_hash)  # entries that are created while the store is read must stay
         stored_entries = [self._from_row(row) for row in await self._store.read(access.all_rows, self.TABLE)]
 
         for stored in stored_entries:
-            cached = self._by_key.get(stored.key)
+            cached = self._by_secret_hash.get(stored.key)
             if cached is not None:
                 self._update_from_store(cached, stored)
             elif stored.id not in self._ids_to_delete:
                 self._cache(stored)
 
         ended_keys = previous_keys - {stored.key for stored in stored_entries}
-        for key in ended_keys & self._by_key.keys():
-            ended = self._by_key.pop(key)
-            self._saved_last_use.pop(ended.id, None)
+        for key in ended_keys & self._by_secret_hash.keys():
+            ended = self._by_secret_hash.pop(key)
+            self._saved_last_use_by_id.pop(ended.id, None)
         return bool(ended_keys)
 
     def _update_from_store(self, cached: Entry, stored: Entry) -> None:
         cached.groups = stored.groups
-        if self._last_use(stored) > self._last_use(cached):
+        if self._get_last_use_time(stored) > self._get_last_use_time(cached):
             for column in self.LAST_USE_COLUMNS:
                 setattr(cached, column, getattr(stored, column))
-            self._saved_last_use[stored.id] = self._last_use(stored)
+            self._saved_last_use_by_id[stored.id] = self._get_last_use_time(stored)
 
     def _from_row(self, row: Row) -> Entry:
         lists = {name: tuple(orjson.loads(row[name])) for name in ("groups", "clusters") if name in row}
@@ -157,39 +157,39 @@ class _Entries(Generic[Entry]):
 
     def find(self, secret: str) -> Entry | None:
         """Return the entry for the secret in a cookie or token. It may have expired."""
-        return self._by_key.get(hash_secret(secret))
+        return self._by_secret_hash.get(hash_secret(secret))
 
     def list_entries(self, who: str | None = None) -> list[Entry]:
         """Return one person's or everybody's entries: the most recently used sessions or the newest tokens first."""
-        entries = (entry for entry in self._by_key.values() if who is None or entry.who == who)
+        entries = (entry for entry in self._by_secret_hash.values() if who is None or entry.who == who)
         return sorted(entries, key=lambda entry: -getattr(entry, self.SORT_FIELD))
 
     def get(self, entry_id: str) -> Entry | None:
-        return next((entry for entry in self._by_key.values() if entry.id == entry_id), None)
+        return next((entry for entry in self._by_secret_hash.values() if entry.id == entry_id), None)
 
     async def end(self, entries: Iterable[Entry]) -> None:
         """End or revoke entries, in memory and in the store."""
         for entry in list(entries):
-            self._by_key.pop(entry.key, None)
-            self._saved_last_use.pop(entry.id, None)
+            self._by_secret_hash.pop(entry.key, None)
+            self._saved_last_use_by_id.pop(entry.id, None)
             self._original_names.pop(entry.id, None)
             self._ids_to_delete.add(entry.id)
         await self._delete_ended()
 
-    async def write(self) -> None:
+    async def save_changes(self) -> None:
         """Save the entries' last-used times (at most once a minute each), and retry failed deletions."""
         await self._delete_ended()
         unsaved = [
             entry
-            for entry in self._by_key.values()
-            if self._last_use(entry) - self._saved_last_use[entry.id] >= LAST_USE_SAVE_INTERVAL_MS
+            for entry in self._by_secret_hash.values()
+            if self._get_last_use_time(entry) - self._saved_last_use_by_id[entry.id] >= LAST_USE_SAVE_INTERVAL_MS
         ]
         if unsaved:
             async with self._store.begin() as connection:
                 for entry in unsaved:
                     values = {name: getattr(entry, name) for name in self.LAST_USE_COLUMNS}
                     await update_row(connection, self.TABLE, entry.id, **values)
-            self._saved_last_use.update((entry.id, self._last_use(entry)) for entry in unsaved)
+            self._saved_last_use_by_id.update((entry.id, self._get_last_use_time(entry)) for entry in unsaved)
 
     async def _add(self, entry: Entry) -> None:
         json_columns = {
@@ -205,12 +205,12 @@ class _Entries(Generic[Entry]):
             self._ids_to_delete.difference_update(entry_ids)
 
     def _cache(self, entry: Entry) -> None:
-        self._by_key[entry.key] = entry
+        self._by_secret_hash[entry.key] = entry
         self._original_names[entry.id] = entry.who
         entry.who = self._normalize(entry.who)
-        self._saved_last_use[entry.id] = self._last_use(entry)
+        self._saved_last_use_by_id[entry.id] = self._get_last_use_time(entry)
 
-    def _last_use(self, entry: Entry) -> int:
+    def _get_last_use_time(self, entry: Entry) -> int:
         return getattr(entry, self.LAST_USE_COLUMNS[0]) or 0
 
 

@@ -25,8 +25,8 @@ MAX_VIEWS_LISTED = 500
 MAX_VIEWS_PER_OWNER = 200
 """The maximum number of saved views per person, and for the team."""
 MAX_LINKS_LISTED = 500
-UPGRADE = "zkdash"
-"""Revoked the links that an upgrade to 1.0.0 had revoked."""
+REVOKED_BY_UPGRADE = "zkdash"
+"""The value of `revoked_by` in the links that the upgrade to 1.0.0 revoked."""
 URL_WITH_ZNODE_DATA = re.compile(r"/clusters/[^/]+/(znodes|changes|restore)|/(search|compare)")
 """URLs of pages that show data of znodes, which may contain secrets."""
 
@@ -128,21 +128,32 @@ class ShareLink:
 
         An upgrade has revoked it, or it's a snapshot of znodes' data from before 1.0, whose masking rules are unknown.
         """
+        is_snapshot = self.fixed
         if self.revoked_at is not None:
-            return self.revoked_by == UPGRADE and (not self.fixed or self.content != "")
-        return self.fixed and not self.seen and URL_WITH_ZNODE_DATA.match(self.address) is not None
+            is_snapshot_deleted = is_snapshot and self.content == ""
+            return self.revoked_by == REVOKED_BY_UPGRADE and not is_snapshot_deleted
 
-    def may_show(self, now: Permissions, masking: MaskingConfig) -> bool:
+        shows_znode_data = URL_WITH_ZNODE_DATA.match(self.address) is not None
+        return is_snapshot and shows_znode_data and not self._has_recorded_permissions
+
+    @property
+    def _has_recorded_permissions(self) -> bool:
+        """Whether it has the permissions with which it was created. Links from before 1.0 don't."""
+        return bool(self.seen)
+
+    def may_show(self, creator_permissions: Permissions, masking: MaskingConfig) -> bool:
         """Return whether a fixed link may still be shown.
 
-        Its creator, whose current permissions are `now`, must still see all of it, and the masking rules must be the
-        same. If the link is from before 1.0, its creator must see these clusters whole.
+        Its creator, with their current permissions, must still see all of it, and the masking rules must be the same.
+        If the link is from before 1.0, its creator must see these clusters whole.
         """
-        if not self.seen:
-            return not self.is_held and all(map(now.sees_whole, self.clusters))
-        return self.masking == hash_masking_rules(masking) and sees_no_less(
-            now, _parse_permissions(self.seen), self.clusters
-        )
+        if not self._has_recorded_permissions:
+            return not self.is_held and all(map(creator_permissions.sees_whole, self.clusters))
+        if self.masking != hash_masking_rules(masking):
+            return False
+
+        permissions_at_creation = _parse_permissions(self.seen)
+        return sees_no_less(creator_permissions, permissions_at_creation, self.clusters)
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +182,7 @@ class ShareLinks:
         self._store = store
         self._normalize = normalize
 
-    async def make(self, draft: NewShareLink, maker: Person) -> tuple[int, str]:
+    async def make(self, draft: NewShareLink, creator: Person) -> tuple[int, str]:
         """Create a link. Returns its id and its token, which can't be recovered later."""
         token = new_secret()
         now = now_ms()
@@ -181,9 +192,9 @@ class ShareLinks:
             "title_follows_outage": draft.title_follows_outage,
             "address": draft.address,
             "made_at": now,
-            "made_by": maker.name,
-            "via": maker.via,
-            "groups": orjson.dumps(maker.groups).decode(),
+            "made_by": creator.name,
+            "via": creator.via,
+            "groups": orjson.dumps(creator.groups).decode(),
             "expires_at": now + draft.lasts_ms,
             "password_hash": await asyncio.to_thread(hash_password, draft.password) if draft.password else "",
             "fixed": draft.content is not None,
@@ -218,10 +229,10 @@ class ShareLinks:
         """Revoke a link and delete its snapshot. Returns False if it had already been revoked."""
         return await self._store.write(access.revoke_share, share_id, now_ms(), by)
 
-    async def release(self, share_id: int, seen: Permissions, masking: MaskingConfig) -> None:
+    async def release(self, share_id: int, creator_permissions: Permissions, masking: MaskingConfig) -> None:
         """Let a link that is held back work again, within the creator's current permissions."""
         await self._store.write(
-            access.release_share, share_id, _serialize_permissions(seen), hash_masking_rules(masking)
+            access.release_share, share_id, _serialize_permissions(creator_permissions), hash_masking_rules(masking)
         )
 
     def _from_row(self, row: Row) -> ShareLink:
@@ -235,8 +246,8 @@ def hash_masking_rules(masking: MaskingConfig) -> str:
     return hashlib.sha256(repr(replace(masking, unmask_without_sign_in=False)).encode()).hexdigest()
 
 
-def _serialize_permissions(seen: Permissions) -> str:
-    return orjson.dumps([(grant.role is None, grant.clusters, grant.paths) for grant in seen.grants]).decode()
+def _serialize_permissions(permissions: Permissions) -> str:
+    return orjson.dumps([(grant.role is None, grant.clusters, grant.paths) for grant in permissions.grants]).decode()
 
 
 def _parse_permissions(text: str) -> Permissions:

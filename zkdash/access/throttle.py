@@ -32,10 +32,10 @@ class Delays:
     forget_s: float
 
 
-SIGN_IN_BY_USER = Delays(1.0, 30.0, 3600.0)
+USER_DELAYS = Delays(1.0, 30.0, 3600.0)
 """The longest delay for an account is short, so that an attacker can't lock out its owner."""
-SIGN_IN_BY_ADDRESS = Delays(1.0, 900.0, 3600.0)
-SHARE_LINK = Delays(0.5, 8.0, 600.0)
+ADDRESS_DELAYS = Delays(1.0, 900.0, 3600.0)
+SHARE_LINK_DELAYS = Delays(0.5, 8.0, 600.0)
 
 
 class TooManyGuesses(Exception):
@@ -54,7 +54,7 @@ class Failures:
     last_at: float
 
 
-def _remember(entries: OrderedDict[K, V], key: K, value: V) -> None:
+def _store_with_size_limit(entries: OrderedDict[K, V], key: K, value: V) -> None:
     """Store a value as the newest entry, and remove the oldest one if there are more than MAX_REMEMBERED."""
     entries[key] = value
     entries.move_to_end(key)
@@ -74,8 +74,8 @@ class FailureCounter:
 
     def add(self, key: FailureKey) -> None:
         """Count a failure."""
-        count = self._get_recent(key).count + 1
-        _remember(self._failures_by_key, key, Failures(count, last_at=self._clock()))
+        count = self._get_recent_failures(key).count + 1
+        _store_with_size_limit(self._failures_by_key, key, Failures(count, last_at=self._clock()))
 
     def take_back(self, key: FailureKey) -> None:
         """Subtract one failure."""
@@ -91,7 +91,7 @@ class FailureCounter:
 
     def delay_s(self, key: FailureKey) -> float:
         """Return the required delay between the last failure and the next attempt, in seconds."""
-        count = self._get_recent(key).count
+        count = self._get_recent_failures(key).count
         if count < FAILURES_WITHOUT_DELAY:
             return 0.0
 
@@ -100,9 +100,9 @@ class FailureCounter:
 
     def wait_s(self, key: FailureKey) -> float:
         """Return the remaining delay in seconds."""
-        return max(0.0, self._get_recent(key).last_at + self.delay_s(key) - self._clock())
+        return max(0.0, self._get_recent_failures(key).last_at + self.delay_s(key) - self._clock())
 
-    def _get_recent(self, key: FailureKey) -> Failures:
+    def _get_recent_failures(self, key: FailureKey) -> Failures:
         failures = self._failures_by_key.get(key)
         if failures is None or self._clock() - failures.last_at > key.delays.forget_s:
             return Failures(count=0, last_at=-math.inf)
@@ -115,34 +115,34 @@ class GuessThrottle:
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._failures = FailureCounter(clock)
         self._locks: dict[str, asyncio.Lock] = {}
-        self._waiting = Counter[str]()
+        self._waiting_counts = Counter[str]()
 
     def delay_s(self, source: str) -> float:
         """Return the delay before the next guess from this source (for example an address) is answered."""
-        return self._failures.delay_s(FailureKey(SHARE_LINK, source))
+        return self._failures.delay_s(FailureKey(SHARE_LINK_DELAYS, source))
 
     @asynccontextmanager
     async def turn(self, source: str) -> AsyncIterator[None]:
         """Wait until earlier guesses from the same source have been answered. Raises TooManyGuesses."""
-        if self._waiting[source] >= MAX_WAITING_GUESSES:
+        if self._waiting_counts[source] >= MAX_WAITING_GUESSES:
             raise TooManyGuesses
-        self._waiting[source] += 1
+        self._waiting_counts[source] += 1
         try:
             async with self._locks.setdefault(source, asyncio.Lock()):
                 await asyncio.sleep(self.delay_s(source))
                 yield
         finally:
-            self._waiting[source] -= 1
-            if not self._waiting[source]:
-                del self._waiting[source], self._locks[source]
+            self._waiting_counts[source] -= 1
+            if not self._waiting_counts[source]:
+                del self._waiting_counts[source], self._locks[source]
 
     def record_failure(self, source: str) -> None:
         """Count a wrong guess."""
-        self._failures.add(FailureKey(SHARE_LINK, source))
+        self._failures.add(FailureKey(SHARE_LINK_DELAYS, source))
 
     def record_success(self, source: str) -> None:
         """Forget the wrong guesses after a correct one."""
-        self._failures.forget(FailureKey(SHARE_LINK, source))
+        self._failures.forget(FailureKey(SHARE_LINK_DELAYS, source))
 
 
 class Throttle:
@@ -154,19 +154,19 @@ class Throttle:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._failures = FailureCounter(clock)
-        self._trusted: OrderedDict[tuple[str, str], None] = OrderedDict()
+        self._trusted_user_networks: OrderedDict[tuple[str, str], None] = OrderedDict()
 
     def trust(self, user: str, address: str) -> None:
         """Remember that this user has signed in from this address."""
-        _remember(self._trusted, (user[:MAX_NAME_CHARS], to_network_key(address)), None)
+        _store_with_size_limit(self._trusted_user_networks, (user[:MAX_NAME_CHARS], to_network_key(address)), None)
 
     def trusts(self, user: str, address: str) -> bool:
         """Return whether this user has signed in from this address before."""
-        return (user[:MAX_NAME_CHARS], to_network_key(address)) in self._trusted
+        return (user[:MAX_NAME_CHARS], to_network_key(address)) in self._trusted_user_networks
 
     def is_known(self, address: str) -> bool:
         """Return whether anybody has signed in from this address before."""
-        return to_network_key(address) in (trusted for _, trusted in self._trusted)
+        return to_network_key(address) in (network for _, network in self._trusted_user_networks)
 
     def wait_s(self, user: str, address: str) -> float:
         """Return how many seconds the user must wait before the next attempt; 0 if there is no delay."""
@@ -193,8 +193,8 @@ class Throttle:
         name = user[:MAX_NAME_CHARS]
         network = to_network_key(address)
         if self.trusts(user, address):
-            return (FailureKey(SIGN_IN_BY_USER, f"{name} at {network}"),)
-        return FailureKey(SIGN_IN_BY_USER, name), FailureKey(SIGN_IN_BY_ADDRESS, network)
+            return (FailureKey(USER_DELAYS, f"{name} at {network}"),)
+        return FailureKey(USER_DELAYS, name), FailureKey(ADDRESS_DELAYS, network)
 
 
 class RateLimit:
@@ -212,34 +212,34 @@ class RateLimit:
         clock: Callable[[], float] = time.monotonic,
         is_known: Callable[[str], bool] = lambda _: False,
     ) -> None:
-        self._per_address = per_address
-        self._in_total = in_total
+        self._max_per_address = per_address
+        self._max_in_total = in_total
         self._period_s = period_s
         self._clock = clock
         self._is_known = is_known
-        self._ends_at = 0.0
-        self._counts: Counter[str] = Counter()
+        self._period_ends_at = 0.0
+        self._count_by_network: Counter[str] = Counter()
 
     def allows(self, address: str) -> bool:
         """Count an event and return True, or return False if the limit has been reached."""
         now = self._clock()
-        if now >= self._ends_at:
-            self._ends_at = now + self._period_s
-            self._counts.clear()
+        if now >= self._period_ends_at:
+            self._period_ends_at = now + self._period_s
+            self._count_by_network.clear()
 
         network = to_network_key(address)
-        if self._counts[network] >= self._per_address:
+        if self._count_by_network[network] >= self._max_per_address:
             return False
-        if self._counts.total() >= self._in_total and not self._is_known(address):
+        if self._count_by_network.total() >= self._max_in_total and not self._is_known(address):
             return False
-        self._counts[network] += 1
+        self._count_by_network[network] += 1
         return True
 
     def forgive(self, address: str) -> None:
         """Subtract an event that was counted earlier."""
         network = to_network_key(address)
-        if self._counts[network] > 0:
-            self._counts[network] -= 1
+        if self._count_by_network[network] > 0:
+            self._count_by_network[network] -= 1
 
 
 def to_network_key(address: str) -> str:

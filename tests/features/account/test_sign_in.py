@@ -280,7 +280,7 @@ async def test_passwords_that_wait_are_refused_when_zkdash_stops(site: Site) -> 
 
 async def test_flood_of_sign_ins_does_not_block_known_addresses(site: Site) -> None:
     assert (await sign_in(site, "ada")).status == 303
-    site.platform.access.passwords._waiting[PasswordQueue.NEW] = passwords.MAX_WAITING_PASSWORDS
+    site.platform.access.passwords._waiting_counts[PasswordQueue.NEW] = passwords.MAX_WAITING_PASSWORDS
     assert (await sign_in(site, "bob")).status == 503
     assert (await sign_in(site, "ada")).status == 303
 

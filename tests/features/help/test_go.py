@@ -208,14 +208,14 @@ async def test_typed_text_is_escaped_and_invalid_parameters_are_errors(site: Sit
 @READS
 async def test_every_glossary_entry_has_an_anchor(site: Site) -> None:
     text = await site.text("/glossary")
-    for word in pages.WORDS:
+    for word in pages.GLOSSARY:
         assert f'id="{word.anchor}"' in text
         assert word.meaning.endswith(".")
-    assert set(re.findall(r'href="#([^"]+)"', text)) - {"main"} <= {word.anchor for word in pages.WORDS}
+    assert set(re.findall(r'href="#([^"]+)"', text)) - {"main"} <= {word.anchor for word in pages.GLOSSARY}
     linked = re.compile(r'\bterm\("([^"]+)"(?:, "([^"]+)")?\)')
     for path in (find_assets_root() / "templates").rglob("*.html"):
         for text, word in linked.findall(path.read_text()):
-            assert (word or text).casefold() in pages.BY_NAME, path
+            assert (word or text).casefold() in pages.GLOSSARY_BY_NAME, path
 
 
 @READS

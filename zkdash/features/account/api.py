@@ -22,6 +22,8 @@ from zkdash.web.core.audit import redact_entry, write_audit_entry
 from zkdash.web.core.query import Query
 
 MAX_LIMIT = 1000
+FORMULA_PREFIXES = ("=", "+", "-", "@", "\t", "\r")
+"""Spreadsheets run a value as a formula if it starts with one of these."""
 
 
 class AuditEntryJson(Fields, of=AuditEntry):
@@ -74,7 +76,7 @@ class AuditQuery(Fields):
     format: Annotated[AuditFormat, Keywords(default=AuditFormat.JSON)]
 
 
-TEXT = {"schema": {"type": "string"}}
+PLAIN_TEXT_SCHEMA = {"schema": {"type": "string"}}
 
 
 @get(
@@ -84,7 +86,7 @@ TEXT = {"schema": {"type": "string"}}
     role=RequiredRole.ADMIN,
     query=AuditQuery,
     answer=AuditEntries,
-    also={"text/csv": TEXT, "application/jsonl": TEXT},
+    also={"text/csv": PLAIN_TEXT_SCHEMA, "application/jsonl": PLAIN_TEXT_SCHEMA},
 )
 async def list_audit(request: web.Request) -> AuditEntries | web.StreamResponse:
     """Read the audit log, or download it as a file.
@@ -116,7 +118,8 @@ async def _stream_lines(
     request: web.Request, audit_filter: AuditFilter, file_format: AuditFormat
 ) -> AsyncGenerator[bytes, None]:
     """Yield all entries as the lines of a file."""
-    yield _to_csv_line(AuditEntryJson.types()) if file_format is AuditFormat.CSV else b""
+    column_names = AuditEntryJson.types().keys()
+    yield _to_csv_line(column_names) if file_format is AuditFormat.CSV else b""
 
     async for entry in request.app[ZKDASH].audit.all(audit_filter):
         row = await _to_visible_json(request, entry)
@@ -129,8 +132,6 @@ async def _stream_lines(
 def _to_csv_line(values: Any) -> bytes:
     """Return a line of CSV. Values that a spreadsheet would run as formulas are marked as text."""
     out = io.StringIO()
-    texts = (f"{value}" for value in values)
-    csv.writer(out).writerow(
-        [f"'{text}" if text.startswith(("=", "+", "-", "@", "\t", "\r")) else text for text in texts]
-    )
+    texts = [str(value) for value in values]
+    csv.writer(out).writerow([f"'{text}" if text.startswith(FORMULA_PREFIXES) else text for text in texts])
     return out.getvalue().encode()

@@ -13,17 +13,19 @@ from zkdash.web.core.urls import at, with_query
 from zkdash.web.core.words import TEXTS
 
 PAGE_SIZE = 100
-FIELDS = ("who", "action", "cluster", "from", "to", "before")
+FILTER_PARAMETERS = ("who", "action", "cluster", "from", "to", "before")
 CONTENT_TYPES = {"csv": "text/csv; charset=utf-8", "jsonl": "application/jsonl; charset=utf-8"}
 
 
-async def index(request: web.Request) -> web.Response:
+async def show_audit_log(request: web.Request) -> web.Response:
     """GET /audit?who=&action=&cluster=&from=&to=&before="""
-    query = Query(request, FIELDS)
+    query = Query(request, FILTER_PARAMETERS)
     audit_filter = parse_audit_filter(query)
     entries = await request.app[ZKDASH].audit.entries(audit_filter, PAGE_SIZE + 1)
     typed = {name: query.text(name) for name in ("who", "action", "cluster", "from", "to")}
-    older = with_query(at("/audit"), {**typed, "before": entries[PAGE_SIZE - 1].id}) if len(entries) > PAGE_SIZE else ""
+    older_entries_url = ""
+    if len(entries) > PAGE_SIZE:
+        older_entries_url = with_query(at("/audit"), {**typed, "before": entries[PAGE_SIZE - 1].id})
     return render(
         request,
         "account/audit.html",
@@ -31,7 +33,7 @@ async def index(request: web.Request) -> web.Response:
         typed=typed,
         action_labels=TEXTS["audit"],
         filtered=any(typed.values()) or audit_filter.before is not None,
-        older=older,
+        older=older_entries_url,
         files=[(kind, with_query(at("/api/v1/audit"), {**typed, "format": kind})) for kind in CONTENT_TYPES],
     )
 

@@ -28,18 +28,19 @@ MAX_TOKENS_PER_PERSON = 50
 BROWSER_SIGN_IN_METHODS = ("basic", "proxy", "oidc")
 
 
-async def show(request: web.Request) -> web.Response:
+async def show_account(request: web.Request) -> web.Response:
     """GET /account"""
     return _render_account(request, _require_account(request))
 
 
-async def locale(request: web.Request) -> web.Response:
+async def show_locale_settings(request: web.Request) -> web.Response:
     """GET /locale?of=: choose the format of numbers and dates, which is stored in the browser"""
     previous_page = Query(request, ("of",)).text("of")
-    return render(request, "account/locale.html", of=previous_page if await is_page(request, previous_page) else "")
+    return_url = previous_page if await is_page(request, previous_page) else ""
+    return render(request, "account/locale.html", of=return_url)
 
 
-async def everybody(request: web.Request) -> web.Response:
+async def show_all_sessions_and_tokens(request: web.Request) -> web.Response:
     """GET /account/everybody"""
     person = _require_account(request)
     access = request.app[ZKDASH].access
@@ -55,7 +56,7 @@ async def everybody(request: web.Request) -> web.Response:
 
 def _render_account(request: web.Request, person: Person, **overrides: Any) -> web.Response:
     access = request.app[ZKDASH].access
-    names = visible_to(request).clusters.names()
+    cluster_names = visible_to(request).clusters.names()
     context: dict[str, Any] = {"typed": {}, "problems": {}, "secret": "", "status": 200} | overrides
     return render(
         request,
@@ -64,7 +65,9 @@ def _render_account(request: web.Request, person: Person, **overrides: Any) -> w
         sessions=access.sessions.list_entries(person.name) if person.via != "proxy" else [],
         tokens=access.tokens.list_entries(person.name),
         roles=[role.word for role in Role if role <= person.role],
-        clusters=[(name, role.word) for name in names if (role := person.permissions.role_on(name)) is not None],
+        clusters=[
+            (name, role.word) for name in cluster_names if (role := person.permissions.role_on(name)) is not None
+        ],
         lifetimes=_list_token_lifetimes(access),
         **context,
     )
@@ -82,10 +85,10 @@ async def end_session(request: web.Request) -> web.Response:
     await write_audit_entry(request, "session-end", session.who)
     if session.id == person.session:
         return redirect_after_sign_out(request)
-    return forms.redirect(_url_for_list(session.who, person), "session-ended")
+    return forms.redirect(_url_for_page_listing(session.who, person), "session-ended")
 
 
-async def end_sessions(request: web.Request) -> web.Response:
+async def end_all_own_sessions(request: web.Request) -> web.Response:
     """POST /account/sessions/end"""
     person = _require_account(request)
     access = request.app[ZKDASH].access
@@ -94,7 +97,7 @@ async def end_sessions(request: web.Request) -> web.Response:
     return redirect_after_sign_out(request)
 
 
-async def make_token(request: web.Request) -> web.Response:
+async def create_token(request: web.Request) -> web.Response:
     """POST /account/tokens (name, role, clusters, lasts, unmask)"""
     person = _require_account(request)
     access = request.app[ZKDASH].access
@@ -104,13 +107,14 @@ async def make_token(request: web.Request) -> web.Response:
     name = read_text_field(form, "name", MAX_TOKEN_NAME_CHARS, problems)
     if not name and not problems:
         problems["name"] = "Enter the token's purpose."
-    role = _find_own_role(person, form["role"])
+    role = _parse_role_held_by(person, form["role"])
     if role is None:
         problems["role"] = "You don't have this role."
     clusters = _split_names(form["clusters"])
     if not all(_is_visible_cluster(request, person, cluster) for cluster in clusters):
         problems["clusters"] = "Enter names of existing clusters, separated by commas."
-    if form["lasts"] not in _list_token_lifetimes(access):
+    lifetime_days = form["lasts"]
+    if lifetime_days not in _list_token_lifetimes(access):
         problems["lasts"] = "Choose when it expires."
     if len(access.tokens.list_entries(person.name)) >= MAX_TOKENS_PER_PERSON:
         problems["name"] = f"You already have {MAX_TOKENS_PER_PERSON} tokens. Revoke one first."
@@ -124,18 +128,18 @@ async def make_token(request: web.Request) -> web.Response:
         via=person.via,
         role=role,
         clusters=clusters,
-        lifetime_ms=int(form["lasts"]) * DAY_MS,
+        lifetime_ms=int(lifetime_days) * DAY_MS,
         unmask=form["unmask"] == "1",
     )
 
-    details = {"role": role.word, "clusters": ",".join(clusters), "days": form["lasts"]}
+    details = {"role": role.word, "clusters": ",".join(clusters), "days": lifetime_days}
     if token.unmask:
         details["unmask"] = "1"
     await write_audit_entry(request, "token-create", token.name, **details)
     return _render_account(request, person, secret=secret)
 
 
-def _find_own_role(person: Person, role_name: str) -> Role | None:
+def _parse_role_held_by(person: Person, role_name: str) -> Role | None:
     return next((role for role in Role if role.word == role_name and role <= person.role), None)
 
 
@@ -158,10 +162,10 @@ async def revoke_token(request: web.Request) -> web.Response:
 
     await access.revoke(token)
     await write_audit_entry(request, "token-revoke", token.name, owner=token.who)
-    return forms.redirect(_url_for_list(token.who, person), "token-revoked")
+    return forms.redirect(_url_for_page_listing(token.who, person), "token-revoked")
 
 
-def _url_for_list(owner_name: str, person: Person) -> str:
+def _url_for_page_listing(owner_name: str, person: Person) -> str:
     return at("/account" if owner_name == person.name else "/account/everybody")
 
 

@@ -29,11 +29,13 @@ from zkdash.web.core.urls import at
 
 WRONG_CREDENTIALS = "Wrong name or password."
 L = get_logger("zkdash.web.account.sign_in")  # its name in released versions
-CALLBACK = "/sign-in/callback"
+CALLBACK_PATH = "/sign-in/callback"
 MAX_NEXT_URL_CHARS = 1000
 PROVIDER_IS_DOWN = "The sign-in provider doesn't answer. Existing sessions still work."
 PROVIDER_REFUSED = "Signing in at the provider failed. Try again."
-INSECURE = "Browsers don't keep a sign-in over http. If the address of this page begins with http, open {} instead."
+INSECURE_CONNECTION_WARNING = (
+    "Browsers don't keep a sign-in over http. If the address of this page begins with http, open {} instead."
+)
 TOO_MANY_FAILURES = "Too many sign-ins from your network have failed. Try again in a minute."
 
 
@@ -43,7 +45,7 @@ _warn_too_many_failures = RepeatedWarning(
 )
 
 
-async def show(request: web.Request) -> web.Response:
+async def show_sign_in(request: web.Request) -> web.Response:
     """GET /sign-in?next="""
     next_url = safe_return_url(Query(request, ("next",)).text("next"))
     method = request.app[ZKDASH].config.access.sign_in
@@ -58,8 +60,8 @@ def _render_sign_in(
     """Return the sign-in page, with an error message if there is a problem."""
     method = request.app[ZKDASH].config.access.sign_in
     oidc = request.app[ZKDASH].config.access.oidc
-    if not problem and _may_be_insecure(request):
-        problem = INSECURE.format(request.app[ZKDASH].config.web.public_url)
+    if not problem and _may_lose_secure_cookie(request):
+        problem = INSECURE_CONNECTION_WARNING.format(request.app[ZKDASH].config.web.public_url)
     return render(
         request,
         "account/sign_in.html",
@@ -82,8 +84,8 @@ async def sign_in(request: web.Request) -> web.Response:
 
     try:
         signed_in = await sign_in_with_password(access, form["user"], form["password"][:MAX_PASSWORD_CHARS], request)
-    except RetryLater as wait:
-        seconds = math.ceil(wait.seconds)
+    except RetryLater as retry_later:
+        seconds = math.ceil(retry_later.seconds)
         problem = f"Too many failed sign-ins. Try again in {seconds} s."
         response = _render_sign_in(request, next_url, status=429, problem=problem, user=form["user"])
         response.headers["Retry-After"] = f"{seconds}"
@@ -104,7 +106,7 @@ def _redirect_with_session_cookie(request: web.Request, secret: str, next_url: s
     access = request.app[ZKDASH].access
     response = web.Response(status=303, headers={"Location": next_url})
     response.set_cookie(
-        access.cookie_name(request), secret, max_age=round(access.config.lifetime_s), **_cookie_options(request)
+        access.cookie_name(request), secret, max_age=round(access.config.lifetime_s), **_build_cookie_options(request)
     )
     return response
 
@@ -122,11 +124,11 @@ async def sign_out(request: web.Request) -> web.Response:
 def redirect_after_sign_out(request: web.Request) -> web.Response:
     """Delete the session cookie, and redirect to the sign-in page."""
     response = forms.redirect(url_for_sign_in(), "signed-out")
-    response.del_cookie(request.app[ZKDASH].access.cookie_name(request), **_cookie_options(request))
+    response.del_cookie(request.app[ZKDASH].access.cookie_name(request), **_build_cookie_options(request))
     return response
 
 
-async def start(request: web.Request) -> web.StreamResponse:
+async def start_oidc_sign_in(request: web.Request) -> web.StreamResponse:
     """GET /sign-in/start?next="""
     provider = _require_provider(request)
     next_url = safe_return_url(Query(request, ("next",)).text("next"))
@@ -139,12 +141,12 @@ async def start(request: web.Request) -> web.StreamResponse:
 
     response = web.Response(status=303, headers={"Location": provider_url})
     response.set_cookie(
-        _name_flow_cookie(request), flow.to_cookie(), max_age=SIGN_IN_TIMEOUT_S, **_cookie_options(request)
+        _get_flow_cookie_name(request), flow.to_cookie(), max_age=SIGN_IN_TIMEOUT_S, **_build_cookie_options(request)
     )
     return response
 
 
-async def callback(request: web.Request) -> web.StreamResponse:
+async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
     """GET /sign-in/callback?code=&state="""
     provider = _require_provider(request)
     access = request.app[ZKDASH].access
@@ -153,15 +155,15 @@ async def callback(request: web.Request) -> web.StreamResponse:
 
     next_url = at("/")
     try:
-        flow = Flow.from_cookie(request.cookies.get(_name_flow_cookie(request), ""))
+        flow = Flow.from_cookie(request.cookies.get(_get_flow_cookie_name(request), ""))
         next_url = safe_return_url(flow.after)
         check_response(query, flow)
-        if not access.codes.allows(address):
+        if not access.oidc_code_limit.allows(address):
             _warn_too_many_failures(address=address)
             response = _render_sign_in(request, next_url, status=429, problem=TOO_MANY_FAILURES)
             response.headers["Retry-After"] = "60"
             return response
-        identity = await provider.finish(query, flow, _build_redirect_uri(request))
+        identity = await provider.complete_sign_in(query, flow, _build_redirect_uri(request))
     except SignInRejected as error:
         await access.audit.record("sign-in-failed", None, "oidc", address=address, reason=f"{error}")
         reason = f"Signing in failed: {error}." if isinstance(error, UnusableClaims) else PROVIDER_REFUSED
@@ -170,26 +172,27 @@ async def callback(request: web.Request) -> web.StreamResponse:
         _warn_provider_down(issuer=provider.config.issuer, error=f"{error}")
         response = _render_sign_in(request, next_url, status=503, problem=PROVIDER_IS_DOWN)
     else:
-        access.codes.forgive(address)
+        access.oidc_code_limit.forgive(address)
         access.throttle.trust(access.config.normalize(identity.name), address)
         _, secret = await start_session(access, identity.name, identity.groups, via="oidc", request=request)
         response = _redirect_with_session_cookie(request, secret, next_url)
 
-    response.del_cookie(_name_flow_cookie(request), **_cookie_options(request))
+    response.del_cookie(_get_flow_cookie_name(request), **_build_cookie_options(request))
     return response
 
 
-def _may_be_insecure(request: web.Request) -> bool:
+def _may_lose_secure_cookie(request: web.Request) -> bool:
     """Return whether the browser may have opened zkdash over http, and drops the session's cookie, which needs TLS.
 
     A proxy may hide that the browser uses TLS, but browsers send Sec-Fetch-Site only with TLS and to localhost.
     """
     is_browser = request.headers.get("User-Agent", "").startswith("Mozilla/")
-    is_secure = request.secure or "Sec-Fetch-Site" in request.headers
-    return is_browser and not is_secure and request.app[ZKDASH].access.is_secure(request)
+    browser_uses_tls = request.secure or "Sec-Fetch-Site" in request.headers
+    cookie_needs_tls = request.app[ZKDASH].access.is_secure(request)
+    return is_browser and not browser_uses_tls and cookie_needs_tls
 
 
-def _cookie_options(request: web.Request) -> dict[str, Any]:
+def _build_cookie_options(request: web.Request) -> dict[str, Any]:
     secure = request.app[ZKDASH].access.is_secure(request)
     return {"path": at("/"), "httponly": True, "samesite": "Lax", "secure": secure}
 
@@ -206,9 +209,12 @@ def _require_provider(request: web.Request) -> Provider:
 def _build_redirect_uri(request: web.Request) -> str:
     """Return the URL that the provider redirects to. It must be registered there."""
     public_url = request.app[ZKDASH].config.web.public_url
-    return (public_url or f"{request.scheme}://{request.host}{at('')}") + CALLBACK
+    if public_url:
+        return public_url + CALLBACK_PATH
+    return f"{request.scheme}://{request.host}{at(CALLBACK_PATH)}"
 
 
-def _name_flow_cookie(request: web.Request) -> str:
+def _get_flow_cookie_name(request: web.Request) -> str:
     """Return the name of the cookie that stores the state of a sign-in."""
-    return request.app[ZKDASH].access.cookie_name(request).replace("session", "way")
+    session_cookie_name = request.app[ZKDASH].access.cookie_name(request)
+    return session_cookie_name.replace("session", "way")  # keeps a prefix such as __Host-

@@ -11,19 +11,19 @@ from zkdash.web.core.menus import Menu, MenuItem
 
 def setup(app: App) -> None:
     site = app.site
-    site.page("/sign-in", sign_in.show, RequiredRole.NOTHING)
+    site.page("/sign-in", sign_in.show_sign_in, RequiredRole.NOTHING)
     site.action("/sign-in", sign_in.sign_in, RequiredRole.NOTHING)
-    site.resource("/sign-in/start", sign_in.start, RequiredRole.NOTHING)
-    site.resource("/sign-in/callback", sign_in.callback, RequiredRole.NOTHING)
+    site.resource("/sign-in/start", sign_in.start_oidc_sign_in, RequiredRole.NOTHING)
+    site.resource("/sign-in/callback", sign_in.finish_oidc_sign_in, RequiredRole.NOTHING)
     site.action("/sign-out", sign_in.sign_out, RequiredRole.NOTHING)
-    site.page("/account", pages.show)
-    site.page("/account/everybody", pages.everybody, RequiredRole.ADMIN)
-    site.action("/account/sessions/end", pages.end_sessions, RequiredRole.VIEWER)
+    site.page("/account", pages.show_account)
+    site.page("/account/everybody", pages.show_all_sessions_and_tokens, RequiredRole.ADMIN)
+    site.action("/account/sessions/end", pages.end_all_own_sessions, RequiredRole.VIEWER)
     site.action("/account/sessions/{id}/end", pages.end_session, RequiredRole.VIEWER)
-    site.action("/account/tokens", pages.make_token, RequiredRole.VIEWER)
+    site.action("/account/tokens", pages.create_token, RequiredRole.VIEWER)
     site.action("/account/tokens/{id}/revoke", pages.revoke_token, RequiredRole.VIEWER)
-    site.page("/locale", pages.locale)
-    site.page("/audit", audit.index, RequiredRole.ADMIN)
+    site.page("/locale", pages.show_locale_settings)
+    site.page("/audit", audit.show_audit_log, RequiredRole.ADMIN)
     site.api(api)
     menus.add(Menu.OTHERS, MenuItem("locale", "Numbers and dates", "/locale", "g f", "locale language format time"))
     menus.add(

@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-ENTRY = re.compile(r"^- \[(.+?)\]\((.+?)\): (.+)$", re.MULTILINE)
+ENTRY_LINE = re.compile(r"^- \[(.+?)\]\((.+?)\): (.+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,18 +48,18 @@ class Part:
         return tuple(entry for group in self.groups for entry in group.entries)
 
 
-def read_contents(text: str) -> tuple[Part, ...]:
+def parse_contents(text: str) -> tuple[Part, ...]:
     """Return the parts. Each is a `##` heading, a sentence, and a list of pages, or several under `###` headings."""
-    return tuple(_read_part(section) for section in text.split("\n## ")[1:])
+    return tuple(_parse_part(section) for section in text.split("\n## ")[1:])
 
 
-def _read_part(section: str) -> Part:
+def _parse_part(section: str) -> Part:
     introduction, *subsections = section.split("\n### ")
     title, description = introduction.split("\n\n")[:2]
 
-    groups = tuple(Group(subsection.partition("\n")[0], _read_entries(subsection)) for subsection in subsections)
-    return Part(title, description.strip(), groups or (Group("", _read_entries(introduction)),))
+    groups = tuple(Group(subsection.partition("\n")[0], _parse_entries(subsection)) for subsection in subsections)
+    return Part(title, description.strip(), groups or (Group("", _parse_entries(introduction)),))
 
 
-def _read_entries(text: str) -> tuple[Entry, ...]:
-    return tuple(Entry(title, file, description) for title, file, description in ENTRY.findall(text))
+def _parse_entries(text: str) -> tuple[Entry, ...]:
+    return tuple(Entry(title, file, description) for title, file, description in ENTRY_LINE.findall(text))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import enum
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -16,7 +17,7 @@ from zkdash.access.permissions import Role
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.invisible import escape_invisible
 from zkdash.features.help.manual import ManualPage, load_manual_pages
-from zkdash.features.help.pages import WORDS, GlossaryEntry
+from zkdash.features.help.pages import GLOSSARY, GlossaryEntry
 from zkdash.features.help.switching import url_for_same_page
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
@@ -36,6 +37,8 @@ from zkdash.zookeeper.states import Severity, State
 
 MAX_HITS_PER_KIND = 8
 """The maximum number of results of each kind."""
+MAX_GLOSSARY_HITS = 3
+MAX_PAGES_BEFORE_TYPING = 30
 MAX_SWITCHER_CLUSTERS = 100
 """The maximum number of clusters that the switcher lists."""
 MAX_RANKED_PARTS = 2000
@@ -47,89 +50,93 @@ ZNODES_TIMEOUT_S = 1.0
 MAX_SEARCHED_INCIDENTS = 200
 MAX_TYPED_CHARS = 1000
 ADDRESS = re.compile(r"(?=.*[.:\d])[0-9a-fA-F.:]{3,}")
-NO_MATCH_RANK = 4
+WORD_SEPARATORS = re.compile(r"[\s/.:,_-]+")
 OTHER_CLUSTER_RANK = 5
 SEVERITY_DISPLAY_STATES = {Severity.CRITICAL: "lost", Severity.WARNING: "suspended"}
 """The display states of open incidents. Informational ones have none."""
 
 
-async def index(request: web.Request) -> web.Response:
+async def show_results(request: web.Request) -> web.Response:
     """GET /go?q=&at=&switch=: search results; `at` is the cluster of the current page.
 
     With `switch`, the URL of a page of that cluster, the results are the same page of each cluster.
     """
     query = Query(request, ("q", "at", "switch"))
-    typed = query.text("q").strip()[:MAX_TYPED_CHARS]
-    switch_from = query.text("switch")
+    typed_text = query.text("q").strip()[:MAX_TYPED_CHARS]
+    switch_from_url = query.text("switch")
     visible_clusters = list(visible_to(request).clusters)
     current_cluster = next((cluster for cluster in visible_clusters if cluster.name == query.text("at")), None)
 
-    if switch_from:
-        same_pages = (
-            replace(_to_cluster_hit(cluster), href=url_for_same_page(cluster.name, switch_from))
+    if switch_from_url:
+        same_page_in_each_cluster = (
+            replace(_to_cluster_hit(cluster), href=url_for_same_page(cluster.name, switch_from_url))
             for cluster in visible_clusters
         )
-        groups = {"Clusters": select_best_hits(typed, same_pages, MAX_SWITCHER_CLUSTERS)}
+        hits_by_kind = {"Clusters": select_best_hits(typed_text, same_page_in_each_cluster, MAX_SWITCHER_CLUSTERS)}
     else:
-        groups = await _search_all_kinds(request, visible_clusters, current_cluster, typed)
-    groups = {title: hits for title, hits in groups.items() if hits}
+        hits_by_kind = await _search_all_kinds(request, visible_clusters, current_cluster, typed_text)
+    hits_by_kind = {title: hits for title, hits in hits_by_kind.items() if hits}
 
-    only_hits = is_partial(request) and request.headers.get("HX-Target", "").endswith("#go-hits")
+    is_update_of_hits = is_partial(request) and request.headers.get("HX-Target", "").endswith("#go-hits")
     return render(
         request,
-        "help/_go_hits.html" if only_hits else "help/go.html",
-        q=typed,
+        "help/_go_hits.html" if is_update_of_hits else "help/go.html",
+        q=typed_text,
         came_from=current_cluster.name if current_cluster else "",
-        switch_from=switch_from,
-        groups=groups,
-        found=sum(map(len, groups.values())),
+        switch_from=switch_from_url,
+        hits_by_kind=hits_by_kind,
+        hit_count=sum(map(len, hits_by_kind.values())),
     )
 
 
 async def _search_all_kinds(
-    request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed: str
+    request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
 ) -> dict[str, tuple[Hit, ...]]:
     """Return the results of every kind, by the title of their group."""
     viewer = visible_to(request)
-    current_page = _read_current_page(request)
-    can_share = await _can_share(request, current_page)
-    actions = _list_action_hits(request, viewer, current_cluster, typed, current_page=current_page, can_share=can_share)
+    dashboard = viewer.unfiltered
 
-    return {
-        "Clusters": select_best_hits(typed, map(_to_cluster_hit, visible_clusters), MAX_HITS_PER_KIND),
-        "Incidents": await _find_incidents(viewer, typed, is_open=True),
-        "Znodes": await _find_znodes(request, visible_clusters, current_cluster, typed),
-        "In applications": select_best_hits(
-            typed, await _find_application_parts(viewer.unfiltered, visible_clusters, typed), MAX_HITS_PER_KIND
-        ),
-        "Servers": select_best_hits(typed, _list_server_hits(viewer.unfiltered, visible_clusters), MAX_HITS_PER_KIND)
-        if typed
-        else (),
-        "Clients": await _find_clients(request, visible_clusters, current_cluster, typed),
-        "Actions": select_best_hits(typed, actions, MAX_HITS_PER_KIND),
-        "Pages": select_best_hits(
-            typed,
-            _list_page_hits(request, visible_clusters, current_cluster, typed),
-            MAX_HITS_PER_KIND if typed else 30,
-        ),
-        "Resolved incidents": await _find_incidents(viewer, typed, is_open=False) if typed else (),
-        "Words": select_best_hits(typed, map(_to_glossary_hit, WORDS), 3) if typed else (),
-        "Manual": select_best_hits(
-            typed, _list_manual_hits(await asyncio.to_thread(load_manual_pages)), MAX_HITS_PER_KIND
-        )
-        if typed
-        else (),
-        "Search": _offer_full_search(typed, current_cluster),
+    def select_best(hits: Iterable[Hit], limit: int = MAX_HITS_PER_KIND) -> tuple[Hit, ...]:
+        return select_best_hits(typed_text, hits, limit)
+
+    current_page = _read_current_page_url(request)
+    can_share = await _can_share_page(request, current_page)
+    action_hits = _list_action_hits(
+        request, viewer, current_cluster, typed_text, current_page=current_page, can_share=can_share
+    )
+    page_hits = _list_page_hits(request, visible_clusters, current_cluster, typed_text)
+
+    hits_by_kind = {
+        "Clusters": select_best(map(_to_cluster_hit, visible_clusters)),
+        "Incidents": await _find_incidents(viewer, typed_text, is_open=True),
+    }
+    if not typed_text:
+        return hits_by_kind | {
+            "Actions": select_best(action_hits),
+            "Pages": select_best(page_hits, limit=MAX_PAGES_BEFORE_TYPING),
+        }
+
+    return hits_by_kind | {
+        "Znodes": await _find_znodes(request, visible_clusters, current_cluster, typed_text),
+        "In applications": select_best(await _find_application_parts(dashboard, visible_clusters, typed_text)),
+        "Servers": select_best(_list_server_hits(dashboard, visible_clusters)),
+        "Clients": await _find_clients(request, visible_clusters, current_cluster, typed_text),
+        "Actions": select_best(action_hits),
+        "Pages": select_best(page_hits),
+        "Resolved incidents": await _find_incidents(viewer, typed_text, is_open=False),
+        "Words": select_best(map(_to_glossary_hit, GLOSSARY), limit=MAX_GLOSSARY_HITS),
+        "Manual": select_best(_list_manual_hits(await asyncio.to_thread(load_manual_pages))),
+        "Search": _offer_full_search(typed_text, current_cluster),
     }
 
 
 def _to_cluster_hit(cluster: ClusterReader) -> Hit:
     state = display_state(cluster.status.state, cluster.status.cause)
     return Hit(
-        cluster.label,
-        urls.url_for_cluster(cluster.name),
-        state if cluster.label == cluster.name else f"{cluster.name}, {state}",
-        also=f"{cluster.name} {state}",
+        text=cluster.label,
+        href=urls.url_for_cluster(cluster.name),
+        note=state if cluster.label == cluster.name else f"{cluster.name}, {state}",
+        keywords=f"{cluster.name} {state}",
         display_state=state,
         rank=state.rank,
     )
@@ -141,21 +148,21 @@ def _list_server_hits(dashboard: Dashboard, visible_clusters: list[ClusterReader
         if status is None:
             continue
         for server in status.servers:
-            yield Hit(server.name, url_for_server(cluster.name, server.name), cluster.label, mono=True)
+            yield Hit(server.name, url_for_server(cluster.name, server.name), cluster.label, is_monospace=True)
 
 
-async def _find_application_parts(dashboard: Dashboard, visible_clusters: list[ClusterReader], typed: str) -> list[Hit]:
+async def _find_application_parts(
+    dashboard: Dashboard, visible_clusters: list[ClusterReader], typed_text: str
+) -> list[Hit]:
     """Return the topics, collections, tables and locks that may match, as far as the visitor can see them."""
-    if not typed:
-        return []
-    statuses = [
-        (cluster, status)
-        for cluster in visible_clusters
-        for status in visible_applications(dashboard.apps.latest(cluster.name), cluster).statuses
-    ]
-    words = typed.casefold().split()
-    hits = (hit for cluster, status in statuses for hit in _match_application_parts(cluster, status, words))
-    return await asyncio.to_thread(list, islice(hits, MAX_RANKED_PARTS))
+    words = typed_text.casefold().split()
+    lazy_hit_lists = []
+    for cluster in visible_clusters:
+        for status in visible_applications(dashboard.apps.latest(cluster.name), cluster).statuses:
+            lazy_hit_lists.append(_match_application_parts(cluster, status, words))
+
+    first_hits = islice(chain.from_iterable(lazy_hit_lists), MAX_RANKED_PARTS)
+    return await asyncio.to_thread(list, first_hits)  # the matching runs only now, outside the event loop
 
 
 def _match_application_parts(cluster: ClusterReader, status: ApplicationStatus, words: list[str]) -> Iterator[Hit]:
@@ -164,132 +171,138 @@ def _match_application_parts(cluster: ClusterReader, status: ApplicationStatus, 
 
     application = status.application
     for part in status.model.named_parts(application.root.rstrip("/")):
-        also = f"{part.kind} {application.type.title} {cluster.name} {cluster.label}"
+        keywords = f"{part.kind} {application.type.title} {cluster.name} {cluster.label}"
         name = part.name.casefold()
-        text = f"{part.name} {also}".casefold()
-        if not any(word in name for word in words) or not all(word in text for word in words):
+        name_and_keywords = f"{part.name} {keywords}".casefold()
+        is_match = any(word in name for word in words) and all(word in name_and_keywords for word in words)
+        if not is_match:
             continue
 
         if application.type.name == "locks":
             href = build_application_url(cluster.name, application, part.path)
         else:
             href = urls.url_for_znode(cluster.name, part.path)
-        yield Hit(escape_invisible(part.name), href, f"{part.kind} in {cluster.label}", also=also, mono=True)
+        yield Hit(
+            escape_invisible(part.name), href, f"{part.kind} in {cluster.label}", keywords=keywords, is_monospace=True
+        )
 
 
-async def _find_incidents(viewer: Visible, typed: str, *, is_open: bool) -> tuple[Hit, ...]:
+async def _find_incidents(viewer: Visible, typed_text: str, *, is_open: bool) -> tuple[Hit, ...]:
     """Return matching incidents, the most severe of the open ones first."""
     try:
         incidents = await viewer.alerts.find_incidents(IncidentFilter(is_open=is_open), MAX_SEARCHED_INCIDENTS)
     except StoreUnavailable:
         return ()
+    status_keywords = "open" if is_open else "resolved over"
     hits = [
         Hit(
             f"{viewer.clusters.label(incident.cluster)}: {format_rule_name(incident.rule)} {incident.subject}".rstrip(),
-            urls.url_for_incident(incident.id),
-            f"incident {incident.id}",
-            also=f"#{incident.id} {incident.id} {incident.cluster} {'open' if is_open else 'resolved over'} incident",
+            href=urls.url_for_incident(incident.id),
+            note=f"incident {incident.id}",
+            keywords=f"#{incident.id} {incident.id} {incident.cluster} {status_keywords} incident",
             display_state=SEVERITY_DISPLAY_STATES.get(incident.severity, "") if is_open else "",
             rank=incident.severity.rank if is_open else 0,
         )
         for incident in incidents
     ]
-    return select_best_hits(typed, hits, MAX_HITS_PER_KIND)
+    return select_best_hits(typed_text, hits, MAX_HITS_PER_KIND)
 
 
 async def _find_znodes(
-    request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed: str
+    request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
 ) -> tuple[Hit, ...]:
     """Return znodes that match the path typed so far, in the named cluster, else the current one, else all clusters."""
-    cluster_and_path = parse_typed_path(typed)
+    cluster_and_path = parse_typed_path(typed_text)
     if cluster_and_path is None:
         return ()
-    name, path = cluster_and_path
+    typed_cluster, path = cluster_and_path
 
-    if name:
-        clusters = _match_clusters(name, visible_clusters)
+    if typed_cluster:
+        clusters = _match_clusters(typed_cluster, visible_clusters)
     elif current_cluster:
         clusters = [current_cluster]
     else:
         clusters = visible_clusters
 
     connected = [cluster for cluster in clusters if cluster.status.state is State.CONNECTED][:MAX_SEARCHED_CLUSTERS]
-    answers = await asyncio.gather(*(_complete_path(request, cluster, path) for cluster in connected))
-    return tuple(chain.from_iterable(answers))[: 2 * MAX_HITS_PER_KIND]
+    hits_per_cluster = await asyncio.gather(*(_complete_path(request, cluster, path) for cluster in connected))
+    return tuple(chain.from_iterable(hits_per_cluster))[: 2 * MAX_HITS_PER_KIND]
 
 
-def _match_clusters(typed: str, visible_clusters: Iterable[ClusterReader]) -> list[ClusterReader]:
+def _match_clusters(typed_text: str, visible_clusters: Iterable[ClusterReader]) -> list[ClusterReader]:
     """Return the cluster with this name or label, otherwise those whose name or label contains all of its words."""
-    typed = typed.casefold()
+    typed_text = typed_text.casefold()
     exact_matches = []
     partial_matches = []
     for cluster in visible_clusters:
         name = cluster.name.casefold()
         label = cluster.label.casefold()
-        if typed in (name, label):
+        if typed_text in (name, label):
             exact_matches.append(cluster)
-        elif all(word in f"{name} {label}" for word in typed.split()):
+        elif all(word in f"{name} {label}" for word in typed_text.split()):
             partial_matches.append(cluster)
     return exact_matches or partial_matches
 
 
-async def _complete_path(request: web.Request, cluster: ClusterReader, typed: str) -> list[Hit]:
-    parent, _, prefix = typed.rpartition("/")
+async def _complete_path(request: web.Request, cluster: ClusterReader, typed_text: str) -> list[Hit]:
+    parent, _, prefix = typed_text.rpartition("/")
     try:
         path = paths.from_text(parent)
         async with asyncio.timeout(ZNODES_TIMEOUT_S):
-            page, _ = await request.app[CHILDREN].page(cluster, path, limit=MAX_HITS_PER_KIND, prefix=prefix)
+            children_page, _ = await request.app[CHILDREN].page(cluster, path, limit=MAX_HITS_PER_KIND, prefix=prefix)
     except (NoNodeError, NoAuthError, InvalidPath):
         return []
     except (ClusterUnavailable, TimeoutError):
         typed_path = paths.join(path, prefix) if prefix else path
         href = urls.url_for_znode(cluster.name, typed_path)
-        return [Hit(escape_invisible(typed_path), href, f"{cluster.label} didn't answer in time", mono=True)]
+        return [Hit(escape_invisible(typed_path), href, f"{cluster.label} didn't answer in time", is_monospace=True)]
 
-    completed = [paths.join(path, name) for name in sorted(page.names, key=lambda name: name != prefix)]
+    exact_match_first = sorted(children_page.names, key=lambda name: name != prefix)
+    completed_paths = [paths.join(path, name) for name in exact_match_first]
     if not prefix:
-        completed.insert(0, path)
+        completed_paths.insert(0, path)
     return [
-        Hit(escape_invisible(child), urls.url_for_znode(cluster.name, child), cluster.label, mono=True)
-        for child in completed
+        Hit(escape_invisible(child), urls.url_for_znode(cluster.name, child), cluster.label, is_monospace=True)
+        for child in completed_paths
     ]
 
 
 async def _find_clients(
-    request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed: str
+    request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
 ) -> tuple[Hit, ...]:
     """Return the clients with this address where they connect, those of the current cluster first."""
-    address = parse_typed_address(typed)
+    address = parse_typed_address(typed_text)
     if not address:
         return ()
 
-    here_first = sorted(visible_clusters, key=lambda cluster: cluster is not current_cluster)
-    labels = {cluster.name: cluster.label for cluster in here_first if cluster.may_see_clients()}
-    result = FoundClients(clients=(), unlisted=list(labels))
+    current_cluster_first = sorted(visible_clusters, key=lambda cluster: cluster is not current_cluster)
+    label_by_cluster = {cluster.name: cluster.label for cluster in current_cluster_first if cluster.may_see_clients()}
+    found = FoundClients(clients=(), unlisted=list(label_by_cluster))
     if CLIENT_FINDER in request.app:
-        result = await request.app[CLIENT_FINDER](list(labels), address)
+        found = await request.app[CLIENT_FINDER](list(label_by_cluster), address)
 
-    hits = [_to_client_hit(client, labels[client.cluster]) for client in result.clients[:MAX_HITS_PER_KIND]]
-    for cluster in result.unlisted[:MAX_SEARCHED_CLUSTERS]:
-        is_worth_asking = cluster == current_cluster.name if current_cluster else not result.clients
+    hits = [_to_client_hit(client, label_by_cluster[client.cluster]) for client in found.clients[:MAX_HITS_PER_KIND]]
+    clusters_without_client_list = found.unlisted[:MAX_SEARCHED_CLUSTERS]
+    for cluster in clusters_without_client_list:
+        is_worth_asking = cluster == current_cluster.name if current_cluster else not found.clients
         if is_worth_asking:
             href = urls.with_query(f"{urls.url_for_cluster(cluster)}/clients", {"find": address})
-            hits.append(Hit(f"Look for {address} in {labels[cluster]}", href, "its clients aren't known yet"))
+            hits.append(Hit(f"Look for {address} in {label_by_cluster[cluster]}", href, "its clients aren't known yet"))
     return tuple(hits)
 
 
-def _to_client_hit(client: FoundClient, label: str) -> Hit:
+def _to_client_hit(client: FoundClient, cluster_label: str) -> Hit:
     href = f"{urls.url_for_cluster(client.cluster)}/clients/{client.address}"
-    note = f"connected to {label}" if client.is_connected else f"lost a session in {label}"
-    return Hit(client.address, href, note, mono=True)
+    note = f"connected to {cluster_label}" if client.is_connected else f"lost a session in {cluster_label}"
+    return Hit(client.address, href, note, is_monospace=True)
 
 
 def _list_page_hits(
-    request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed: str
+    request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
 ) -> Iterator[Hit]:
     for item in (*menus.list_main_pages(), *menus.list_other_pages(current_person(request))):
-        yield Hit(item.text, urls.at(item.href), also=item.also, shortcut=item.shortcut)
-    if not typed:
+        yield Hit(item.text, urls.at(item.href), keywords=item.also, shortcut=item.shortcut)
+    if not typed_text:
         return
     for cluster in visible_clusters:
         rank = 0 if cluster is current_cluster else OTHER_CLUSTER_RANK
@@ -297,21 +310,30 @@ def _list_page_hits(
             yield Hit(
                 f"{cluster.label}: {item.text}",
                 item.href,
-                also=f"{cluster.name} {item.text} {item.also}",
+                keywords=f"{cluster.name} {item.text} {item.also}",
                 shortcut=item.shortcut if cluster is current_cluster else "",
                 rank=rank,
             )
 
 
-def _read_current_page(request: web.Request) -> str:
-    """Return the page on which the box was opened, or ""."""
-    page = urlsplit(request.headers.get("HX-Current-URL", ""))
-    return page.path and safe_return_url(urlunsplit(("", "", page.path, page.query, ""))).removeprefix(urls.at(""))
+def _read_current_page_url(request: web.Request) -> str:
+    """Return the path and query of the page on which the box was opened, without base_path; "" if unknown."""
+    url = urlsplit(request.headers.get("HX-Current-URL", ""))
+    if not url.path:
+        return ""
+
+    path_and_query = urlunsplit(url._replace(scheme="", netloc="", fragment=""))
+    base_path = urls.at("")
+    return safe_return_url(path_and_query).removeprefix(base_path)
 
 
-async def _can_share(request: web.Request, page: str) -> bool:
+async def _can_share_page(request: web.Request, page_url: str) -> bool:
+    if not page_url:
+        return False
+
+    shareable_routes = request.app[SHARED]
     try:
-        return page != "" and get_route(await content_request(request, page)) in request.app[SHARED]
+        return get_route(await content_request(request, page_url)) in shareable_routes
     except ValueError:
         return False
 
@@ -320,7 +342,7 @@ def _list_action_hits(
     request: web.Request,
     viewer: Visible,
     current_cluster: ClusterReader | None,
-    typed: str,
+    typed_text: str,
     *,
     current_page: str,
     can_share: bool,
@@ -328,19 +350,19 @@ def _list_action_hits(
     """Yield actions for the current page and for clusters."""
     permissions = get_permissions(request)
     if can_share and (permissions.role_anywhere or 0) >= Role.OPERATOR:
-        yield Hit("Share this view", urls.with_query(urls.at("/shares/new"), {"of": current_page}), also="link")
+        yield Hit("Share this view", urls.with_query(urls.at("/shares/new"), {"of": current_page}), keywords="link")
     if current_page:
-        yield Hit("Save this view", urls.with_query(urls.at("/views"), {"of": current_page}), also="name bookmark")
+        yield Hit("Save this view", urls.with_query(urls.at("/views"), {"of": current_page}), keywords="name bookmark")
 
-    clusters = [current_cluster] if current_cluster and not typed else list(viewer.clusters)
+    clusters = [current_cluster] if current_cluster and not typed_text else list(viewer.clusters)
     for cluster in clusters:
         if not permissions.operates(cluster.name):
             continue
         is_current = current_cluster is not None and cluster.name == current_cluster.name
         rank = 0 if is_current else OTHER_CLUSTER_RANK
-        if acknowledging := _offer_to_acknowledge(viewer, cluster, rank):
-            yield acknowledging
-        if typed or current_cluster:
+        if acknowledge_hit := _offer_to_acknowledge(viewer, cluster, rank):
+            yield acknowledge_hit
+        if typed_text or current_cluster:
             yield _offer_to_silence(cluster, rank)
 
 
@@ -348,81 +370,95 @@ def _offer_to_acknowledge(viewer: Visible, cluster: ClusterReader, rank: int) ->
     for group in viewer.unfiltered.alerts.current(cluster.name).groups:
         if group.unacknowledged:
             href = f"{urls.url_for_incident(group.unacknowledged.id)}#act"
-            return Hit(f"Acknowledge {cluster.label}", href, "open incident", also=f"{cluster.name} ack", rank=rank)
+            return Hit(f"Acknowledge {cluster.label}", href, "open incident", keywords=f"{cluster.name} ack", rank=rank)
     return None
 
 
 def _offer_to_silence(cluster: ClusterReader, rank: int) -> Hit:
     href = urls.with_query(urls.at("/alerts/silences/new"), {"clusters": cluster.name})
-    return Hit(f"Silence {cluster.label}", href, also=f"{cluster.name} mute maintenance", rank=rank)
+    return Hit(f"Silence {cluster.label}", href, keywords=f"{cluster.name} mute maintenance", rank=rank)
 
 
-def _to_glossary_hit(word: GlossaryEntry) -> Hit:
-    return Hit(word.name, urls.at(f"/glossary#{word.anchor}"), "in the glossary", also=word.also)
+def _to_glossary_hit(entry: GlossaryEntry) -> Hit:
+    return Hit(entry.name, urls.at(f"/glossary#{entry.anchor}"), "in the glossary", keywords=entry.keywords)
 
 
 def _list_manual_hits(pages: Mapping[str, ManualPage]) -> Iterator[Hit]:
     for page in pages.values():
         href = urls.at(f"/help/{page.name}")
-        yield Hit(page.title, href, also=page.name)
+        yield Hit(page.title, href, keywords=page.name)
         yield from (
-            Hit(heading, f"{href}#{anchor}", page.title, also=page.title, rank=1) for anchor, heading in page.headings
+            Hit(heading, f"{href}#{anchor}", page.title, keywords=page.title, rank=1)
+            for anchor, heading in page.headings
         )
 
 
-def _offer_full_search(typed: str, current_cluster: ClusterReader | None) -> tuple[Hit, ...]:
+def _offer_full_search(typed_text: str, current_cluster: ClusterReader | None) -> tuple[Hit, ...]:
     """Return a link to the full search of znodes, which takes longer."""
-    if not typed or parse_typed_path(typed):
+    if parse_typed_path(typed_text):
         return ()
     href = urls.with_query(
-        urls.at("/search"), {"name": typed, "cluster": current_cluster.name if current_cluster else None}
+        urls.at("/search"), {"name": typed_text, "cluster": current_cluster.name if current_cluster else None}
     )
-    return (Hit(f"Search znodes for “{typed}”", href, "reads the whole tree"),)
+    return (Hit(f"Search znodes for “{typed_text}”", href, "reads the whole tree"),)
 
 
 @dataclass(frozen=True, slots=True)
 class Hit:
-    """A result. `also` are further search terms; `display_state` is shown before it, `shortcut` after it."""
+    """A result. `keywords` are further search terms; `display_state` is shown before it, `shortcut` after it."""
 
     text: str
     href: str
     note: str = ""
-    also: str = ""
+    keywords: str = ""
     display_state: str = ""
     shortcut: str = ""
-    mono: bool = False
+    is_monospace: bool = False
     rank: int = 0
     """The quality of the match; 0 is best."""
 
 
-def select_best_hits(typed: str, hits: Iterable[Hit], limit: int) -> tuple[Hit, ...]:
+class MatchQuality(enum.IntEnum):
+    """Where a typed word occurs in a result, the best first."""
+
+    EXACT = 0
+    START_OF_TEXT = 1
+    START_OF_WORD = 2
+    ANYWHERE = 3
+    NO_MATCH = 4
+
+
+def select_best_hits(typed_text: str, hits: Iterable[Hit], limit: int) -> tuple[Hit, ...]:
     """Return the results that contain every typed word, best first; all of them without a query."""
-    words = typed.casefold().split()
+    words = typed_text.casefold().split()
     ranked = []
     for hit in hits:
-        rank = max((_rank_word(word, hit) for word in words), default=0)
-        if rank < NO_MATCH_RANK:
-            ranked.append(replace(hit, rank=rank * 10 + hit.rank))
+        worst_match = max((_rank_word(word, hit) for word in words), default=MatchQuality.EXACT)
+        if worst_match is not MatchQuality.NO_MATCH:
+            ranked.append(replace(hit, rank=worst_match * 10 + hit.rank))  # the hit's own rank only breaks ties
     return tuple(sorted(ranked, key=lambda hit: hit.rank)[:limit])
 
 
-def _rank_word(word: str, hit: Hit) -> int:
+def _rank_word(word: str, hit: Hit) -> MatchQuality:
     text = hit.text.casefold()
+    keywords = hit.keywords.casefold()
     if text == word:
-        return 0
+        return MatchQuality.EXACT
     if text.startswith(word):
-        return 1
-    if any(part.startswith(word) for part in re.split(r"[\s/.:,_-]+", f"{text} {hit.also.casefold()}")):
-        return 2
-    return 3 if word in text or word in hit.also.casefold() else NO_MATCH_RANK
+        return MatchQuality.START_OF_TEXT
+    if any(part.startswith(word) for part in WORD_SEPARATORS.split(f"{text} {keywords}")):
+        return MatchQuality.START_OF_WORD
+    if word in text or word in keywords:
+        return MatchQuality.ANYWHERE
+    return MatchQuality.NO_MATCH
 
 
-def parse_typed_path(typed: str) -> tuple[str, str] | None:
+def parse_typed_path(typed_text: str) -> tuple[str, str] | None:
     """Return the typed cluster ("" for none) and path: "prod /a", "prod:/a" or "/a"; else None."""
-    cluster, slash, rest = typed.strip().partition("/")
+    cluster, slash, rest = typed_text.strip().partition("/")
     return (cluster.rstrip(" :"), slash + rest) if slash else None
 
 
-def parse_typed_address(typed: str) -> str:
+def parse_typed_address(typed_text: str) -> str:
     """Return the query if it may be part of a client's address, else ""."""
-    return typed.strip() if ADDRESS.fullmatch(typed.strip()) else ""
+    return typed_text.strip() if ADDRESS.fullmatch(typed_text.strip()) else ""

@@ -19,7 +19,7 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.common.files import read_toml
-from zkdash.features.help.contents import Entry, Part, read_contents
+from zkdash.features.help.contents import Entry, Part, parse_contents
 from zkdash.web.core.assets import find_assets_root
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
@@ -56,7 +56,7 @@ class MovedSection:
 def load_manual_parts() -> Sequence[Part]:
     """Return the parts of the manual. Without documentation in the package, there are none."""
     contents = find_assets_root() / "docs/README.md"
-    return read_contents(contents.read_text(encoding="utf-8")) if contents.is_file() else ()
+    return parse_contents(contents.read_text(encoding="utf-8")) if contents.is_file() else ()
 
 
 @cache
@@ -84,10 +84,11 @@ def _render_page(entry: Entry, page_names: Collection[str]) -> ManualPage:
         if token.type in ("fence", "table_open"):
             token.attrs["tabindex"] = "0"  # long lines and wide tables scroll, also by keyboard
         for child in token.children or ():
-            _redirect_link(child, page_names)
+            _rewrite_link(child, page_names)
 
     html = Markup(parser.renderer.render(tokens, parser.options, {}))  # noqa: S704 - HTML in the text is escaped
-    return ManualPage(entry.name, entry.title, tuple(headings[1:]), html)
+    headings_below_title = tuple(headings[1:])
+    return ManualPage(name=entry.name, title=entry.title, headings=headings_below_title, html=html)
 
 
 def _add_anchors(tokens: Sequence[Token]) -> list[tuple[str, str]]:
@@ -102,7 +103,7 @@ def _add_anchors(tokens: Sequence[Token]) -> list[tuple[str, str]]:
     return headings
 
 
-def _redirect_link(token: Token, page_names: Collection[str]) -> None:
+def _rewrite_link(token: Token, page_names: Collection[str]) -> None:
     """Let a link lead to the page here. One to a file that isn't installed becomes text."""
     file, separator, anchor = str(token.attrs.get("href", "")).partition("#")
     if not file or file.startswith("https://"):
@@ -126,13 +127,13 @@ def _find_moved_sections(name: str) -> Iterator[MovedSection]:
 
 async def show_contents(request: web.Request) -> web.Response:
     """GET /help"""
-    Query(request, ())
+    Query(request, allowed=())  # validates the query string
     return render(request, "help/contents.html", parts=await asyncio.to_thread(load_manual_parts))
 
 
 async def show_page(request: web.Request) -> web.Response:
     """GET /help/{page}"""
-    Query(request, ())
+    Query(request, allowed=())  # validates the query string
     name = request.match_info["page"]
     pages = await asyncio.to_thread(load_manual_pages)
     if name not in pages:

@@ -16,17 +16,17 @@ from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import get_permissions_key
 from zkdash.web.core.words import TEXTS, to_glossary_anchor
 
-CLOCK_OFF_MS = 1_000
+MAX_CLOCK_OFFSET_MS = 1_000
 """A clock counts as wrong if it's off by more than this."""
 
 
 @dataclass(frozen=True, slots=True)
 class GlossaryEntry:
-    """A term in the glossary. `also` are further search terms, `see` the names of related entries."""
+    """A term in the glossary. `keywords` are further search terms, `see` the names of related entries."""
 
     name: str
     meaning: str
-    also: str = ""
+    keywords: str = ""
     see: Sequence[str] = ()
 
     @property
@@ -34,25 +34,27 @@ class GlossaryEntry:
         return to_glossary_anchor(self.name)
 
 
-WORDS = tuple(GlossaryEntry(name, **entry) for name, entry in read_toml(__file__, "glossary.toml").items())
-BY_NAME = {word.name.casefold(): word for word in WORDS}
+GLOSSARY = tuple(GlossaryEntry(name, **entry) for name, entry in read_toml(__file__, "glossary.toml").items())
+GLOSSARY_BY_NAME = {entry.name.casefold(): entry for entry in GLOSSARY}
 
 
-async def glossary(request: web.Request) -> web.Response:
+async def show_glossary(request: web.Request) -> web.Response:
     """GET /glossary"""
-    return render(request, "help/glossary.html", words=WORDS, by_name=BY_NAME)
+    return render(request, "help/glossary.html", words=GLOSSARY, by_name=GLOSSARY_BY_NAME)
 
 
-async def keys(request: web.Request) -> web.Response:
+async def show_shortcuts(request: web.Request) -> web.Response:
     """GET /keys"""
-    groups = [
+    menu_items_by_title = [
         ("Go to", (*menus.list_main_pages(), *menus.list_other_pages(current_person(request)))),
         ("In a cluster", menus.list_cluster_pages("NAME")),
     ]
-    return render(request, "help/keys.html", groups=groups, everywhere=TEXTS["shortcuts"].items())
+    return render(
+        request, "help/keys.html", menu_items_by_title=menu_items_by_title, global_shortcuts=TEXTS["shortcuts"].items()
+    )
 
 
-async def about(request: web.Request) -> web.Response:
+async def show_about(request: web.Request) -> web.Response:
     """GET /about. Host names, and warnings, which quote paths, are only shown to people who see everything."""
     dashboard = request.app[ZKDASH]
     sees_everything = get_permissions_key(request).sees_everything
@@ -62,12 +64,12 @@ async def about(request: web.Request) -> web.Response:
         "help/about.html",
         zkdash_version=zkdash.__version__,
         python_version=platform.python_version(),
-        store=dashboard.store.where if sees_everything else "",
+        store_location=dashboard.store.where if sees_everything else "",
         warnings=dashboard.config.warnings if sees_everything else (),
         warning_places=dashboard.config.warning_places if person and person.is_admin else (),
         replicas=dashboard.replicas.present if sees_everything else (),
-        recorder=dashboard.replicas.active_id,
+        active_replica_id=dashboard.replicas.active_id,
         own_replica_id=dashboard.replicas.id,
-        away=dashboard.store.is_unavailable,
-        clock_off_ms=CLOCK_OFF_MS,
+        is_store_unavailable=dashboard.store.is_unavailable,
+        max_clock_offset_ms=MAX_CLOCK_OFFSET_MS,
     )

@@ -20,11 +20,12 @@ def url_for_same_page(cluster: str, url: str) -> str:
     if path == "/timeline":
         return f"{urls.at(path)}?{urlencode([('cluster', cluster), *parameters])}"
 
-    tab, _, subpath = "/".join(path.split("/")[3:]).partition("/")
+    path_within_cluster = "/".join(path.split("/")[3:])  # after /clusters/NAME/
+    tab, _, subpath = path_within_cluster.partition("/")
     cluster_url = urls.url_for_cluster(cluster)
-    target = f"{cluster_url}/{tab}"
-    if not any(item.href == target for item in menus.list_cluster_pages(cluster)):
+    tab_url = f"{cluster_url}/{tab}"
+    if not any(item.href == tab_url for item in menus.list_cluster_pages(cluster)):
         return cluster_url
     if tab == "znodes" and subpath:
-        target += f"/{subpath}"
-    return f"{target}?{urlencode(parameters)}" if parameters else target
+        tab_url += f"/{subpath}"
+    return f"{tab_url}?{urlencode(parameters)}" if parameters else tab_url

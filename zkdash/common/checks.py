@@ -63,6 +63,6 @@ class CheckResult:
 def carry_over_since(
     results: Iterable[CheckResult], previous: Iterable[CheckResult], now: int
 ) -> tuple[CheckResult, ...]:
-    """Apply `CheckResult.after` to several results."""
+    """Apply `CheckResult.with_since_from` to several results."""
     previous_by_check = {result.check: result for result in previous}
     return tuple(result.with_since_from(previous_by_check.get(result.check), now) for result in results)

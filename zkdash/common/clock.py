@@ -42,7 +42,7 @@ class ClockWatch(Service):
     """Checks every second whether the wall clock was set, and calls `was_set` with the change in milliseconds."""
 
     def __init__(self, was_set: Callable[[int], None]) -> None:
-        self._was_set = was_set
+        self._on_clock_set = was_set
         self._offset_ms = self._measure_offset_ms()
 
     def background(self) -> Iterable[Work]:
@@ -54,16 +54,16 @@ class ClockWatch(Service):
         moved_ms = offset_ms - self._offset_ms
         self._offset_ms = offset_ms
         if abs(moved_ms) > _MIN_JUMP_MS:
-            self._was_set(moved_ms)
+            self._on_clock_set(moved_ms)
 
     def _measure_offset_ms(self) -> int:
         """Return the wall clock's time when the monotonic clock was 0. It only changes when the clock is set."""
         while True:
             before_s = time.monotonic()
-            at_ms = now_ms()
+            wall_clock_ms = now_ms()
             after_s = time.monotonic()
             if after_s - before_s < _MAX_READING_S:
-                return at_ms - round(before_s * 1000)
+                return wall_clock_ms - round(before_s * 1000)
 
     async def _check_forever(self) -> None:
         while True:

@@ -15,4 +15,6 @@ def read_docstring(described: type | ModuleType) -> str:
         return inspect.cleandoc(described.__doc__ or "")
     source = ast.parse(textwrap.dedent(inspect.getsource(described)))
     definition = source if isinstance(described, ModuleType) else source.body[0]
-    return (isinstance(definition, ast.Module | ast.ClassDef) and ast.get_docstring(definition)) or ""
+    if not isinstance(definition, ast.Module | ast.ClassDef):
+        return ""
+    return ast.get_docstring(definition) or ""

@@ -12,7 +12,7 @@ from typing import Any
 
 
 def read_toml(module: str, name: str) -> Any:
-    """Return the content of a TOML file beside a module: `read_table(__file__, "texts.toml")`."""
+    """Return the content of a TOML file beside a module: `read_toml(__file__, "texts.toml")`."""
     return tomllib.loads(Path(module).with_name(name).read_text(encoding="utf-8"))
 
 
@@ -43,12 +43,12 @@ def copy_owner_and_mode(new: Path, target: Path, mode: int) -> None:
     group of a folder of root may read it, because that is how services get their configuration.
     """
     if target.exists():
-        model = target.stat()
-        mode = stat.S_IMODE(model.st_mode)
-        os.chown(new, model.st_uid, model.st_gid)
+        model_stat = target.stat()
+        mode = stat.S_IMODE(model_stat.st_mode)
+        os.chown(new, model_stat.st_uid, model_stat.st_gid)
     elif os.geteuid() == 0:
-        model = target.parent.stat()
-        if model.st_uid == 0 and model.st_gid != 0:
+        model_stat = target.parent.stat()
+        if model_stat.st_uid == 0 and model_stat.st_gid != 0:
             mode |= stat.S_IRGRP
-        os.chown(new, model.st_uid, model.st_gid)
+        os.chown(new, model_stat.st_uid, model_stat.st_gid)
     new.chmod(mode)

@@ -47,11 +47,11 @@ class GarbageTuner(Service):
         self, clock: Callable[[], float] = time.monotonic, memory: Callable[[], int] = read_resident_bytes
     ) -> None:
         self._clock = clock
-        self._memory = memory
+        self._read_memory_bytes = memory
         self._next_check_at = float("inf")
         self._baseline: _Usage | None = None
-        self._collects_frozen = False
-        self._thresholds = gc.get_threshold()
+        self._is_collecting_frozen = False
+        self._original_thresholds = gc.get_threshold()
 
     async def start(self) -> None:
         self.begin()
@@ -61,7 +61,7 @@ class GarbageTuner(Service):
         gc.freeze()
         gc.enable()
         self._next_check_at = self._clock() + BASELINE_DELAY_S
-        gc.set_threshold(self._thresholds[0], self._thresholds[1], FULL_COLLECTION_THRESHOLD)
+        gc.set_threshold(self._original_thresholds[0], self._original_thresholds[1], FULL_COLLECTION_THRESHOLD)
         if self._on_collection not in gc.callbacks:
             gc.callbacks.append(self._on_collection)
         # Python skips full collections until there are enough new objects: a quarter of those that survived the last
@@ -72,18 +72,18 @@ class GarbageTuner(Service):
         """Restore Python's thresholds. Objects stay frozen, because collecting all of them would delay the exit."""
         if self._on_collection in gc.callbacks:
             gc.callbacks.remove(self._on_collection)
-        gc.set_threshold(*self._thresholds)
+        gc.set_threshold(*self._original_thresholds)
 
     def _on_collection(self, phase: str, info: dict[str, int]) -> None:
         if info["generation"] != OLDEST_GENERATION:
             return
         if phase == "start":
-            self._collects_frozen = self._clock() >= self._next_check_at and self._has_grown()
-            if self._collects_frozen:
+            self._is_collecting_frozen = self._clock() >= self._next_check_at and self._has_grown()
+            if self._is_collecting_frozen:
                 gc.unfreeze()
             return
         gc.freeze()
-        if self._collects_frozen:
+        if self._is_collecting_frozen:
             self._baseline = self._measure_usage()
 
     def _has_grown(self) -> bool:
@@ -95,4 +95,4 @@ class GarbageTuner(Service):
         return any(now > GROWTH_FACTOR * before for now, before in zip(usage, self._baseline, strict=True))
 
     def _measure_usage(self) -> _Usage:
-        return _Usage(frozen_objects=gc.get_freeze_count(), memory_bytes=self._memory())
+        return _Usage(frozen_objects=gc.get_freeze_count(), memory_bytes=self._read_memory_bytes())

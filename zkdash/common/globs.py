@@ -10,10 +10,10 @@ import re2
 _SET_OR_CHARACTER = re.compile(r"\[(?:![\s\S]|[^!])[^\]]*\]|[\s\S]")
 
 
-def glob_to_regex(text: str, wild: Mapping[str, str]) -> str:
+def glob_to_regex(glob: str, wild: Mapping[str, str]) -> str:
     """Convert a glob to a regular expression. `wild` has the expressions for * and ?, and maybe other characters."""
     expressions = []
-    for token in _SET_OR_CHARACTER.findall(text):
+    for token in _SET_OR_CHARACTER.findall(glob):
         if wild.get(token):
             expressions.append(wild[token])
         elif len(token) > 1:

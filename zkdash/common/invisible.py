@@ -27,12 +27,12 @@ class Piece:
 
 
 def split_at_invisible(
-    text: str, limit: int = MAX_PIECES, unseen: re.Pattern[str] = INVISIBLE_CHARACTERS
+    text: str, limit: int = MAX_PIECES, invisible_pattern: re.Pattern[str] = INVISIBLE_CHARACTERS
 ) -> tuple[tuple[Piece, ...], int]:
     """Split a text into pieces, at most `limit` of them marked. Also returns how many characters they cover."""
     parts: list[Piece] = []
     position = 0
-    for number, match in enumerate(unseen.finditer(text)):
+    for number, match in enumerate(invisible_pattern.finditer(text)):
         if number == limit:
             return tuple(parts), position
         if match.start() > position:
@@ -51,7 +51,7 @@ def is_plain(name: str) -> bool:
 
 def split_name_at_invisible(name: str) -> tuple[Piece, ...]:
     """Split a znode's name into pieces; tabs and line breaks are marked as well."""
-    return split_at_invisible(name, unseen=INVISIBLE_IN_NAMES)[0]
+    return split_at_invisible(name, invisible_pattern=INVISIBLE_IN_NAMES)[0]
 
 
 def escape_invisible(name: str) -> str:

@@ -66,15 +66,15 @@ class RepeatedWarning:
         self._logger = logger
         self._message = message
         self._clock = clock
-        self._next_at = -math.inf
-        self._times = 0
+        self._next_log_at = -math.inf
+        self._occurrences = 0
 
     def __call__(self, **struct_data: object) -> None:
-        self._times += 1
+        self._occurrences += 1
         now = self._clock()
-        if now >= self._next_at:
+        if now >= self._next_log_at:
             self._logger.warning(
-                self._message, struct_data={**struct_data, "times": self._times}, exc_info=self._with_traceback
+                self._message, struct_data={**struct_data, "times": self._occurrences}, exc_info=self._with_traceback
             )
-            self._next_at = now + WARNING_MIN_INTERVAL_S
-            self._times = 0
+            self._next_log_at = now + WARNING_MIN_INTERVAL_S
+            self._occurrences = 0

@@ -12,4 +12,6 @@ def to_relative_path(path: str, root: str) -> str | None:
     """Return a path as seen from `root`, which is "/" there; None if it's outside."""
     if root == "/":
         return path
-    return path.removeprefix(root) or "/" if is_within(path, root) else None
+    if not is_within(path, root):
+        return None
+    return path.removeprefix(root) or "/"

@@ -106,34 +106,34 @@ class Wakeup:
     """
 
     def __init__(self, later: Later) -> None:
-        self._later = later
-        self._wake = asyncio.Event()
-        self._asleep = False
+        self._call_later = later
+        self._wake_event = asyncio.Event()
+        self._is_asleep = False
 
     @property
     def resting(self) -> bool:
         """Whether the worker is asleep and hasn't been woken."""
-        return self._asleep and not self._wake.is_set()
+        return self._is_asleep and not self._wake_event.is_set()
 
     def wake(self) -> None:
         """Wake the worker."""
-        self._wake.set()
+        self._wake_event.set()
 
     def clear(self) -> None:
         """Forget earlier wake-ups, because the worker is now doing the work that they announced."""
-        self._wake.clear()
+        self._wake_event.clear()
 
     async def sleep(self, at_most_s: float | None = None) -> None:
         """Wait until the worker is woken, or for `at_most_s` seconds."""
-        timer = None if at_most_s is None else self._later(at_most_s, self.wake)
-        self._asleep = True
+        timer = None if at_most_s is None else self._call_later(at_most_s, self.wake)
+        self._is_asleep = True
         try:
-            await self._wake.wait()
+            await self._wake_event.wait()
         finally:
-            self._asleep = False
+            self._is_asleep = False
             if timer is not None:
                 timer.cancel()
-        self._wake.clear()
+        self._wake_event.clear()
 
 
 class Version:
@@ -149,11 +149,11 @@ class Version:
         self._changed.set()
         self._changed = asyncio.Event()
 
-    async def wait_for_change(self, number: int, at_most_s: float | None = None) -> int:
-        """Wait until the number is no longer `number`, or for `at_most_s` seconds. Returns the current number."""
+    async def wait_for_change(self, last_seen_number: int, at_most_s: float | None = None) -> int:
+        """Wait until the number differs from the last seen one, or for `at_most_s`. Returns the current number."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(at_most_s):
-                while self.number == number:
+                while self.number == last_seen_number:
                     await self._changed.wait()
         return self.number
 
@@ -162,7 +162,7 @@ class MinInterval:
     """Ensures that runs start at least `apart_s` seconds apart."""
 
     def __init__(self, apart_s: float) -> None:
-        self._apart_s = apart_s
+        self._interval_s = apart_s
         self._next_start_at = float("-inf")
 
     async def wait(self) -> None:
@@ -170,7 +170,7 @@ class MinInterval:
         loop = asyncio.get_running_loop()
         if self._next_start_at > loop.time():
             await asyncio.sleep(self._next_start_at - loop.time())
-        self._next_start_at = loop.time() + self._apart_s
+        self._next_start_at = loop.time() + self._interval_s
 
 
 class TimeSlicedQueue:
@@ -179,7 +179,7 @@ class TimeSlicedQueue:
     def __init__(self) -> None:
         self._waiting: deque[Callable[[], None]] = deque()
         self._spent_s = 0.0
-        self._scheduled = False
+        self._is_next_slice_scheduled = False
 
     def do(self, call: Callable[[], None]) -> None:
         """Call the function now, or later if SLICE_S of this event loop iteration is used up."""
@@ -206,13 +206,13 @@ class TimeSlicedQueue:
                 finally:
                     self._spent_s += time.perf_counter() - started_at
         finally:
-            if not self._scheduled:
-                self._scheduled = True
+            if not self._is_next_slice_scheduled:
+                self._is_next_slice_scheduled = True
                 asyncio.get_running_loop().call_soon(self._begin_next_slice)
 
     def _begin_next_slice(self) -> None:
         self._spent_s = 0.0
-        self._scheduled = False
+        self._is_next_slice_scheduled = False
         if self._waiting:
             self._run_waiting_calls()
 
@@ -254,8 +254,8 @@ class TimedCache(Generic[T]):
 
             def schedule_expiry(done: asyncio.Task[T]) -> None:
                 failed = done.cancelled() or done.exception() is not None
-                lasts_s = 0.0 if failed else max(keep_s, keep_times * (loop.time() - started_at))
-                loop.call_later(lasts_s, self._forget, key, done)
+                ttl_s = 0.0 if failed else max(keep_s, keep_times * (loop.time() - started_at))
+                loop.call_later(ttl_s, self._forget, key, done)
 
             task.add_done_callback(schedule_expiry)
         return await asyncio.shield(task)

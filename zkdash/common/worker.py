@@ -47,14 +47,14 @@ _QUICK_KILL_S = 1.0
 """The CPU time after which a quick attempt costs its process, because code in C can't be interrupted."""
 _WAIT_S = 30.0
 """The limit of elapsed time, because a process may have to wait for a CPU."""
-_OUT_OF_MEMORY = 12
-_CRASHES = {_OUT_OF_MEMORY, -signal.SIGSEGV, -signal.SIGABRT, -signal.SIGFPE, -signal.SIGILL}
+_OUT_OF_MEMORY_STATUS = 12
+_CRASH_STATUSES = {_OUT_OF_MEMORY_STATUS, -signal.SIGSEGV, -signal.SIGABRT, -signal.SIGFPE, -signal.SIGILL}
 """The exit statuses that a function causes itself. Others, such as SIGKILL, come from outside."""
 _QUICK_THREADS = ThreadPoolExecutor(PROCESSES - SLOW_PROCESSES, thread_name_prefix="worker-quick")
 _SLOW_THREADS = ThreadPoolExecutor(SLOW_PROCESSES, thread_name_prefix="worker-slow")
 _THREADS = ThreadPoolExecutor(2, thread_name_prefix="worker")
 _SLOW_SLOTS = Semaphore(SLOW_PROCESSES)
-_unavailable = RepeatedWarning(L, "A process that decodes data failed twice. Check the machine's memory and load.")
+_warn_unavailable = RepeatedWarning(L, "A process that decodes data failed twice. Check the machine's memory and load.")
 
 
 class Failed(Exception):
@@ -79,16 +79,18 @@ def run_limited(function: Callable[..., T], *arguments: object) -> T:
     The function may run more than once. Raises Failed, or its subclass Unavailable.
     """
     with contextlib.suppress(_OutOfTime):
-        return cast(T, _run(_quick_call(function, arguments)))
-    return cast(T, _run_slow(_slow_call(function, arguments)))
+        return cast(T, _run_with_retry(_build_quick_call(function, arguments)))
+    return cast(T, _run_in_slow_slot(_build_slow_call(function, arguments)))
 
 
 async def run_limited_async(function: Callable[..., T], *arguments: object) -> T:
     """Like `run_limited`. While a slow function waits for its turn, it holds no thread that quick ones need."""
     loop = asyncio.get_running_loop()
     with contextlib.suppress(_OutOfTime):
-        return cast(T, await loop.run_in_executor(_QUICK_THREADS, _run, _quick_call(function, arguments)))
-    return cast(T, await loop.run_in_executor(_SLOW_THREADS, _run_slow, _slow_call(function, arguments)))
+        return cast(
+            T, await loop.run_in_executor(_QUICK_THREADS, _run_with_retry, _build_quick_call(function, arguments))
+        )
+    return cast(T, await loop.run_in_executor(_SLOW_THREADS, _run_in_slow_slot, _build_slow_call(function, arguments)))
 
 
 async def on_worker_thread(work: Callable[..., T], *arguments: object) -> T:
@@ -104,11 +106,11 @@ class _Call:
     kill_after_s: float
 
 
-def _quick_call(function: Callable[..., Any], arguments: tuple[object, ...]) -> _Call:
+def _build_quick_call(function: Callable[..., Any], arguments: tuple[object, ...]) -> _Call:
     return _Call(function, arguments, is_quick=True, kill_after_s=_QUICK_KILL_S)
 
 
-def _slow_call(function: Callable[..., Any], arguments: tuple[object, ...]) -> _Call:
+def _build_slow_call(function: Callable[..., Any], arguments: tuple[object, ...]) -> _Call:
     return _Call(function, arguments, is_quick=False, kill_after_s=SECONDS)
 
 
@@ -121,25 +123,25 @@ class _Outcome(enum.IntEnum):
     INTERRUPTED = enum.auto()
 
 
-def _run_slow(call: _Call) -> Any:
+def _run_in_slow_slot(call: _Call) -> Any:
     with _SLOW_SLOTS:
-        return _run(call)
+        return _run_with_retry(call)
 
 
-def _run(call: _Call) -> Any:
+def _run_with_retry(call: _Call) -> Any:
     """Run a call in a free process. If that ends, the call may not be the reason, so a new one tries again."""
-    worker = _FREE.get()
+    worker = _IDLE_WORKERS.get()
     try:
         with contextlib.suppress(Unavailable, _Crashed):
             return worker.run(call)
-        return worker.run(call)
+        return worker.run(call)  # the second and last attempt, in a new process
     except _Crashed:
         raise Failed from None
     except Unavailable as error:
-        _unavailable(why=str(error))
+        _warn_unavailable(why=str(error))
         raise
     finally:
-        _FREE.put(worker)
+        _IDLE_WORKERS.put(worker)
 
 
 class _Worker:
@@ -178,7 +180,7 @@ class _Worker:
         self._process = None
         if status == -signal.SIGPROF:
             return _OutOfTime()
-        if status in _CRASHES:
+        if status in _CRASH_STATUSES:
             return _Crashed()
         if isinstance(error, TimeoutError):
             return Unavailable(f"it didn't reply within {_WAIT_S:.0f} s")
@@ -215,15 +217,15 @@ class _Process:
         return self._popen.wait()
 
 
-_FREE: LifoQueue[_Worker] = LifoQueue()
+_IDLE_WORKERS: LifoQueue[_Worker] = LifoQueue()
 """The workers that have nothing to do. The last one is used first, so that few processes start."""
 for _ in range(PROCESSES):
-    _FREE.put(_Worker())
+    _IDLE_WORKERS.put(_Worker())
 
 
 @atexit.register
 def _stop_idle_workers() -> None:
-    for worker in list(_FREE.queue):
+    for worker in list(_IDLE_WORKERS.queue):
         worker.stop()
 
 
@@ -272,7 +274,7 @@ def main() -> None:
     except EOFError:
         return
     except MemoryError:
-        os._exit(_OUT_OF_MEMORY)
+        os._exit(_OUT_OF_MEMORY_STATUS)
 
 
 def _reply_to(call: _Call) -> bytes:

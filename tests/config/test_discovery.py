@@ -74,7 +74,7 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[NameServer]:
         return found
 
     server = NameServer()
-    monkeypatch.setattr("zkdash.config.discovery._resolver", resolver)
+    monkeypatch.setattr("zkdash.config.discovery._create_resolver", resolver)
     monkeypatch.setattr("zkdash.config.discovery.DNS_TIMEOUT_S", patience_s())
     yield server
     server.stop()

@@ -21,7 +21,7 @@ from zkdash.cli.check import describe
 from zkdash.config import ini, values
 from zkdash.config.access import read_access, read_users
 from zkdash.config.cleaning import clean_value
-from zkdash.config.grammar import write_item, write_list
+from zkdash.config.grammar import format_list, write_item
 from zkdash.config.lists import add_unlikely
 from zkdash.config.masking import read_masking
 from zkdash.config.options import Option, option
@@ -54,8 +54,8 @@ def configured(tmp_path):
 )
 def test_any_path_and_any_name_can_be_written_exactly(configured, paths, names, role):
     config = configured(
-        f"{ACCESS}[grant:x]\nrole = {role}\npaths = {write_list(paths, are_patterns=False)}  # why\n"
-        f"users = {write_list(names)}\ngroups = {write_list(names)}\n"
+        f"{ACCESS}[grant:x]\nrole = {role}\npaths = {format_list(paths, are_patterns=False)}  # why\n"
+        f"users = {format_list(names)}\ngroups = {format_list(names)}\n"
         f"[zookeeper:other]\nservers = h\npath = {write_item(paths[0])}\nrecord = {write_item(paths[0])}\n"
         f"[rule:x]\npath = {write_item(paths[0])}  # why\n"
     )
@@ -71,7 +71,7 @@ def test_any_path_and_any_name_can_be_written_exactly(configured, paths, names, 
 @given(st.lists(PATHS | TEXTS.filter(lambda name: "/" not in name), min_size=1, max_size=3))
 def test_any_masked_path_can_be_written_exactly(configured, paths):
     patterns = tuple(dict.fromkeys(path.replace("[", "[[]") for path in paths))
-    config = configured(f"[masking]\npaths = {write_list(patterns)}\n")
+    config = configured(f"[masking]\npaths = {format_list(patterns)}\n")
     assert (config.masking.paths, config.warnings) == (patterns, ())
 
 
@@ -276,7 +276,7 @@ def test_comment_after_a_denial_or_a_mask_ends_no_snapshot(configured):
 
     everything = Grant("all", Role.VIEWER)
     then = Permissions(frozenset({everything, Grant("x", None, paths=("/a",))}))
-    commented = Grant("x", None, paths=("/a", "/a # why"), unlikely_paths=frozenset({"/a # why"}))
+    commented = Grant("x", None, paths=("/a", "/a # why"), legacy_paths=frozenset({"/a # why"}))
     assert sees_no_less(Permissions(frozenset({everything, commented})), then, ["prod"])
 
 

@@ -21,7 +21,7 @@ _ADDRESS = re.compile(r"\d\.\d{1,3}\.\d{1,3}\.\d|[\da-f]::|::[\da-f]|(?::[\da-f]
 class Grant:
     """Gives users and groups a role on clusters (all of these are patterns), at and below some paths.
 
-    A grant without a role denies access, whatever other grants allow. `unlikely_paths` are those of its `paths` that
+    A grant without a role denies access, whatever other grants allow. `legacy_paths` are those of its `paths` that
     only an older version read from the configuration, such as "/secrets # why".
     """
 
@@ -32,7 +32,7 @@ class Grant:
     clusters: tuple[str, ...] = ("*",)
     paths: tuple[str, ...] = ("/",)
     unmask: bool = False
-    unlikely_paths: frozenset[str] = frozenset()
+    legacy_paths: frozenset[str] = frozenset()
 
     @property
     def is_denial(self) -> bool:
@@ -123,12 +123,12 @@ def sees_no_less(current: Permissions, earlier: Permissions, clusters: Collectio
     Only the paths in grants need to be checked, because visibility can only change there. Unlikely ones don't
     count, or a new comment in the configuration would end every snapshot.
     """
-    unlikely_paths: set[str] = set()
+    legacy_paths: set[str] = set()
     for grant in current.grants:
-        unlikely_paths |= grant.unlikely_paths
+        legacy_paths |= grant.legacy_paths
 
     for cluster in clusters:
-        for path in earlier.paths(cluster) | (current.paths(cluster) - unlikely_paths):
+        for path in earlier.paths(cluster) | (current.paths(cluster) - legacy_paths):
             if earlier.sees(cluster, path) and not current.sees(cluster, path):
                 return False
     return True

@@ -249,7 +249,7 @@ class AccessService(Service):
             clusters=with_all_readings.clusters,
             paths=with_all_readings.paths,
             unmask=config.unmask,
-            unlikely_paths=frozenset(with_all_readings.paths) - frozenset(config.paths),
+            legacy_paths=frozenset(with_all_readings.paths) - frozenset(config.paths),
         )
 
     def permissions(self, user: str, groups: tuple[str, ...] = ()) -> Permissions:
@@ -489,7 +489,7 @@ class AccessService(Service):
         previous_error = self.users.trouble
         if await self.users.reload_if_changed():
             config = self.config.with_users(self.users.all)
-            if config.apart != self.config.apart:
+            if config.case_sensitive_names != self.config.case_sensitive_names:
                 self._apply_config(config)
             self._bus.publish(ACCESS_CHANGED)
         if self.users.trouble != previous_error:

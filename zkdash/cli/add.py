@@ -37,8 +37,8 @@ def run(options: argparse.Namespace) -> int:
     path = Path(options.config[-1]) if options.config else None
     cluster = _load_cluster(options.cluster, path)
 
-    trial = asyncio.run(try_cluster(cluster))
-    for line in (*trial.found, *trial.problems):
+    connection_test = asyncio.run(try_cluster(cluster))
+    for line in (*connection_test.found, *connection_test.problems):
         say(line)
 
     lines = format_config_section(cluster, options.label)
@@ -46,7 +46,7 @@ def run(options: argparse.Namespace) -> int:
     if path is not None and (options.yes or _confirm(f"Add these lines to {path}?")):
         _append_section(path, lines)
         say(f"Added to {path}. A running zkdash reads it after: kill -HUP PID")
-    return 0 if trial.connected else EXIT_FAILED
+    return 0 if connection_test.connected else EXIT_FAILED
 
 
 def _load_cluster(argument: str, path: Path | None) -> ClusterConfig:

@@ -115,19 +115,19 @@ async def _replay(config: Config, routes: Sequence[AlertConfig], span_ms: int) -
         say(f"There are more than {MAX_REPLAYED_EVENTS:,} events in this period. Only the newest are used.")
 
     labels = {cluster.name: cluster.label for cluster in config.clusters if cluster.label}
-    names = ClusterLookup(lambda name: labels.get(name, name))
+    cluster_lookup = ClusterLookup(lambda name: labels.get(name, name))
     for route in routes:
-        messages = replay(route, events, past_silences, now, config.alerting, names)
+        messages = replay(route, events, past_silences, now, config.alerting, cluster_lookup)
         _print_messages(route, messages, len(events))
 
 
 def _print_messages(route: AlertConfig, messages: Sequence[PastMessage], event_count: int) -> None:
     """Print the messages that would have been sent through a route."""
-    for at, _, kind, incidents in messages:
-        names = [" ".join(filter(None, incident.key)) for incident in incidents]
-        line = f"{format_iso_time(at)}  {route.name}  {kind}: {', '.join(names[:MAX_SHOWN_INCIDENTS])}"
-        if len(names) > MAX_SHOWN_INCIDENTS:
-            line += f", and {len(names) - MAX_SHOWN_INCIDENTS} more"
+    for sent_at, _, kind, incidents in messages:
+        incident_names = [" ".join(filter(None, incident.key)) for incident in incidents]
+        line = f"{format_iso_time(sent_at)}  {route.name}  {kind}: {', '.join(incident_names[:MAX_SHOWN_INCIDENTS])}"
+        if len(incident_names) > MAX_SHOWN_INCIDENTS:
+            line += f", and {len(incident_names) - MAX_SHOWN_INCIDENTS} more"
         say(line)
     say(f"{route.name}: {count(len(messages), 'message')}, from {count(event_count, 'event')}")
 

@@ -13,9 +13,9 @@ from zkdash.config import Config
 from zkdash.config.access import ALLOW_SILENCING, GrantConfig
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.clusters import ClusterConfig
-from zkdash.config.grammar import write_list
+from zkdash.config.grammar import format_list
 from zkdash.config.ini import printable
-from zkdash.config.lists import Unlikely
+from zkdash.config.lists import LegacyItems
 from zkdash.config.masking import MaskingConfig
 from zkdash.config.store import redact_url
 from zkdash.features.versions.releases import load_releases
@@ -104,8 +104,8 @@ def _describe_grant(grant: GrantConfig) -> Iterator[str]:
     else:
         yield f"Grant {grant.name} gives the role {grant.role}"
     yield from _describe_lists(users=grant.users, groups=grant.groups, clusters=grant.clusters)
-    yield f"  paths {write_list(grant.paths, are_patterns=False)}"
-    yield from _describe_unlikely_names(grant.unlikely)
+    yield f"  paths {format_list(grant.paths, are_patterns=False)}"
+    yield from _describe_legacy_items(grant.unlikely)
 
 
 def _describe_masks(masking: MaskingConfig) -> Iterator[str]:
@@ -119,22 +119,23 @@ def _describe_masks(masking: MaskingConfig) -> Iterator[str]:
         yield "Masking hides your fields instead of the usual ones"
         yield from _describe_lists(fields=masking.fields)
     yield from _describe_lists(json_paths=masking.json_paths, paths=masking.paths)
-    yield from _describe_unlikely_names(masking.unlikely)
+    yield from _describe_legacy_items(masking.unlikely)
     for expression in masking.expressions:
         yield f"  expression {expression}"
 
 
-def _describe_unlikely_names(unlikely: Unlikely) -> Iterator[str]:
+def _describe_legacy_items(legacy_items: LegacyItems) -> Iterator[str]:
     """Whole lines are left out: each comment after a path would be listed."""
-    for key, names in unlikely:
-        if not key.endswith("paths"):
-            yield f"  to be safe, also {key} {write_list(names)}"
+    for option_name, names in legacy_items:
+        are_whole_lines = option_name.endswith("paths")
+        if not are_whole_lines:
+            yield f"  to be safe, also {option_name} {format_list(names)}"
 
 
 def _describe_lists(**lists: tuple[str, ...]) -> Iterator[str]:
     for key, items in lists.items():
         if items:
-            yield f"  {key} {write_list(items)}"
+            yield f"  {key} {format_list(items)}"
 
 
 def _describe_cluster(cluster: ClusterConfig) -> Iterator[str]:
@@ -148,7 +149,7 @@ def _describe_cluster(cluster: ClusterConfig) -> Iterator[str]:
     yield f"TLS {tls}, auth {_yes_or_no(cluster.auth)}, SASL {_yes_or_no(cluster.sasl)}"
 
     if cluster.record:
-        yield f"records {write_list(cluster.record)}"
+        yield f"records {format_list(cluster.record)}"
     if cluster.observer is not None and cluster.record:
         yield "Changes also has values that ACLs protect, for everybody who may see their znodes in zkdash"
 

@@ -79,14 +79,16 @@ def run(options: argparse.Namespace) -> int:
         raise StartError(f"{error}") from None
 
     if options.at:
-        request = ExportOptions(name, path, options.format, stat=False, acl=False)
-        asyncio.run(_export_past(config, request, _parse_time(options.at), options.output))
+        export_options = ExportOptions(name, path, options.format, stat=False, acl=False)
+        asyncio.run(_export_recorded_tree(config, export_options, _parse_time(options.at), options.output))
         return 0
 
-    request = ExportOptions(name, path, options.format, stat=options.stat, acl=options.acl)
+    export_options = ExportOptions(name, path, options.format, stat=options.stat, acl=options.acl)
     masking = None if options.unmask else config.masking
     try:
-        asyncio.run(_export_present(cluster, request, output=options.output, wait_s=options.wait, masking=masking))
+        asyncio.run(
+            _export_live_tree(cluster, export_options, output=options.output, wait_s=options.wait, masking=masking)
+        )
     except NoNodeError:
         raise StartError(f"{path} doesn't exist") from None
     except NoAuthError:
@@ -103,52 +105,57 @@ def _parse_time(text: str) -> int:
         raise StartError(f"{text} isn't a time such as 2026-11-03T12:00") from None
 
 
-async def _export_present(
-    config: ClusterConfig, request: ExportOptions, output: str, wait_s: float, masking: MaskingConfig | None
+async def _export_live_tree(
+    config: ClusterConfig, export_options: ExportOptions, output: str, wait_s: float, masking: MaskingConfig | None
 ) -> None:
-    async with temporary_container(config) as container:
-        reader = ClusterReader(container, EVERYTHING, masking).bulk()
-        walk = TreeWalk(reader, request.path, data=True, acls=request.acl)
+    full_access = EVERYTHING
+    async with temporary_container(config) as connected_cluster:
+        reader = ClusterReader(connected_cluster, full_access, masking).bulk()
+        walk = TreeWalk(reader, export_options.path, data=True, acls=export_options.acl)
         try:
-            await _save(export(reader, request, walk, wait_s), output)
+            await _write_chunks(export(reader, export_options, walk, wait_s), output)
         except ClusterUnavailable as error:
             raise StartError(f"{error}{_describe_progress(walk)}") from None
-        _print_summary(request, walk)
+        _print_summary(export_options, walk)
 
 
-async def _export_past(config: Config, request: ExportOptions, at: int, output: str) -> None:
+async def _export_recorded_tree(config: Config, export_options: ExportOptions, at: int, output: str) -> None:
     """Export a past state of a subtree, reconstructed from recorded changes. Raises StartError."""
     store = Store(config.store.url)
     recorded = RecordedChanges(store)
     await store.open_read_only()
     try:
-        if reason := await recorded.unknown_at(request.cluster, request.path, at):
+        if reason := await recorded.unknown_at(export_options.cluster, export_options.path, at):
             raise StartError(reason.rstrip("."))
-        changes = await recorded.read_subtree_at(request.cluster, request.path, at)
-        counted_znodes = await recorded.find_counted_parents(request.cluster, request.path, at, changes)
+        changes = await recorded.read_subtree_at(export_options.cluster, export_options.path, at)
+        parents_with_unrecorded_children = await recorded.find_counted_parents(
+            export_options.cluster, export_options.path, at, changes
+        )
         znodes = past_znodes(changes)
-        deletion = await recorded.find_last_deletion(request.cluster, request.path, at)
+        deletion = await recorded.find_last_deletion(export_options.cluster, export_options.path, at)
     except StoreUnavailable as error:
         raise StartError(f"{error}") from None
     finally:
         await store.close()
 
-    deletion_hint = (
-        ""
-        if deletion is None
-        else f"; for what was deleted shortly before, use --at {format_iso_time(deletion.before)}"
-    )
+    deletion_hint = ""
+    if deletion is not None:
+        deletion_hint = f"; for what was deleted shortly before, use --at {format_iso_time(deletion.before)}"
     if not znodes:
-        reason = only_counted(counted_znodes).rstrip(".") if counted_znodes else f"{request.path} didn't exist then"
+        reason = (
+            only_counted(parents_with_unrecorded_children).rstrip(".")
+            if parents_with_unrecorded_children
+            else f"{export_options.path} didn't exist then"
+        )
         raise StartError(f"{reason}{deletion_hint}")
 
-    await _save(export_known(znodes, request, counted_znodes), output)
-    sys.stderr.write(f"zkdash: {len(znodes):,} znodes of {request.cluster}{deletion_hint}\n")
-    if counted_znodes:
-        sys.stderr.write(f"zkdash: INCOMPLETE: {only_counted(counted_znodes)}\n")
+    await _write_chunks(export_known(znodes, export_options, parents_with_unrecorded_children), output)
+    sys.stderr.write(f"zkdash: {len(znodes):,} znodes of {export_options.cluster}{deletion_hint}\n")
+    if parents_with_unrecorded_children:
+        sys.stderr.write(f"zkdash: INCOMPLETE: {only_counted(parents_with_unrecorded_children)}\n")
 
 
-async def _save(chunks: AsyncGenerator[bytes], output: str) -> None:
+async def _write_chunks(chunks: AsyncGenerator[bytes], output: str) -> None:
     async with contextlib.aclosing(chunks):
         with _open_output(output) as target:
             async for chunk in chunks:
@@ -164,19 +171,19 @@ def _open_output(output: str) -> Iterator[IO[bytes]]:
         return
 
     path = Path(output)
-    is_special = path.exists() and not path.is_file()  # a device or a pipe, which must not be replaced by a file
-    draft = path if is_special else path.with_name(f"{path.name}.part")
+    is_device_or_pipe = path.exists() and not path.is_file()  # a device or a pipe, which must not be replaced by a file
+    partial_file = path if is_device_or_pipe else path.with_name(f"{path.name}.part")
     try:
-        with draft.open("wb") as file:
+        with partial_file.open("wb") as file:
             yield file
-        if not is_special:
-            draft.replace(path)
+        if not is_device_or_pipe:
+            partial_file.replace(path)
     except OSError as error:
         raise StartError(f"can't write {path}: {(error.strerror or str(error)).lower()}") from None
     finally:
-        if not is_special:
+        if not is_device_or_pipe:
             with contextlib.suppress(OSError):
-                draft.unlink()
+                partial_file.unlink()
 
 
 def _describe_progress(walk: TreeWalk) -> str:
@@ -188,8 +195,8 @@ def _describe_progress(walk: TreeWalk) -> str:
     )
 
 
-def _print_summary(request: ExportOptions, walk: TreeWalk) -> None:
-    parts = [f"{walk.seen:,} znodes of {request.cluster}"]
+def _print_summary(export_options: ExportOptions, walk: TreeWalk) -> None:
+    parts = [f"{walk.seen:,} znodes of {export_options.cluster}"]
     if walk.denied:
         parts.append(f"{walk.denied:,} skipped (no read permission)")
     if walk.too_large:

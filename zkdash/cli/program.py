@@ -40,8 +40,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = list(sys.argv[1:] if argv is None else argv)
     try:
         return _run_command(arguments)
-    except SystemExit as end:  # from argparse, after --help, --version or an error message
-        return end.code if isinstance(end.code, int) else EXIT_FAILED
+    except SystemExit as system_exit:  # from argparse, after --help, --version or an error message
+        return system_exit.code if isinstance(system_exit.code, int) else EXIT_FAILED
     except StartError as error:
         sys.stderr.write(f"zkdash: {error}\n")
         return EXIT_FAILED
@@ -54,19 +54,19 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 def _run_command(arguments: list[str]) -> int:
     """Run the command that the arguments name. -c FILE may stand before it, as in the image's entry point."""
-    files = []
+    config_files = []
     while len(arguments) >= 2 and arguments[0] in ("-c", "--config"):
-        files.append(arguments[1])
+        config_files.append(arguments[1])
         arguments = arguments[2:]
 
-    name = "run"
+    command_name = "run"
     if arguments and arguments[0] in COMMANDS:
-        name, *arguments = arguments
+        command_name, *arguments = arguments
 
-    command = importlib.import_module(f"zkdash.cli.{name}")
+    command = importlib.import_module(f"zkdash.cli.{command_name}")
     options = command.parser().parse_args(arguments)
-    if files and "config" in options:
-        options.config = [*files, *(options.config or ())]
+    if config_files and "config" in options:
+        options.config = [*config_files, *(options.config or ())]
     return int(command.run(options))
 
 
@@ -148,7 +148,7 @@ def get_config_files(options: argparse.Namespace) -> list[Path]:
     return []
 
 
-def _environment_for_command(options: argparse.Namespace) -> Mapping[str, str]:
+def _build_command_environment(options: argparse.Namespace) -> Mapping[str, str]:
     """Return the environment, with the service's state directory if a command reads the service's configuration."""
     config_folders = [file.absolute().parent for file in get_config_files(options)]
     if SERVICE_STATE_FOLDER.is_dir() and SERVICE_CONFIG_FOLDER in config_folders:
@@ -173,7 +173,7 @@ def make_config_reader(options: argparse.Namespace, environ: Mapping[str, str] |
     def read_config() -> Config:
         return config.load(
             get_config_files(options),
-            environ or _environment_for_command(options),
+            environ or _build_command_environment(options),
             options.clusters,
             listen=options.listen,
             store_url=options.store,

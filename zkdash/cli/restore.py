@@ -34,14 +34,14 @@ def run(options: argparse.Namespace) -> int:
     return 0
 
 
-def _report_access(access: RestoredAccess) -> None:
-    if access.revoked:
-        say(f"Revoked or ended after the backup, and still so: {_count_by_kind(access.revoked)}.")
-    if not access.unverified:
+def _report_access(restored_access: RestoredAccess) -> None:
+    if restored_access.revoked:
+        say(f"Revoked or ended after the backup, and still so: {_count_by_kind(restored_access.revoked)}.")
+    if not restored_access.unverified:
         return
 
     say("These work again, even if they were revoked after the backup, because no replaced database could tell:")
-    for credential in access.unverified:
+    for credential in restored_access.unverified:
         name = f' "{escape_invisible(credential.name)}"' if credential.name else ""
         owner = f" of {escape_invisible(credential.owner)}" if credential.owner else ""
         say(f"  {credential.kind}{name}{owner}")

@@ -89,12 +89,12 @@ def load(
     document = read(files, environ, find_forms)
     check_names(document)
 
-    arguments = tuple(clusters_from_command_line)
+    cluster_arguments = tuple(clusters_from_command_line)
     if listen is not None:
         document.override("web", "listen", listen, source="--listen")
     if store_url is not None:
         document.override("store", "url", store_url, source="--store")
-    add_command_line_clusters(document, arguments)
+    add_command_line_clusters(document, cluster_arguments)
 
     kubernetes = kubernetes or Kubernetes()
     kubernetes_settings = read_kubernetes(document)
@@ -104,7 +104,7 @@ def load(
 
     clusters = read_clusters(document, environ)
     cluster_names = [cluster.name for cluster in clusters]
-    cluster_names.extend(_find_possible_cluster_names(document, arguments))
+    cluster_names.extend(_find_possible_cluster_names(document, cluster_arguments))
     check_references(document, cluster_names)
 
     config = Config(

@@ -21,9 +21,9 @@ from zkdash.config import released, values
 from zkdash.config.cleaning import Form
 from zkdash.config.grammar import Item
 from zkdash.config.ini import Document, file_text
-from zkdash.config.lists import Unlikely, find_unlikely, read_restriction, warn_of_unclear_grant
+from zkdash.config.lists import LegacyItems, find_legacy_items, read_restriction, warn_of_unclear_grant
 from zkdash.config.options import SectionReader, combined, option, options_of, path
-from zkdash.config.readings import ListType, NameList, PathList, begins_path, read_granted
+from zkdash.config.readings import ListType, NameList, PathList, begins_path, parse_granting_list
 from zkdash.config.values import matching, yes_no
 
 Network: TypeAlias = IPv4Network | IPv6Network
@@ -31,7 +31,7 @@ GRANT_PREFIX = "grant:"
 DAY_S = 86_400.0
 ARGON2_HASH = re.compile(r"\$argon2id\$v=\d+\$m=\d{1,7},t=\d{1,3},p=\d{1,3}\$[A-Za-z0-9+/]{8,}\$[A-Za-z0-9+/]{16,}")
 USER_NAME = re.compile(r"[^\s:,*?\[\]]{1,100}")
-_COMMENT_OF_USER = re.compile(r"(?<!\S)#(?!\w).*|(?:^|(?<=[^\s,]))\s*(?<!\S)#.*")
+_COMMENT_IN_USERS_FILE = re.compile(r"(?<!\S)#(?!\w).*|(?:^|(?<=[^\s,]))\s*(?<!\S)#.*")
 """A comment in the users file. After a comma, #name is a group, which a grant may deny something to."""
 ALLOW_SILENCING = "set [web] without_sign_in = anyone may look and silence alerts"
 FORBIDDEN_MODE_BITS = stat.S_IRWXG & ~stat.S_IRGRP | stat.S_IRWXO
@@ -78,15 +78,15 @@ def _parse_path(item: Item) -> str:
     return values.znode_path(item.text)
 
 
-GRANT_LISTS: dict[str, ListType] = {
+GRANT_LIST_TYPES: dict[str, ListType] = {
     "users": NameList(_parse_name),
-    "groups": NameList(_parse_name, has_spaces=True),
-    "paths": PathList(_parse_path, begins_path, released.split_paths_as_1_1),
+    "groups": NameList(_parse_name, may_contain_spaces=True),
+    "paths": PathList(_parse_path, begins_path, released.split_paths_like_v1_1),
 }
 
 
 def _parse_paths(text: str) -> tuple[str, ...]:
-    paths = read_granted(GRANT_LISTS["paths"], text)
+    paths = parse_granting_list(GRANT_LIST_TYPES["paths"], text)
     if not paths:
         raise ValueError("write at least one path, such as /")
     return paths
@@ -102,10 +102,14 @@ class GrantConfig:
 
     name: str
     _: KW_ONLY
-    users: tuple[str, ...] = option("users", "", partial(read_granted, GRANT_LISTS["users"]), form=Form.NAMES)
+    users: tuple[str, ...] = option(
+        "users", "", partial(parse_granting_list, GRANT_LIST_TYPES["users"]), form=Form.NAMES
+    )
     """Names of users, or patterns with * and ?, separated by commas. Put names with spaces in quotes.
     * is everybody."""
-    groups: tuple[str, ...] = option("groups", "", partial(read_granted, GRANT_LISTS["groups"]), form=Form.NAMES)
+    groups: tuple[str, ...] = option(
+        "groups", "", partial(parse_granting_list, GRANT_LIST_TYPES["groups"]), form=Form.NAMES
+    )
     """Groups of users, or patterns, separated by commas. Put names with spaces in quotes."""
     role: str = option("role", "viewer", lambda text: _parse_role(text.lower()))
     """viewer: may look. operator: may also acknowledge, silence and share. admin: may also read the audit log and
@@ -117,7 +121,7 @@ class GrantConfig:
     comma, a space or a # between backticks."""
     unmask: bool = option("unmask", "no", yes_no)
     """Allow them to see masked values: yes or no."""
-    unlikely: Unlikely = ()
+    unlikely: LegacyItems = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +178,7 @@ class AccessConfig:
     ignore_case: bool = option("ignore_case", "yes", yes_no)
     """Names of users and groups that differ only in upper and lower case are the same. Say no only if your proxy or
     provider tells them apart."""
-    apart: frozenset[str] = frozenset()
+    case_sensitive_names: frozenset[str] = frozenset()
     """Names, in lower case, that several users have. These are always told apart by upper and lower case."""
     idle_s: float = option("idle", "12h", partial(values.seconds, low=60, high=366 * DAY_S))
     """A session ends after this time without use. An open page alone doesn't count as use."""
@@ -187,13 +191,13 @@ class AccessConfig:
         """Normalize the name of a user or group to the spelling that zkdash compares and shows."""
         name = unicodedata.normalize("NFC", name)
         folded = name.casefold()
-        return folded if self.ignore_case and folded not in self.apart else name
+        return folded if self.ignore_case and folded not in self.case_sensitive_names else name
 
     def with_users(self, users: tuple[User, ...]) -> AccessConfig:
         """Return this configuration with the current content of the users file."""
         users_per_name = Counter(user.name.casefold() for user in users)
         ambiguous_names = frozenset(name for name, number in users_per_name.items() if number > 1)
-        return replace(self, users=users, apart=ambiguous_names)
+        return replace(self, users=users, case_sensitive_names=ambiguous_names)
 
     def limits_paths(self, cluster: str) -> bool:
         """Return whether a grant covers only some paths of a cluster, so that some users may see only part of it."""
@@ -294,23 +298,25 @@ def _read_grant(document: Document, section: str) -> GrantConfig:
     if grant.role == "none":
         return _read_denial(reader, grant)
 
-    for key, list_type in GRANT_LISTS.items():
+    for key, list_type in GRANT_LIST_TYPES.items():
         warn_of_unclear_grant(reader, key, list_type)
     return grant
 
 
 def _read_denial(reader: SectionReader, grant: GrantConfig) -> GrantConfig:
     """Return a grant that denies whatever its lines can mean."""
-    covered = {key: read_restriction(reader, key, list_type, "denied") for key, list_type in GRANT_LISTS.items()}
-    unlikely = find_unlikely(
-        reader, GRANT_LISTS | {"clusters": NameList(_parse_name)}, covered | {"clusters": grant.clusters}
+    denied_by_key = {
+        key: read_restriction(reader, key, list_type, "denied") for key, list_type in GRANT_LIST_TYPES.items()
+    }
+    legacy_items = find_legacy_items(
+        reader, GRANT_LIST_TYPES | {"clusters": NameList(_parse_name)}, denied_by_key | {"clusters": grant.clusters}
     )
     return replace(
         grant,
-        users=covered["users"],
-        groups=covered["groups"],
-        paths=covered["paths"] or grant.paths,
-        unlikely=unlikely,
+        users=denied_by_key["users"],
+        groups=denied_by_key["groups"],
+        paths=denied_by_key["paths"] or grant.paths,
+        unlikely=legacy_items,
     )
 
 
@@ -336,7 +342,7 @@ def _strip_quotes(text: str) -> str:
 def _parse_users(text: str) -> tuple[User, ...]:
     users: dict[str, User] = {}
     for number, line in enumerate(text.splitlines(), 1):
-        line = _COMMENT_OF_USER.sub("", line).strip()
+        line = _COMMENT_IN_USERS_FILE.sub("", line).strip()
         if not line:
             continue
 
@@ -351,7 +357,8 @@ def _parse_users(text: str) -> tuple[User, ...]:
 
 def _parse_user(line: str) -> User:
     """Split NAME:HASH:GROUP,GROUP. The groups may be missing, or separated by semicolons."""
-    name, password_hash, group_list = map(_strip_quotes, f"{line}::".split(":", 2))
+    padded_line = f"{line}::"  # so that missing fields are empty
+    name, password_hash, group_list = map(_strip_quotes, padded_line.split(":", 2))
     groups = map(_strip_quotes, re.split("[,;]", group_list.rstrip(":")))
     return User(name, password_hash, tuple(group for group in groups if group))
 

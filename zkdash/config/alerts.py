@@ -25,15 +25,15 @@ NOTIFIERS_PACKAGE = "zkdash.alerts.notifiers"
 """The package of notifiers, which are plugins: each module declares its own options and is found automatically. It's
 imported by name, so that a new notifier needs no change elsewhere and config imports nothing from alerts."""
 DEFAULT_TYPE = "webhook"
-OCCASIONS = ("LOST", "CRITICAL", "RECOVERED")
+TRIGGERS = ("LOST", "CRITICAL", "RECOVERED")
 STATE_RULES = ("lost", "no-answer", "never-connected", "suspended", "session-replaced")
 SEVERITIES = ("critical", "warning", "info")
-OTHER_OCCASIONS = (*map(str.lower, OCCASIONS), *SEVERITIES, "none")
+NON_RULE_TRIGGERS = (*map(str.lower, TRIGGERS), *SEVERITIES, "none")
 """What `on` may contain beside names of rules. A route with none only receives escalations."""
 MAIL_LINE = "url = mailtos://USER:PASSWORD@mail.example.com?to=ops@example.com"
 _MAIL_WITHOUT_APPRISE = re.compile(r"(?:mailto:)?[^/:@]+@[^/:]+|smtps?://.*", re.IGNORECASE)
 _DAY_S = 86_400.0
-_ADVICE_ON_OCCASIONS = (
+_ADVICE_ON_TRIGGERS = (
     "write LOST, CRITICAL, RECOVERED, warning, and names or patterns of rules such as suspended, server-* or *"
 )
 _parse_delay = partial(values.seconds, low=0, high=30 * _DAY_S)
@@ -87,18 +87,18 @@ def _parse_type(text: str) -> str:
     return values.one_of(*notifier_types())(text)
 
 
-def _parse_occasions(text: str) -> frozenset[str]:
-    occasions = set()
+def _parse_triggers(text: str) -> frozenset[str]:
+    triggers = set()
     for word in values.words(text):
-        if word.upper() in OCCASIONS or word.lower() in SEVERITIES:
-            occasions.add(word.upper())
+        if word.upper() in TRIGGERS or word.lower() in SEVERITIES:
+            triggers.add(word.upper())
         elif word.islower() or word == "*" or word.lower() in STATE_RULES:
-            occasions.add(word.lower())  # other upper-case words are rejected, because they may be typos of OCCASIONS
+            triggers.add(word.lower())  # other upper-case words are rejected, because they may be typos of OCCASIONS
         else:
-            raise ValueError(f"{word} is unknown; {_ADVICE_ON_OCCASIONS}")
-    if not occasions:
-        raise ValueError(_ADVICE_ON_OCCASIONS)
-    return frozenset(occasions)
+            raise ValueError(f"{word} is unknown; {_ADVICE_ON_TRIGGERS}")
+    if not triggers:
+        raise ValueError(_ADVICE_ON_TRIGGERS)
+    return frozenset(triggers)
 
 
 def _parse_cluster_patterns(text: str) -> tuple[str, ...]:
@@ -118,7 +118,7 @@ def _parse_severities(text: str) -> frozenset[str]:
     return severities
 
 
-def _optional(parse: Callable[[str], object]) -> Callable[[str], object]:
+def _make_optional_parser(parse: Callable[[str], object]) -> Callable[[str], object]:
     """Return a parser that returns None for an empty value."""
     return lambda text: parse(text) if text.strip() else None
 
@@ -146,7 +146,7 @@ class AlertConfig:
     """The type of receiver. Each type has its own options, listed below. Without it, URLs of Slack, Discord, Teams,
     Google Chat, ntfy.sh, PagerDuty, Jira Service Management, Opsgenie and mail are recognised, and webhook is used for
     all others."""
-    on: frozenset[str] = option("on", "LOST, CRITICAL, RECOVERED", _parse_occasions)
+    on: frozenset[str] = option("on", "LOST, CRITICAL, RECOVERED", _parse_triggers)
     """What to notify about: LOST (the cluster is lost, or has never been reachable), CRITICAL (any other critical
     incident, such as no-leader), RECOVERED (it has recovered), warning or info (any incident of this severity), and
     names or patterns of rules such as suspended, server-* or *."""
@@ -160,7 +160,7 @@ class AlertConfig:
     info."""
     for_s: float = option("for", "0", _parse_delay)
     """Only incidents that last at least this long: 30s, 5m, 1h."""
-    group_wait_s: float | None = option("group_wait", "", _optional(_parse_delay))
+    group_wait_s: float | None = option("group_wait", "", _make_optional_parser(_parse_delay))
     """How long to wait for related incidents that can share the message. Incidents that resolve earlier aren't sent.
     Empty: 0s for critical ones, 30s for all others."""
     group_interval_s: float = option("group_interval", "5m", _parse_delay)
@@ -168,15 +168,15 @@ class AlertConfig:
     have resolved, the notice is sent immediately."""
     repeat_interval_s: float | None = option("repeat_interval", "4h", _parse_repeat_interval)
     """How often to repeat the notification until somebody acknowledges the incident, or never."""
-    send_resolved: bool | None = option("send_resolved", "", _optional(yes_no))
+    send_resolved: bool | None = option("send_resolved", "", _make_optional_parser(yes_no))
     """Notify when an incident resolves: yes or no. Empty: yes if on contains RECOVERED, or doesn't contain LOST."""
     weekly: bool = option("weekly", "no", yes_no)
     """Also send once a week what breaks next in the clusters of this route: yes or no."""
-    escalate_after_s: float | None = option("escalate_after", "", _optional(_parse_delay))
+    escalate_after_s: float | None = option("escalate_after", "", _make_optional_parser(_parse_delay))
     """Also notify escalate_to if nobody has acknowledged the incident after this time, such as 15m."""
     escalate_to: str = option("escalate_to", "", str, form=Form.WORD)
     """NAME of another [alert:NAME]. Its own filters don't apply to escalated incidents."""
-    hours: Windows | None = option("active", "", _optional(parse_windows), form=Form.LIST)
+    hours: Windows | None = option("active", "", _make_optional_parser(parse_windows), form=Form.LIST)
     """Active hours, such as Mon-Fri 08:00-18:00 Europe/Prague, several separated by ; incidents that are still open
     when they begin are sent then. Empty: always."""
     settings: Settings | None = field(default=None, repr=False)
@@ -213,7 +213,7 @@ def _read_route(document: Document, section: str) -> AlertConfig | None:
     reader = SectionReader(document, section, options_of(AlertConfig))
     reader.read("type")  # only to report an error
     route = AlertConfig(reader.name(ALERT_PREFIX), **reader.fields(AlertConfig))
-    _warn_of_utc(reader, "active")
+    _warn_of_missing_time_zone(reader, "active")
     if reader.has("escalate_after") != reader.has("escalate_to"):
         missing = "escalate_to" if reader.has("escalate_after") else "escalate_after"
         reader.error(missing, "escalate_after and escalate_to go together")
@@ -270,14 +270,14 @@ class AlertingConfig:
     """An incident that hasn't changed for this long is no longer flapping, and notifications continue."""
 
 
-def _warn_of_utc(reader: SectionReader, *keys: str) -> None:
+def _warn_of_missing_time_zone(reader: SectionReader, *keys: str) -> None:
     """Mention options with a time but without a time zone, which means UTC."""
     for key in keys:
-        if reader.has(key) and key not in reader.invalid and _has_no_zone(reader.text(key)):
+        if reader.has(key) and key not in reader.invalid and _has_no_time_zone(reader.text(key)):
             reader.document.warning(reader.section, key, "this time is in UTC: write its time zone, or UTC")
 
 
-def _has_no_zone(text: str) -> bool:
+def _has_no_time_zone(text: str) -> bool:
     try:
         return datetime.fromisoformat(text.strip()).tzinfo is None
     except ValueError:
@@ -343,7 +343,7 @@ def _read_silence(document: Document, section: str) -> SilenceConfig:
     reader = SectionReader(document, section, options_of(SilenceConfig))
     silence = SilenceConfig(reader.name(SILENCE_PREFIX), **reader.fields(SilenceConfig))
 
-    _warn_of_utc(reader, "starts", "ends", "window")
+    _warn_of_missing_time_zone(reader, "starts", "ends", "window")
     _check_end(reader, silence)
     if not silence.reason.strip():
         reader.error("reason", "say why")

@@ -52,9 +52,9 @@ _SEVERAL_PAIRS = re.compile(r"^[\w.-]+\s*([:=])\s*[^\s\"',;{}]+[,;]\s*[\w.-]+\1(
 _DOT_BEFORE_THOUSANDS = re.compile(r"(?<![\w.:-])[1-9]\d{0,2}\.\d{3}(?![\d.-])")
 _XML_COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
 _YAML_DASHES = re.compile(r"^\s*-\s+", re.MULTILINE)
-_COMMENT_OF_LIST = re.compile(rf"({_QUOTED})|(?<!\S)(?:#|//(?!\S)).*")
-_COMMENT_OF_WORD = re.compile(rf"({_QUOTED})|(?<!\S)[#;].*")
-_UNLIKE_PROSE = re.compile(r"[*?/:.@$=\d]")
+_COMMENT_IN_LIST = re.compile(rf"({_QUOTED})|(?<!\S)(?:#|//(?!\S)).*")
+_COMMENT_AFTER_WORD = re.compile(rf"({_QUOTED})|(?<!\S)[#;].*")
+_CHARACTER_RARE_IN_PROSE = re.compile(r"[*?/:.@$=\d]")
 _TIMES = re.compile(r"\d:\d\d\s*[-–]")
 _URL_OR_SIGNING_KEY = re.compile("[\"'“„]?(?:[a-z][a-z0-9+.-]*://|whsec_)", re.IGNORECASE)
 _PATH_AFTER_SERVERS = re.compile(r"(?<![/:<])/(?!/)[^\s\"'“”‘’]*")
@@ -96,7 +96,7 @@ def clean_value(text: str, form: Form) -> tuple[str, str]:
 
 
 def _clean_word(text: str) -> str:
-    text = _COMMENT_OF_WORD.sub(r"\1", text.translate(_PLAIN_SPACES)).strip()
+    text = _COMMENT_AFTER_WORD.sub(r"\1", text.translate(_PLAIN_SPACES)).strip()
     return _ALL_IN_QUOTES.sub(r"\2", text)
 
 
@@ -121,7 +121,7 @@ def clean_list(text: str, *, keeps_names: bool = False) -> str:
     Raises ValueError if a semicolon may begin either a comment or an item.
     """
     text = text.translate(_PLAIN_SPACES).translate(_PLAIN_SEPARATORS)
-    lines = _COMMENT_OF_LIST.sub(r"\1", text).split("\n")
+    lines = _COMMENT_IN_LIST.sub(r"\1", text).split("\n")
     text = "\n".join(map(_remove_comment_after_semicolon, lines)).strip()
 
     in_brackets = re.fullmatch(r"\[([^\[\]]*)\]", text)
@@ -140,16 +140,16 @@ def _quote_each_name(text: str) -> str:
 
 
 def _remove_comment_after_semicolon(line: str) -> str:
-    items, *parts = re.split(r"(?<!\S);", line)
+    kept_text, *parts = re.split(r"(?<!\S);", line)
     for part in filter(str.strip, parts):
         words = re.split(r"[\s,;]+", part.strip(" ,;"))
-        if all(map(_UNLIKE_PROSE.search, words)) or _TIMES.search(part):
-            items += f";{part}"
+        if all(map(_CHARACTER_RARE_IN_PROSE.search, words)) or _TIMES.search(part):
+            kept_text += f";{part}"
         elif re.search(r"[^\s,;]\s+[^\s,;]", part):
-            break
+            break  # several words of prose: the comment begins here
         else:
             raise ValueError(COMMENT_OR_ITEM.format(part.strip()))
-    return items
+    return kept_text
 
 
 def _remove_yaml_dashes(text: str) -> str:
@@ -163,16 +163,19 @@ def _advise_on_path(path: grammar.Item) -> str:
     if not path.is_bare or not re.search(r"[\s,;|]|:/", path.text):
         return ""
     advice = f"all of this is a single path. To be clear, write {grammar.write_item(path.text)}"
-    if grammar.split_comment(path.text).doubtful:
+    if grammar.split_comment(path.text).possible_comment:
         advice += ", or put a space after the sign that begins a comment"
     return advice
 
 
 def _advise_on_doubtful_comment(text: str) -> str:
-    doubts = [line.doubtful.strip() for line in grammar.split_lines(text) if line.doubtful]
-    if not doubts:
+    possible_comments = [line.possible_comment.strip() for line in grammar.split_lines(text) if line.possible_comment]
+    if not possible_comments:
         return ""
-    return f'"{doubts[0]}" is read as a part of the value: put the item between backticks, or begin a comment with "# "'
+    return (
+        f'"{possible_comments[0]}" is read as a part of the value: put the item between backticks, or begin a comment '
+        'with "# "'
+    )
 
 
 def _advise_on_number(text: str) -> str:

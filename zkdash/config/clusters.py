@@ -19,7 +19,7 @@ from zkdash.config.connection_strings import ConnectionString, parse_connection_
 from zkdash.config.grammar import Item
 from zkdash.config.ini import ConfigProblem, Document, SourceLocation, redact
 from zkdash.config.options import Option, SectionReader, combined, option, options_of, readable_file
-from zkdash.config.readings import PathList, read_granted
+from zkdash.config.readings import PathList, parse_granting_list
 from zkdash.config.values import yes_no
 
 DEFAULTS = "zookeeper"
@@ -32,6 +32,9 @@ APPLICATIONS_MODULE = "zkdash.apps.application"
 """Imported by name, because application types are plugins."""
 MIN_PROBE_S = 0.5
 HOUR_S = 3600.0
+PORTS_FROM_ENSEMBLE_CONFIG: tuple[tuple[str, int], ...] = ()
+"""The value of observer = yes: no ports are named, so zkdash takes those that the ensemble lists."""
+OBSERVER_OFF = None
 _Z_PATH = re.compile(r"(?P<scheme>zookeepers?):(?://(?P<absolute>.+)|(?P<relative>\./.*))", re.IGNORECASE | re.DOTALL)
 _MISSPELT_Z_PATH = re.compile(r"(?!zk://)[a-z]+:/|zookeepers?:|[./]", re.IGNORECASE)
 _DIGEST_PREFIX = re.compile(r"^\s*(?:addauth\s+)?digest[:\s]\s*(?=[^:]+:)", re.IGNORECASE)
@@ -42,7 +45,10 @@ def _parse_z_path(text: str) -> ConnectionString:
     match = _Z_PATH.fullmatch(text)
     if match is None and _MISSPELT_Z_PATH.match(text):
         raise ValueError("write zookeeper://h1:2181,h2:2181/path, zookeeper:///path or zookeeper:./path")
-    scheme, absolute, relative_path = match.groups(default="") if match else ("", text, "")
+    if match:
+        scheme, absolute, relative_path = match.groups(default="")
+    else:
+        scheme, absolute, relative_path = "", text, ""
 
     is_only_path = absolute.startswith("/")
     connection = split_servers_and_path(absolute) if is_only_path else parse_connection_string(absolute)
@@ -72,32 +78,36 @@ def _parse_applications(text: str) -> tuple[tuple[str, str], ...] | None:
     """Parse a list of TYPE:PATH; None for off."""
     items = []
     for line in grammar.split_lines(text):
-        items += [item.text for item in grammar.split_paths(line.text, _begins_type)]
+        items += [item.text for item in grammar.split_paths(line.text, _begins_application)]
     if grammar.remove_doubtful_comments(" ".join(items)).lower() in {"off", "no"}:
         return None
 
     applications = []
     for item in items:
-        name, path = _split_type(item)
-        if name not in _list_application_types() or path is None:
+        type_name, path = _split_application_type(item)
+        if type_name not in _list_application_types() or path is None:
             raise ValueError(f"write off, or TYPE:PATH, where TYPE is one of {', '.join(_list_application_types())}")
-        applications.append((name, values.znode_path(path.strip())))
+        applications.append((type_name, values.znode_path(path.strip())))
     return tuple(applications)
 
 
-def _begins_type(_before: str, _separator: str, part: str) -> bool:
+def _begins_application(_before: str, _separator: str, part: str) -> bool:
     return re.match(r"[\w-]+[:：]", part, re.ASCII) is not None
 
 
-def _split_type(item: str) -> tuple[str, str | None]:
-    name, *path = re.split("[:：]", item, maxsplit=1)
-    return name, path[0] if path else None
+def _split_application_type(item: str) -> tuple[str, str | None]:
+    """Split TYPE:PATH. The path is None if there is no colon."""
+    parts = re.split("[:：]", item, maxsplit=1)
+    if len(parts) == 1:
+        return item, None
+    type_name, path = parts
+    return type_name, path
 
 
 def _parse_subtrees(text: str) -> tuple[str, ...]:
     """Parse a list of paths. Paths below other listed paths are dropped."""
     roots: list[str] = []
-    for path in sorted(read_granted(_SUBTREES, text)):  # so each path comes after those above it
+    for path in sorted(parse_granting_list(_SUBTREES, text)):  # so each path comes after those above it
         if not any(is_within(path, root) for root in roots):
             roots.append(path)
     return tuple(roots)
@@ -119,14 +129,14 @@ _SUBTREES = PathList(_parse_subtree, _begins_subtree)
 
 
 def _parse_quorum_ports(text: str) -> tuple[tuple[str, int], ...] | None:
-    """Parse yes (returned as ()), no (None), or a list of HOST:PORT."""
-    with contextlib.suppress(ValueError):
-        return () if yes_no(text) else None
+    """Parse yes, no, or a list of HOST:PORT."""
+    with contextlib.suppress(ValueError):  # neither yes nor no
+        return PORTS_FROM_ENSEMBLE_CONFIG if yes_no(text) else OBSERVER_OFF
 
-    ports = [values.host_port(word) for word in values.words(text)]
-    if not ports or any(not port for _, port in ports):
+    addresses = [values.host_port(word) for word in values.words(text)]
+    if not addresses or any(not port for _, port in addresses):
         raise ValueError("write yes, no, or the servers' quorum ports: zk1:2888, zk2:2888")
-    return tuple((host.lower(), port or 0) for host, port in ports)
+    return tuple((host.lower(), port or 0) for host, port in addresses)
 
 
 def _parse_digests(text: str) -> tuple[tuple[str, str], ...]:
@@ -345,36 +355,38 @@ def read_clusters(document: Document, environ: Mapping[str, str]) -> tuple[Clust
     for section in (DEFAULTS, *sections):
         _normalize_servers(document, section)
 
-    configured = [section for section in sections if document.location(section) != KUBERNETES]
+    configured_sections = [section for section in sections if document.location(section) != KUBERNETES]
     defaults = SectionReader(document, DEFAULTS, OPTIONS)
     has_written_servers = defaults.has("servers") or defaults.has("z_path")
-    if _needs_servers_of_environment(document, configured):
-        _take_servers_of_environment(document, environ)
+    if _needs_servers_from_environment(document, configured_sections):
+        _use_servers_from_environment(document, environ)
 
-    is_cluster = _are_defaults_a_cluster(defaults, configured, has_written_servers=has_written_servers)
-    default_cluster = _read_cluster(defaults, needs_servers=is_cluster)  # checks the options in any case
-    if is_cluster and CLUSTER_PREFIX + DEFAULTS in configured:
+    is_default_a_cluster = _is_default_section_a_cluster(
+        defaults, configured_sections, has_written_servers=has_written_servers
+    )
+    default_cluster = _read_cluster(defaults, needs_servers=is_default_a_cluster)  # checks the options in any case
+    if is_default_a_cluster and CLUSTER_PREFIX + DEFAULTS in configured_sections:
         message = f"the file's [{DEFAULTS}] is a cluster of this name: take another one"
         document.errors.append(ConfigProblem("", DEFAULTS, None, message, COMMAND_LINE))
 
-    results = [default_cluster] if is_cluster else []
+    clusters_or_none = [default_cluster] if is_default_a_cluster else []
     for section in sections:
-        results.append(_read_cluster(SectionReader(document, section, OPTIONS, DEFAULTS)))
+        clusters_or_none.append(_read_cluster(SectionReader(document, section, OPTIONS, DEFAULTS)))
 
-    clusters = [cluster for cluster in results if cluster is not None]
-    are_all_valid = len(clusters) == len(results)
+    clusters = [cluster for cluster in clusters_or_none if cluster is not None]
+    are_all_valid = len(clusters) == len(clusters_or_none)
     if are_all_valid and not any(cluster.tls or cluster.observer_tls for cluster in clusters):
         _reject_unused_tls_options(defaults)
     return tuple(_share_admin_urls(document, clusters))
 
 
-def _needs_servers_of_environment(document: Document, cluster_sections: Collection[str]) -> bool:
+def _needs_servers_from_environment(document: Document, cluster_sections: Collection[str]) -> bool:
     if document.has(DEFAULTS, "servers"):
         return False
     return not cluster_sections or not all(document.has(section, "servers") for section in cluster_sections)
 
 
-def _are_defaults_a_cluster(
+def _is_default_section_a_cluster(
     defaults: SectionReader, cluster_sections: Collection[str], *, has_written_servers: bool
 ) -> bool:
     """Return whether [zookeeper] is watched itself. Its servers are "written" unless they're from the environment."""
@@ -413,12 +425,12 @@ def _share_admin_urls(document: Document, clusters: Collection[ClusterConfig]) -
 
 def _normalize_servers(document: Document, section: str) -> None:
     """Take the path from servers, and both from z_path, which overrides them. Remove empty ones: they're inherited."""
-    settings = document.values.get(section, {})
+    section_values = document.values.get(section, {})
     for key in ("servers", "path"):
-        if settings.get(key) == "":
-            del settings[key]
+        if section_values.get(key) == "":
+            del section_values[key]
 
-    if text := settings.get("servers"):
+    if text := section_values.get("servers"):
         _split_servers(document, section, text)
     if document.has(section, "z_path"):
         _split_z_path(document, section)
@@ -478,7 +490,7 @@ def _turn_tls_on(document: Document, section: str, key: str) -> None:
         document.warning(section, key, "these servers are marked as secure, but TLS is off: write tls = yes")
 
 
-def _take_servers_of_environment(document: Document, environ: Mapping[str, str]) -> None:
+def _use_servers_from_environment(document: Document, environ: Mapping[str, str]) -> None:
     """Use the servers in $ASAB_ZOOKEEPER_SERVERS as if they were written in [zookeeper]."""
     text: str | None = environ.get(SERVERS_VARIABLE, "").strip()
     if not text:
@@ -569,8 +581,8 @@ def _warn_of_patterns(reader: SectionReader) -> None:
         "for /config/*; put a path that really has a * between backticks"
     )
     for key in ("path", "record", "app"):
-        written = grammar.remove_comments(reader.document.written.get((reader.section, key), ""))
-        if "*" in re.sub("`[^`]*`", "", written) and key not in reader.invalid and reader.has(key):
+        raw_text = grammar.remove_comments(reader.document.raw_lists.get((reader.section, key), ""))
+        if "*" in re.sub("`[^`]*`", "", raw_text) and key not in reader.invalid and reader.has(key):
             reader.document.warning(reader.section, key, advice)
 
 

@@ -146,14 +146,14 @@ def _parse_java_addresses(text: str) -> ConnectionString:
     """Read HOST/IP:PORT, as Java logs an address. To ZooKeeper's clients, this would be a host and a path."""
 
     def to_server(address: re.Match[str]) -> str:
-        return address["before"] + write_server(address["host"] or address["ip"], address["port"])
+        return address["before"] + format_server(address["host"] or address["ip"], address["port"])
 
     plain = split_servers_and_path(_JAVA_ADDRESS.sub(to_server, text))
     advice = f"this is read as an address in a log of Java. To be clear, write {plain.servers}{plain.path}"
     return ConnectionString(plain.servers, plain.path, advice)
 
 
-def write_server(host: str, port: str) -> str:
+def format_server(host: str, port: str) -> str:
     """Return HOST:PORT, or only the host if the port is empty, with brackets around an IPv6 address."""
     if host.count(":") > 1 and not host.startswith("["):
         host = f"[{host}]"
@@ -174,7 +174,7 @@ def _parse_clickhouse(text: str) -> ConnectionString:
     if not nodes or has_other_hosts or not all(map(_has_address, nodes)):
         return _guess_clickhouse(text)
 
-    servers = ",".join(write_server(_read_child(node, "host"), _read_child(node, "port")) for node in nodes)
+    servers = ",".join(format_server(_read_child(node, "host"), _read_child(node, "port")) for node in nodes)
     path = _read_child(section, ".//root")
     secure = [_read_child(node, "secure").lower() in {"1", "true", "yes", "on"} for node in nodes]
     if any(secure) and not all(secure):
@@ -195,7 +195,7 @@ def _has_address(node: ElementTree.Element) -> bool:
 def _guess_clickhouse(text: str) -> ConnectionString:
     """Take each <host> and the <port> right after it, as released versions did, and say what came of it."""
     text = re.sub(r"<!--.*?-->", "", text, flags=re.DOTALL)
-    servers = ",".join(write_server(host, port) for host, port in _XML_HOST_AND_PORT.findall(text))
+    servers = ",".join(format_server(host, port) for host, port in _XML_HOST_AND_PORT.findall(text))
     if not servers:
         raise ValueError("write at least one <node><host>HOST</host><port>PORT</port></node> outside of a comment")
 

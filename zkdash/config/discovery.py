@@ -31,7 +31,7 @@ async def _resolve(name: str) -> Servers:
     import dns.exception  # an extra, and slow to import
 
     try:
-        records = await _resolver().resolve(name, "SRV", search=True, lifetime=DNS_TIMEOUT_S)
+        records = await _create_resolver().resolve(name, "SRV", search=True, lifetime=DNS_TIMEOUT_S)
     except (dns.exception.DNSException, OSError) as error:
         L.warning("No servers found in DNS.", struct_data={"name": name, "why": str(error) or type(error).__name__})
         return ()
@@ -39,7 +39,7 @@ async def _resolve(name: str) -> Servers:
     return tuple(sorted(server for server in servers if server[0] != "."))  # "." means that the service isn't available
 
 
-def _resolver() -> dns.asyncresolver.Resolver:
+def _create_resolver() -> dns.asyncresolver.Resolver:
     """Create a DNS resolver that uses the current /etc/resolv.conf."""
     import dns.asyncresolver
 

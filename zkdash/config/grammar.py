@@ -36,7 +36,7 @@ _PART = re.compile(rf"{_ENCLOSED}|[^{_SEPARATOR}]+")
 _YAML_DASH = re.compile(r"^\s*-\s+")
 _LIST_IN_BRACKETS = re.compile(r"\[(?P<items>[^\[\]]*)\](?:\s+#[^\n]*)?")
 _SEVERAL_WORDS = re.compile(r"[^\s,;]\s+[^\s,;]")
-_UNLIKE_PROSE = re.compile(r"[*?/:.@$=\d]")
+_CHARACTER_RARE_IN_PROSE = re.compile(r"[*?/:.@$=\d]")
 """Characters of paths, patterns and addresses, which the words of a comment rarely have."""
 _PLAIN_ITEM = re.compile(
     r"""
@@ -51,14 +51,14 @@ _PLAIN_ITEM = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A line without its comment. It may end in a `doubtful` part, which can be a comment or more text: "/a #2"."""
+    """A line without its comment. It may end in a `possible_comment`, which may also be more text: "/a #2"."""
 
-    certain: str
-    doubtful: str = ""
+    certain_part: str
+    possible_comment: str = ""
 
     @property
     def text(self) -> str:
-        return (self.certain + self.doubtful).strip()
+        return (self.certain_part + self.possible_comment).strip()
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ def split_comment(line: str) -> Line:
 
         before = line[: match.start()]
         after = line[match.end() :]
-        if sign == ";" and _are_more_items(after):
+        if sign == ";" and _is_list_of_more_items(after):
             continue
 
         follows_quotes = sign == "#" and len(before.rstrip()) == end_of_quotes
@@ -101,19 +101,19 @@ def split_comment(line: str) -> Line:
         doubtful_signs.append(match.start())
 
     start_of_doubt = min(doubtful_signs, default=start_of_comment)
-    return Line(certain=line[:start_of_doubt], doubtful=line[start_of_doubt:start_of_comment])
+    return Line(certain_part=line[:start_of_doubt], possible_comment=line[start_of_doubt:start_of_comment])
 
 
-def _are_more_items(after_semicolon: str) -> bool:
+def _is_list_of_more_items(after_semicolon: str) -> bool:
     """Return whether a semicolon is a separator, as in "/a ; /b"."""
-    words = re.findall(r"[^\s,;]+", _cut_at_next_sign(after_semicolon))
-    return all(_UNLIKE_PROSE.search(word) for word in words)
+    words = re.findall(r"[^\s,;]+", _cut_at_next_comment_sign(after_semicolon))
+    return all(_CHARACTER_RARE_IN_PROSE.search(word) for word in words)
 
 
 def _is_certainly_comment(before: str, sign: str, after: str) -> bool:
     """Return True for "/a # why", "/a  #why" and "/a ; why it is so", but not for "/a #2" or "ada ; bob"."""
     if sign == ";":
-        return _SEVERAL_WORDS.search(_cut_at_next_sign(after)) is not None
+        return _SEVERAL_WORDS.search(_cut_at_next_comment_sign(after)) is not None
     if not after or after[0].isspace():
         return True
 
@@ -122,7 +122,7 @@ def _is_certainly_comment(before: str, sign: str, after: str) -> bool:
     return is_set_apart and not follows_comma
 
 
-def _cut_at_next_sign(text: str) -> str:
+def _cut_at_next_comment_sign(text: str) -> str:
     return re.split(r"\s[#;]", text, maxsplit=1)[0]
 
 
@@ -133,7 +133,7 @@ def remove_comments(text: str) -> str:
 
 def remove_doubtful_comments(text: str) -> str:
     """Return a value without anything that may be a comment."""
-    return "\n".join(split_comment(line).certain.strip() for line in text.split("\n"))
+    return "\n".join(split_comment(line).certain_part.strip() for line in text.split("\n"))
 
 
 def split_lines(text: str) -> list[Line]:
@@ -204,7 +204,7 @@ def split_paths(text: str, begins_path: BeginsItem) -> Iterator[Item]:
 
 def split_names(text: str) -> Iterator[Item]:
     """Split a line into names. In quotes, a name may contain spaces; a name of LDAP, which has a =, also commas."""
-    for item in split_items(text, begins_always):
+    for item in split_items(text, always_begins_item):
         if not item.is_quoted or "=" in item.text:
             yield item
             continue
@@ -213,14 +213,14 @@ def split_names(text: str) -> Iterator[Item]:
                 yield Item(name, is_quoted=True)
 
 
-def begins_always(_before: str, _separator: str, _part: str) -> bool:
+def always_begins_item(_before: str, _separator: str, _part: str) -> bool:
     return True
 
 
 def read_single_item(text: str) -> Item:
     """Read a value that is no list, so that only quotes or backticks around all of it mean something."""
     line = split_comment(text)
-    enclosed = re.fullmatch(_ENCLOSED, line.certain.strip())
+    enclosed = re.fullmatch(_ENCLOSED, line.certain_part.strip())
     if enclosed:
         return _to_item(enclosed)
     return Item(line.text.strip("\u200b\ufeff"))
@@ -238,10 +238,10 @@ def remove_verbatim(text: str) -> str:
 
 def write_item(text: str) -> str:
     """Return how to write a path, a name or a pattern in a configuration file, so that it's read back exactly."""
-    return text if _PLAIN_ITEM.fullmatch(text) else _write_verbatim(text)
+    return text if _PLAIN_ITEM.fullmatch(text) else _format_verbatim(text)
 
 
-def write_list(items: Collection[str], *, are_patterns: bool = True) -> str:
+def format_list(items: Collection[str], *, are_patterns: bool = True) -> str:
     """Return how to write a list, so that it's read back exactly."""
     has_paths = any("/" in item for item in items)
     written = []
@@ -249,12 +249,12 @@ def write_list(items: Collection[str], *, are_patterns: bool = True) -> str:
         would_continue_path = has_paths and not item.startswith(("/", "*", "$"))
         looks_like_pattern = not are_patterns and ("*" in item or "?" in item)
         if would_continue_path or looks_like_pattern:
-            written.append(_write_verbatim(item))
+            written.append(_format_verbatim(item))
         else:
             written.append(write_item(item))
     return ", ".join(written)
 
 
-def _write_verbatim(text: str) -> str:
+def _format_verbatim(text: str) -> str:
     escaped = text.replace("`", "``").replace("$", "$$")
     return f"`{escaped}`"

@@ -17,10 +17,10 @@ _CONFIGURATION_SUFFIXES = (".conf", ".cfg", ".ini")
 
 @dataclass(frozen=True, slots=True)
 class FileState:
-    """A file's path and state. The state changes when the file is written or replaced; None if the file is missing."""
+    """A file's path and fingerprint, which changes when the file is written or replaced; None if it's missing."""
 
     path: Path
-    state: tuple[int, int, int] | None
+    fingerprint: tuple[int, int, int] | None
 
 
 Includes = Mapping[tuple[Path, str], tuple[FileState, ...]]
@@ -54,14 +54,14 @@ def _glob(base: str, pattern: str) -> list[Path]:
 
 
 def _is_skipped(file: Path, pattern: str) -> bool:
-    if _asks_for_copies(pattern):
+    if _is_pattern_for_copies(pattern):
         return False
     if _may_be_copy(file):
         return file.suffix != ".example"
     return _is_copy(file)
 
 
-def _asks_for_copies(pattern: str) -> bool:
+def _is_pattern_for_copies(pattern: str) -> bool:
     return pattern.endswith(_SUFFIXES_OF_COPIES) or _LEFT_BY_EDITOR.search(pattern) is not None
 
 
@@ -81,7 +81,7 @@ def _may_be_copy(file: Path) -> bool:
 
 
 def advise_on_doubtful_copies(folder: Path, pattern: str) -> Iterator[str]:
-    if _asks_for_copies(pattern):
+    if _is_pattern_for_copies(pattern):
         return
     files = _glob(glob.escape(str(folder)), pattern) or _glob("", pattern)
     for file in filter(_may_be_copy, files):

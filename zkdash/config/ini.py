@@ -37,12 +37,12 @@ class Document:
     """The content of the files. None stands for an invalid value, whose error is already in `errors`.
 
     `warnings` are about accepted values that should be written differently. `secrets` are values from the
-    environment and from [passwords], which other values may contain. `written` has lists with their comments.
+    environment and from [passwords], which other values may contain. `raw_lists` has lists with their comments.
     """
 
     values: dict[str, dict[str, str | None]] = field(default_factory=dict)
     locations: dict[tuple[str, str], SourceLocation] = field(default_factory=dict)
-    written: dict[tuple[str, str], str] = field(default_factory=dict)
+    raw_lists: dict[tuple[str, str], str] = field(default_factory=dict)
     files: list[Path] = field(default_factory=list)
     includes: dict[tuple[Path, str], tuple[FileState, ...]] = field(default_factory=dict)
     errors: list[ConfigProblem] = field(default_factory=list)
@@ -88,12 +88,12 @@ class Document:
         value = HIDDEN if secret else redact(self.values[section][key] or "")
         self.warnings.append(ConfigProblem(section, key, value, advice, self.location(section, key)))
 
-    def error(self, section: str, key: str, allowed: str, *, show: bool = True, secret: bool = False) -> None:
+    def error(self, section: str, key: str, advice: str, *, show: bool = True, secret: bool = False) -> None:
         """Add an error, with the option's value unless `show` is False. A secret is hidden."""
         value = self.section(section).get(key) if show else None
         if value is not None:
             value = HIDDEN if secret else redact(value)
-        self.errors.append(ConfigProblem(section, key, value, allowed, self.location(section, key)))
+        self.errors.append(ConfigProblem(section, key, value, advice, self.location(section, key)))
 
 
 class _Variables:
@@ -147,7 +147,9 @@ class _Variables:
         return None
 
 
-def read(files: Iterable[Path], environ: Mapping[str, str], forms: Forms = lambda _section, _settings: {}) -> Document:
+def read(
+    files: Iterable[Path], environ: Mapping[str, str], find_forms: Forms = lambda _section, _settings: {}
+) -> Document:
     """Read the files and their includes; later ones override earlier ones. Errors are noted, never raised."""
     document = Document()
     variables = _Variables(document, environ)
@@ -155,10 +157,10 @@ def read(files: Iterable[Path], environ: Mapping[str, str], forms: Forms = lambd
         _read_file(document, variables, path, included_at=None)
 
     # A value may refer to any other, so each step is finished for all values before the next one begins.
-    forms_by_section = {section: forms(section, settings) for section, settings in document.values.items()}
+    forms_by_section = {section: find_forms(section, settings) for section, settings in document.values.items()}
     for section, key in _list_options(document):
         if forms_by_section[section].get(key) in (Form.LIST, Form.PATH, Form.NAMES, Form.PAIRS):
-            _keep_written(document, variables, section, key)
+            _save_raw_list(document, variables, section, key)
 
     for section, key in _list_options(document):
         _clean_option(document, section, key, forms_by_section[section])
@@ -182,10 +184,10 @@ def _list_options(document: Document) -> Iterator[tuple[str, str]]:
             yield section, key
 
 
-def _keep_written(document: Document, variables: _Variables, section: str, key: str) -> None:
+def _save_raw_list(document: Document, variables: _Variables, section: str, key: str) -> None:
     """Keep a list as it's written. If a variable in it isn't set, what may be a comment is one."""
     try:
-        document.written[section, key] = variables.expand(section, key)
+        document.raw_lists[section, key] = variables.expand(section, key)
     except KeyError:
         document.values[section][key] = remove_doubtful_comments(document.values[section][key] or "")
 
@@ -286,7 +288,7 @@ def _read_file(document: Document, variables: _Variables, path: Path, included_a
         text = file_text(path)
     except ValueError as error:
         if included_at:
-            document.errors.append(_include_problem(str(path), str(error), included_at))
+            document.errors.append(_build_include_problem(str(path), str(error), included_at))
         else:
             document.add_source_error(location, str(error))
         return
@@ -316,7 +318,7 @@ class _FileParser:
         self._section = ""
         self._has_reported_stray_line = False
         self._key_indent = 0
-        self._open_value: list[str] | None = None
+        self._continuable_value_lines: list[str] | None = None
         """The lines of the value that the next line may continue."""
         self._first_line_numbers: dict[tuple[str, str], int] = {}
         """Where each option is in this file, by section and key. The key of a section's header is ""."""
@@ -336,25 +338,27 @@ class _FileParser:
         if text.startswith(("#", ";")):
             return
 
-        if self._open_value is not None and (indent > self._key_indent or _continues_value(self._open_value, text)):
-            self._open_value.append(text)
+        if self._continuable_value_lines is not None and (
+            indent > self._key_indent or _continues_value(self._continuable_value_lines, text)
+        ):
+            self._continuable_value_lines.append(text)
         elif header := _SECTION.match(text):
-            self._open_value = None
+            self._continuable_value_lines = None
             self._begin_section(header, text)
         elif text:
             self._key_indent = indent
-            self._open_value = self._begin_option(text)
+            self._continuable_value_lines = self._begin_option(text)
 
     def _begin_section(self, header: re.Match[str], text: str) -> None:
         section = self._section = header["name"]
         if "]" not in text:
-            self._error(f"the ] is missing: write [{redact(section)}]")
+            self._add_error_at_current_line(f"the ] is missing: write [{redact(section)}]")
         elif header.end() < len(text):
-            self._error(f"text after [{redact(section)}]: a section's name has a line of its own")
+            self._add_error_at_current_line(f"text after [{redact(section)}]: a section's name has a line of its own")
 
         first_line = self._first_line_numbers.setdefault((section, ""), self._line_number)
         if first_line != self._line_number and ":" in section:  # [web] may go on later; a repeated name is a slip
-            self._error(f"[{redact(section)}] is repeated; it's also on line {first_line}")
+            self._add_error_at_current_line(f"[{redact(section)}] is repeated; it's also on line {first_line}")
 
         self._document.values.setdefault(section, {})
         self._document.locations[section, ""] = SourceLocation(self._file, first_line)
@@ -364,26 +368,28 @@ class _FileParser:
         section = self._section
         if not section:
             if not self._has_reported_stray_line:
-                self._error("a line before the first [section]: write one above it, such as [zookeeper:prod]")
+                self._add_error_at_current_line(
+                    "a line before the first [section]: write one above it, such as [zookeeper:prod]"
+                )
             self._has_reported_stray_line = True
             return []
 
         option = _OPTION.match(text)
         if option is None:
-            self._error(f'neither "key = value" nor a [section] (in [{redact(section)}])')
+            self._add_error_at_current_line(f'neither "key = value" nor a [section] (in [{redact(section)}])')
             return []
 
         key = option["key"].lower()
         first_line = self._first_line_numbers.setdefault((section, key), self._line_number)
         if first_line != self._line_number:
-            self._error(f"{redact(key)} is repeated; it's also on line {first_line}")
+            self._add_error_at_current_line(f"{redact(key)} is repeated; it's also on line {first_line}")
             return []
 
         self._document.locations[section, key] = SourceLocation(self._file, first_line)
         self._value_lines[section, key] = [option["value"]]
         return self._value_lines[section, key]
 
-    def _error(self, message: str) -> None:
+    def _add_error_at_current_line(self, message: str) -> None:
         self._document.add_source_error(SourceLocation(self._file, self._line_number), message)
 
 
@@ -407,36 +413,36 @@ def _read_includes(document: Document, variables: _Variables, folder: Path) -> N
     separator = r"[\n,;]" if "\n" in text else r"[\s,;]+"  # on a line of its own, a pattern may have spaces
     for pattern in re.split(separator, text):
         if pattern.strip():
-            _read_pattern(document, variables, folder, pattern.strip(), location)
+            _read_included_pattern(document, variables, folder, pattern.strip(), location)
 
 
-def _read_pattern(
+def _read_included_pattern(
     document: Document, variables: _Variables, folder: Path, pattern: str, location: SourceLocation
 ) -> None:
     """Read the files that match one pattern of `include`, except those that have been read before."""
     if pattern.startswith(("zookeeper:", "zookeepers:")):
         message = "zkdash reads no configuration from ZooKeeper: name a file"
-        document.errors.append(_include_problem(pattern, message, location))
+        document.errors.append(_build_include_problem(pattern, message, location))
         return
 
     document.includes[folder, pattern] = read_file_states(folder, pattern)
     if not document.includes[folder, pattern]:
         advice = "no file matches this yet: it's looked up beside this file, then in the working directory"
-        document.warnings.append(_include_problem(pattern, advice, location))
+        document.warnings.append(_build_include_problem(pattern, advice, location))
     for advice in advise_on_doubtful_copies(folder, pattern):
-        document.warnings.append(_include_problem(pattern, advice, location))
+        document.warnings.append(_build_include_problem(pattern, advice, location))
 
     for path in find_included_files(folder, pattern):
         if glob.has_magic(pattern) and path.parent.stat().st_mode & stat.S_IWOTH:
             message = f"everybody on this machine can add files to this folder: chmod o-w {path.parent}"
-            document.errors.append(_include_problem(pattern, message, location))
+            document.errors.append(_build_include_problem(pattern, message, location))
             return
         # Path.resolve() raises RuntimeError for a symlink that leads to itself.
         if os.path.realpath(path) not in map(os.path.realpath, document.files):
             _read_file(document, variables, path, included_at=location)
 
 
-def _include_problem(pattern: str, message: str, location: SourceLocation) -> ConfigProblem:
+def _build_include_problem(pattern: str, message: str, location: SourceLocation) -> ConfigProblem:
     return ConfigProblem("general", "include", redact(pattern), message, location)
 
 

@@ -47,11 +47,13 @@ EPOCH = "1970-01-01T00:00:00Z"
 CREATED_TOGETHER_WITHIN_S = 3600
 """Services that belong together are created within this time."""
 _SERVICE_ACCOUNT_FOLDER = "/var/run/secrets/kubernetes.io/serviceaccount"
+_DEFAULT_TLS_CONTEXT = True
+"""Lets aiohttp verify servers with the system's certificate authorities."""
 _NAME = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _SECURE_PORT_NAME = re.compile("tls|ssl|secure")
 _LABEL = r"[\w./-]+"
-_COMPARED = rf"{_LABEL}(?:!?=|[<>])"
-_REQUIREMENT = rf"!?{_LABEL}|{_COMPARED}[\w.-]*|{_LABEL} (?:not)?in ?\([^()]*\)"
+_LABEL_WITH_OPERATOR = rf"{_LABEL}(?:!?=|[<>])"
+_REQUIREMENT = rf"!?{_LABEL}|{_LABEL_WITH_OPERATOR}[\w.-]*|{_LABEL} (?:not)?in ?\([^()]*\)"
 
 
 def _parse_namespaces(text: str) -> tuple[str, ...]:
@@ -66,7 +68,7 @@ def _parse_selector(text: str) -> str:
     selector = text.strip("{} ")
     selector = re.sub(r"\s*(!=|[<>])\s*", r"\1", selector)  # a != b
     selector = re.sub(r"\s*(?:==?|:\s)\s*", "=", selector)  # a == b, or a: b
-    selector = re.sub(rf"\s*[,;]\s*|\s+(?={_COMPARED})", ",", selector)  # a=b; c=d, or a=b c=d
+    selector = re.sub(rf"\s*[,;]\s*|\s+(?={_LABEL_WITH_OPERATOR})", ",", selector)  # a=b; c=d, or a=b c=d
 
     if not re.fullmatch(f"(?:{_REQUIREMENT})(?:,(?:{_REQUIREMENT}))*", selector):
         raise ValueError("write a label selector such as app=zookeeper,env=prod")
@@ -112,7 +114,7 @@ class Kubernetes:
         self.is_known = True
         self._config = KubernetesConfig()
         self._saved_list_file: Path | None = None
-        self._empty_answers = 0
+        self._consecutive_empty_answers = 0
 
     def read(self, config: KubernetesConfig, folder: Path | None) -> Mapping[str, str]:
         """Return the listed clusters. If the options have changed, query Kubernetes first, which blocks.
@@ -161,16 +163,16 @@ class Kubernetes:
 
     async def _accept_list(self, clusters: Mapping[str, str]) -> None:
         """Take over a valid list. An empty one only counts once it has been repeated for a while."""
-        self._empty_answers = 0 if clusters else self._empty_answers + 1
-        if self.clusters and 0 < self._empty_answers < MIN_EMPTY_ANSWERS:
+        self._consecutive_empty_answers = 0 if clusters else self._consecutive_empty_answers + 1
+        if self.clusters and 0 < self._consecutive_empty_answers < MIN_EMPTY_ANSWERS:
             self._set_error(EMPTY_LIST_ERROR)
             return
 
         self._set_error("")
         if clusters != self.clusters:
-            new = sorted(clusters.keys() - self.clusters.keys())
-            gone = sorted(self.clusters.keys() - clusters.keys())
-            L.log(NOTICE, "Kubernetes lists other clusters.", struct_data={"new": new, "gone": gone})
+            added_names = sorted(clusters.keys() - self.clusters.keys())
+            removed_names = sorted(self.clusters.keys() - clusters.keys())
+            L.log(NOTICE, "Kubernetes lists other clusters.", struct_data={"new": added_names, "gone": removed_names})
             self.clusters = clusters
             await asyncio.to_thread(self._save_list)
 
@@ -189,7 +191,7 @@ class Kubernetes:
         draft = self._saved_list_file.with_suffix(".part")
         try:
             self._saved_list_file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            draft.write_bytes(orjson.dumps({"asked": self._describe_query(), "clusters": self.clusters}))
+            draft.write_bytes(orjson.dumps({"asked": self._build_query_key(), "clusters": self.clusters}))
             draft.replace(self._saved_list_file)
         except OSError as error:
             L.warning("The clusters that Kubernetes lists can't be remembered.", struct_data={"why": str(error)})
@@ -198,7 +200,7 @@ class Kubernetes:
         """Load the saved list of clusters; an empty one if none was saved with the current options."""
         try:
             saved = orjson.loads(file_text(self._saved_list_file)) if self._saved_list_file else {}
-            if saved["asked"] != self._describe_query():
+            if saved["asked"] != self._build_query_key():
                 return {}
             for name, server in saved["clusters"].items():
                 values.name(name)
@@ -207,7 +209,7 @@ class Kubernetes:
         except (KeyError, TypeError, AttributeError, ValueError):
             return {}
 
-    def _describe_query(self) -> list[object]:
+    def _build_query_key(self) -> list[object]:
         return [self._config.url, list(self._config.labels), list(self._config.namespaces)]
 
 
@@ -231,19 +233,18 @@ def add_listed_clusters(document: Document, clusters: Mapping[str, str]) -> None
 class _Service:
     """A Service.
 
-    `pods` is equal for Services that select the same pods. Clients connect to `port` of the Service, or to `pod_port`
-    of a pod; both are 0 if it has no client port. `resource` is the name of its ZookeeperCluster, or "". `created` is
-    when it was created, in seconds.
+    `pod_selector` is equal for Services that select the same pods. Clients connect to `port` of the Service, or to
+    `pod_port` of a pod; both are 0 if it has no client port. `resource` is the name of its ZookeeperCluster, or "".
     """
 
     namespace: str
     name: str
-    pods: Hashable
+    pod_selector: Hashable
     is_headless: bool
     port: int
     pod_port: int
     resource: str
-    created: float
+    created_at_s: float
 
 
 async def _list_clusters(config: KubernetesConfig) -> Mapping[str, str]:
@@ -267,10 +268,11 @@ async def _list_clusters(config: KubernetesConfig) -> Mapping[str, str]:
 def _read_credentials(config: KubernetesConfig) -> tuple[str, ssl.SSLContext | bool]:
     """Read the token and the certificate authorities, which Kubernetes replaces from time to time."""
     if not config.url.startswith("https:"):
-        return "", True
+        return "", _DEFAULT_TLS_CONTEXT
 
     token = _read_named_file(config.token_file).strip() if config.token_file else ""
-    return token, _create_tls_context(config.ca) if config.ca else True
+    tls_context = _create_tls_context(config.ca) if config.ca else _DEFAULT_TLS_CONTEXT
+    return token, tls_context
 
 
 def _read_named_file(file: Path) -> str:
@@ -370,12 +372,12 @@ def _parse_service(item: Any, config: KubernetesConfig, resource: str = "") -> _
     service = _Service(
         namespace=_check_name(metadata["namespace"]),
         name=name,
-        pods=tuple(sorted(selector.items())) if selector else name,
+        pod_selector=tuple(sorted(selector.items())) if selector else name,
         is_headless=spec.get("clusterIP") == "None",
         port=client_port["port"] if client_port else 0,
         pod_port=_find_pod_port(client_port) if client_port else 0,
         resource=resource,
-        created=datetime.fromisoformat(metadata.get("creationTimestamp") or EPOCH).timestamp(),
+        created_at_s=datetime.fromisoformat(metadata.get("creationTimestamp") or EPOCH).timestamp(),
     )
 
     may_lead_anywhere = spec.get("type") == "ExternalName" or not (selector or config.namespaces)
@@ -423,15 +425,15 @@ def _group_into_clusters(services: Iterable[_Service]) -> Mapping[str, str]:
     """
     addresses: dict[str, str] = {}
     for group in _group_by_pods(services):
-        for_clients = min(group, key=_rank_for_clients)
-        if not for_clients.port:
+        client_service = min(group, key=_rank_as_client_service)
+        if not client_service.port:
             continue
 
         resource = max(service.resource for service in group)
-        name = _shorten_name(f"{for_clients.namespace}.{resource or for_clients.name}")
+        name = _shorten_name(f"{client_service.namespace}.{resource or client_service.name}")
         if name in addresses:
-            name = _shorten_name(f"{for_clients.namespace}.{for_clients.name}")
-        addresses.setdefault(name, _choose_address(group, for_clients))
+            name = _shorten_name(f"{client_service.namespace}.{client_service.name}")
+        addresses.setdefault(name, _choose_address(group, client_service))
     return dict(sorted(addresses.items()))
 
 
@@ -442,30 +444,30 @@ def _group_by_pods(services: Iterable[_Service]) -> list[list[_Service]]:
     """
     by_pods: dict[Hashable, list[_Service]] = {}
     for service in services:
-        by_pods.setdefault((service.namespace, service.pods), []).append(service)
+        by_pods.setdefault((service.namespace, service.pod_selector), []).append(service)
 
     groups = []
     for group in sorted(by_pods.values(), key=_find_first_creation):
-        last_accepted = _find_first_creation(group) + CREATED_TOGETHER_WITHIN_S
-        groups.append([service for service in group if service.created <= last_accepted])
+        latest_accepted_creation_s = _find_first_creation(group) + CREATED_TOGETHER_WITHIN_S
+        groups.append([service for service in group if service.created_at_s <= latest_accepted_creation_s])
     return groups
 
 
 def _find_first_creation(services: Iterable[_Service]) -> float:
-    return min(service.created for service in services)
+    return min(service.created_at_s for service in services)
 
 
-def _rank_for_clients(service: _Service) -> tuple[bool, bool, int, str]:
+def _rank_as_client_service(service: _Service) -> tuple[bool, bool, int, str]:
     """The lowest has a client port, isn't headless, and has the shortest name."""
     return not service.port, service.is_headless, len(service.name), service.name
 
 
-def _choose_address(group: Iterable[_Service], for_clients: _Service) -> str:
+def _choose_address(group: Iterable[_Service], client_service: _Service) -> str:
     """Return HOST:PORT of a headless Service, if there is one, because that lets zkdash find each server."""
     chosen = min(group, key=lambda service: (not service.is_headless, not service.port, service.name))
     port = chosen.port
     if chosen.is_headless:
-        port = chosen.pod_port or for_clients.pod_port
+        port = chosen.pod_port or client_service.pod_port
     return f"{chosen.name}.{chosen.namespace}.svc:{port}"
 
 

@@ -11,7 +11,7 @@ from zkdash.config.ini import ConfigProblem, redact
 from zkdash.config.options import SectionReader
 from zkdash.config.readings import Items, ListType, Readings, read_lines, unique
 
-Unlikely: TypeAlias = tuple[tuple[str, Items], ...]
+LegacyItems: TypeAlias = tuple[tuple[str, Items], ...]
 """Further items of a denial or a mask, by option: what an ordinary line meant to an older version.
 
 They are covered without a warning. Nearly always, nothing has such a name: "/secrets # why".
@@ -24,7 +24,7 @@ def warn_of_unclear_grant(reader: SectionReader, key: str, list_type: ListType) 
     for line in _read_lines(reader, key, list_type):
         if line.is_doubtful:
             _warn_of_unclear_line(
-                reader, key, list_type, line, f"it's read as {list_type.write(line.granted) or 'nothing'}"
+                reader, key, list_type, line, f"it's read as {list_type.format_items(line.granted_items) or 'nothing'}"
             )
 
 
@@ -32,30 +32,38 @@ def read_restriction(reader: SectionReader, key: str, list_type: ListType, effec
     """Return all that a denial or a mask may mean, and warn of each unclear line. `effect` is "denied" or "masked"."""
     lines = _read_lines(reader, key, list_type)
     for line in lines:
-        if len(line.possible) > 1:
+        if len(line.possible_readings) > 1:
             _warn_of_unclear_line(
-                reader, key, list_type, line, f"all of these are {effect}: {list_type.write(line.covered)}"
+                reader,
+                key,
+                list_type,
+                line,
+                f"all of these are {effect}: {list_type.format_items(line.restricted_items)}",
             )
         elif line.is_doubtful:
-            _warn_of_unclear_line(reader, key, list_type, line, f"it's read as {list_type.write(line.covered)}")
-    return unique(item for line in lines for item in line.covered)
+            _warn_of_unclear_line(
+                reader, key, list_type, line, f"it's read as {list_type.format_items(line.restricted_items)}"
+            )
+    return unique(item for line in lines for item in line.restricted_items)
 
 
-def find_unlikely(reader: SectionReader, list_types: Mapping[str, ListType], covered: Mapping[str, Items]) -> Unlikely:
-    """Return what older versions read from these options, except what is `covered` anyway."""
-    unlikely = []
+def find_legacy_items(
+    reader: SectionReader, list_types: Mapping[str, ListType], covered_by_key: Mapping[str, Items]
+) -> LegacyItems:
+    """Return what older versions read from these options, except what is `covered_by_key` anyway."""
+    legacy_items = []
     for key, list_type in list_types.items():
-        written = reader.document.written.get((reader.section, key), "")
-        items = tuple(item for item in list_type.find_unlikely(written) if item not in covered[key])
+        raw_text = reader.document.raw_lists.get((reader.section, key), "")
+        items = tuple(item for item in list_type.find_legacy_items(raw_text) if item not in covered_by_key[key])
         if items:
-            unlikely.append((key, items))
-    return tuple(unlikely)
+            legacy_items.append((key, items))
+    return tuple(legacy_items)
 
 
-def add_unlikely(settings: Settings, unlikely: Unlikely) -> Settings:
+def add_unlikely(settings: Settings, legacy_items: LegacyItems) -> Settings:
     """Return a denial or a mask with all that it covers."""
-    widened = {key: (*getattr(settings, key), *items) for key, items in unlikely}
-    return replace(settings, **widened)  # type: ignore[type-var]  # both kinds of settings are dataclasses
+    widened_lists = {key: (*getattr(settings, key), *items) for key, items in legacy_items}
+    return replace(settings, **widened_lists)  # type: ignore[type-var]  # both kinds of settings are dataclasses
 
 
 def _read_lines(reader: SectionReader, key: str, list_type: ListType) -> list[Readings]:
@@ -64,17 +72,19 @@ def _read_lines(reader: SectionReader, key: str, list_type: ListType) -> list[Re
     return read_lines(list_type, reader.text(key))
 
 
-def _warn_of_unclear_line(reader: SectionReader, key: str, list_type: ListType, line: Readings, result: str) -> None:
-    spellings = [list_type.write(reading) for reading in line.possible if reading]
+def _warn_of_unclear_line(
+    reader: SectionReader, key: str, list_type: ListType, line: Readings, how_it_is_read: str
+) -> None:
+    spellings = [list_type.format_items(reading) for reading in line.possible_readings if reading]
     if "\n" in reader.text(key):
         remedy = "replace it with " + " or ".join(spellings)
     else:
         remedy = "write " + " or ".join(f"{key} = {spelling}" for spelling in spellings)
-    advice = f"this can be read in two ways, and {result}. To be clear, {remedy}"
+    advice = f"this can be read in two ways, and {how_it_is_read}. To be clear, {remedy}"
 
     if line.text.startswith(OPENING_QUOTES) and line.text.count(line.text[0]) == 1 and line.text[0].isascii():
         advice += f". The closing {line.text[0]} seems to be missing"
-    elif len(spellings) < len(line.possible):
+    elif len(spellings) < len(line.possible_readings):
         advice += ", or put a space after the sign that begins a comment"
     elif len(spellings) == 1:
         advice += " if it's one path, or begin each path with /"

@@ -15,9 +15,9 @@ from zkdash.config import released
 from zkdash.config.cleaning import Form
 from zkdash.config.grammar import Item
 from zkdash.config.ini import Document
-from zkdash.config.lists import Unlikely, find_unlikely, read_restriction
+from zkdash.config.lists import LegacyItems, find_legacy_items, read_restriction
 from zkdash.config.options import SectionReader, option, options_of
-from zkdash.config.readings import ListType, NameList, PathList, read_covered, read_lines, unique
+from zkdash.config.readings import ListType, NameList, PathList, parse_restricting_list, read_lines, unique
 from zkdash.config.values import lines, matching, yes_no
 
 _check_json_path = matching(
@@ -36,15 +36,15 @@ def _parse_masked_path(item: Item) -> str:
     if ("/" in text and not text.startswith("/")) or len(text) > _MAX_PATH_CHARS:
         raise ValueError("write paths such as /secrets/*, beginning with /, or names of znodes such as *api_key*")
     try:
-        _compile(glob_to_regex(text, {}))
+        _compile_re2(glob_to_regex(text, {}))
     except ValueError:
         raise ValueError("[ and ] enclose a set of characters, such as [a-z]; write [[] for a [") from None
     return text
 
 
-def _begins_masked_path(before: str, separator: str, part: str) -> bool:
+def _begins_masked_path(previous_item: str, separator: str, part: str) -> bool:
     """A name may also follow another name after a comma."""
-    return part.startswith(("/", "*")) or ("/" not in before and separator.strip() != "")
+    return part.startswith(("/", "*")) or ("/" not in previous_item and separator.strip() != "")
 
 
 def _begins_json_path(_before: str, _separator: str, part: str) -> bool:
@@ -55,10 +55,12 @@ def _parse_json_path(item: Item) -> str:
     return _check_json_path(item.text)
 
 
-MASKING_LISTS: dict[str, ListType] = {
-    "fields": NameList(_parse_field, released.split_fields_as_1_1),
-    "json_paths": PathList(_parse_json_path, _begins_json_path, released.split_json_paths_as_1_1, are_patterns=True),
-    "paths": PathList(_parse_masked_path, _begins_masked_path, released.split_masked_paths_as_1_1, are_patterns=True),
+MASKING_LIST_TYPES: dict[str, ListType] = {
+    "fields": NameList(_parse_field, released.split_fields_like_v1_1),
+    "json_paths": PathList(_parse_json_path, _begins_json_path, released.split_json_paths_like_v1_1, are_patterns=True),
+    "paths": PathList(
+        _parse_masked_path, _begins_masked_path, released.split_masked_paths_like_v1_1, are_patterns=True
+    ),
 }
 
 
@@ -66,28 +68,30 @@ MASKING_LISTS: dict[str, ListType] = {
 def _parse_fields(text: str) -> tuple[str, ...]:
     """Parse patterns of fields. One that keeps fields readable only counts if every reading has it."""
     fields = []
-    for line in read_lines(MASKING_LISTS["fields"], text):
-        for pattern in line.covered:
-            if not pattern.startswith("!") or all(pattern in reading for reading in line.possible):
+    for line in read_lines(MASKING_LIST_TYPES["fields"], text):
+        for pattern in line.restricted_items:
+            is_exception = pattern.startswith("!")
+            if not is_exception or all(pattern in reading for reading in line.possible_readings):
                 fields.append(pattern)
     return unique(fields)
 
 
 def _parse_masked_paths(text: str) -> tuple[str, ...]:
     """Parse paths and names. A path that ends in a slash also stands for everything below it."""
-    paths = read_covered(MASKING_LISTS["paths"], text)
-    below = [f"{path}*" for path in paths if path.endswith("/") and path.strip("/")]
-    return unique([*(path.rstrip("/") or "/" for path in paths), *below])
+    paths = parse_restricting_list(MASKING_LIST_TYPES["paths"], text)
+    descendant_patterns = [f"{path}*" for path in paths if path.endswith("/") and path.strip("/")]
+    without_trailing_slash = [path.rstrip("/") or "/" for path in paths]
+    return unique(without_trailing_slash + descendant_patterns)
 
 
 def _parse_expressions(text: str) -> tuple[str, ...]:
     expressions = list(lines(_parse_expression)(text))
     with contextlib.suppress(ValueError):
-        expressions += lines(_parse_expression)(released.clean_expressions_as_1_1(text))
+        expressions += lines(_parse_expression)(released.clean_expressions_like_v1_1(text))
     return unique(expressions)
 
 
-def _compile(expression: str) -> Any:
+def _compile_re2(expression: str) -> Any:
     options = re2.Options()
     options.log_errors = False
     try:
@@ -99,7 +103,7 @@ def _compile(expression: str) -> Any:
 
 
 def _parse_expression(text: str) -> str:
-    pattern = _compile(text)
+    pattern = _compile_re2(text)
     if pattern.search("") is not None:
         raise ValueError("an expression must not match the empty string")
     return text
@@ -118,7 +122,7 @@ class MaskingConfig:
     commas, ignoring case. camelCase and kebab-case are treated as snake_case, a.b.c also matches c, and plurals match,
     too. Fields that match a pattern after ! stay readable. Your list replaces this one."""
     json_paths: tuple[str, ...] = option(
-        "json_paths", "", partial(read_covered, MASKING_LISTS["json_paths"]), form=Form.NAMES
+        "json_paths", "", partial(parse_restricting_list, MASKING_LIST_TYPES["json_paths"]), form=Form.NAMES
     )
     """JSON paths whose values are hidden, one per line: $.database.user, $..pin, $.users[*].name."""
     paths: tuple[str, ...] = option("paths", "", _parse_masked_paths, form=Form.NAMES)
@@ -131,7 +135,7 @@ class MaskingConfig:
     unmask_without_sign_in: bool = option("unmask_without_sign_in", "no", yes_no)
     """If nobody signs in, let everybody see masked values on request: yes or no. Otherwise use a grant with unmask =
     yes."""
-    unlikely: Unlikely = field(default=(), repr=False)
+    unlikely: LegacyItems = field(default=(), repr=False)
     """Not in the repr, by whose hash stored snapshots recognise their rules: a comment doesn't make them invalid."""
 
 
@@ -139,8 +143,12 @@ def read_masking(document: Document) -> MaskingConfig:
     """Read the masks, which cover whatever their lines can mean."""
     reader = SectionReader(document, "masking", options_of(MaskingConfig))
     config = MaskingConfig(**reader.fields(MaskingConfig))
-    covered = {key: read_restriction(reader, key, list_type, "masked") for key, list_type in MASKING_LISTS.items()}
+    masked_items_by_key = {
+        key: read_restriction(reader, key, list_type, "masked") for key, list_type in MASKING_LIST_TYPES.items()
+    }
 
-    unlikely = dict(find_unlikely(reader, MASKING_LISTS, covered))
-    unlikely["fields"] = tuple(name for name in unlikely.get("fields", ()) if not name.startswith("!"))
-    return replace(config, unlikely=tuple((key, items) for key, items in unlikely.items() if items))
+    legacy_items_by_key = dict(find_legacy_items(reader, MASKING_LIST_TYPES, masked_items_by_key))
+    legacy_items_by_key["fields"] = tuple(
+        name for name in legacy_items_by_key.get("fields", ()) if not name.startswith("!")
+    )
+    return replace(config, unlikely=tuple((key, items) for key, items in legacy_items_by_key.items() if items))

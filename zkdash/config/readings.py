@@ -28,20 +28,20 @@ _MAY_BE_SEVERAL_PATHS = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Readings:
-    """What a line can mean. `granted` is for whatever gives access. `possible` has each way to read it.
+    """What a line can mean. `granted_items` is for whatever gives access. `possible_readings` has each way to read it.
 
     `is_doubtful` is whether the grammar itself leaves a doubt. Otherwise, further readings are those of version 1.1.
     """
 
     text: str
-    granted: Items
-    possible: tuple[Items, ...]
+    granted_items: Items
+    possible_readings: tuple[Items, ...]
     is_doubtful: bool
 
     @property
-    def covered(self) -> Items:
+    def restricted_items(self) -> Items:
         """What a denial or a mask covers."""
-        return unique(item for reading in self.possible for item in reading)
+        return unique(item for reading in self.possible_readings for item in reading)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,24 +50,27 @@ class PathList:
 
     parse: Callable[[Item], str]
     begins_item: BeginsItem
-    split_as_1_1: Callable[[str], list[str]] | None = None
+    split_like_v1_1: Callable[[str], list[str]] | None = None
     are_patterns: bool = False
 
-    def write(self, items: Items) -> str:
-        return grammar.write_list(items, are_patterns=self.are_patterns)
+    def format_items(self, items: Items) -> str:
+        return grammar.format_list(items, are_patterns=self.are_patterns)
 
     def read_line(self, line: Line) -> Readings:
         """Raises ValueError if no reading is valid."""
         whole_line = self._split(line.text)
-        readings = [whole_line, self._split(line.certain)]
-        if self.split_as_1_1:
-            readings += _read_as_1_1(self.split_as_1_1, line)
+        readings = [whole_line, self._split(line.certain_part)]
+        if self.split_like_v1_1:
+            readings += _read_like_v1_1(self.split_like_v1_1, line)
         if _begins_with_unclosed_quote(whole_line):
-            readings.append(self._split(line.certain.strip()[1:]))
+            readings.append(self._split(line.certain_part.strip()[1:]))
 
-        possible = _parse_readings(self.parse, readings)
+        possible_readings = _parse_readings(self.parse, readings)
         return Readings(
-            line.text, granted=possible[0], possible=possible, is_doubtful=self._is_doubtful(line, whole_line)
+            line.text,
+            granted_items=possible_readings[0],
+            possible_readings=possible_readings,
+            is_doubtful=self._is_doubtful(line, whole_line),
         )
 
     def _split(self, text: str) -> list[Item]:
@@ -77,59 +80,59 @@ class PathList:
         """Return whether the whole line is valid, although a part of it may be a comment or another path."""
         if not _are_valid(self.parse, whole_line):
             return False
-        if line.doubtful:
+        if line.possible_comment:
             return True
         return any(_MAY_BE_SEVERAL_PATHS.search(item.text) for item in whole_line if item.is_bare)
 
-    def find_unlikely(self, written: str) -> Items:
+    def find_legacy_items(self, raw_text: str) -> Items:
         """Return what older versions covered: each whole line, even with an ordinary comment."""
-        paths = released.split_lines_as_1_0(written)
-        if self.split_as_1_1:
-            paths += _split_as_1_1(self.split_as_1_1, written)
+        paths = released.split_lines_like_v1_0(raw_text)
+        if self.split_like_v1_1:
+            paths += _split_like_v1_1(self.split_like_v1_1, raw_text)
         return _parse_ignoring_errors(self.parse, paths)
 
 
 @dataclass(frozen=True, slots=True)
 class NameList:
-    """A list whose items are separated by spaces, too. `has_spaces` is whether such names often contain one."""
+    """A list whose items are separated by spaces, too. `may_contain_spaces` is whether such names often contain one."""
 
     parse: Callable[[Item], str]
-    split_as_1_1: Callable[[str], list[str]] = released.split_names_as_1_1
-    has_spaces: bool = False
+    split_like_v1_1: Callable[[str], list[str]] = released.split_names_like_v1_1
+    may_contain_spaces: bool = False
 
-    def write(self, items: Items) -> str:
-        return grammar.write_list(items)
+    def format_items(self, items: Items) -> str:
+        return grammar.format_list(items)
 
     def read_line(self, line: Line) -> Readings:
         """Raises ValueError if no reading is valid."""
         whole_line = list(grammar.split_names(line.text))
-        without_comment = list(grammar.split_names(line.certain))
+        without_comment = list(grammar.split_names(line.certain_part))
         readings = [whole_line, without_comment]
-        if self._may_have_long_names(line.certain):
-            readings.append(_join_long_names(line.certain))
+        if self._may_have_long_names(line.certain_part):
+            readings.append(_join_long_names(line.certain_part))
         is_doubtful = len(_parse_readings(self.parse, readings)) > 1
 
-        readings += _read_as_1_1(self.split_as_1_1, line)
-        possible = _parse_readings(self.parse, readings)
+        readings += _read_like_v1_1(self.split_like_v1_1, line)
+        possible_readings = _parse_readings(self.parse, readings)
 
         # What may be a comment gives nobody access, except for a word such as #extern, which names nobody else.
-        names_with_hash = [item for item in grammar.split_names(line.doubtful) if re.match(r"#\w", item.text)]
+        names_with_hash = [item for item in grammar.split_names(line.possible_comment) if re.match(r"#\w", item.text)]
         granted = unique(self.parse(item) for item in without_comment + names_with_hash)
-        return Readings(line.text, granted=granted, possible=possible, is_doubtful=is_doubtful)
+        return Readings(line.text, granted_items=granted, possible_readings=possible_readings, is_doubtful=is_doubtful)
 
     def _may_have_long_names(self, text: str) -> bool:
         """Without a comma, "ada bob" is an ordinary list. Whoever uses quotes knows what they are for."""
-        return (self.has_spaces or "," in text) and _is_all_bare(text)
+        return (self.may_contain_spaces or "," in text) and _is_all_bare(text)
 
-    def find_unlikely(self, written: str) -> Items:
+    def find_legacy_items(self, raw_text: str) -> Items:
         """Return the names that older versions covered, such as "a;b", and those with spaces or commas.
 
         Before 1.1, each word of a comment or in quotes was a name, too. These are left out: "# asked by ada" must not
         lock her out.
         """
-        names = _find_bare_names_of_1_0(written)
-        names += _split_as_1_1(self.split_as_1_1, written)
-        for line in grammar.split_lines(written):
+        names = _find_bare_names_of_v1_0(raw_text)
+        names += _split_like_v1_1(self.split_like_v1_1, raw_text)
+        for line in grammar.split_lines(raw_text):
             names += [item.text for item in _join_long_names(line.text)]
         return _parse_ignoring_errors(self.parse, names)
 
@@ -142,14 +145,14 @@ def read_lines(list_type: ListType, text: str) -> list[Readings]:
     return [list_type.read_line(line) for line in grammar.split_lines(text)]
 
 
-def read_granted(list_type: ListType, text: str) -> Items:
+def parse_granting_list(list_type: ListType, text: str) -> Items:
     """Parse a list for something that gives access."""
-    return unique(item for line in read_lines(list_type, text) for item in line.granted)
+    return unique(item for line in read_lines(list_type, text) for item in line.granted_items)
 
 
-def read_covered(list_type: ListType, text: str) -> Items:
+def parse_restricting_list(list_type: ListType, text: str) -> Items:
     """Parse a list for something that denies or masks."""
-    return unique(item for line in read_lines(list_type, text) for item in line.covered)
+    return unique(item for line in read_lines(list_type, text) for item in line.restricted_items)
 
 
 def begins_path(_before: str, separator: str, part: str) -> bool:
@@ -169,25 +172,25 @@ def _begins_with_unclosed_quote(items: list[Item]) -> bool:
     return items[0].is_bare and items[0].text.startswith(grammar.OPENING_QUOTES)
 
 
-def _find_bare_names_of_1_0(written: str) -> list[str]:
+def _find_bare_names_of_v1_0(raw_text: str) -> list[str]:
     """Return the names that version 1.0 read outside of quotes and comments, and those that begin with #."""
-    bare = grammar.remove_enclosed(written)
-    names_with_hash = [name for name in released.split_names_as_1_0(bare) if name.startswith("#")]
-    names_before_comments = released.split_names_as_1_0(grammar.remove_comments(bare))
+    bare = grammar.remove_enclosed(raw_text)
+    names_with_hash = [name for name in released.split_names_like_v1_0(bare) if name.startswith("#")]
+    names_before_comments = released.split_names_like_v1_0(grammar.remove_comments(bare))
     return [name for name in names_with_hash + names_before_comments if _is_whole_name(name)]
 
 
-def _read_as_1_1(split: Callable[[str], list[str]], line: Line) -> list[list[Item]]:
+def _read_like_v1_1(split: Callable[[str], list[str]], line: Line) -> list[list[Item]]:
     """Return the reading of version 1.1, or none if it refused the line. What is in backticks has only one reading."""
-    items = [Item(text) for text in _split_as_1_1(split, line.text)]
+    items = [Item(text) for text in _split_like_v1_1(split, line.text)]
     if not items:
         return []
 
-    verbatim = [item for item in grammar.split_items(line.text, grammar.begins_always) if item.is_verbatim]
+    verbatim = [item for item in grammar.split_items(line.text, grammar.always_begins_item) if item.is_verbatim]
     return [items + verbatim]
 
 
-def _split_as_1_1(split: Callable[[str], list[str]], text: str) -> list[str]:
+def _split_like_v1_1(split: Callable[[str], list[str]], text: str) -> list[str]:
     text = grammar.remove_verbatim(text).replace('""', '"')  # "$NAME", with more quotes from an env file
     try:
         return split(text)
@@ -232,18 +235,18 @@ def _parse_ignoring_errors(parse: Callable[[Item], str], texts: Iterable[str]) -
 def _join_long_names(text: str) -> list[Item]:
     """Split only at commas and semicolons, and leave a name of LDAP and what is in quotes whole."""
     if not _is_all_bare(text):
-        return grammar.split_items(text, grammar.begins_always)
+        return grammar.split_items(text, grammar.always_begins_item)
     return grammar.split_items(text, _begins_long_name)
 
 
-def _begins_long_name(before: str, separator: str, part: str) -> bool:
+def _begins_long_name(previous_item: str, separator: str, part: str) -> bool:
     is_only_space = separator.strip() == ""
-    continues_ldap_name = "=" in before and "=" in part and "," in separator
+    continues_ldap_name = "=" in previous_item and "=" in part and "," in separator
     return not is_only_space and not continues_ldap_name
 
 
 def _is_all_bare(text: str) -> bool:
-    return all(item.is_bare for item in grammar.split_items(text, grammar.begins_always))
+    return all(item.is_bare for item in grammar.split_items(text, grammar.always_begins_item))
 
 
 def _is_whole_name(word: str) -> bool:

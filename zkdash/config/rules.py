@@ -130,18 +130,18 @@ def default_rule_settings() -> dict[str, RuleConfig | None]:
 
 def parse(rule: RuleOption, text: str) -> RuleConfig | None:
     """Parse the settings of a rule; None if it's off. Raises ValueError with the allowed forms."""
-    limits, has_duration, duration = (part.strip() for part in text.partition("for "))
-    if not has_duration and (limits or rule.default).lower() in {"off", "no"}:
+    limits_text, has_duration, duration_text = (part.strip() for part in text.partition("for "))
+    if not has_duration and (limits_text or rule.default).lower() in {"off", "no"}:
         return None
 
     default_limits, _, default_duration = rule.usual.partition("for ")
     if not has_duration:
-        duration = default_duration or "0"
-    for_s = values.seconds(duration, 0, MAX_FOR_S)
+        duration_text = default_duration or "0"
+    for_s = values.seconds(duration_text, 0, MAX_FOR_S)
 
-    has_limits = limits.lower() not in {"", "on", "yes"}
+    has_limits = limits_text.lower() not in {"", "on", "yes"}
     if rule.unit is not None:
-        return _parse_limits(rule, limits if has_limits else default_limits.strip(), for_s)
+        return _parse_limits(rule, limits_text if has_limits else default_limits.strip(), for_s)
     if has_limits:
         raise ValueError(f"write off, on, or for DURATION, such as {rule.usual}: this rule has no limit")
     return RuleConfig(for_s=for_s)

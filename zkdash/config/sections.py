@@ -27,13 +27,13 @@ from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
 class Section:
     """The options of a section. If `restart` is True, changes need a restart; otherwise SIGHUP applies them."""
 
-    table: tuple[Option, ...] | Callable[[], tuple[Option, ...]] = ()
+    declared_options: tuple[Option, ...] | Callable[[], tuple[Option, ...]] = ()
     """A function if the options can't be imported yet."""
     restart: bool = False
 
     @property
     def options(self) -> tuple[Option, ...]:
-        return self.table() if callable(self.table) else self.table
+        return self.declared_options() if callable(self.declared_options) else self.declared_options
 
 
 SECTIONS: Mapping[str, Section] = {
@@ -185,7 +185,7 @@ def _find_unmatched_names(settings: Mapping[str, str | None], clusters: list[str
     for pattern in values.words(settings.get("on") or ""):
         if not pattern.islower():
             continue  # the option's parser checks LOST and the like
-        if message := values.unmatched([pattern], [*rules, *alerts.OTHER_OCCASIONS], "rule"):
+        if message := values.unmatched([pattern], [*rules, *alerts.NON_RULE_TRIGGERS], "rule"):
             yield "on", message
 
 
@@ -241,8 +241,8 @@ def _advise_on_key(section: str, key: str, allowed_keys: frozenset[str]) -> str:
 
     if advice := _suggest_other_key(kind, key, allowed_keys):
         return f"there is no such option; {advice}"
-    if home := _find_home_of_key(kind, key):
-        return f"there is no such option here; it belongs {home}"
+    if where_it_belongs := _describe_where_key_belongs(kind, key):
+        return f"there is no such option here; it belongs {where_it_belongs}"
 
     documented_keys = allowed_keys if kind == "alert:NAME" else list_keys(SECTIONS[kind].options)
     return f"there is no such option; there are {', '.join(sorted(documented_keys or allowed_keys))}"
@@ -261,7 +261,7 @@ def _suggest_other_key(kind: str, key: str, allowed_keys: frozenset[str]) -> str
     return ""
 
 
-def _find_home_of_key(kind: str, key: str) -> str:
+def _describe_where_key_belongs(kind: str, key: str) -> str:
     """Return where a key belongs, such as "in [web]" or "to type = command"; "" if it exists nowhere."""
     if kind == "alert:NAME":
         types = [notifier.name for notifier in notifier_types().values() if key in list_keys(notifier.options)]

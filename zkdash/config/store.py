@@ -67,8 +67,8 @@ def _parse_postgresql_url(text: str, environ: Mapping[str, str]) -> str:
     login, location, database, unknown_query = match.groups(default="")
 
     options = _parse_options("&".join([unknown_query, *queries]))
-    _choose_authorities(options, environ)
-    _check_tls(options)
+    _choose_certificate_authorities(options, environ)
+    _check_tls_options(options)
 
     if location:
         try:
@@ -99,20 +99,22 @@ def _parse_options(query: str) -> _UrlOptions:
     return {key: texts if key in ("host", "port") else texts[-1:] for key, texts in options.items()}
 
 
-def _choose_authorities(options: _UrlOptions, environ: Mapping[str, str]) -> None:
+def _choose_certificate_authorities(options: _UrlOptions, environ: Mapping[str, str]) -> None:
     """Verify the server with the system's certificate authorities, unless the driver has others."""
-    verifies = options.get("sslmode", [""])[0].startswith("verify")
-    if options.get("sslrootcert") == ["system"] or (verifies and not _has_own_authorities(options, environ)):
+    verifies_server = options.get("sslmode", [""])[0].startswith("verify")
+    if options.get("sslrootcert") == ["system"] or (
+        verifies_server and not _has_own_certificate_authorities(options, environ)
+    ):
         options["sslrootcert"] = [ssl.get_default_verify_paths().cafile or ""]
 
 
-def _has_own_authorities(options: _UrlOptions, environ: Mapping[str, str]) -> bool:
+def _has_own_certificate_authorities(options: _UrlOptions, environ: Mapping[str, str]) -> bool:
     if "sslrootcert" in options or "dsn" in options or environ.get("PGSSLROOTCERT"):
         return True
     return os.access(Path(environ.get("HOME", "/"), ".postgresql/root.crt"), os.R_OK)
 
 
-def _check_tls(options: _UrlOptions) -> None:
+def _check_tls_options(options: _UrlOptions) -> None:
     for mode in options.get("sslmode", ()):
         if mode.replace("_", "-") not in _SSL_MODES:
             raise ValueError(f"sslmode is one of {', '.join(_SSL_MODES)}")

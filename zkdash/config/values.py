@@ -129,7 +129,7 @@ def words(text: str) -> list[str]:
     return [word for word in re.split(r"[,;\s]+", text) if word]
 
 
-_REFUSED_IN_PATHS = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\U0010ffff]")
+_FORBIDDEN_PATH_CHARACTER = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\U0010ffff]")
 
 
 def path_error(path: str) -> str:
@@ -143,7 +143,7 @@ def path_error(path: str) -> str:
     if "." in names or ".." in names:
         return "a path has no component . or .."
 
-    refused = _REFUSED_IN_PATHS.search(path)
+    refused = _FORBIDDEN_PATH_CHARACTER.search(path)
     return f"ZooKeeper allows no character U+{ord(refused[0]):04X} in a path" if refused else ""
 
 
@@ -173,9 +173,9 @@ _MISTAKES_IN_SERVERS = tuple(
 """Common mistakes in lists of servers, with their corrections."""
 
 
-def is_srv(name_of_host: str) -> bool:
+def is_srv(host_name: str) -> bool:
     """Return whether a host name refers to SRV records in DNS (RFC 2782), such as _zookeeper._tcp.example.com."""
-    return re.match(r"_[^.]+\._(?:tcp|udp)\.", name_of_host) is not None
+    return re.match(r"_[^.]+\._(?:tcp|udp)\.", host_name) is not None
 
 
 def servers(text: str) -> tuple[tuple[str, int], ...]:
@@ -265,10 +265,10 @@ def host_names(text: str) -> tuple[str, ...]:
 def _parse_host_name(word: str) -> str:
     if "/" in word:
         raise ValueError("write host names alone: no https://, port or path")
-    name_of_host, port = host_port(word)
+    host_name, port = host_port(word)
     if port is not None:
         raise ValueError(f"write {word.rpartition(':')[0]} without its port")
-    return f"[{name_of_host}]" if ":" in name_of_host else name_of_host.lower().rstrip(".")
+    return f"[{host_name}]" if ":" in host_name else host_name.lower().rstrip(".")
 
 
 def host_port(text: str) -> tuple[str, int | None]:

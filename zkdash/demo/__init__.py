@@ -22,13 +22,13 @@ from zkdash.common import StartError
 PR_SET_PDEATHSIG = 1
 # The kernel sends the "parent died" signal when the thread that forked ends, not the process. All children are
 # therefore started by one thread that lives as long as the interpreter.
-_forker = ThreadPoolExecutor(max_workers=1, thread_name_prefix="forker")
+_spawning_thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="forker")
 _libc = ctypes.CDLL(None)
 T = TypeVar("T")
 LOOPBACK = "127.0.0.1"
 # These are below the kernel's range for outgoing connections, so a killed server's port stays free for its restart.
 PORTS = range(17_000, 32_000)
-_given_ports: set[int] = set()
+_returned_ports: set[int] = set()
 
 
 def spawn(
@@ -51,7 +51,7 @@ def spawn(
             preexec_fn=_die_with_parent,
         )
 
-    forking = _forker.submit(fork)
+    forking = _spawning_thread.submit(fork)
     try:
         return forking.result()
     except KeyboardInterrupt:
@@ -87,8 +87,8 @@ def python_environment(**variables: str) -> dict[str, str]:
 def free_port() -> int:
     """Return a free loopback port that this function hasn't returned before."""
     for port in random.sample(PORTS, 500):
-        if port not in _given_ports and is_port_free(port):
-            _given_ports.add(port)
+        if port not in _returned_ports and is_port_free(port):
+            _returned_ports.add(port)
             return port
     raise StartError(f"no free port on {LOOPBACK} between {PORTS.start} and {PORTS.stop}")
 

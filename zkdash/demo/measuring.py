@@ -37,11 +37,11 @@ def _measure_servers(servers: Iterable[ZooKeeperServer]) -> dict[str, Measuremen
     time.sleep(MEASURING_DURATION_S)
 
     measurements = {}
-    for server, (asked_at, before) in first_readings.items():
-        elapsed_s = time.monotonic() - asked_at
+    for server, (first_read_at, first_metrics) in first_readings.items():
+        elapsed_s = time.monotonic() - first_read_at
         answer = _read_mntr(server)
         metrics = _to_numbers(answer)
-        growth = {name: (value - before.get(name, value)) / elapsed_s for name, value in metrics.items()}
+        growth = {name: (value - first_metrics.get(name, value)) / elapsed_s for name, value in metrics.items()}
         if "server_state" in answer:
             measurements[server.address] = Measurement(answer["server_state"], metrics, growth)
     return measurements

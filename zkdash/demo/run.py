@@ -66,7 +66,7 @@ LABELS = {
 PAST_OUTAGES = dict.fromkeys(LABELS, 0) | {"orders": 3, "checkout-staging": 8}
 """How many outages each cluster had in the made-up history."""
 HISTORY_MS = 3 * 24 * 3_600_000
-PLANTING_SESSION_TIMEOUT_S = 40.0
+SEEDING_SESSION_TIMEOUT_S = 40.0
 """The session timeout for planting the sample data, which a slow machine takes long for."""
 RecordHistory = Callable[
     [str, Mapping[str, int], Mapping[str, Mapping[str, Measurement]], int], Coroutine[None, None, None]
@@ -140,28 +140,30 @@ class Demo:
     """The running demo. `stack` stops everything that the demo has started."""
 
     def __init__(self, stack: contextlib.ExitStack, *, small: bool) -> None:
-        self.stack = stack
-        self.small = small
+        self.cleanup_stack = stack
+        self.is_small = small
         self.folder = Path(tempfile.mkdtemp(prefix="zkdash-demo-"))
         stack.callback(shutil.rmtree, self.folder, ignore_errors=True)
 
-        self.search = ZooKeeperServer(self.folder / "search")
-        self.orders: ZooKeeperServer | Ensemble = self.search if small else Ensemble(3, self.folder / "orders")
-        self.clusters = self._lay_out_clusters()
+        self.search_server = ZooKeeperServer(self.folder / "search")
+        self.orders_ensemble: ZooKeeperServer | Ensemble = (
+            self.search_server if small else Ensemble(3, self.folder / "orders")
+        )
+        self.clusters = self._plan_clusters()
 
-        self.process: subprocess.Popen[bytes] | None = None
+        self.zkdash_process: subprocess.Popen[bytes] | None = None
         self.url = ""
 
-    def _lay_out_clusters(self) -> dict[str, Cluster]:
-        if self.small:
-            clusters = {name: Cluster(self.search, f"/{name}") for name in ("orders", "search", *SERVICES)}
+    def _plan_clusters(self) -> dict[str, Cluster]:
+        if self.is_small:
+            clusters = {name: Cluster(self.search_server, f"/{name}") for name in ("orders", "search", *SERVICES)}
         else:
-            clusters = {"orders": Cluster(self.orders), "search": Cluster(self.search)}
+            clusters = {"orders": Cluster(self.orders_ensemble), "search": Cluster(self.search_server)}
             for name in SERVICES:
                 clusters[name] = Cluster(ZooKeeperServer(self.folder / name))
-        clusters["catalogue"] = Cluster(self.search, f"{clusters['search'].path}/index")
+        clusters["catalogue"] = Cluster(self.search_server, f"{clusters['search'].path}/index")
 
-        observer = "no" if self.small else "yes"  # which needs an ensemble
+        observer = "no" if self.is_small else "yes"  # which needs an ensemble
         recording_options = f"record = {sample_data.FEATURES_PATH} /config\nobserver = {observer}\n"
         clusters["orders"] = replace(clusters["orders"], extra_options=recording_options)
         return clusters
@@ -176,7 +178,7 @@ class Demo:
         self._create_znodes()
         self._back_up_after_deletion()
         self._start_clients()
-        self._make_up_history(record_history)
+        self._record_fake_history(record_history)
 
         hook_url = self._start_hook_receiver()
         config_file = self._write_config(_choose_port(port), hook_url)
@@ -198,20 +200,20 @@ class Demo:
         _print_line(f"starting {count(server_count, 'ZooKeeper server')}")
 
         for ensemble in ensembles:
-            self.stack.callback(ensemble.kill)
+            self.cleanup_stack.callback(ensemble.kill)
             ensemble.start()
 
     def _create_znodes(self) -> None:
-        if self.small:
-            root_client = sample_data.connect(self.search.hosts)
+        if self.is_small:
+            root_client = sample_data.connect(self.search_server.hosts)
             for name in ("orders", "search", *SERVICES):
                 root_client.ensure_path(self.clusters[name].path)
 
-        orders_client = sample_data.connect(self.clusters["orders"].hosts, PLANTING_SESSION_TIMEOUT_S)
+        orders_client = sample_data.connect(self.clusters["orders"].hosts, SEEDING_SESSION_TIMEOUT_S)
         sample_data.create_znodes(orders_client, sample_data.build_orders_znodes())
         sample_data.create_unusual_znodes(orders_client)
 
-        search_client = sample_data.connect(self.clusters["search"].hosts, PLANTING_SESSION_TIMEOUT_S)
+        search_client = sample_data.connect(self.clusters["search"].hosts, SEEDING_SESSION_TIMEOUT_S)
         sample_data.create_znodes(
             search_client, {**sample_data.build_search_znodes(), **sample_data.build_solr_collections()}
         )
@@ -219,8 +221,8 @@ class Demo:
 
     def _back_up_after_deletion(self) -> None:
         """Delete a subtree of "search", and copy its server's files, in which people can go back to before that."""
-        sample_data.create_and_delete_synonyms(self.clusters["search"].hosts, PLANTING_SESSION_TIMEOUT_S)
-        shutil.copytree(self.search.data_folder, self.folder / "search-backup")
+        sample_data.create_and_delete_synonyms(self.clusters["search"].hosts, SEEDING_SESSION_TIMEOUT_S)
+        shutil.copytree(self.search_server.data_folder, self.folder / "search-backup")
 
     def _start_clients(self) -> None:
         sessions = []
@@ -242,7 +244,7 @@ class Demo:
         for service in sample_data.SERVICES:
             sample_data.run_service(self.clusters[service.name].hosts, service)
 
-    def _make_up_history(self, record_history: RecordHistory) -> None:
+    def _record_fake_history(self, record_history: RecordHistory) -> None:
         """Store a past that ends in the servers' present numbers."""
         measurements = measure_clusters({name: cluster.ensemble.servers for name, cluster in self.clusters.items()})
         store_url = f"sqlite:///{self.folder}/zkdash.sqlite"
@@ -250,7 +252,7 @@ class Demo:
 
     def _start_hook_receiver(self) -> str:
         """Start the receiver, and return its URL."""
-        receiver = self.stack.enter_context(ThreadingHTTPServer((LOOPBACK, 0), HookReceiver))
+        receiver = self.cleanup_stack.enter_context(ThreadingHTTPServer((LOOPBACK, 0), HookReceiver))
         threading.Thread(target=receiver.serve_forever, name="hooks", daemon=True).start()
         return f"http://{LOOPBACK}:{receiver.server_port}/hook"
 
@@ -272,13 +274,13 @@ class Demo:
     def _start_zkdash(self, config_file: Path) -> None:
         log_file = self.folder / "zkdash.log"
         with log_file.open("wb") as log:
-            self.process = spawn(
+            self.zkdash_process = spawn(
                 [sys.executable, "-m", "zkdash", "-c", str(config_file)],
                 folder=self.folder,
                 output=log,
                 environment=python_environment(PYTHONPATH=str(Path(__file__).parents[2])),
             )
-        self.stack.callback(stop_process, self.process, deadline_s=5.0)
+        self.cleanup_stack.callback(stop_process, self.zkdash_process, deadline_s=5.0)
 
         def find_address() -> re.Match[str] | None:
             return re.search(r"^zkdash: (http://\S+)", self._read_log_or_raise(log_file), re.MULTILINE)
@@ -293,7 +295,7 @@ class Demo:
     def _read_log_or_raise(self, log_file: Path) -> str:
         """Return what zkdash has printed. Raises StartError if it has ended."""
         log = log_file.read_text(errors="replace")
-        if self.process is not None and self.process.poll() is not None:
+        if self.zkdash_process is not None and self.zkdash_process.poll() is not None:
             last_line = log.splitlines()[-1] if log else "it printed nothing"
             raise StartError(f"the demo's zkdash ended: {last_line}")
         return log
@@ -301,49 +303,57 @@ class Demo:
     def cause_outages(self) -> None:
         """Cause each type of outage once, with a pause before each."""
         self._wait(PAUSE_BEFORE_FIRST_OUTAGE_S)
-        if self.small:
+        if self.is_small:
             self._cause_outages_of_only_server()
         else:
             self._cause_outages_of_orders_and_search()
 
     def _cause_outages_of_only_server(self) -> None:
         self._cause_outage(
-            [self.search], ZooKeeperServer.kill, LOST_QUORUM_S, "all clusters: their only server is killed"
+            [self.search_server], ZooKeeperServer.kill, LOST_QUORUM_S, "all clusters: their only server is killed"
         )
-        self._cause_outage([self.search], ZooKeeperServer.freeze, OUTAGE_S, "all clusters: their only server is frozen")
-        self._cause_outage([self.search], ZooKeeperServer.stop, RESTART_S, "all clusters: their only server is stopped")
+        self._cause_outage(
+            [self.search_server], ZooKeeperServer.freeze, OUTAGE_S, "all clusters: their only server is frozen"
+        )
+        self._cause_outage(
+            [self.search_server], ZooKeeperServer.stop, RESTART_S, "all clusters: their only server is stopped"
+        )
 
     def _cause_outages_of_orders_and_search(self) -> None:
-        connected = self._find_connected_orders_server()
-        others = [server for server in self.orders.servers if server is not connected]
+        connected_server = self._find_connected_orders_server()
+        other_servers = [server for server in self.orders_ensemble.servers if server is not connected_server]
         message = "orders: two of three servers are killed, there is no quorum"
-        self._cause_outage(others, ZooKeeperServer.kill, LOST_QUORUM_S, message)
+        self._cause_outage(other_servers, ZooKeeperServer.kill, LOST_QUORUM_S, message)
         self._wait(PAUSE_AFTER_FIRST_OUTAGE_S)
 
-        connected = self._find_connected_orders_server()
-        message = f"orders: {connected.address} is frozen; zkdash was connected to it"
-        self._cause_outage([connected], ZooKeeperServer.freeze, SHORT_FREEZE_S, message)
+        connected_server = self._find_connected_orders_server()
+        message = f"orders: {connected_server.address} is frozen; zkdash was connected to it"
+        self._cause_outage([connected_server], ZooKeeperServer.freeze, SHORT_FREEZE_S, message)
 
         message = "search and catalogue: their only server is killed"
-        self._cause_outage([self.search], ZooKeeperServer.kill, OUTAGE_S, message)
+        self._cause_outage([self.search_server], ZooKeeperServer.kill, OUTAGE_S, message)
 
-        connected = self._find_connected_orders_server()
-        message = f"orders: {connected.address} is stopped; zkdash was connected to it"
-        self._cause_outage([connected], ZooKeeperServer.stop, RESTART_S, message)
+        connected_server = self._find_connected_orders_server()
+        message = f"orders: {connected_server.address} is stopped; zkdash was connected to it"
+        self._cause_outage([connected_server], ZooKeeperServer.stop, RESTART_S, message)
 
         message = "search and catalogue: their only server is frozen"
-        self._cause_outage([self.search], ZooKeeperServer.freeze, OUTAGE_S, message)
+        self._cause_outage([self.search_server], ZooKeeperServer.freeze, OUTAGE_S, message)
 
     def _cause_outage(
-        self, servers: list[ZooKeeperServer], fail: Callable[[ZooKeeperServer], None], duration_s: float, message: str
+        self,
+        servers: list[ZooKeeperServer],
+        cause_failure: Callable[[ZooKeeperServer], None],
+        duration_s: float,
+        message: str,
     ) -> None:
-        """Call `fail` on one server after another, and restore them after `duration_s`.
+        """Call `cause_failure` on one server after another, and restore them after `duration_s`.
 
         `message` has the form "CLUSTERS: what happens".
         """
         clusters = message.partition(":")[0]
         for server in servers:
-            fail(server)
+            cause_failure(server)
             if server is not servers[-1]:
                 _print_event(f"{clusters}: a first server fails")
                 self._wait(PAUSE_BETWEEN_FAILURES_S)
@@ -357,8 +367,8 @@ class Demo:
     def _wait(self, seconds: float) -> None:
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
-            if self.process is not None and self.process.poll() is not None:
-                raise StartError(f"the demo's zkdash ended with exit code {self.process.returncode}")
+            if self.zkdash_process is not None and self.zkdash_process.poll() is not None:
+                raise StartError(f"the demo's zkdash ended with exit code {self.zkdash_process.returncode}")
             time.sleep(0.2)
 
     def _request_api(self, path: str) -> dict[str, Any]:
@@ -375,10 +385,10 @@ class Demo:
     def _find_connected_orders_server(self) -> ZooKeeperServer:
         """Return the server of "orders" to which zkdash is connected, or the first one if that's unknown."""
         address = self._request_api("clusters/orders").get("server")
-        for server in self.orders.servers:
+        for server in self.orders_ensemble.servers:
             if server.address == address:
                 return server
-        return self.orders.servers[0]
+        return self.orders_ensemble.servers[0]
 
 
 def _choose_port(preferred: int) -> int:
@@ -402,7 +412,7 @@ def _restore_servers(servers: list[ZooKeeperServer]) -> None:
         server.wait_ready()
 
 
-def _interrupt(number: int, frame: FrameType | None) -> NoReturn:
+def _interrupt(_signal_number: int, _frame: FrameType | None) -> NoReturn:
     raise KeyboardInterrupt
 
 

@@ -23,9 +23,9 @@ from kazoo.security import make_digest_acl
 
 from zkdash.demo.servers import START_TIMEOUT_S
 
-DOCUMENTS = 20_000
+DOCUMENT_COUNT = 20_000
 LOCK_PATH = "/locks/checkout"
-LOCK_CLIENTS = 5
+LOCK_CLIENT_COUNT = 5
 LOCK_HELD_S = 15.0
 CREATES_PER_REQUEST = 1_000
 PARTITIONS_BY_TOPIC = {"orders": 6, "payments": 3, "shipments": 3, "returns": 1, "__consumer_offsets": 12}
@@ -188,7 +188,7 @@ def create_and_delete_synonyms(hosts: str, session_timeout_s: float) -> None:
     culprit.stop()
 
 
-def create_documents(client: KazooClient, count: int = DOCUMENTS) -> None:
+def create_documents(client: KazooClient, count: int = DOCUMENT_COUNT) -> None:
     """Create `count` children of /index/documents with few requests."""
     for start in range(0, count, CREATES_PER_REQUEST):
         transaction = client.transaction()
@@ -271,7 +271,7 @@ def _roll_out_forever(client: KazooClient) -> NoReturn:
 
 def queue_for_lock(hosts: str) -> None:
     """Start clients that take turns holding a lock until the process ends, each with its own session."""
-    for number in range(1, LOCK_CLIENTS + 1):
+    for number in range(1, LOCK_CLIENT_COUNT + 1):
         client = connect(hosts)
         threading.Thread(
             target=_take_lock_forever, args=(client, f"checkout-{number}"), name="lock", daemon=True

@@ -175,7 +175,7 @@ class ZooKeeperServer(_Servers):
         self.servers = [self]
         self.has_served = False
         self.choose_ports()
-        self._log_start = 0
+        self._log_start_offset = 0
 
     def choose_ports(self) -> None:
         """Choose free ports."""
@@ -225,7 +225,7 @@ class ZooKeeperServer(_Servers):
         with self.log_file.open("ab") as log:
             # The server only logs milliseconds since its start, because formatting times would slow the start by 10%.
             log.write(f"{datetime.now():%H:%M:%S.%f} start\n".encode())
-            self._log_start = log.tell()
+            self._log_start_offset = log.tell()
             self.process = spawn(command, folder=self.folder, output=log)
 
     def _write_configuration(self) -> Path:
@@ -280,12 +280,11 @@ class ZooKeeperServer(_Servers):
 
     def _is_serving(self) -> bool:
         if self.running:
-            answer = self.send_four_letter_word(
-                "srvr", 2.0
-            )  # a server that is still starting may never answer this connection
+            # A server that is still starting may never answer this connection.
+            answer = self.send_four_letter_word("srvr", timeout_s=2.0)
             return "Mode: " in answer or "not in the whitelist" in answer
 
-        log = self.log_file.read_bytes()[self._log_start :].decode(errors="replace")
+        log = self.log_file.read_bytes()[self._log_start_offset :].decode(errors="replace")
         if "Address already in use" in log:
             raise PortTaken(self.address)
         raise StartError(f"ZooKeeper at {self.address} did not start: {_find_exit_reason(log)} (log: {self.log_file})")
@@ -304,15 +303,15 @@ class ZooKeeperServer(_Servers):
 
     def kill(self) -> None:
         """Kill the server with SIGKILL."""
-        self._end(signal.SIGKILL)
+        self._stop_with_signal(signal.SIGKILL)
 
     def stop(self) -> None:
         """Shut the server down normally."""
-        self._end(signal.SIGTERM)
+        self._stop_with_signal(signal.SIGTERM)
 
-    def _end(self, sign: signal.Signals) -> None:
+    def _stop_with_signal(self, stop_signal: signal.Signals) -> None:
         if self.process is not None:
-            stop_process(self.process, sign=sign)
+            stop_process(self.process, sign=stop_signal)
             self.process = None
 
     def freeze(self) -> None:

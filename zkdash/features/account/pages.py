@@ -149,7 +149,7 @@ def _split_names(comma_separated: str) -> tuple[str, ...]:
 
 
 def _is_visible_cluster(request: web.Request, person: Person, cluster: str) -> bool:
-    return person.permissions.sees_cluster(cluster) and request.app[ZKDASH].clusters.get(cluster) is not None
+    return person.permissions.sees_cluster(cluster) and visible_to(request).clusters.get(cluster) is not None
 
 
 async def revoke_token(request: web.Request) -> web.Response:

@@ -88,7 +88,7 @@ async def test_feature_that_needs_a_removed_one_names_it(tmp_path: Path) -> None
 
 @pytest.mark.slow
 def test_rules_of_all_features_are_read_without_slow_imports() -> None:
-    script = "import sys; from zkdash.config.rules import defaults; print(*defaults(), *sys.modules)"
+    script = "import sys; from zkdash.config.rules import default_rule_settings as rules; print(*rules(), *sys.modules)"
     words = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
     assert {"slow", "breaks-soon", "sessions-lost"} <= set(words)
     assert not {"sqlalchemy", "jinja2", "zkdash.web", "zkdash.store"} & set(words)

@@ -83,7 +83,7 @@ def test_pages_that_code_and_configuration_name_exist() -> None:
 
     named = {page for file in files for page in re.findall(r"\bdocs/[\w/-]+\.md", file.read_text())}
     assert len(named) > 10
-    assert [page for page in named if not (ROOT / page).is_sqlite()] == []
+    assert [page for page in named if not (ROOT / page).is_file()] == []
 
 
 async def test_the_pictures_have_a_history(tmp_path: Path) -> None:

@@ -41,7 +41,7 @@ def test_every_requirement_of_level_2_is_answered_once() -> None:
 
 def test_security_checklist_names_existing_tests() -> None:
     files = set(re.findall(r"`((?:\w+/)*test_\w+\.py)`", TEXT))
-    assert [name for name in sorted(files) if not (ROOT / "tests" / name).is_sqlite()] == []
+    assert [name for name in sorted(files) if not (ROOT / "tests" / name).is_file()] == []
     every = "".join((ROOT / "tests" / name).read_text() for name in files)
     assert [name for name in re.findall(r"`(test_\w+)`", TEXT) if f"def {name}(" not in every] == []
 

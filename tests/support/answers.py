@@ -12,7 +12,7 @@ TIMEOUTS = (
     "zkdash.web.live.service.MAX_CATCH_UP_S",
     "zkdash.features.znodes.crawls.FIRST_RESULTS_TIMEOUT_S",
     "zkdash.znodes.children.STATS_S",
-    "zkdash.znodes.sorting.FIRST_RESULTS_TIMEOUT_S",
+    "zkdash.znodes.sorting.AT_ONCE_S",
     "zkdash.zookeeper.admin.commands.ADMIN_SHARE_S",
     "zkdash.zookeeper.admin.commands.COMMAND_TIMEOUT_S",
     "zkdash.zookeeper.admin.commands.CONNECT_S",

@@ -103,7 +103,7 @@ async def test_invalid_audit_queries_are_rejected(site: Site) -> None:
 
 
 async def test_audit_log_can_be_downloaded(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(audit, "BATCH", 20)  # read at once
+    monkeypatch.setattr(audit, "READ_BATCH_SIZE", 20)  # read at once
     for n in range(30):
         await site.platform.audit.record("export", someone(Role.ADMIN), f"/n{n}")
     await site.platform.audit.record("export", someone(Role.ADMIN), "=HYPERLINK(1)")

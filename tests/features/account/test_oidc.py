@@ -139,13 +139,13 @@ async def test_flood_of_invalid_codes_causes_few_requests_to_the_provider(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     provider, asked = site.platform.access.provider, []
-    exchange = provider._exchange
+    exchange = provider._exchange_code_for_tokens
 
     async def counted(*arguments: Any) -> Any:
         asked.append(arguments)
         return await exchange(*arguments)
 
-    monkeypatch.setattr(provider, "_exchange", counted)
+    monkeypatch.setattr(provider, "_exchange_code_for_tokens", counted)
     flow = Flow("/")  # anybody can write this cookie
     answers = []
     async with aiohttp.ClientSession(cookies={"zkdash-way": flow.to_cookie()}) as stranger:

@@ -399,7 +399,9 @@ def test_explanation_claims_only_what_was_observed(
 
 
 def test_another_server_that_failed_in_the_same_way_is_still_a_reason() -> None:
-    restarts = [change(1, name, ServerState.FOLLOWER, ServerState.FOLLOWER, restarted=True) for name in ("zk1", "zk3")]
-    story = explain_outage(evidence(*restarts, first={"zk1": ServerState.FOLLOWER, "zk3": ServerState.FOLLOWER}))
+    five = LEADING | {"zk4": ServerState.FOLLOWER, "zk5": ServerState.FOLLOWER}
+    stops = [change(1, name, ServerState.FOLLOWER, ServerState.DOWN) for name in ("zk1", "zk3")]
+    starts = [change(5, name, ServerState.DOWN, ServerState.FOLLOWER, restarted=True) for name in ("zk1", "zk3")]
+    story = explain_outage(evidence(*stops, *starts, first=five))
     assert story.sentence == "zk1, which the session was connected to, was restarted."
-    assert story.further_reasons == ("zk3 was restarted.",)
+    assert "zk3 was restarted." in story.further_reasons

@@ -237,7 +237,7 @@ class Permissions:
         roles = [role for path in self.paths(cluster) if (role := self.role(cluster, path)) is not None]
         return max(roles, default=None)
 
-    def operates(self, cluster: str) -> bool:
+    def can_operate(self, cluster: str) -> bool:
         """Return whether the person is an operator of this whole cluster, not only of some paths.
 
         The cluster doesn't have to be watched.

@@ -280,11 +280,11 @@ class AlertService(AlertQueries, Service):
     # Actions
 
     async def acknowledge(
-        self, incident_id: int, by: str, note: str = "", *, operates: Callable[[str], bool] = lambda _: True
+        self, incident_id: int, by: str, note: str = "", *, can_operate: Callable[[str], bool] = lambda _: True
     ) -> Incident:
         """Acknowledge an open incident, which stops repeats and escalation.
 
-        This includes incidents with the same cause that aren't more severe. `operates` returns whether the person is
+        This includes incidents with the same cause that aren't more severe. `can_operate` returns whether the person is
         an operator of a cluster. Raises LookupError, ValueError.
         """
         acknowledgement = Acknowledgement(
@@ -292,14 +292,14 @@ class AlertService(AlertQueries, Service):
             by=clean_line(by, description="who acknowledges it"),
             note=clean_line(note, description="a note") if note.strip() else "",
         )
-        return await self._set_acknowledgement(incident_id, acknowledgement, operates)
+        return await self._set_acknowledgement(incident_id, acknowledgement, can_operate)
 
     async def unacknowledge(
-        self, incident_id: int, by: str, *, operates: Callable[[str], bool] = lambda _: True
+        self, incident_id: int, by: str, *, can_operate: Callable[[str], bool] = lambda _: True
     ) -> Incident:
         """Remove the acknowledgement of an incident and of those with the same cause. Raises LookupError."""
         L.log(NOTICE, "Acknowledgement removed.", struct_data={"incident": incident_id, "by": by})
-        return await self._set_acknowledgement(incident_id, None, operates)
+        return await self._set_acknowledgement(incident_id, None, can_operate)
 
     async def _set_acknowledgement(
         self, incident_id: int, acknowledgement: Acknowledgement | None, may_operate: Callable[[str], bool]

@@ -11,7 +11,7 @@ from zkdash.web.core import CHILDREN, HOLDERS, LIVE, REQUEST_COUNTS, Dashboard, 
 from zkdash.web.core.audit import RECENT_UNMASKING, RecentUnmasking
 from zkdash.web.core.forms import MAX_BODY_BYTES
 from zkdash.web.core.middleware import MIDDLEWARES, add_security_headers
-from zkdash.web.core.urls import at, set_base_path
+from zkdash.web.core.urls import get_base_path, set_base_path, url_for
 from zkdash.web.live.endpoint import live_updates
 from zkdash.web.live.service import LIVE_PAGES, LivePages
 from zkdash.web.live.sessions import SESSIONS, WebsocketSessions, remember_websockets
@@ -31,18 +31,18 @@ def create_site(dashboard: Dashboard, services: Services) -> Site:
 
     site.provide(SESSIONS, services.add(WebsocketSessions(dashboard)))
     site.provide(LIVE_PAGES, services.add(LivePages(dashboard, site.app[LIVE])))
-    site.resource("/live", live_updates)
+    site.add_resource("/live", live_updates)
     site.app.on_response_prepare.append(remember_websockets)
 
-    site.resource("/acts.css", actions.serve_actions_stylesheet)
-    site.resource("/static/{version}/{path:.+}", assets.serve_asset, RequiredRole.NOTHING)
+    site.add_resource("/acts.css", actions.serve_actions_stylesheet)
+    site.add_resource("/static/{version}/{path:.+}", assets.serve_asset, RequiredRole.NOTHING)
     site.app.on_response_prepare.append(add_security_headers)
-    if at(""):  # users are redirected to it
-        for path in ("/", at("")):
+    if get_base_path():  # users are redirected to it
+        for path in ("/", get_base_path()):
             site.app.router.add_get(path, redirect_to_overview)
     return site
 
 
 async def redirect_to_overview(_request: web.Request) -> web.Response:
     """GET / if base_path is set: redirect to the overview."""
-    raise web.HTTPFound(at("/"))
+    raise web.HTTPFound(url_for("/"))

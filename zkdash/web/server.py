@@ -25,7 +25,7 @@ from zkdash.config.web import WebConfig
 from zkdash.web.core import Dashboard
 from zkdash.web.core.assets import get_assets
 from zkdash.web.core.rendering import environment
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 from zkdash.web.site import Site
 from zkdash.zookeeper.addresses import server_name
 
@@ -132,7 +132,7 @@ async def load_templates() -> None:
 
 def _to_browser_url(host: str, port: int) -> str:
     """Return the URL to open in a browser."""
-    return f"http://{server_name(host, port)}{at('/')}"
+    return f"http://{server_name(host, port)}{url_for('/')}"
 
 
 def explain_listen_error(error: OSError, port: int) -> str:

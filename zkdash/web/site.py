@@ -15,8 +15,8 @@ from zkdash.common import StartError
 from zkdash.web.api import Operation
 from zkdash.web.components.checks import CHECKS, ReadChecks
 from zkdash.web.components.slots import SECTIONS, Section, Slot
-from zkdash.web.core import LIVE, REQUIRED_ROLES, SHARED, ZKDASH, Dashboard, Live, Shared
-from zkdash.web.core.urls import at
+from zkdash.web.core import LIVE, REQUIRED_ROLES, SHARE_MODES, ZKDASH, Dashboard, Live, ShareMode
+from zkdash.web.core.urls import url_for
 
 T = TypeVar("T")
 
@@ -52,39 +52,39 @@ class Site:
         self._checks: list[ReadChecks] = []
         self._roles: dict[tuple[str, str], RequiredRole] = {}
         self._live: dict[str, Live] = {}
-        self._shared: dict[str, Shared] = {}
+        self._share_modes: dict[str, ShareMode] = {}
 
         app[ZKDASH] = dashboard
         app[REQUIRED_ROLES] = self._roles
         app[LIVE] = self._live
-        app[SHARED] = self._shared
+        app[SHARE_MODES] = self._share_modes
         app[SECTIONS] = self._sections
         app[CHECKS] = self._checks
 
-    def page(
+    def add_page(
         self,
         path: str,
         handler: Handler,
         role: RequiredRole = RequiredRole.VIEWER,
         live: Live | None = None,
-        shared: Shared | None = None,
+        share_link: ShareMode | None = None,
     ) -> None:
         """Add a page. With `live`, its elements that are marked as live stay up to date while it's open.
 
-        With `shared`, links for people outside the team can show it.
+        With `share_link`, links for people outside the team can show it.
         """
         route = Route("GET", path, handler, role, is_page=True)
         self.add(route, live)
-        if shared is not None:
-            self._shared[route.name] = shared
+        if share_link is not None:
+            self._share_modes[route.name] = share_link
 
-    def resource(
+    def add_resource(
         self, path: str, handler: Handler, role: RequiredRole = RequiredRole.VIEWER, live: Live | None = None
     ) -> None:
         """Add a URL that programs, scripts or other pages read."""
         self.add(Route("GET", path, handler, role), live)
 
-    def action(self, path: str, handler: Handler, role: RequiredRole = RequiredRole.OPERATOR) -> None:
+    def add_action(self, path: str, handler: Handler, role: RequiredRole = RequiredRole.OPERATOR) -> None:
         """Add an action. Pages of other origins can't call it (see middleware.py), and none writes to a cluster."""
         self.add(Route("POST", path, handler, role))
 
@@ -95,23 +95,23 @@ class Site:
             self._live[route.name] = live
         self._roles[route.method, route.name] = route.role
         if route.method == "GET":
-            self.app.router.add_get(at(route.path), route.handler)
+            self.app.router.add_get(url_for(route.path), route.handler)
         else:
-            self.app.router.add_route(route.method, at(route.path), route.handler)
+            self.app.router.add_route(route.method, url_for(route.path), route.handler)
 
-    def api(self, module: ModuleType) -> None:
+    def add_api(self, module: ModuleType) -> None:
         """Add all operations in a module. Of two whose paths fit a request, the one that was added first serves it."""
         for operation in vars(module).values():
             if isinstance(operation, Operation):
                 self.operations.append(operation)
-                is_page = operation.of == "text/html"
+                is_page = operation.content_type == "text/html"
                 self.add(Route(operation.method, operation.path, operation.respond, operation.role, is_page))
 
-    def section(self, slot: Slot, section: Section) -> None:
+    def add_section(self, slot: Slot, section: Section) -> None:
         """Add a section to another feature's page."""
         self._sections.setdefault(slot, []).append(section)
 
-    def checks(self, read: ReadChecks) -> None:
+    def add_checks(self, read: ReadChecks) -> None:
         """Add a feature's checks to the list of what zkdash can and can't see in a cluster."""
         self._checks.append(read)
 

@@ -32,7 +32,7 @@ from zkdash.features.sharing import service, viewer
 from zkdash.features.sharing.pages import SharedPage, find_scope, render_content
 from zkdash.features.sharing.service import SHARING
 from zkdash.store.access import AuditFilter
-from zkdash.web.core import Shared
+from zkdash.web.core import ShareMode
 from zkdash.web.core.urls import set_base_path
 
 
@@ -159,7 +159,7 @@ async def test_pages_that_cannot_be_shared_are_rejected(site: Site) -> None:
 
 @pytest.mark.parametrize("sides", ["left=a:/x&right=b:/y", "left_in=a&left=/x&right_in=b&right=/y", "left=a&right=b"])
 def test_a_shared_comparison_is_limited_to_its_clusters(sides: str) -> None:
-    assert find_scope(make_mocked_request("GET", f"/compare?{sides}"), Shared.SNAPSHOT) == Scope(("a", "b"))
+    assert find_scope(make_mocked_request("GET", f"/compare?{sides}"), ShareMode.SNAPSHOT) == Scope(("a", "b"))
 
 
 @READS

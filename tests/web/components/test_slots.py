@@ -26,7 +26,7 @@ class Weather:
 
     def setup(self, app) -> None:
         section = Section(id="weather", title="The weather", render=self.render, updated_by=[WEATHER_CHANGED])
-        app.site.section(CLUSTER_WARNINGS, section)
+        app.site.add_section(CLUSTER_WARNINGS, section)
 
     async def render(self, _request, cluster) -> Markup:
         if self.now is None:

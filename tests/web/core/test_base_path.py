@@ -43,7 +43,7 @@ def test_templates_build_urls_with_functions() -> None:
         for number, line in enumerate(path.read_text().splitlines(), 1)
         if LEAVES.search(line)
     ]
-    assert spelt == []  # templates must use {{ at("/…") }}
+    assert spelt == []  # templates must use {{ url_for("/…") }}
 
 
 @pytest.mark.long

@@ -15,7 +15,7 @@ from zkdash.web.core.elements import (
     build_stamp,
     collect_elements,
     diff_elements,
-    is_update,
+    is_live_update,
     live_part,
     to_hx_partial,
 )
@@ -61,9 +61,9 @@ def test_order_of_rows_that_the_browser_sorts_is_not_sent() -> None:
 
 def test_marks_only_count_while_an_open_page_is_rendered() -> None:
     assert live_part("a", Markup("<p>")) == "<p>"
-    assert not is_update()
+    assert not is_live_update()
     with collect_elements():
-        assert is_update()
+        assert is_live_update()
 
 
 def test_neighbouring_new_rows_are_added_after_one_that_the_page_has() -> None:

@@ -10,9 +10,12 @@ from zkdash.web.core.menus import Menu, MenuItem
 
 def test_a_shortcut_opens_only_one_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(menus, "_items", {menu: {} for menu in Menu})
-    timeline, charts = MenuItem("timeline", "Timeline", "/timeline", "g t"), MenuItem("charts", "Charts", "/charts")
+    timeline, charts = (
+        MenuItem(key="timeline", text="Timeline", href="/timeline", shortcut="g t"),
+        MenuItem(key="charts", text="Charts", href="/charts"),
+    )
     for _ in range(2):  # a page may be added again
         menus.add(Menu.MAIN, timeline, charts)
     with pytest.raises(ValueError, match="The shortcut g t of /tables already opens /timeline"):
-        menus.add(Menu.OTHERS, MenuItem("tables", "Tables", "/tables", "g t"))
+        menus.add(Menu.OTHERS, MenuItem(key="tables", text="Tables", href="/tables", shortcut="g t"))
     assert menus.list_items(*Menu) == (timeline, charts)

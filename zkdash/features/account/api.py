@@ -6,6 +6,7 @@ import csv
 import enum
 import io
 from collections.abc import AsyncGenerator
+from http import HTTPStatus
 from typing import Annotated, Any
 
 import orjson
@@ -26,7 +27,7 @@ FORMULA_PREFIXES = ("=", "+", "-", "@", "\t", "\r")
 """Spreadsheets run a value as a formula if it starts with one of these."""
 
 
-class AuditEntryJson(Fields, of=AuditEntry):
+class AuditEntryJson(Fields, source=AuditEntry):
     """An entry in the audit log: somebody's action.
 
     id: The entry's id. Later entries have higher ones.
@@ -81,12 +82,12 @@ PLAIN_TEXT_SCHEMA = {"schema": {"type": "string"}}
 
 @get(
     "/api/v1/audit",
-    "about",
-    503,
+    tag="about",
+    errors=[HTTPStatus.SERVICE_UNAVAILABLE],
     role=RequiredRole.ADMIN,
     query=AuditQuery,
-    answer=AuditEntries,
-    also={"text/csv": PLAIN_TEXT_SCHEMA, "application/jsonl": PLAIN_TEXT_SCHEMA},
+    response_type=AuditEntries,
+    other_content_types={"text/csv": PLAIN_TEXT_SCHEMA, "application/jsonl": PLAIN_TEXT_SCHEMA},
 )
 async def list_audit(request: web.Request) -> AuditEntries | web.StreamResponse:
     """Read the audit log, or download it as a file.
@@ -105,13 +106,13 @@ async def list_audit(request: web.Request) -> AuditEntries | web.StreamResponse:
             f"zkdash-audit.{file_format}",
         )
 
-    limit = query.integer("limit", PAGE_SIZE, 1, MAX_LIMIT) or PAGE_SIZE
+    limit = query.integer("limit", default=PAGE_SIZE, minimum=1, maximum=MAX_LIMIT)
     page = await request.app[ZKDASH].audit.entries(audit_filter, limit)
     return AuditEntries(entries=[await _to_visible_json(request, entry) for entry in page])
 
 
 async def _to_visible_json(request: web.Request, entry: AuditEntry) -> AuditEntryJson:
-    return AuditEntryJson.of(await redact_entry(request, entry))
+    return AuditEntryJson.from_object(await redact_entry(request, entry))
 
 
 async def _stream_lines(

@@ -9,7 +9,7 @@ from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import redact_entry
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
-from zkdash.web.core.urls import at, with_query
+from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.words import TEXTS
 
 PAGE_SIZE = 100
@@ -25,7 +25,7 @@ async def show_audit_log(request: web.Request) -> web.Response:
     typed = {name: query.text(name) for name in ("who", "action", "cluster", "from", "to")}
     older_entries_url = ""
     if len(entries) > PAGE_SIZE:
-        older_entries_url = with_query(at("/audit"), {**typed, "before": entries[PAGE_SIZE - 1].id})
+        older_entries_url = with_query(url_for("/audit"), {**typed, "before": entries[PAGE_SIZE - 1].id})
     return render(
         request,
         "account/audit.html",
@@ -34,7 +34,7 @@ async def show_audit_log(request: web.Request) -> web.Response:
         action_labels=TEXTS["audit"],
         filtered=any(typed.values()) or audit_filter.before is not None,
         older=older_entries_url,
-        files=[(kind, with_query(at("/api/v1/audit"), {**typed, "format": kind})) for kind in CONTENT_TYPES],
+        files=[(kind, with_query(url_for("/api/v1/audit"), {**typed, "format": kind})) for kind in CONTENT_TYPES],
     )
 
 

@@ -19,7 +19,7 @@ from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.rendering import render
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import visible_to
 
 LIFETIME_LABELS = {"7": "a week", "30": "30 days", "90": "90 days", "365": "a year"}
@@ -166,7 +166,7 @@ async def revoke_token(request: web.Request) -> web.Response:
 
 
 def _url_for_page_listing(owner_name: str, person: Person) -> str:
-    return at("/account" if owner_name == person.name else "/account/everybody")
+    return url_for("/account" if owner_name == person.name else "/account/everybody")
 
 
 def _list_token_lifetimes(access: AccessService) -> dict[str, str]:

@@ -25,7 +25,7 @@ from zkdash.web.core.forms import read_form
 from zkdash.web.core.permissions import current_person, safe_return_url, url_for_sign_in
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 
 WRONG_CREDENTIALS = "Wrong name or password."
 L = get_logger("zkdash.web.account.sign_in")  # its name in released versions
@@ -132,7 +132,7 @@ async def start_oidc_sign_in(request: web.Request) -> web.StreamResponse:
     """GET /sign-in/start?next="""
     provider = _require_provider(request)
     next_url = safe_return_url(Query(request, ("next",)).text("next"))
-    flow = Flow(next_url if len(next_url) <= MAX_NEXT_URL_CHARS else at("/"))
+    flow = Flow(next_url if len(next_url) <= MAX_NEXT_URL_CHARS else url_for("/"))
     try:
         provider_url = await provider.build_sign_in_url(flow, _build_redirect_uri(request))
     except ProviderDown as error:
@@ -153,7 +153,7 @@ async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
     address = request.remote or ""
     query = {name: request.query.getall(name)[0] for name in request.query}
 
-    next_url = at("/")
+    next_url = url_for("/")
     try:
         flow = Flow.from_cookie(request.cookies.get(_get_flow_cookie_name(request), ""))
         next_url = safe_return_url(flow.after)
@@ -194,7 +194,7 @@ def _may_lose_secure_cookie(request: web.Request) -> bool:
 
 def _build_cookie_options(request: web.Request) -> dict[str, Any]:
     secure = request.app[ZKDASH].access.is_secure(request)
-    return {"path": at("/"), "httponly": True, "samesite": "Lax", "secure": secure}
+    return {"path": url_for("/"), "httponly": True, "samesite": "Lax", "secure": secure}
 
 
 def _require_provider(request: web.Request) -> Provider:
@@ -211,7 +211,7 @@ def _build_redirect_uri(request: web.Request) -> str:
     public_url = request.app[ZKDASH].config.web.public_url
     if public_url:
         return public_url + CALLBACK_PATH
-    return f"{request.scheme}://{request.host}{at(CALLBACK_PATH)}"
+    return f"{request.scheme}://{request.host}{url_for(CALLBACK_PATH)}"
 
 
 def _get_flow_cookie_name(request: web.Request) -> str:

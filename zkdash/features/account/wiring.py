@@ -11,23 +11,46 @@ from zkdash.web.core.menus import Menu, MenuItem
 
 def setup(app: App) -> None:
     site = app.site
-    site.page("/sign-in", sign_in.show_sign_in, RequiredRole.NOTHING)
-    site.action("/sign-in", sign_in.sign_in, RequiredRole.NOTHING)
-    site.resource("/sign-in/start", sign_in.start_oidc_sign_in, RequiredRole.NOTHING)
-    site.resource("/sign-in/callback", sign_in.finish_oidc_sign_in, RequiredRole.NOTHING)
-    site.action("/sign-out", sign_in.sign_out, RequiredRole.NOTHING)
-    site.page("/account", pages.show_account)
-    site.page("/account/everybody", pages.show_all_sessions_and_tokens, RequiredRole.ADMIN)
-    site.action("/account/sessions/end", pages.end_all_own_sessions, RequiredRole.VIEWER)
-    site.action("/account/sessions/{id}/end", pages.end_session, RequiredRole.VIEWER)
-    site.action("/account/tokens", pages.create_token, RequiredRole.VIEWER)
-    site.action("/account/tokens/{id}/revoke", pages.revoke_token, RequiredRole.VIEWER)
-    site.page("/locale", pages.show_locale_settings)
-    site.page("/audit", audit.show_audit_log, RequiredRole.ADMIN)
-    site.api(api)
-    menus.add(Menu.OTHERS, MenuItem("locale", "Numbers and dates", "/locale", "g f", "locale language format time"))
+    site.add_page("/sign-in", sign_in.show_sign_in, RequiredRole.NOTHING)
+    site.add_action("/sign-in", sign_in.sign_in, RequiredRole.NOTHING)
+    site.add_resource("/sign-in/start", sign_in.start_oidc_sign_in, RequiredRole.NOTHING)
+    site.add_resource("/sign-in/callback", sign_in.finish_oidc_sign_in, RequiredRole.NOTHING)
+    site.add_action("/sign-out", sign_in.sign_out, RequiredRole.NOTHING)
+    site.add_page("/account", pages.show_account)
+    site.add_page("/account/everybody", pages.show_all_sessions_and_tokens, RequiredRole.ADMIN)
+    site.add_action("/account/sessions/end", pages.end_all_own_sessions, RequiredRole.VIEWER)
+    site.add_action("/account/sessions/{id}/end", pages.end_session, RequiredRole.VIEWER)
+    site.add_action("/account/tokens", pages.create_token, RequiredRole.VIEWER)
+    site.add_action("/account/tokens/{id}/revoke", pages.revoke_token, RequiredRole.VIEWER)
+    site.add_page("/locale", pages.show_locale_settings)
+    site.add_page("/audit", audit.show_audit_log, RequiredRole.ADMIN)
+    site.add_api(api)
     menus.add(
-        Menu.SIGNED_IN, MenuItem("account", "Your account", "/account", "g y", "who am i role sign out sessions tokens")
+        Menu.OTHERS,
+        MenuItem(
+            key="locale",
+            text="Numbers and dates",
+            href="/locale",
+            shortcut="g f",
+            search_terms="locale language format time",
+        ),
     )
-    menus.add(Menu.ADMINS, MenuItem("audit", "Audit log", "/audit", "g u", "who did what"))
-    menus.add(Menu.ADMINS, MenuItem("everybody", "All sessions and tokens", "/account/everybody", "", "users people"))
+    menus.add(
+        Menu.SIGNED_IN,
+        MenuItem(
+            key="account",
+            text="Your account",
+            href="/account",
+            shortcut="g y",
+            search_terms="who am i role sign out sessions tokens",
+        ),
+    )
+    menus.add(
+        Menu.ADMINS, MenuItem(key="audit", text="Audit log", href="/audit", shortcut="g u", search_terms="who did what")
+    )
+    menus.add(
+        Menu.ADMINS,
+        MenuItem(
+            key="everybody", text="All sessions and tokens", href="/account/everybody", search_terms="users people"
+        ),
+    )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable
+from http import HTTPStatus
 from typing import Annotated, Any, Literal, TypeVar
 
 from aiohttp import web
@@ -23,7 +24,7 @@ from zkdash.features.alerts.routes import PREVIEW_LOCK, PREVIEW_SPANS_MS, Previe
 from zkdash.features.alerts.silences import MAX_PATTERN_LENGTH, MAX_WINDOW_LENGTH
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
-from zkdash.web.api import Fields, Id, Keywords, Limit, Time, act, get, read_limit
+from zkdash.web.api import Fields, Id, Keywords, Limit, Time, alert_action, get, read_limit
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import (
@@ -37,15 +38,13 @@ from zkdash.web.core.forms import (
 from zkdash.web.core.permissions import require_operator_somewhere, require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import json_response
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import VisibleAlerts, visible_to
 from zkdash.web.core.words import silence_state
 from zkdash.zookeeper.states import Severity
 
 T = TypeVar("T")
 # The statuses with which an operation may fail, besides those that all have.
-_ERROR_IF_TOO_LATE = 409
-_ERROR_IF_STORE_IS_DOWN = 503
 Patterns = Annotated[
     list[Annotated[str, Keywords(minLength=1, maxLength=MAX_PATTERN_LENGTH)]], Keywords(maxItems=MAX_PATTERNS), list
 ]
@@ -56,7 +55,7 @@ Person = Annotated[
 ]
 
 
-class IncidentOfMessage(Fields, of=Incident):
+class IncidentOfMessage(Fields, source=Incident):
     """The main facts of an incident.
 
     cluster: The cluster's name.
@@ -100,7 +99,7 @@ class Incidents(Fields):
     incidents: list[IncidentJson]
 
 
-class NotificationJson(Fields, of=Notification):
+class NotificationJson(Fields, source=Notification):
     """A route's notification about an incident.
 
     route: The route's name.
@@ -144,7 +143,7 @@ class Acknowledgement(Fields, optional=("note",)):
     note: Annotated[str, Keywords(maxLength=MAX_NOTE_LENGTH)]
 
 
-class DeliveryJson(Fields, of=Delivery):
+class DeliveryJson(Fields, source=Delivery):
     """A message to a route's receiver. zkdash retries until the receiver accepts it.
 
     id: The message's id, which is the same for every attempt, so that receivers can ignore duplicates.
@@ -172,7 +171,7 @@ class Deliveries(Fields):
     deliveries: list[DeliveryJson]
 
 
-class AttemptJson(Fields, of=Attempt):
+class AttemptJson(Fields, source=Attempt):
     """An attempt to send a message.
 
     n: The number of the attempt, starting at 1.
@@ -212,7 +211,7 @@ class MatchersJson(Fields):
     subjects: Patterns
 
 
-class SilenceJson(Fields, of=Silence):
+class SilenceJson(Fields, source=Silence):
     """A silence: it suppresses notifications about matching incidents for a while.
 
     id: The silence's id. Later silences have higher ones.
@@ -268,7 +267,7 @@ class SilenceDraftJson(Fields, optional=("starts_at", "lasts", "ends_at", "windo
     by: Person
 
 
-class AlertRoute(Fields, of=AlertConfig):
+class AlertRoute(Fields, source=AlertConfig):
     """A route: who is notified of which incidents, and when. It's a section [alert:NAME] of the configuration.
 
     name: The route's name.
@@ -300,7 +299,7 @@ class AlertRoutes(Fields):
     routes: list[AlertRoute]
 
 
-class ReplayedMessage(Fields, of=PastMessage):
+class ReplayedMessage(Fields, source=PastMessage):
     """A message that a route would have sent.
 
     at: When it would have been sent.
@@ -311,7 +310,7 @@ class ReplayedMessage(Fields, of=PastMessage):
     incidents: list[IncidentOfMessage]
 
 
-class ReplayJson(Fields, of=Preview):
+class ReplayJson(Fields, source=Preview):
     """The messages that a route would have sent for past events.
 
     since: The start of the period.
@@ -381,7 +380,7 @@ class ReplayQuery(Fields):
     since: Annotated[str, Keywords(enum=list(PREVIEW_SPANS_MS), default="7d")]
 
 
-@get("/api/v1/incidents", "alerts", _ERROR_IF_STORE_IS_DOWN, query=IncidentsParameters)
+@get("/api/v1/incidents", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=IncidentsParameters)
 async def list_incidents(request: web.Request) -> Incidents:
     """List incidents, open ones first."""
     query = Query(request)
@@ -399,7 +398,7 @@ async def list_incidents(request: web.Request) -> Incidents:
 
 def _incident_to_json(alerts: VisibleAlerts, incident: Incident) -> IncidentJson:
     """Return an incident as somebody may see it, with all clusters that it is about."""
-    return IncidentJson.of(
+    return IncidentJson.from_object(
         incident,
         clusters=alerts.list_affected_clusters(incident),
         group=alerts.find_group_key(incident),
@@ -410,28 +409,28 @@ def _incident_to_json(alerts: VisibleAlerts, incident: Incident) -> IncidentJson
 
 def _delivery_to_json(delivery: Delivery) -> DeliveryJson:
     """Return a delivery as JSON."""
-    return DeliveryJson.of(
+    return DeliveryJson.from_object(
         delivery, next_try_at=delivery.next_try_at if delivery.state is DeliveryState.PENDING else None
     )
 
 
 def _silence_to_json(silence: Silence) -> SilenceJson:
     """Return a silence as JSON."""
-    return SilenceJson.of(silence, state=silence_state(silence, now_ms()))
+    return SilenceJson.from_object(silence, state=silence_state(silence, now_ms()))
 
 
 def _route_to_json(route: AlertConfig, is_failing: bool) -> AlertRoute:
     """Return a route without its secrets."""
-    return AlertRoute.of(route, send_resolved=route.notifies_resolved, failing=is_failing)
+    return AlertRoute.from_object(route, send_resolved=route.notifies_resolved, failing=is_failing)
 
 
-@get("/api/v1/incidents/{id}", "alerts", _ERROR_IF_STORE_IS_DOWN)
+@get("/api/v1/incidents/{id}", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE])
 async def get_incident(request: web.Request) -> IncidentDetails:
     """Get an incident and its notifications."""
     return await _read_incident_details(request)
 
 
-@act("POST", "/api/v1/incidents/{id}/acknowledge", _ERROR_IF_TOO_LATE, body=Acknowledgement)
+@alert_action("POST", "/api/v1/incidents/{id}/acknowledge", errors=[HTTPStatus.CONFLICT], body=Acknowledgement)
 async def acknowledge_incident(request: web.Request) -> IncidentDetails:
     """Acknowledge an incident.
 
@@ -448,25 +447,27 @@ async def acknowledge_incident(request: web.Request) -> IncidentDetails:
 
     alerts = request.app[ZKDASH].alerts
     await _run_action(
-        alerts.acknowledge(incident.id, by, note, operates=person.permissions.operates), error_field="note"
+        alerts.acknowledge(incident.id, by, note, can_operate=person.permissions.can_operate), error_field="note"
     )
     await incident_pages.audit_incident(request, "incident-acknowledge", incident, by)
     return await _read_incident_details(request)
 
 
-@act("POST", "/api/v1/incidents/{id}/unacknowledge", _ERROR_IF_TOO_LATE, body=Actor)
+@alert_action("POST", "/api/v1/incidents/{id}/unacknowledge", errors=[HTTPStatus.CONFLICT], body=Actor)
 async def unacknowledge_incident(request: web.Request) -> IncidentDetails:
     """Remove the acknowledgement of an incident."""
     person, incident = await incident_pages.find_incident_as_operator(request)
     by = _read_optional_actor(request, await read_json(request, ("by",)))
 
     alerts = request.app[ZKDASH].alerts
-    await _run_action(alerts.unacknowledge(incident.id, by, operates=person.permissions.operates), error_field="by")
+    await _run_action(
+        alerts.unacknowledge(incident.id, by, can_operate=person.permissions.can_operate), error_field="by"
+    )
     await incident_pages.audit_incident(request, "incident-unacknowledge", incident, by)
     return await _read_incident_details(request)
 
 
-@get("/api/v1/deliveries", "alerts", _ERROR_IF_STORE_IS_DOWN, query=DeliveriesParameters)
+@get("/api/v1/deliveries", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=DeliveriesParameters)
 async def list_deliveries(request: web.Request) -> Deliveries:
     """List deliveries, which are the messages to receivers, newest first."""
     query = Query(request)
@@ -483,7 +484,7 @@ async def list_deliveries(request: web.Request) -> Deliveries:
     return Deliveries(deliveries=[_delivery_to_json(delivery) for delivery in page])
 
 
-@get("/api/v1/deliveries/{id}", "alerts", _ERROR_IF_STORE_IS_DOWN)
+@get("/api/v1/deliveries/{id}", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE])
 async def get_delivery(request: web.Request) -> DeliveryDetails:
     """Get a delivery with its message and attempts."""
     delivery = await deliveries.find_delivery(request)
@@ -491,11 +492,17 @@ async def get_delivery(request: web.Request) -> DeliveryDetails:
     return DeliveryDetails(
         _delivery_to_json(delivery),
         payload=delivery.payload,
-        attempts=[AttemptJson.of(attempt) for attempt in attempts],
+        attempts=[AttemptJson.from_object(attempt) for attempt in attempts],
     )
 
 
-@act("POST", "/api/v1/deliveries/{id}/resend", _ERROR_IF_TOO_LATE, body=Actor, ok=202)
+@alert_action(
+    "POST",
+    "/api/v1/deliveries/{id}/resend",
+    errors=[HTTPStatus.CONFLICT],
+    body=Actor,
+    success_status=HTTPStatus.ACCEPTED,
+)
 async def resend_delivery(request: web.Request) -> DeliveryJson:
     """Send a message again.
 
@@ -510,19 +517,21 @@ async def resend_delivery(request: web.Request) -> DeliveryJson:
     return _delivery_to_json(queued)
 
 
-@get("/api/v1/silences", "alerts", _ERROR_IF_STORE_IS_DOWN)
+@get("/api/v1/silences", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE])
 async def list_silences(request: web.Request) -> Silences:
     """List all silences."""
     return Silences(silences=[_silence_to_json(silence) for silence in await visible_to(request).alerts.silences()])
 
 
-@get("/api/v1/silences/{id}", "alerts", _ERROR_IF_STORE_IS_DOWN)
+@get("/api/v1/silences/{id}", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE])
 async def get_silence(request: web.Request) -> SilenceDetails:
     """Get a silence and the incidents whose notifications it held back."""
     return await _read_silence_details(request, await silences.find_silence(request))
 
 
-@act("POST", "/api/v1/silences", body=SilenceDraftJson, answer=SilenceJson, ok=201)
+@alert_action(
+    "POST", "/api/v1/silences", body=SilenceDraftJson, response_type=SilenceJson, success_status=HTTPStatus.CREATED
+)
 async def add_silence(request: web.Request) -> web.Response:
     """Create a silence."""
     person = require_person(request)
@@ -539,11 +548,11 @@ async def add_silence(request: web.Request) -> web.Response:
     silence = await _run_action(request.app[ZKDASH].alerts.add_silence(draft), error_field="silence")
     await silences.audit_silence(request, "silence-create", silence, silence.author)
     response = json_response(_silence_to_json(silence), status=201)
-    response.headers["Location"] = at(f"/api/v1/silences/{silence.id}")
+    response.headers["Location"] = url_for(f"/api/v1/silences/{silence.id}")
     return response
 
 
-@act("DELETE", "/api/v1/silences/{id}", _ERROR_IF_TOO_LATE, query=EndParameters)
+@alert_action("DELETE", "/api/v1/silences/{id}", errors=[HTTPStatus.CONFLICT], query=EndParameters)
 async def end_silence(request: web.Request) -> SilenceDetails:
     """End a silence now.
 
@@ -557,7 +566,7 @@ async def end_silence(request: web.Request) -> SilenceDetails:
     return await _read_silence_details(request, await silences.find_silence(request))
 
 
-@get("/api/v1/alert-routes", "alerts")
+@get("/api/v1/alert-routes", tag="alerts")
 async def list_alert_routes(request: web.Request) -> AlertRoutes:
     """List the alert routes."""
     alerts = visible_to(request).alerts
@@ -565,7 +574,7 @@ async def list_alert_routes(request: web.Request) -> AlertRoutes:
     return AlertRoutes(routes=[_route_to_json(route, route.name in failing_routes) for route in alerts.routes()])
 
 
-@act("POST", "/api/v1/alert-routes/{route}/test", body=Actor, ok=202)
+@alert_action("POST", "/api/v1/alert-routes/{route}/test", body=Actor, success_status=HTTPStatus.ACCEPTED)
 async def test_alert_route(request: web.Request) -> DeliveryJson:
     """Send a test message to a route's receiver.
 
@@ -579,7 +588,7 @@ async def test_alert_route(request: web.Request) -> DeliveryJson:
     return _delivery_to_json(queued)
 
 
-@get("/api/v1/alert-routes/{route}/replay", "alerts", _ERROR_IF_STORE_IS_DOWN, query=ReplayQuery)
+@get("/api/v1/alert-routes/{route}/replay", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=ReplayQuery)
 async def replay_alert_route(request: web.Request) -> ReplayJson:
     """List the messages that a route would have sent for past events.
 
@@ -590,7 +599,7 @@ async def replay_alert_route(request: web.Request) -> ReplayJson:
     if form.problems:
         raise InvalidFields(form.problems)
     preview = await route_pages.compute_preview(visible_to(request), form, request.app[PREVIEW_LOCK])
-    return ReplayJson.of(preview, messages=preview.messages[::-1])
+    return ReplayJson.from_object(preview, messages=preview.messages[::-1])
 
 
 async def _run_action(action: Awaitable[T], *, error_field: str) -> T:
@@ -607,7 +616,7 @@ async def _read_incident_details(request: web.Request) -> IncidentDetails:
     incident = await incident_pages.find_incident(request)
     alerts = visible_to(request).alerts
     by_incident = await alerts.notifications([incident.id])
-    notifications = [NotificationJson.of(notification) for notification in by_incident[incident.id]]
+    notifications = [NotificationJson.from_object(notification) for notification in by_incident[incident.id]]
     return IncidentDetails(_incident_to_json(alerts, incident), notifications=notifications)
 
 

@@ -13,9 +13,9 @@ from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import submit_action
 from zkdash.web.core.permissions import get_permissions, require_operator, require_operator_somewhere, require_person
-from zkdash.web.core.query import Query
+from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import render
-from zkdash.web.core.urls import at, url_for_delivery, with_query
+from zkdash.web.core.urls import url_for, url_for_delivery, with_query
 from zkdash.web.core.visibility import visible_to
 
 _MAX_ID_LENGTH = 80
@@ -35,8 +35,8 @@ async def list_deliveries(request: web.Request) -> web.Response:
     older_url = ""
     if len(deliveries) > MAX_LISTED:
         deliveries = deliveries[:MAX_LISTED]
-        older_url = with_query(at("/alerts/deliveries"), {**parameters, "before": deliveries[-1].number})
-    newest_url = with_query(at("/alerts/deliveries"), parameters) if "before" in query else ""
+        older_url = with_query(url_for("/alerts/deliveries"), {**parameters, "before": deliveries[-1].number})
+    newest_url = with_query(url_for("/alerts/deliveries"), parameters) if "before" in query else ""
 
     configured_routes = [route.name for route in alerts.routes()]
     return render(
@@ -53,7 +53,7 @@ async def list_deliveries(request: web.Request) -> web.Response:
 
 async def show_delivery(request: web.Request) -> web.Response:
     """GET /alerts/deliveries/{id}"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     delivery = await find_delivery(request)
     visible = visible_to(request)
     return render(
@@ -93,7 +93,7 @@ async def _may_resend(request: web.Request, delivery: Delivery) -> bool:
     clusters = await _find_clusters(request, delivery)
     if not clusters:
         return permissions.operates_some
-    return all(permissions.operates(cluster) for cluster in clusters)
+    return all(permissions.can_operate(cluster) for cluster in clusters)
 
 
 async def require_right_to_resend(request: web.Request, delivery: Delivery) -> None:

@@ -24,7 +24,7 @@ from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.urls import (
-    at,
+    url_for,
     with_query,
 )
 from zkdash.web.core.visibility import Visible, VisibleAlerts, VisibleClusters, visible_to
@@ -179,8 +179,8 @@ async def show_history(request: web.Request) -> web.Response:
     older_url = ""
     if len(incidents) > MAX_LISTED:
         incidents = incidents[:MAX_LISTED]
-        older_url = with_query(at("/alerts/history"), {**parameters, "before": incidents[-1].id})
-    newest_url = "" if filters.before is None else with_query(at("/alerts/history"), parameters)
+        older_url = with_query(url_for("/alerts/history"), {**parameters, "before": incidents[-1].id})
+    newest_url = "" if filters.before is None else with_query(url_for("/alerts/history"), parameters)
 
     return render(
         request,

@@ -16,7 +16,7 @@ from zkdash.config.alerts import AlertConfig
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.elements import is_update
+from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.forms import submit_action
 from zkdash.web.core.permissions import get_permissions, require_operator_somewhere, require_person
 from zkdash.web.core.query import Query
@@ -46,7 +46,7 @@ async def show_route(request: web.Request) -> web.Response:
     visible = visible_to(request)
 
     preview = None
-    if not form.problems and not is_update():
+    if not form.problems and not is_live_update():
         preview = await compute_preview(visible, form, request.app[PREVIEW_LOCK])
 
     return render(

@@ -23,7 +23,7 @@ from zkdash.web.core import ZKDASH, forms, words
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import read_form, read_text_field, submit_action
 from zkdash.web.core.permissions import get_permissions, require_person, safe_return_url
-from zkdash.web.core.query import Query, find_by_id, parse_time
+from zkdash.web.core.query import Query, check_for_unknown_parameters, find_by_id, parse_time
 from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.urls import url_for_silence
 from zkdash.web.core.visibility import visible_to
@@ -59,7 +59,7 @@ _MAX_TIME_LENGTH = 40
 
 async def list_silences(request: web.Request) -> web.Response:
     """GET /alerts/silences"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     now = now_ms()
     groups: dict[str, list[Silence]] = {"active": [], "upcoming": [], "over": []}
     for silence in await visible_to(request).alerts.silences():
@@ -72,7 +72,7 @@ async def list_silences(request: web.Request) -> web.Response:
 
 async def show_silence(request: web.Request) -> web.Response:
     """GET /alerts/silences/{id}"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     silence = await find_silence(request)
     alerts = visible_to(request).alerts
     return render(

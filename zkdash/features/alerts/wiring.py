@@ -11,7 +11,7 @@ from zkdash.features.alerts import api, deliveries, incident_lists, incidents, r
 from zkdash.features.alerts.routes import PREVIEW_LOCK
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.web.components.outage_page import INCIDENT_PAGE
-from zkdash.web.core import Live, Shared, menus
+from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.zookeeper.topics import STATE_TOPICS
 
@@ -24,48 +24,62 @@ def setup(app: App) -> None:
     site.provide(PREVIEW_LOCK, asyncio.Lock())
     site.provide(INCIDENT_PAGE, incidents.render_page_with_outage)
 
-    site.page("/alerts", incident_lists.show_overview, live=_LIVE_UPDATES, shared=Shared.LIVE)
-    site.page("/alerts/history", incident_lists.show_history, shared=Shared.LIVE)
-    site.page("/alerts/incidents/{id}", incidents.show_incident, live=_LIVE_UPDATES, shared=Shared.LIVE)
-    site.action("/alerts/incidents/{id}/acknowledge", incidents.acknowledge)
-    site.action("/alerts/incidents/{id}/unacknowledge", incidents.unacknowledge)
-    site.action("/alerts/incidents/{id}/note", incidents.publish_note)
+    site.add_page("/alerts", incident_lists.show_overview, live=_LIVE_UPDATES, share_link=ShareMode.LIVE_PAGE)
+    site.add_page("/alerts/history", incident_lists.show_history, share_link=ShareMode.LIVE_PAGE)
+    site.add_page("/alerts/incidents/{id}", incidents.show_incident, live=_LIVE_UPDATES, share_link=ShareMode.LIVE_PAGE)
+    site.add_action("/alerts/incidents/{id}/acknowledge", incidents.acknowledge)
+    site.add_action("/alerts/incidents/{id}/unacknowledge", incidents.unacknowledge)
+    site.add_action("/alerts/incidents/{id}/note", incidents.publish_note)
 
-    site.page("/alerts/deliveries", deliveries.list_deliveries)
-    site.page("/alerts/deliveries/{id}", deliveries.show_delivery, live=_LIVE_UPDATES)
-    site.action("/alerts/deliveries/{id}/resend", deliveries.resend)
+    site.add_page("/alerts/deliveries", deliveries.list_deliveries)
+    site.add_page("/alerts/deliveries/{id}", deliveries.show_delivery, live=_LIVE_UPDATES)
+    site.add_action("/alerts/deliveries/{id}/resend", deliveries.resend)
 
-    site.page("/alerts/silences", silences.list_silences, live=_LIVE_UPDATES)
-    site.action("/alerts/silences", silences.create_silence)
-    site.page("/alerts/silences/new", silences.show_form)
-    site.resource("/alerts/silences/preview", silences.preview_matches)
-    site.page("/alerts/silences/{id}", silences.show_silence, live=_LIVE_UPDATES)
-    site.action("/alerts/silences/{id}/end", silences.end_silence)
+    site.add_page("/alerts/silences", silences.list_silences, live=_LIVE_UPDATES)
+    site.add_action("/alerts/silences", silences.create_silence)
+    site.add_page("/alerts/silences/new", silences.show_form)
+    site.add_resource("/alerts/silences/preview", silences.preview_matches)
+    site.add_page("/alerts/silences/{id}", silences.show_silence, live=_LIVE_UPDATES)
+    site.add_action("/alerts/silences/{id}/end", silences.end_silence)
 
-    site.page("/alerts/routes/{route}", routes.show_route, live=_LIVE_UPDATES)
-    site.action("/alerts/routes/{route}/test", routes.send_test)
-    site.api(api)
+    site.add_page("/alerts/routes/{route}", routes.show_route, live=_LIVE_UPDATES)
+    site.add_action("/alerts/routes/{route}/test", routes.send_test)
+    site.add_api(api)
 
     menus.add(
         Menu.MAIN,
         MenuItem(
-            key="alerts", text="Alerts", href="/alerts", shortcut="g a", also="incidents now", order=2, icon="bell"
+            key="alerts",
+            text="Alerts",
+            href="/alerts",
+            shortcut="g a",
+            search_terms="incidents now",
+            order=2,
+            icon="bell",
         ),
     )
     menus.add(
         Menu.OTHERS,
         MenuItem(
-            key="history", text="History of alerts", href="/alerts/history", shortcut="g h", also="resolved incidents"
+            key="history",
+            text="History of alerts",
+            href="/alerts/history",
+            shortcut="g h",
+            search_terms="resolved incidents",
         ),
     )
     menus.add(
         Menu.OTHERS,
-        MenuItem(key="silences", text="Silences", href="/alerts/silences", shortcut="g i", also="maintenance"),
+        MenuItem(key="silences", text="Silences", href="/alerts/silences", shortcut="g i", search_terms="maintenance"),
     )
     menus.add(
         Menu.OTHERS,
         MenuItem(
-            key="silence-new", text="New silence", href="/alerts/silences/new", shortcut="g n", also="maintenance mute"
+            key="silence-new",
+            text="New silence",
+            href="/alerts/silences/new",
+            shortcut="g n",
+            search_terms="maintenance mute",
         ),
     )
     menus.add(
@@ -75,6 +89,6 @@ def setup(app: App) -> None:
             text="Deliveries",
             href="/alerts/deliveries",
             shortcut="g d",
-            also="notifications messages",
+            search_terms="notifications messages",
         ),
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from functools import cached_property
+from http import HTTPStatus
 from typing import Annotated, Any
 
 import orjson
@@ -15,7 +16,7 @@ import zkdash
 from zkdash.common.files import read_toml
 from zkdash.web.api import SCHEMAS, Operation, Schema, get
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 
 
 class ApiDocument:
@@ -48,19 +49,25 @@ DOCUMENT: web.AppKey[ApiDocument] = web.AppKey("API document")
 @get(
     "/api/openapi.json",
     tag="about",
-    refused=(401, 403),
-    answer=Annotated[dict[str, Any], "The document, in OpenAPI 3.1."],
+    common_errors=[HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN],
+    response_type=Annotated[dict[str, Any], "The document, in OpenAPI 3.1."],
 )
 async def get_document(request: web.Request) -> web.Response:
     """Get this document."""
     document = request.app[DOCUMENT]
     content = await asyncio.to_thread(lambda: document.content)
-    root_url = at("/")
+    root_url = url_for("/")
     body = orjson.dumps(content | {"servers": [{"url": root_url}]}, option=orjson.OPT_INDENT_2)
     return web.Response(body=body, content_type="application/json")
 
 
-@get("/api/docs", tag="about", refused=(401, 403), answer=Annotated[str, "The web page."], of="text/html")
+@get(
+    "/api/docs",
+    tag="about",
+    common_errors=[HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN],
+    response_type=Annotated[str, "The web page."],
+    content_type="text/html",
+)
 async def get_docs(request: web.Request) -> web.Response:
     """Get this document as a web page."""
     document = request.app[DOCUMENT]

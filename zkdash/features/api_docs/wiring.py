@@ -10,5 +10,5 @@ from zkdash.web.core.menus import Menu, MenuItem
 
 def setup(app: App) -> None:
     app.site.provide(api.DOCUMENT, api.ApiDocument(app.site.operations))
-    app.site.api(api)
-    menus.add(Menu.OTHERS, MenuItem(key="api", text="API", href="/api/docs", also="json openapi"))
+    app.site.add_api(api)
+    menus.add(Menu.OTHERS, MenuItem(key="api", text="API", href="/api/docs", search_terms="json openapi"))

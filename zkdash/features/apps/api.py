@@ -20,7 +20,7 @@ COMMON_FIELDS = ("summary", "problems", "since", "owner_roles")
 """The fields that every model has."""
 
 
-class ApplicationProblem(Fields, of=Problem):
+class ApplicationProblem(Fields, source=Problem):
     """A problem of an application.
 
     rule: The monitoring rule that reports it, such as app-unavailable.
@@ -36,7 +36,7 @@ class ApplicationProblem(Fields, of=Problem):
     since: Time | None
 
 
-class ApplicationJson(Fields, of=ApplicationStatus):
+class ApplicationJson(Fields, source=ApplicationStatus):
     """An application that keeps data in the cluster, such as Kafka, and its state.
 
     app: Its type, as used in URLs, such as kafka.
@@ -67,7 +67,7 @@ class Applications(Fields):
     complete: bool
 
 
-class NotUnderstood(Fields, of=Unclear):
+class NotUnderstood(Fields, source=Unclear):
     """A znode of an application whose data zkdash can't read or interpret.
 
     path: The znode's path.
@@ -86,14 +86,14 @@ class ApplicationDetails(ApplicationJson):
     not_understood: list[NotUnderstood]
 
 
-@get("/api/v1/clusters/{name}/apps", "clusters")
+@get("/api/v1/clusters/{name}/apps", tag="clusters")
 async def list_applications(request: web.Request) -> Applications:
     """List the applications that use a cluster."""
     cluster = require_cluster(request)
     unfiltered = await request.app[ZKDASH].apps.refresh_if_older(cluster.name, MAX_AGE_S)
     visible = visible_applications(unfiltered, cluster)
     applications = [_to_json(status) for status in visible.statuses]
-    return Applications.of(visible, cluster=cluster.name, applications=applications)
+    return Applications.from_object(visible, cluster=cluster.name, applications=applications)
 
 
 class ApplicationParameters(Fields):
@@ -103,7 +103,7 @@ class ApplicationParameters(Fields):
     """
 
 
-@get("/api/v1/clusters/{name}/apps/{app}", "clusters", query=ApplicationParameters)
+@get("/api/v1/clusters/{name}/apps/{app}", tag="clusters", query=ApplicationParameters)
 async def get_application(request: web.Request) -> ApplicationDetails:
     """Get the state of an application."""
     status, _ = await find_requested_application(request)
@@ -111,7 +111,7 @@ async def get_application(request: web.Request) -> ApplicationDetails:
     return ApplicationDetails(
         _to_json(status),
         details={name: value for name, value in model_fields.items() if name not in COMMON_FIELDS},
-        not_understood=[NotUnderstood.of(znode) for znode in status.unclear],
+        not_understood=[NotUnderstood.from_object(znode) for znode in status.unclear],
     )
 
 
@@ -120,7 +120,7 @@ def _to_json(status: ApplicationStatus) -> ApplicationJson:
     app_type = status.application.type
     # A summary such as "longest wait 4 min" ends with a duration.
     duration_began_at = None if status.model is None else status.model.since
-    return ApplicationJson.of(
+    return ApplicationJson.from_object(
         status,
         app=app_type.name,
         title=app_type.title,

@@ -21,8 +21,8 @@ from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
 from zkdash.rules.rule import Evaluation
 from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.core import HOLDERS, ZKDASH
-from zkdash.web.core.elements import is_update
-from zkdash.web.core.query import Query
+from zkdash.web.core.elements import is_live_update
+from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.holders import Holders
@@ -49,7 +49,7 @@ EXAMPLE_CONDITIONS = (
 
 async def show_applications(request: web.Request) -> web.Response:
     """GET /clusters/{name}/apps"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     cluster = require_cluster(request)
     applications = await _read_applications(request, cluster)
     return render(
@@ -111,7 +111,7 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
 
 async def _read_applications(request: web.Request, cluster: ClusterReader) -> ClusterApplications:
     # The live updates of an open page accept older data than a page that is being opened.
-    max_age_s = LIVE_UPDATE_MAX_AGE_S if is_update() else MAX_AGE_S
+    max_age_s = LIVE_UPDATE_MAX_AGE_S if is_live_update() else MAX_AGE_S
     return await request.app[ZKDASH].apps.refresh_if_older(cluster.name, max_age_s)
 
 

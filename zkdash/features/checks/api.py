@@ -10,7 +10,7 @@ from zkdash.web.api import Fields, Time, get
 from zkdash.web.core.visibility import require_cluster
 
 
-class CheckResultJson(Fields, of=CheckResult):
+class CheckResultJson(Fields, source=CheckResult):
     """The result of one check.
 
     check: The check's name, such as metrics or disk.
@@ -40,8 +40,10 @@ class Checks(Fields):
     advice: str | None
 
 
-@get("/api/v1/clusters/{name}/checks", "clusters")
+@get("/api/v1/clusters/{name}/checks", tag="clusters")
 async def list_checks(request: web.Request) -> Checks:
     """List what zkdash can and can't check in a cluster, and what would add the rest."""
     results = await read_all_checks(request, require_cluster(request))
-    return Checks(checks=[CheckResultJson.of(result) for result in results], advice=suggest_whitelist(results) or None)
+    return Checks(
+        checks=[CheckResultJson.from_object(result) for result in results], advice=suggest_whitelist(results) or None
+    )

@@ -11,6 +11,6 @@ from zkdash.web.components.slots import CLUSTER_PAGE, Section
 def setup(app: App) -> None:
     site = app.site
     site.provide(pages.SERVER_CHECKS, app.services.add(ServerChecks(app.bus, app.ensemble)))
-    site.checks(pages.read_server_checks)
-    site.section(CLUSTER_PAGE, Section(id="checks", title="What zkdash can see", render=pages.render_section))
-    site.api(api)
+    site.add_checks(pages.read_server_checks)
+    site.add_section(CLUSTER_PAGE, Section(id="checks", title="What zkdash can see", render=pages.render_section))
+    site.add_api(api)

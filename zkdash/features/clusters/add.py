@@ -15,7 +15,7 @@ from zkdash.ensemble.trial import ConnectionTest, format_config_section, try_clu
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.forms import InvalidFields, read_form, read_text_field
 from zkdash.web.core.permissions import require_person
-from zkdash.web.core.query import Query
+from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import render
 
 FIELDS = ("name", "servers", "path", "label")
@@ -27,7 +27,7 @@ CONNECTION_TESTS = asyncio.Semaphore(2)
 async def show_form(request: web.Request) -> web.Response:
     """GET /add-cluster"""
     _require_trusted_user(request)
-    Query(request, ())
+    check_for_unknown_parameters(request)
     return _render_form(request, dict.fromkeys(FIELDS, ""), {}, None)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from http import HTTPStatus
 from types import SimpleNamespace
 from typing import Annotated
 
@@ -34,7 +35,7 @@ CONCLUSIVE_HEALTHS = tuple(health for health in Health if health not in (Health.
 NO_ANSWER = SimpleNamespace(role=ServerRole.UNKNOWN, at=None, way=None, took_ms=None, version="", uptime_ms=None)
 
 
-class ClusterJson(Fields, of=ClusterStatus):
+class ClusterJson(Fields, source=ClusterStatus):
     """A watched cluster.
 
     name: The cluster's name in zkdash's configuration, which is also used in URLs.
@@ -59,7 +60,7 @@ class Clusters(Fields):
     clusters: list[ClusterJson]
 
 
-class WriteCheck(Fields, of=CheckStatus):
+class WriteCheck(Fields, source=CheckStatus):
     """The result of a regular check of whether the cluster accepts writes.
 
     `sync` sends a sync request, which the leader answers if it has a quorum and processes requests. `commits` opens and
@@ -148,7 +149,7 @@ class ServerDetails(ServerJson):
     refusals: list[ServerRefusal]
 
 
-class EnsembleJson(Fields, of=Verdict):
+class EnsembleJson(Fields, source=Verdict):
     """The health of an ensemble, from the answers of all its servers and zkdash's own session.
 
     cluster: The cluster's name.
@@ -188,7 +189,7 @@ class Line(Fields):
     max: list[float | None] | None
 
 
-class SeriesJson(Fields, of=ChartSeries):
+class SeriesJson(Fields, source=ChartSeries):
     """The history of metrics, in at most 600 intervals of equal length.
 
     cluster: The cluster's name.
@@ -200,7 +201,7 @@ class SeriesJson(Fields, of=ChartSeries):
     series: list[Line]
 
 
-class OutageJson(Fields, of=Outage):
+class OutageJson(Fields, source=Outage):
     """A period in which zkdash's session with the cluster was SUSPENDED or LOST.
 
     start: When it started, or the start of the window if that is later.
@@ -211,7 +212,7 @@ class OutageJson(Fields, of=Outage):
     """
 
 
-class WindowJson(Fields, of=Availability):
+class WindowJson(Fields, source=Availability):
     """The availability in a window of time that ends now.
 
     `up`, `suspended`, `lost` and `unknown` add up to the length of the window.
@@ -245,7 +246,7 @@ class AvailabilityJson(Fields):
     windows: list[WindowJson]
 
 
-@get("/api/v1/clusters", "clusters")
+@get("/api/v1/clusters", tag="clusters")
 async def list_clusters(request: web.Request) -> Clusters:
     """List all clusters with their current states."""
     dashboard = request.app[ZKDASH]
@@ -255,7 +256,7 @@ async def list_clusters(request: web.Request) -> Clusters:
     )
 
 
-@get("/api/v1/clusters/{name}", "clusters")
+@get("/api/v1/clusters/{name}", tag="clusters")
 async def get_cluster(request: web.Request) -> ClusterDetails:
     """Get a cluster's current state."""
     cluster = require_cluster(request)
@@ -264,7 +265,7 @@ async def get_cluster(request: web.Request) -> ClusterDetails:
         path=cluster.config.path,
         servers=cluster.connection_string.split(","),
         session_timeout=cluster.status.session_timeout_s,
-        writes=WriteChecksJson.of(cluster.writes),
+        writes=WriteChecksJson.from_object(cluster.writes),
     )
 
 
@@ -300,13 +301,13 @@ def _find_verdict(dashboard: Dashboard, name: str) -> Verdict | None:
     return None if ensemble is None else ensemble.verdict
 
 
-@get("/api/v1/clusters/{name}/ensemble", "clusters")
+@get("/api/v1/clusters/{name}/ensemble", tag="clusters")
 async def get_ensemble(request: web.Request) -> EnsembleJson:
     """Get the health of an ensemble and the state of each server."""
     ensemble = request.app[CLUSTER_VIEWS].latest_status(require_cluster(request).name)
     warnings = [*words.list_warnings(ensemble), *words.list_unreachable_servers(ensemble)]
     servers = [_to_server_json(ensemble, server) for server in ensemble.servers]
-    return EnsembleJson.of(
+    return EnsembleJson.from_object(
         ensemble.verdict,
         cluster=ensemble.cluster,
         may_fail=ensemble.verdict.may_fail,
@@ -315,7 +316,7 @@ async def get_ensemble(request: web.Request) -> EnsembleJson:
     )
 
 
-@get("/api/v1/clusters/{name}/servers/{server}", "clusters")
+@get("/api/v1/clusters/{name}/servers/{server}", tag="clusters")
 async def get_server(request: web.Request) -> ServerDetails:
     """Get a server's state and metrics."""
     ensemble, server = require_server(request)
@@ -327,14 +328,14 @@ async def get_server(request: web.Request) -> ServerDetails:
         cluster=ensemble.cluster,
         metrics={name: value for name, value in metrics.items() if math.isfinite(value)},
         metrics_at=None if full is None else format_iso_time(full.at),
-        refusals=[ServerRefusal.of(refusal, command=refusal.command.title) for refusal in refusals],
+        refusals=[ServerRefusal.from_object(refusal, command=refusal.command.title) for refusal in refusals],
     )
 
 
 def _to_server_json(ensemble: EnsembleStatus, server: Server) -> ServerJson:
     """Return a server with its last answer."""
     sample = ensemble.samples.get(server.name)
-    return ServerJson.of(
+    return ServerJson.from_object(
         sample or NO_ANSWER,
         name=server.name,
         id=server.number,
@@ -364,7 +365,7 @@ class SeriesParameters(Fields):
     points: Annotated[int, Keywords(minimum=2, maximum=POINTS, default=POINTS)]
 
 
-@get("/api/v1/clusters/{name}/series", "clusters", 503, query=SeriesParameters)
+@get("/api/v1/clusters/{name}/series", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=SeriesParameters)
 async def get_series(request: web.Request) -> SeriesJson:
     """Get the history of servers' metrics."""
     query = Query(request)
@@ -373,10 +374,10 @@ async def get_series(request: web.Request) -> SeriesJson:
     charts = [_require_chart(metric) for metric in dict.fromkeys(query.texts("metric"))] or list(CHARTS)
 
     until = query.integer("until") or now_ms()
-    since = query.integer("since", until - DEFAULT_SPAN_MS) or 0
+    since = query.integer("since", default=until - DEFAULT_SPAN_MS)
     if since >= until:
         raise web.HTTPBadRequest(text="The parameter since must be before until.")
-    points = query.integer("points", low=2, high=POINTS) or POINTS
+    points = query.integer("points", default=POINTS, minimum=2, maximum=POINTS)
 
     ensemble = request.app[CLUSTER_VIEWS].latest_status(cluster.name)
     servers = query.texts("server") or [server.name for server in ensemble.servers]
@@ -387,7 +388,7 @@ async def get_series(request: web.Request) -> SeriesJson:
     lines: list[Line] = []
     for chart in charts:
         lines += [_to_line_json(chart, server, series) for server in servers if (server, chart.metric) in series.lines]
-    return SeriesJson.of(series, cluster=cluster.name, series=lines)
+    return SeriesJson.from_object(series, cluster=cluster.name, series=lines)
 
 
 def _require_chart(name: str) -> ChartKind:
@@ -411,7 +412,7 @@ def _to_line_json(chart: ChartKind, server: str, series: ChartSeries) -> Line:
     )
 
 
-@get("/api/v1/clusters/{name}/availability", "clusters", 503)
+@get("/api/v1/clusters/{name}/availability", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE])
 async def get_availability(request: web.Request) -> AvailabilityJson:
     """Get a cluster's availability over the last 24 hours, 7, 30 and 90 days."""
     cluster = require_cluster(request)
@@ -422,7 +423,7 @@ async def get_availability(request: web.Request) -> AvailabilityJson:
 
 
 def _to_window_json(name: str, availability: Availability) -> WindowJson:
-    return WindowJson.of(
+    return WindowJson.from_object(
         availability,
         window=name,
         up=availability.up_ms / 1000,

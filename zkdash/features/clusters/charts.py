@@ -17,7 +17,7 @@ from zkdash.web.core import ZKDASH, query
 from zkdash.web.core.formatting import format_value
 from zkdash.web.core.rendering import render
 from zkdash.web.core.time_range import RANGE_WORDS
-from zkdash.web.core.urls import at, with_query
+from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.visibility import require_cluster, visible_to
 
 MAX_TABLE_ROWS = 600
@@ -115,7 +115,7 @@ def _build_table(
     ]
 
     api_url = with_query(
-        at(f"/api/v1/clusters/{quote(selection.cluster, safe='')}/series"),
+        url_for(f"/api/v1/clusters/{quote(selection.cluster, safe='')}/series"),
         {"metric": chart.metric, "server": list(selection.servers), "since": since, "until": until},
     )
     return ChartTable(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import Annotated
 
 from aiohttp import web
@@ -24,7 +25,7 @@ from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper.admin.answers import ClientConnection
 
 
-class MissingAnswerJson(Fields, of=MissingAnswer):
+class MissingAnswerJson(Fields, source=MissingAnswer):
     """A server's missing answer to a command.
 
     server: The server, host:port.
@@ -34,7 +35,7 @@ class MissingAnswerJson(Fields, of=MissingAnswer):
     """
 
 
-class Reported(Fields, of=HolderReport):
+class Reported(Fields, source=HolderReport):
     """The servers that were asked, and whether answers are missing.
 
     servers: The servers that answered, host:port.
@@ -47,7 +48,7 @@ class Reported(Fields, of=HolderReport):
     not_told: list[MissingAnswerJson]
 
 
-class ConnectionJson(Fields, of=ClientConnection):
+class ConnectionJson(Fields, source=ClientConnection):
     """A client's connection, as listed by its server (`cons`).
 
     server: The server, host:port.
@@ -100,7 +101,7 @@ class WatcherJson(Fields):
     since: Time | None
 
 
-class Watchers(Reported, of=WatcherReport):
+class Watchers(Reported, source=WatcherReport):
     """The sessions that watch a znode's data or existence.
 
     path: The znode's path.
@@ -126,7 +127,7 @@ class ClientSessionJson(ConnectionJson):
     watches: int | None
 
 
-class ClientAtServer(Fields, of=ConnectionCount):
+class ClientAtServer(Fields, source=ConnectionCount):
     """The connections from one address to one server.
 
     server: The server, host:port.
@@ -135,7 +136,7 @@ class ClientAtServer(Fields, of=ConnectionCount):
     """
 
 
-class ClientJson(Fields, of=Client):
+class ClientJson(Fields, source=Client):
     """The connections from one client address.
 
     address: The client's address without the port.
@@ -167,7 +168,7 @@ class SessionAway(Fields):
     ephemerals: int
 
 
-class Clients(Reported, of=ConnectedClients):
+class Clients(Reported, source=ConnectedClients):
     """The clients connected to a cluster, grouped by address.
 
     clients: The clients that match the filters.
@@ -197,7 +198,7 @@ class ClientsParameters(Fields):
     watches: Flag
 
 
-@get("/api/v1/clusters/{name}/holder", "clusters", 503, query=PathParameters)
+@get("/api/v1/clusters/{name}/holder", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=PathParameters)
 async def get_holder(request: web.Request) -> Holder:
     """Find the session and the client that own an ephemeral znode.
 
@@ -206,18 +207,18 @@ async def get_holder(request: web.Request) -> Holder:
     """
     cluster, path = require_znode(request)
     report = await request.app[HOLDERS].holding(cluster, path)
-    return Holder.of(
+    return Holder.from_object(
         report,
         kind=report.kind.partition(":")[0],
         session_id=report.session,
-        connections=[SessionConnectionJson.of(seat.connection, server=seat.server) for seat in report.seats],
+        connections=[SessionConnectionJson.from_object(seat.connection, server=seat.server) for seat in report.seats],
         others_outside=report.outside,
         servers=report.heard,
         not_told=report.gaps,
     )
 
 
-@get("/api/v1/clusters/{name}/watchers", "clusters", 503, query=PathParameters)
+@get("/api/v1/clusters/{name}/watchers", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=PathParameters)
 async def get_watchers(request: web.Request) -> Watchers:
     """List the sessions that watch a znode.
 
@@ -227,15 +228,17 @@ async def get_watchers(request: web.Request) -> Watchers:
     cluster, path = require_znode(request)
     report = await request.app[HOLDERS].watching(cluster, path)
     watchers = [_to_watcher_json(watcher) for watcher in report.watchers]
-    return Watchers.of(report, exists=report.there, watchers=watchers, servers=report.heard, not_told=report.gaps)
+    return Watchers.from_object(
+        report, exists=report.there, watchers=watchers, servers=report.heard, not_told=report.gaps
+    )
 
 
 def _to_watcher_json(watcher: Watcher) -> WatcherJson:
     client, since = (watcher.connection.client, watcher.connection.since) if watcher.connection else (None, None)
-    return WatcherJson.of(watcher, session_id=watcher.session, client=client, since=since)
+    return WatcherJson.from_object(watcher, session_id=watcher.session, client=client, since=since)
 
 
-@get("/api/v1/clusters/{name}/clients", "clusters", query=ClientsParameters)
+@get("/api/v1/clusters/{name}/clients", tag="clusters", query=ClientsParameters)
 async def get_clients(request: web.Request) -> Clients:
     """List the clients connected to a cluster.
 
@@ -247,7 +250,7 @@ async def get_clients(request: web.Request) -> Clients:
     query = read_clients_query(request)
     connected = await fetch_clients(request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=query.watches)
     away = [{"session_id": hex_id(session), "ephemerals": count} for session, count in sorted(connected.away.items())]
-    return Clients.of(
+    return Clients.from_object(
         connected,
         clients=[_to_client_json(client) for client in query.select(connected)],
         addresses=len(connected.clients),
@@ -259,11 +262,11 @@ async def get_clients(request: web.Request) -> Clients:
 
 def _to_client_json(client: Client) -> ClientJson:
     sessions = [_to_session_json(session) for session in client.sessions]
-    return ClientJson.of(client, connections=len(sessions), sessions=sessions)
+    return ClientJson.from_object(client, connections=len(sessions), sessions=sessions)
 
 
 def _to_session_json(session: ClientSession) -> ClientSessionJson:
-    return ClientSessionJson.of(
+    return ClientSessionJson.from_object(
         session.connection,
         session_id=session.connection.session,
         server=session.server,

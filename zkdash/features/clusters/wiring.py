@@ -10,7 +10,7 @@ from zkdash.ensemble.topics import SERVERS_SAMPLED, VERDICT_CHANGED
 from zkdash.features.clusters import add, api, charts, clients, clients_api, pages
 from zkdash.features.clusters.views import CLUSTER_VIEWS, ClusterViews
 from zkdash.timeline.topics import EVENT_RECORDED
-from zkdash.web.core import Live, Shared, menus
+from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_TOPICS, WRITES_CHECKED
 
@@ -22,30 +22,55 @@ LIVE = Live((*SERVER_TOPICS, *OTHER_TOPICS, *STATE_TOPICS))
 def setup(app: App) -> None:
     site = app.site
     site.provide(CLUSTER_VIEWS, app.services.add(ClusterViews(site.dashboard)))
-    site.page("/clusters/{name}", pages.show_cluster, live=LIVE, shared=Shared.LIVE)
-    site.page("/clusters/{name}/availability", pages.show_availability, shared=Shared.LIVE)
-    site.page("/clusters/{name}/charts", charts.show_charts, live=LIVE, shared=Shared.LIVE)
-    site.page("/clusters/{name}/servers/{server}", pages.show_server, live=LIVE, shared=Shared.LIVE)
-    site.page("/clusters/{name}/clients", clients.show_clients, shared=Shared.CLIENTS)
-    site.page("/add-cluster", add.show_form, RequiredRole.OPERATOR)
-    site.action("/add-cluster", add.submit_form)
-    site.api(api)
-    site.api(clients_api)
+    site.add_page("/clusters/{name}", pages.show_cluster, live=LIVE, share_link=ShareMode.LIVE_PAGE)
+    site.add_page("/clusters/{name}/availability", pages.show_availability, share_link=ShareMode.LIVE_PAGE)
+    site.add_page("/clusters/{name}/charts", charts.show_charts, live=LIVE, share_link=ShareMode.LIVE_PAGE)
+    site.add_page("/clusters/{name}/servers/{server}", pages.show_server, live=LIVE, share_link=ShareMode.LIVE_PAGE)
+    site.add_page("/clusters/{name}/clients", clients.show_clients, share_link=ShareMode.SNAPSHOT_WITH_CLIENTS)
+    site.add_page("/add-cluster", add.show_form, RequiredRole.OPERATOR)
+    site.add_action("/add-cluster", add.submit_form)
+    site.add_api(api)
+    site.add_api(clients_api)
     menus.add(
         Menu.CLUSTER,
-        MenuItem("state", "Summary", "/clusters/{name}", "c s", "state servers ensemble", order=1),
-        MenuItem("charts", "Charts", "/clusters/{name}/charts", "c c", "metrics latency", order=5),
         MenuItem(
-            "clients",
-            "Clients",
-            "/clusters/{name}/clients",
-            "c k",
-            "connections sessions",
-            order=4,
-            first_part="Connections",
+            key="state",
+            text="Summary",
+            href="/clusters/{name}",
+            shortcut="c s",
+            search_terms="state servers ensemble",
+            order=1,
         ),
         MenuItem(
-            "availability", "Availability", "/clusters/{name}/availability", "c a", "outages", order=8, under="timeline"
+            key="charts",
+            text="Charts",
+            href="/clusters/{name}/charts",
+            shortcut="c c",
+            search_terms="metrics latency",
+            order=5,
+        ),
+        MenuItem(
+            key="clients",
+            text="Clients",
+            href="/clusters/{name}/clients",
+            shortcut="c k",
+            search_terms="connections sessions",
+            order=4,
+            text_as_first_tab="Connections",
+        ),
+        MenuItem(
+            key="availability",
+            text="Availability",
+            href="/clusters/{name}/availability",
+            shortcut="c a",
+            search_terms="outages",
+            order=8,
+            parent_key="timeline",
         ),
     )
-    menus.add(Menu.OTHERS, MenuItem("add", "Add a cluster", "/add-cluster", "", "new configuration test connection"))
+    menus.add(
+        Menu.OTHERS,
+        MenuItem(
+            key="add", text="Add a cluster", href="/add-cluster", search_terms="new configuration test connection"
+        ),
+    )

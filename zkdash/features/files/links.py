@@ -9,7 +9,7 @@ from zkdash.common.clock import format_iso_time
 from zkdash.features.files.messages import Change, Filters, TransactionRow
 from zkdash.features.files.sources import Source
 from zkdash.features.files.transactions import Operation
-from zkdash.web.core.urls import at, url_for_znode, with_query
+from zkdash.web.core.urls import url_for, url_for_znode, with_query
 from zkdash.zookeeper import paths
 
 
@@ -34,7 +34,7 @@ class Links:
             "before": None if filters.before is None else hex(filters.before),
             "compare": None if self.compare is None else hex(self.compare),
         }
-        return with_query(at("/files"), parameters)
+        return with_query(url_for("/files"), parameters)
 
     def to_all_transactions(self) -> str:
         return Links(self.source).to_time_line()
@@ -63,7 +63,7 @@ class Links:
 
 
 def _url_for_comparison(left: str, right: str, path: str) -> str:
-    return with_query(at("/compare"), {"left": f"{left}:{path}", "right": f"{right}:{path}"})
+    return with_query(url_for("/compare"), {"left": f"{left}:{path}", "right": f"{right}:{path}"})
 
 
 def _choose_existing_path(changes: tuple[Change, ...], missing_if: Operation) -> str:

@@ -15,8 +15,11 @@ def setup(app: App) -> None:
     site = app.site
     site.provide(WORKERS, app.services.add(WorkerService(app.bus, app.config, app.clusters)))
     site.app.middlewares.append(open_moments)
-    site.page("/files", pages.show)
-    site.section(CLUSTER_PAGE, Section(id="files", title="Past moments", render=pages.render_section))
+    site.add_page("/files", pages.show)
+    site.add_section(CLUSTER_PAGE, Section(id="files", title="Past moments", render=pages.render_section))
 
     keywords = "files snapshots transaction logs version-2 backup deleted"
-    menus.add(Menu.OTHERS, MenuItem("files", "Past moments", "/files", also=keywords, order=1, under="search"))
+    menus.add(
+        Menu.OTHERS,
+        MenuItem(key="files", text="Past moments", href="/files", search_terms=keywords, order=1, parent_key="search"),
+    )

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from http import HTTPStatus
+
 from aiohttp import web
 
 from zkdash.common.checks import CheckResult
@@ -12,7 +14,7 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import visible_to
 
 
-class ForecastJson(Fields, of=Forecast):
+class ForecastJson(Fields, source=Forecast):
     """Something that will break, or that breaks if a server fails.
 
     cluster: The cluster's name.
@@ -30,7 +32,7 @@ class ForecastJson(Fields, of=Forecast):
     setting: str | None
 
 
-class ForecastCheck(Fields, of=CheckResult):
+class ForecastCheck(Fields, source=CheckResult):
     """The result of one check of the forecast.
 
     cluster: The cluster's name.
@@ -66,7 +68,7 @@ class ForecastsParameters(Fields):
     cluster: list[str]
 
 
-@get("/api/v1/forecasts", "clusters", 503, query=ForecastsParameters)
+@get("/api/v1/forecasts", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=ForecastsParameters)
 async def list_forecasts(request: web.Request) -> Forecasts:
     """List what breaks next in all clusters, when, and what prevents it."""
     names = visible_to(request).clusters.names()
@@ -82,11 +84,11 @@ async def list_forecasts(request: web.Request) -> Forecasts:
             continue
         forecasts += [(cluster.name, forecast) for forecast in cluster_forecasts]
         results = get_visible_checks(request, cluster, cluster_forecasts)
-        checks += [ForecastCheck.of(result, cluster=cluster.name) for result in results]
+        checks += [ForecastCheck.from_object(result, cluster=cluster.name) for result in results]
     forecasts.sort(key=lambda cluster_and_forecast: cluster_and_forecast[1].rank)
 
     return Forecasts(
-        forecasts=[ForecastJson.of(forecast, cluster=name) for name, forecast in forecasts],
+        forecasts=[ForecastJson.from_object(forecast, cluster=name) for name, forecast in forecasts],
         unknown=[name for name in names if name not in forecasts_by_cluster],
         checks=checks,
     )

@@ -22,14 +22,31 @@ def setup(app: App) -> None:
     app.server_rules.add(BREAKS_SOON, lambda probes: service.get_outlook(probes.status.cluster, probes.now))
 
     site.provide(pages.FORECASTS, service)
-    site.page("/next", pages.show_all_risks)
-    site.page("/clusters/{name}/next", pages.show_cluster_risks)
-    site.section(CLUSTER_PAGE, Section(id="next", title="What breaks next", render=pages.render_section))
-    site.checks(pages.read_checks)
-    site.api(api)
+    site.add_page("/next", pages.show_all_risks)
+    site.add_page("/clusters/{name}/next", pages.show_cluster_risks)
+    site.add_section(CLUSTER_PAGE, Section(id="next", title="What breaks next", render=pages.render_section))
+    site.add_checks(pages.read_checks)
+    site.add_api(api)
 
     keywords = "what breaks next forecast prediction what if capacity failure"
-    all_risks = MenuItem("next", "Risks", "/next", "g x", keywords, order=4, icon="chart-line", first_part="All risks")
+    all_risks = MenuItem(
+        key="next",
+        text="Risks",
+        href="/next",
+        shortcut="g x",
+        search_terms=keywords,
+        order=4,
+        icon="chart-line",
+        text_as_first_tab="All risks",
+    )
     menus.add(Menu.MAIN, all_risks)
-    one_cluster = MenuItem("next", "What breaks next", "/clusters/{name}/next", "c x", keywords, order=7, under="state")
+    one_cluster = MenuItem(
+        key="next",
+        text="What breaks next",
+        href="/clusters/{name}/next",
+        shortcut="c x",
+        search_terms=keywords,
+        order=7,
+        parent_key="state",
+    )
     menus.add(Menu.CLUSTER, one_cluster)

@@ -23,7 +23,7 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.components.client_finder import CLIENT_FINDER, FoundClient, FoundClients
-from zkdash.web.core import CHILDREN, SHARED, Dashboard, menus, urls
+from zkdash.web.core import CHILDREN, SHARE_MODES, Dashboard, menus, urls
 from zkdash.web.core.permissions import current_person, get_permissions, get_route, safe_return_url
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
@@ -301,7 +301,7 @@ def _list_page_hits(
     request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
 ) -> Iterator[Hit]:
     for item in (*menus.list_main_pages(), *menus.list_other_pages(current_person(request))):
-        yield Hit(item.text, urls.at(item.href), keywords=item.also, shortcut=item.shortcut)
+        yield Hit(item.text, urls.url_for(item.href), keywords=item.search_terms, shortcut=item.shortcut)
     if not typed_text:
         return
     for cluster in visible_clusters:
@@ -310,7 +310,7 @@ def _list_page_hits(
             yield Hit(
                 f"{cluster.label}: {item.text}",
                 item.href,
-                keywords=f"{cluster.name} {item.text} {item.also}",
+                keywords=f"{cluster.name} {item.text} {item.search_terms}",
                 shortcut=item.shortcut if cluster is current_cluster else "",
                 rank=rank,
             )
@@ -323,7 +323,7 @@ def _read_current_page_url(request: web.Request) -> str:
         return ""
 
     path_and_query = urlunsplit(url._replace(scheme="", netloc="", fragment=""))
-    base_path = urls.at("")
+    base_path = urls.get_base_path()
     return safe_return_url(path_and_query).removeprefix(base_path)
 
 
@@ -331,7 +331,7 @@ async def _can_share_page(request: web.Request, page_url: str) -> bool:
     if not page_url:
         return False
 
-    shareable_routes = request.app[SHARED]
+    shareable_routes = request.app[SHARE_MODES]
     try:
         return get_route(await content_request(request, page_url)) in shareable_routes
     except ValueError:
@@ -350,13 +350,17 @@ def _list_action_hits(
     """Yield actions for the current page and for clusters."""
     permissions = get_permissions(request)
     if can_share and (permissions.role_anywhere or 0) >= Role.OPERATOR:
-        yield Hit("Share this view", urls.with_query(urls.at("/shares/new"), {"of": current_page}), keywords="link")
+        yield Hit(
+            "Share this view", urls.with_query(urls.url_for("/shares/new"), {"of": current_page}), keywords="link"
+        )
     if current_page:
-        yield Hit("Save this view", urls.with_query(urls.at("/views"), {"of": current_page}), keywords="name bookmark")
+        yield Hit(
+            "Save this view", urls.with_query(urls.url_for("/views"), {"of": current_page}), keywords="name bookmark"
+        )
 
     clusters = [current_cluster] if current_cluster and not typed_text else list(viewer.clusters)
     for cluster in clusters:
-        if not permissions.operates(cluster.name):
+        if not permissions.can_operate(cluster.name):
             continue
         is_current = current_cluster is not None and cluster.name == current_cluster.name
         rank = 0 if is_current else OTHER_CLUSTER_RANK
@@ -375,17 +379,17 @@ def _offer_to_acknowledge(viewer: Visible, cluster: ClusterReader, rank: int) ->
 
 
 def _offer_to_silence(cluster: ClusterReader, rank: int) -> Hit:
-    href = urls.with_query(urls.at("/alerts/silences/new"), {"clusters": cluster.name})
+    href = urls.with_query(urls.url_for("/alerts/silences/new"), {"clusters": cluster.name})
     return Hit(f"Silence {cluster.label}", href, keywords=f"{cluster.name} mute maintenance", rank=rank)
 
 
 def _to_glossary_hit(entry: GlossaryEntry) -> Hit:
-    return Hit(entry.name, urls.at(f"/glossary#{entry.anchor}"), "in the glossary", keywords=entry.keywords)
+    return Hit(entry.name, urls.url_for(f"/glossary#{entry.anchor}"), "in the glossary", keywords=entry.keywords)
 
 
 def _list_manual_hits(pages: Mapping[str, ManualPage]) -> Iterator[Hit]:
     for page in pages.values():
-        href = urls.at(f"/help/{page.name}")
+        href = urls.url_for(f"/help/{page.name}")
         yield Hit(page.title, href, keywords=page.name)
         yield from (
             Hit(heading, f"{href}#{anchor}", page.title, keywords=page.title, rank=1)
@@ -398,7 +402,7 @@ def _offer_full_search(typed_text: str, current_cluster: ClusterReader | None) -
     if parse_typed_path(typed_text):
         return ()
     href = urls.with_query(
-        urls.at("/search"), {"name": typed_text, "cluster": current_cluster.name if current_cluster else None}
+        urls.url_for("/search"), {"name": typed_text, "cluster": current_cluster.name if current_cluster else None}
     )
     return (Hit(f"Search znodes for “{typed_text}”", href, "reads the whole tree"),)
 

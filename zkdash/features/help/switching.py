@@ -18,7 +18,7 @@ def url_for_same_page(cluster: str, url: str) -> str:
     path, _, query = url.partition("?")
     parameters = [(name, value) for name, value in parse_qsl(query) if name in KEPT_PARAMETERS]
     if path == "/timeline":
-        return f"{urls.at(path)}?{urlencode([('cluster', cluster), *parameters])}"
+        return f"{urls.url_for(path)}?{urlencode([('cluster', cluster), *parameters])}"
 
     path_within_cluster = "/".join(path.split("/")[3:])  # after /clusters/NAME/
     tab, _, subpath = path_within_cluster.partition("/")

@@ -10,14 +10,23 @@ from zkdash.web.core.menus import Menu, MenuItem
 
 def setup(app: App) -> None:
     site = app.site
-    site.page("/go", go.show_results)
-    site.page("/help", manual.show_contents)
-    site.page("/help/{page}", manual.show_page)
-    site.page("/components", gallery.show_gallery)
-    site.page("/keys", pages.show_shortcuts)
-    site.page("/glossary", pages.show_glossary)
-    site.page("/about", pages.show_about)
-    menus.add(Menu.OTHERS, MenuItem("help", "Manual", "/help", "", "help documentation docs configuration"))
-    menus.add(Menu.OTHERS, MenuItem("glossary", "Glossary", "/glossary", "g w", "words help"))
-    menus.add(Menu.OTHERS, MenuItem("keys", "Keys", "/keys", "?", "keyboard shortcuts help"))
-    menus.add(Menu.OTHERS, MenuItem("about", "About", "/about", "", "version replicas database"))
+    site.add_page("/go", go.show_results)
+    site.add_page("/help", manual.show_contents)
+    site.add_page("/help/{page}", manual.show_page)
+    site.add_page("/components", gallery.show_gallery)
+    site.add_page("/keys", pages.show_shortcuts)
+    site.add_page("/glossary", pages.show_glossary)
+    site.add_page("/about", pages.show_about)
+    menus.add(
+        Menu.OTHERS,
+        MenuItem(key="help", text="Manual", href="/help", search_terms="help documentation docs configuration"),
+    )
+    menus.add(
+        Menu.OTHERS,
+        MenuItem(key="glossary", text="Glossary", href="/glossary", shortcut="g w", search_terms="words help"),
+    )
+    menus.add(
+        Menu.OTHERS,
+        MenuItem(key="keys", text="Keys", href="/keys", shortcut="?", search_terms="keyboard shortcuts help"),
+    )
+    menus.add(Menu.OTHERS, MenuItem(key="about", text="About", href="/about", search_terms="version replicas database"))

@@ -55,7 +55,7 @@ from zkdash.web.core.elements import live_part
 from zkdash.web.core.query import format_datetime_local
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
-from zkdash.web.core.urls import at, with_query
+from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.words import COUNT_SYMBOLS, choose_event_symbol, count_clusters, find_worst_state, summarize_counts
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Cause
@@ -396,7 +396,7 @@ class Board(SitePart):
         state_counts = [(COUNT_SYMBOLS[state], count, state) for state, count in count_clusters(states).items()]
         summary_text = summarize_counts(states)
         worst_state = find_worst_state(card.state_with_alerts.look for card in cards) or "none"
-        favicon = at(f"/favicon.svg?state={worst_state}")
+        favicon = url_for(f"/favicon.svg?state={worst_state}")
 
         return Frame(
             summary=summary_text,
@@ -547,7 +547,7 @@ class Board(SitePart):
 
 
 def _url_for_order(query: Mapping[str, object], order: SortOrder) -> str:
-    return with_query(at("/"), {**query, "sort": order.query_value})
+    return with_query(url_for("/"), {**query, "sort": order.query_value})
 
 
 def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str, object]:

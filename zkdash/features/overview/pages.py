@@ -21,7 +21,7 @@ from zkdash.web.components.notified import AlertSummary
 from zkdash.web.core import RAIL_VIEWS, ZKDASH, forms
 from zkdash.web.core.assets import choose_encoding, compress, get_assets
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.elements import is_update
+from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.forms import InvalidFields, find_form_page_url, read_form
 from zkdash.web.core.permissions import cluster_not_found, require_operator, require_person
 from zkdash.web.core.rendering import (
@@ -32,7 +32,7 @@ from zkdash.web.core.rendering import (
     render,
     render_page,
 )
-from zkdash.web.core.urls import at, url_for_cluster, with_query
+from zkdash.web.core.urls import url_for, url_for_cluster, with_query
 from zkdash.web.core.visibility import get_permissions_key, visible_to
 
 PAGE_TTL_S = 1.0
@@ -97,7 +97,7 @@ async def show_overview(request: web.Request) -> web.Response:
     await board.render_uncached_rows(viewer, order)
 
     _redirect_if_needed(request, viewer)
-    if request.query.get("view") == "wall" and (is_update() or not is_partial(request)):
+    if request.query.get("view") == "wall" and (is_live_update() or not is_partial(request)):
         return render(request, "overview/wall.html", content=board.render_wall(viewer))
 
     grouping, state = _read_grouping_and_state(request)
@@ -110,7 +110,7 @@ async def show_overview(request: web.Request) -> web.Response:
     )
     response = render(request, "overview/page.html", **variables)
     if group := request.query.get("group"):
-        response.set_cookie(GROUP_COOKIE, group, max_age=COOKIE_MAX_AGE_S, path=at("/"), samesite="Strict")
+        response.set_cookie(GROUP_COOKIE, group, max_age=COOKIE_MAX_AGE_S, path=url_for("/"), samesite="Strict")
     return response
 
 
@@ -185,8 +185,10 @@ async def follow_board(request: web.Request) -> AsyncGenerator[None, None]:
 def _redirect_if_needed(request: web.Request, viewer: Permissions) -> None:
     """Raise 302 after the user hides the getting-started section, or to open the only cluster that they can see."""
     if request.query.get("start") == "hide":
-        response = web.HTTPFound(at("/"))
-        response.set_cookie(GETTING_STARTED_COOKIE, "hidden", max_age=COOKIE_MAX_AGE_S, path=at("/"), samesite="Strict")
+        response = web.HTTPFound(url_for("/"))
+        response.set_cookie(
+            GETTING_STARTED_COOKIE, "hidden", max_age=COOKIE_MAX_AGE_S, path=url_for("/"), samesite="Strict"
+        )
         raise response
 
     is_plain_visit = not (request.query or is_partial(request) or require_person(request).via == "share")
@@ -254,7 +256,7 @@ def _build_template_variables(
 
 def _hide_unmatched(content: Markup, filter_terms: Sequence[str]) -> Markup:
     """Hide the clusters that don't match all terms; static/js/filter.js does the same while the user types."""
-    if not filter_terms or is_update():
+    if not filter_terms or is_live_update():
         return content
     matching_table_rows = 0
 
@@ -300,7 +302,7 @@ async def acknowledge_clusters(request: web.Request) -> web.Response:
         await _change_acknowledgements(request, cluster, actor, undo=bool(form["undo"]))
 
     message = "unacknowledged" if form["undo"] else forms.to_acknowledged_flash(clusters)
-    response = forms.redirect(find_form_page_url(request, form, at("/")), message)
+    response = forms.redirect(find_form_page_url(request, form, url_for("/")), message)
     return forms.remember_name(response, actor)
 
 
@@ -315,7 +317,7 @@ def _select_operated_clusters(request: web.Request, person: Person, comma_separa
         if visible_clusters.get(name) is None:
             raise cluster_not_found(name)
 
-    operated_names = [name for name in names if person.permissions.operates(name)]
+    operated_names = [name for name in names if person.permissions.can_operate(name)]
     if not operated_names:
         require_operator(person, names[0])  # raises 403 with the missing role
     return operated_names
@@ -324,7 +326,7 @@ def _select_operated_clusters(request: web.Request, person: Person, comma_separa
 async def _change_acknowledgements(request: web.Request, cluster: str, actor: str, *, undo: bool) -> None:
     alert_service = request.app[ZKDASH].alerts
     alert_summary = request.app[BOARD].alert_cache.get(cluster)
-    may_operate = require_person(request).permissions.operates
+    can_operate = require_person(request).permissions.can_operate
 
     incidents: Sequence[Incident]
     apply_change: Callable[..., Awaitable[Incident]]
@@ -339,7 +341,7 @@ async def _change_acknowledgements(request: web.Request, cluster: str, actor: st
 
     for incident in incidents:
         with suppress(LookupError):  # it has resolved in the meantime
-            await apply_change(incident.id, actor, operates=may_operate)
+            await apply_change(incident.id, actor, can_operate=can_operate)
             await write_audit_entry(request, audit_action, f"incident {incident.id}", cluster=cluster, by=actor)
 
 

@@ -8,7 +8,7 @@ from zkdash.features.overview import pages
 from zkdash.features.overview.board import BOARD, Board
 from zkdash.features.overview.pages import PAGE_CACHE, PageCache
 from zkdash.features.versions.releases import load_releases
-from zkdash.web.core import Live, Shared, menus
+from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.web.core.rendering import FRAMES
 
@@ -20,13 +20,27 @@ def setup(app: App) -> None:
     site.provide(FRAMES, board)
     site.provide(PAGE_CACHE, PageCache())
 
-    site.page("/", pages.show_overview, live=Live(follow=pages.follow_board, urgent=True), shared=Shared.LIVE)
-    site.resource("/frame", pages.show_frame_updates, live=Live(follow=pages.follow_board, urgent=True))
-    site.resource("/favicon.svg", pages.serve_favicon, RequiredRole.NOTHING)
-    site.resource("/favicon.ico", pages.serve_favicon, RequiredRole.NOTHING)
-    site.action("/acknowledge", pages.acknowledge_clusters)
+    site.add_page(
+        "/", pages.show_overview, live=Live(follow=pages.follow_board, urgent=True), share_link=ShareMode.LIVE_PAGE
+    )
+    site.add_resource("/frame", pages.show_frame_updates, live=Live(follow=pages.follow_board, urgent=True))
+    site.add_resource("/favicon.svg", pages.serve_favicon, RequiredRole.NOTHING)
+    site.add_resource("/favicon.ico", pages.serve_favicon, RequiredRole.NOTHING)
+    site.add_action("/acknowledge", pages.acknowledge_clusters)
 
     menus.add(
-        Menu.MAIN, MenuItem("overview", "Clusters", "/", "g o", "home overview", order=1, icon="layout-dashboard")
+        Menu.MAIN,
+        MenuItem(
+            key="overview",
+            text="Clusters",
+            href="/",
+            shortcut="g o",
+            search_terms="home overview",
+            order=1,
+            icon="layout-dashboard",
+        ),
     )
-    menus.add(Menu.OTHERS, MenuItem("wall", "Wall screen", "/?view=wall", "g b", "big board kiosk tv"))
+    menus.add(
+        Menu.OTHERS,
+        MenuItem(key="wall", text="Wall screen", href="/?view=wall", shortcut="g b", search_terms="big board kiosk tv"),
+    )

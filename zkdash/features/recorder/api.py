@@ -31,7 +31,7 @@ class ChangedValue(Fields):
     sha256: str | None
 
 
-class ChangeJson(Fields, of=Change):
+class ChangeJson(Fields, source=Change):
     """A recorded change of a znode.
 
     id: The change's id. Later changes have higher ones.
@@ -121,7 +121,7 @@ class ChangesQuery(Fields):
     limit: Limit
 
 
-@get("/api/v1/clusters/{name}/changes", "clusters", query=ChangesQuery)
+@get("/api/v1/clusters/{name}/changes", tag="clusters", query=ChangesQuery)
 async def list_changes(request: web.Request) -> Changes:
     """List recorded changes of znodes: who changed what, when, and the data before and after.
 
@@ -140,7 +140,7 @@ async def list_changes(request: web.Request) -> Changes:
     return Changes(
         recording=recording,
         changes=[to_change_json(row) for row in change_list.changes],
-        gaps=[ChangesGap.of(gap, **{"from": gap.since}, to=gap.until) for gap in change_list.gaps],
+        gaps=[ChangesGap.from_object(gap, **{"from": gap.since}, to=gap.until) for gap in change_list.gaps],
         next=change_list.changes[-1].change.id if change_list.more else None,
     )
 
@@ -167,7 +167,7 @@ def to_change_json(row: ChangeRow) -> ChangeJson:
         value_before = _to_changed_value(row.before)
 
     change = row.change
-    return ChangeJson.of(
+    return ChangeJson.from_object(
         change,
         session_id=change.session,
         ephemeral_owner=change.owner,

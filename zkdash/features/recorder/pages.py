@@ -19,7 +19,7 @@ from zkdash.features.recorder.service import Gap, RecorderService
 from zkdash.features.recorder.writers import Writer
 from zkdash.web.components.applications import find_application_title, list_owner_roles
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.query import Query, format_datetime_local, parse_time
+from zkdash.web.core.query import check_for_unknown_parameters, format_datetime_local, parse_time
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import parse_event_id
 from zkdash.web.core.urls import url_for_cluster, with_query
@@ -454,7 +454,7 @@ def find_client_names(
 
 async def show_changes(request: web.Request) -> web.Response:
     """GET /clusters/{name}/changes?path=&only=&client=&operation=&from=&to=&before="""
-    Query(request, FIELDS)  # rejects unknown parameters
+    check_for_unknown_parameters(request, allowed=FIELDS)  # rejects unknown parameters
     cluster = require_cluster(request)
     query, problems = parse_changes_query(cluster.name, request.query)
     return render(

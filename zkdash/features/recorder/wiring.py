@@ -8,7 +8,7 @@ from zkdash.features.recorder import api, pages, restore_page
 from zkdash.features.recorder.service import RecorderService
 from zkdash.features.recorder.topics import ZNODES_RECORDED
 from zkdash.web.components.slots import CLUSTER_WARNINGS, Section
-from zkdash.web.core import Live, Shared, menus
+from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
 
 LIVE = Live((ZNODES_RECORDED, APPLICATIONS_CHANGED))
@@ -21,18 +21,18 @@ def setup(app: App) -> None:
     site = app.site
     site.provide(pages.RECORDER, service)
     section = Section(id="recording", title="Recording of changes", render=pages.render_section)
-    site.section(CLUSTER_WARNINGS, section)
-    site.page("/clusters/{name}/changes", pages.show_changes, live=LIVE, shared=Shared.LIVE)
-    site.page("/clusters/{name}/restore", restore_page.show_restore, shared=Shared.SNAPSHOT)
-    site.api(api)
+    site.add_section(CLUSTER_WARNINGS, section)
+    site.add_page("/clusters/{name}/changes", pages.show_changes, live=LIVE, share_link=ShareMode.LIVE_PAGE)
+    site.add_page("/clusters/{name}/restore", restore_page.show_restore, share_link=ShareMode.SNAPSHOT)
+    site.add_api(api)
 
     changes_item = MenuItem(
         key="changes",
         text="Changes",
         href="/clusters/{name}/changes",
         shortcut="c h",
-        also="history recorder who changed deleted",
+        search_terms="history recorder who changed deleted",
         order=7,
-        under="timeline",
+        parent_key="timeline",
     )
     menus.add(Menu.CLUSTER, changes_item)

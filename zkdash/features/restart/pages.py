@@ -16,7 +16,7 @@ from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import submit_action
 from zkdash.web.core.permissions import require_person
-from zkdash.web.core.query import Query
+from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_cluster
 from zkdash.web.core.visibility import require_cluster, visible_to
@@ -27,7 +27,7 @@ REASON = "Rolling restart"
 
 async def show_restart(request: web.Request) -> web.Response:
     """GET /clusters/{name}/restart"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     cluster = require_cluster(request)
     visible = visible_to(request)
 

@@ -13,13 +13,19 @@ from zkdash.web.core.menus import Menu, MenuItem
 def setup(app: App) -> None:
     app.services.add(RestartSilences(app.bus, app.ensemble, app.alerts))
 
-    app.site.page("/clusters/{name}/restart", pages.show_restart, live=LIVE)
-    app.site.action("/clusters/{name}/restart", pages.begin_restart)
+    app.site.add_page("/clusters/{name}/restart", pages.show_restart, live=LIVE)
+    app.site.add_action("/clusters/{name}/restart", pages.begin_restart)
 
     keywords = "maintenance upgrade reboot"
     menus.add(
         Menu.CLUSTER,
         MenuItem(
-            "restart", "Rolling restart", "/clusters/{name}/restart", "c r", keywords, order=9, under=menus.MAINTENANCE
+            key="restart",
+            text="Rolling restart",
+            href="/clusters/{name}/restart",
+            shortcut="c r",
+            search_terms=keywords,
+            order=9,
+            parent_key=menus.MAINTENANCE,
         ),
     )

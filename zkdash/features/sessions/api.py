@@ -12,7 +12,7 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import require_whole_cluster
 
 
-class LostSessionJson(Fields, of=LostSession):
+class LostSessionJson(Fields, source=LostSession):
     """A lost session.
 
     session_id: The session's id, in hex.
@@ -34,7 +34,7 @@ class LostSessionJson(Fields, of=LostSession):
     back: Time | None
 
 
-class LossJson(Fields, of=Loss):
+class LossJson(Fields, source=Loss):
     """Sessions that were lost together, and why.
 
     id: The loss's id. Later losses have higher ones.
@@ -85,7 +85,7 @@ class LossesQuery(Fields):
     limit: Limit
 
 
-@get("/api/v1/clusters/{name}/losses", "clusters", query=LossesQuery)
+@get("/api/v1/clusters/{name}/losses", tag="clusters", query=LossesQuery)
 async def list_losses(request: web.Request) -> Losses:
     """List the sessions that clients have lost, and why."""
     query = Query(request)
@@ -101,9 +101,9 @@ async def list_losses(request: web.Request) -> Losses:
 
     visibility = get_visibility(request, cluster)
     harmless = await read_harmless_sessions(request, cluster, client)
-    return Losses.of(
+    return Losses.from_object(
         visibility,
-        losses=[LossJson.of(loss) for loss in page[:limit]],
+        losses=[LossJson.from_object(loss) for loss in page[:limit]],
         next=next_before,
         not_checked=visibility.losses_check.reason if visibility.checked_since is None else None,
         not_closed=0 if harmless is None else harmless.number,

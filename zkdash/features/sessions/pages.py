@@ -15,7 +15,7 @@ from zkdash.features.sessions.losses import Loss
 from zkdash.features.sessions.views import advise_on_loss, get_visibility, read_harmless_sessions, read_losses
 from zkdash.web.components.applications import list_owner_roles
 from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
-from zkdash.web.core.query import Query
+from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import require_whole_cluster, visible_to
 from zkdash.web.core.words import OPERATIONS
@@ -40,7 +40,7 @@ async def show_losses(request: web.Request) -> web.Response:
 
 async def show_client(request: web.Request) -> web.Response:
     """GET /clusters/{name}/clients/{address}"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     cluster = require_whole_cluster(request)
     address = to_zookeeper_notation(request.match_info["address"])
 

@@ -10,7 +10,7 @@ from zkdash.features.sessions.finding import find_clients
 from zkdash.features.sessions.service import SessionService
 from zkdash.features.sessions.topics import SESSION_VISIBILITY_CHANGED, SESSIONS_LOST
 from zkdash.web.components.client_finder import CLIENT_FINDER
-from zkdash.web.core import Live, Shared, menus
+from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
 
 LOSSES_LIVE = Live((SESSIONS_LOST, SESSION_VISIBILITY_CHANGED))
@@ -24,13 +24,28 @@ def setup(app: App) -> None:
 
     site = app.site
     site.provide(CLIENT_FINDER, partial(find_clients, site.dashboard, service))
-    site.page("/clusters/{name}/losses", pages.show_losses, live=LOSSES_LIVE, shared=Shared.CLIENTS)
-    site.page("/clusters/{name}/clients/{address}", pages.show_client, live=CLIENT_LIVE, shared=Shared.CLIENTS)
-    site.api(api)
+    site.add_page(
+        "/clusters/{name}/losses", pages.show_losses, live=LOSSES_LIVE, share_link=ShareMode.SNAPSHOT_WITH_CLIENTS
+    )
+    site.add_page(
+        "/clusters/{name}/clients/{address}",
+        pages.show_client,
+        live=CLIENT_LIVE,
+        share_link=ShareMode.SNAPSHOT_WITH_CLIENTS,
+    )
+    site.add_api(api)
     site.provide(views.SESSIONS, service)
-    site.checks(views.read_checks)
+    site.add_checks(views.read_checks)
     search_words = "expired sessions disconnected clients why"
     menus.add(
         Menu.CLUSTER,
-        MenuItem("losses", "Lost sessions", "/clusters/{name}/losses", "c l", search_words, order=7, under="clients"),
+        MenuItem(
+            key="losses",
+            text="Lost sessions",
+            href="/clusters/{name}/losses",
+            shortcut="c l",
+            search_terms=search_words,
+            order=7,
+            parent_key="clients",
+        ),
     )

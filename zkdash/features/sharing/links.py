@@ -33,10 +33,10 @@ from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
 from zkdash.web.core.forms import read_form, read_text_field
 from zkdash.web.core.page_address import is_page_visible
 from zkdash.web.core.permissions import require_person
-from zkdash.web.core.query import Query, parse_id
+from zkdash.web.core.query import Query, check_for_unknown_parameters, parse_id
 from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.rendering import render
-from zkdash.web.core.urls import absolute_url, at
+from zkdash.web.core.urls import absolute_url, url_for
 from zkdash.web.core.visibility import visible_to
 from zkdash.zookeeper import ClusterUnavailable
 
@@ -59,7 +59,7 @@ class ShareForm:
 
 async def list_links(request: web.Request) -> web.Response:
     """GET /shares"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     person = require_person(request)
     creator = None if person.is_admin else person.name
 
@@ -152,7 +152,7 @@ async def create_link(request: web.Request) -> web.Response:
         kind=form.typed["kind"],
     )
 
-    link = absolute_url(at(f"/s/{token}"), request)
+    link = absolute_url(url_for(f"/s/{token}"), request)
     return render(
         request,
         "sharing/link_created.html",
@@ -234,7 +234,7 @@ async def revoke_link(request: web.Request) -> web.Response:
     if was_revoked:
         request.app[ZKDASH].bus.publish(ACCESS_CHANGED)  # closes the page for current viewers
         await audit_link(request, "share-revoke", share)
-    return forms.redirect(at("/shares"), "revoked")
+    return forms.redirect(url_for("/shares"), "revoked")
 
 
 async def release_link(request: web.Request) -> web.Response:
@@ -252,7 +252,7 @@ async def release_link(request: web.Request) -> web.Response:
 
     await sharing.links.release(share.id, access.creator.permissions.level, request.app[ZKDASH].config.masking)
     await audit_link(request, "share-release", share)
-    return forms.redirect(at("/shares"), "released")
+    return forms.redirect(url_for("/shares"), "released")
 
 
 async def _require_own_link(request: web.Request, person: Person) -> ShareLink:

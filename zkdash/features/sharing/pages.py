@@ -16,7 +16,7 @@ from zkdash.common.clock import format_duration
 from zkdash.common.moments import is_moment
 from zkdash.features.sharing.sanitizing import sanitize
 from zkdash.features.timeline.story_view import name_affected_clusters, require_report
-from zkdash.web.core import SHARED, ZKDASH, Shared, menus
+from zkdash.web.core import SHARE_MODES, ZKDASH, ShareMode, menus
 from zkdash.web.core.elements import pause_collecting
 from zkdash.web.core.page_address import MAX_PAGE_URL_LENGTH, PageAddress
 from zkdash.web.core.permissions import PERSON, get_route
@@ -55,7 +55,7 @@ async def find_shared_page(request: web.Request, page_url: str) -> SharedPage:
         raise NotShared("The URL has parameters that can't be read.") from None
 
     route = get_route(page_request)
-    sharing_mode = request.app[SHARED].get(route)
+    sharing_mode = request.app[SHARE_MODES].get(route)
     if page_request.match_info.http_exception is not None or sharing_mode is None:
         raise NotShared("This page can't be shared.")
     if route.endswith("/charts"):
@@ -68,15 +68,15 @@ async def find_shared_page(request: web.Request, page_url: str) -> SharedPage:
         raise NotShared(str(error)) from None
     if any(is_moment(name) for name in scope.clusters):
         raise NotShared("A past moment can't be shared outside the team. Send its URL to people who can sign in.")
-    return SharedPage(request=page_request, route=route, scope=scope, can_be_live=sharing_mode is Shared.LIVE)
+    return SharedPage(request=page_request, route=route, scope=scope, can_be_live=sharing_mode is ShareMode.LIVE_PAGE)
 
 
-def find_scope(request: web.Request, sharing_mode: Shared) -> Scope:
+def find_scope(request: web.Request, sharing_mode: ShareMode) -> Scope:
     """Return the clusters and paths that a page shows, based on its URL. Raises InvalidPath."""
     cluster = request.match_info.get("name")
     if cluster is None:
         return Scope(_find_clusters_in_query(request))
-    if sharing_mode is Shared.CLIENTS:  # clients belong to the whole ensemble
+    if sharing_mode is ShareMode.SNAPSHOT_WITH_CLIENTS:  # clients belong to the whole ensemble
         return Scope(tuple(request.app[ZKDASH].clusters.together(cluster)))
 
     path = "/" + request.match_info.get("path", "").strip("/")

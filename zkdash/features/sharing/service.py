@@ -27,7 +27,7 @@ from zkdash.ensemble.topics import VERDICT_CHANGED
 from zkdash.features.sharing.pages import NotShared, SharedPage, build_outage_title, find_shared_page, render_content
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.web.core import Dashboard, SitePart
-from zkdash.web.core.elements import is_update
+from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.failures import to_failure
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
@@ -136,7 +136,7 @@ class Sharing(SitePart):
             snapshot = Markup(share.content)  # noqa: S704 - sanitized when the link was made
             return SharedView(Markup.escape(share.title), snapshot)
 
-        if is_update():  # all open pages of a link share it already, and it must not be older than they say
+        if is_live_update():  # all open pages of a link share it already, and it must not be older than they say
             return await _render_live_view(share, access)
         cache_key = (share.id, access.creator.permissions)
         return await self._view_cache.get(

@@ -12,9 +12,9 @@ from zkdash.features.sharing.status_content import StatusPage, build_status_page
 from zkdash.timeline.events import WINDOW_WORDS, WINDOWS_MS
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.permissions import SIGN_IN_MESSAGE, current_person, sign_in_required
-from zkdash.web.core.query import Query
+from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment
-from zkdash.web.core.urls import absolute_url, at
+from zkdash.web.core.urls import absolute_url, url_for
 from zkdash.web.core.visibility import get_permissions_key
 from zkdash.web.core.words import DisplayState
 
@@ -34,7 +34,7 @@ STATUS_PAGE_CACHE: web.AppKey[TimedCache[StatusPage]] = web.AppKey("statuses")
 
 async def show_page(request: web.Request) -> web.Response:
     """GET /status/{page}"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     status = await _require_status_page(request)
     html = fragment("sharing/status.html", status=status, windows=WINDOWS_MS, window_labels=WINDOW_WORDS)
     return _build_response(html, "text/html", status.config)
@@ -74,11 +74,11 @@ def _estimate_width_px(text: str) -> int:
 
 async def show_feed(request: web.Request) -> web.Response:
     """GET /status/{page}/feed.atom"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     status = await _require_status_page(request)
 
     # Without public_url, links are relative: anybody can forge a Host header, and caches would keep its URLs.
-    page_url = at(f"/status/{status.config.name}")
+    page_url = url_for(f"/status/{status.config.name}")
     if request.app[ZKDASH].config.web.public_url:
         page_url = absolute_url(page_url, request)
 

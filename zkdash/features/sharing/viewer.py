@@ -16,11 +16,11 @@ from zkdash.features.sharing.pages import NotShared
 from zkdash.features.sharing.service import SHARING, TICKET_TTL_S, SharedView
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
-from zkdash.web.core.elements import end_updates, is_update, render_again
+from zkdash.web.core.elements import end_updates, is_live_update, render_again
 from zkdash.web.core.forms import read_form
 from zkdash.web.core.middleware import refuse_foreign_origin
 from zkdash.web.core.rendering import environment
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 from zkdash.web.live.endpoint import content_request, serve_pages
 
 TICKET_COOKIE = "zkdash-share"
@@ -32,7 +32,7 @@ PRIVACY_HEADERS = {"X-Robots-Tag": "noindex, nofollow", "Referrer-Policy": "no-r
 
 async def show_view(request: web.Request) -> web.Response:
     """GET /s/{token}"""
-    if is_update():
+    if is_live_update():
         return await _render_update(request)
 
     started_at = time.monotonic()
@@ -164,7 +164,7 @@ def _is_unlocked(request: web.Request, share: ShareLink) -> bool:
 
 
 def _get_link_url(request: web.Request) -> str:
-    return at(f"/s/{request.match_info['token']}")
+    return url_for(f"/s/{request.match_info['token']}")
 
 
 async def _reject_link(request: web.Request, started_at: float) -> web.Response:

@@ -14,7 +14,7 @@ from zkdash.web.core.page_address import is_page, is_page_visible, resolve_page
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query, parse_id
 from zkdash.web.core.rendering import render
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 
 MAX_NAME_LENGTH = 80
 EMPTY_FORM = {"of": "", "name": "", "for": "", "pinned": ""}
@@ -74,7 +74,7 @@ async def save_view(request: web.Request) -> web.Response:
         return await _render_list(unread_request, form=form, problems={"name": f"{str(error).capitalize()}."})
     await write_audit_entry(request, "view-save", name, of=page_url[:MAX_AUDIT_TEXT_LENGTH])
     await request.app[VIEW_CACHE].refresh()
-    return forms.redirect(at("/views"), "saved")
+    return forms.redirect(url_for("/views"), "saved")
 
 
 async def change_view(request: web.Request) -> web.Response:
@@ -91,7 +91,7 @@ async def change_view(request: web.Request) -> web.Response:
     await _get_saved_views(request).change(view.id, name, pinned=form["pinned"] == "yes")
     await write_audit_entry(request, "view-save", name, of=view.address[:MAX_AUDIT_TEXT_LENGTH])
     await request.app[VIEW_CACHE].refresh()
-    return forms.redirect(at("/views"), "saved")
+    return forms.redirect(url_for("/views"), "saved")
 
 
 async def remove_view(request: web.Request) -> web.Response:
@@ -102,7 +102,7 @@ async def remove_view(request: web.Request) -> web.Response:
     await _get_saved_views(request).remove(view.id)
     await write_audit_entry(request, "view-remove", view.name, of=view.address[:MAX_AUDIT_TEXT_LENGTH])
     await request.app[VIEW_CACHE].refresh()
-    return forms.redirect(at("/views"), "removed")
+    return forms.redirect(url_for("/views"), "removed")
 
 
 def _get_saved_views(request: web.Request) -> SavedViews:

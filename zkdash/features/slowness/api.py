@@ -11,7 +11,7 @@ from zkdash.web.api import Fields, get
 from zkdash.web.core.visibility import require_cluster, visible_to
 
 
-class SlownessJson(Fields, of=Slowness):
+class SlownessJson(Fields, source=Slowness):
     """Something that slows a cluster down, or soon would.
 
     cause: What kind of cause it is, such as disk, stalls, pauses, network or reads.
@@ -36,14 +36,14 @@ class Causes(Fields):
     not_checked: list[str]
 
 
-@get("/api/v1/clusters/{name}/slowness", "clusters")
+@get("/api/v1/clusters/{name}/slowness", tag="clusters")
 async def explain_slowness(request: web.Request) -> Causes:
     """Say why a cluster is slow."""
     cluster = require_cluster(request)
     service = request.app[SLOWNESS]
     reader = visible_to(request).reader
     causes = [
-        SlownessJson.of(
+        SlownessJson.from_object(
             slowness, cause=slowness.cause, felt=slowness.felt, text=describe_cause(slowness, cluster, reader)
         )
         for slowness in service.get_causes(cluster.name)

@@ -36,6 +36,6 @@ def setup(app: App) -> None:
     app.server_rules.explain(["fsync"], service.explain_disks)
 
     app.site.provide(pages.SLOWNESS, service)
-    app.site.section(CLUSTER_WARNINGS, Section(id="slowness", title="Why it's slow", render=pages.render_section))
-    app.site.checks(pages.read_checks)
-    app.site.api(api)
+    app.site.add_section(CLUSTER_WARNINGS, Section(id="slowness", title="Why it's slow", render=pages.render_section))
+    app.site.add_checks(pages.read_checks)
+    app.site.add_api(api)

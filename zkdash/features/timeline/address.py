@@ -18,7 +18,7 @@ from zkdash.web.core.time_range import (
     parse_event_id,
     parse_timeline_query,
 )
-from zkdash.web.core.urls import at, with_query
+from zkdash.web.core.urls import url_for, with_query
 
 RANGE_WORDS = format_spans(("1h", "6h", "24h", "7d", "30d"))
 DEFAULT_TIMELINE_RANGE = "24h"
@@ -67,7 +67,7 @@ class TimelineAddress:
 
     def url(self, **changes: Any) -> str:
         """Return the URL with these `parameters`."""
-        return with_query(at("/timeline"), self.parameters(**changes))
+        return with_query(url_for("/timeline"), self.parameters(**changes))
 
     def hidden_fields(self, *visible_names: str) -> list[tuple[str, object]]:
         """Return the names and values that a form must send besides its visible fields."""

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from typing import Annotated
 
 import orjson
@@ -145,7 +146,7 @@ class EventStreams(SitePart):
             await listener.response.close(code=WSCloseCode.INTERNAL_ERROR)
 
 
-class EventJson(Fields, of=Event):
+class EventJson(Fields, source=Event):
     """An event in the log of a cluster.
 
     id: The event's id. Later events have higher ones.
@@ -179,7 +180,7 @@ class Events(Fields):
     events: list[EventJson]
 
 
-class WitnessJson(Fields, of=ServerDuringOutage):
+class WitnessJson(Fields, source=ServerDuringOutage):
     """A server's states before, during and after an outage, according to probes.
 
     server: The server, host:port.
@@ -211,7 +212,7 @@ class SessionGone(Fields):
     paths: list[str]
 
 
-class StoryLineJson(Fields, of=StoryLine):
+class StoryLineJson(Fields, source=StoryLine):
     """An entry in the sequence of events around an outage.
 
     at: When it happened.
@@ -221,7 +222,7 @@ class StoryLineJson(Fields, of=StoryLine):
     """
 
 
-class StoryJson(Fields, of=Story):
+class StoryJson(Fields, source=Story):
     """The explanation of an outage, based on zkdash's own session and on the servers' answers to probes.
 
     from: When the outage started.
@@ -276,7 +277,7 @@ def to_event_json(event: Event) -> EventJson:
 def to_story_json(report: StoryReport) -> StoryJson:
     """Return the story of an outage as JSON."""
     before, after = report.evidence.ephemerals or (None, None)
-    return StoryJson.of(
+    return StoryJson.from_object(
         report.story,
         event_id=report.event.id,
         cluster=report.event.cluster,
@@ -293,7 +294,7 @@ def to_story_json(report: StoryReport) -> StoryJson:
 
 
 def _to_session_json(session: LostSession) -> SessionGone:
-    return SessionGone.of(session, session_id=int(session.session_id, 16), ephemerals=session.ephemerals or 0)
+    return SessionGone.from_object(session, session_id=int(session.session_id, 16), ephemerals=session.ephemerals or 0)
 
 
 class EventsParameters(Fields):
@@ -324,7 +325,7 @@ class StreamParameters(Fields):
     cluster: list[str]
 
 
-@get("/api/v1/events", "events", 503, query=EventsParameters)
+@get("/api/v1/events", tag="events", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=EventsParameters)
 async def list_events(request: web.Request) -> Events:
     """List events, newest first.
 
@@ -344,11 +345,11 @@ async def list_events(request: web.Request) -> Events:
 
 @get(
     "/api/v1/events/stream",
-    "events",
-    426,
+    tag="events",
+    errors=[HTTPStatus.UPGRADE_REQUIRED],
     query=StreamParameters,
-    answer=Annotated[EventJson, "The websocket is open. Each message is an Event as JSON text."],
-    ok=101,
+    response_type=Annotated[EventJson, "The websocket is open. Each message is an Event as JSON text."],
+    success_status=HTTPStatus.SWITCHING_PROTOCOLS,
 )
 async def stream_events(request: web.Request) -> web.StreamResponse:
     """Receive new events over a websocket.
@@ -366,13 +367,13 @@ async def stream_events(request: web.Request) -> web.StreamResponse:
     return await request.app[STREAMS].serve(request, after, clusters, visible_to(request))
 
 
-@get("/api/v1/events/{id}", "events", 503)
+@get("/api/v1/events/{id}", tag="events", errors=[HTTPStatus.SERVICE_UNAVAILABLE])
 async def get_event(request: web.Request) -> EventJson:
     """Get an event."""
     return to_event_json(await require_event(request))
 
 
-@get("/api/v1/events/{id}/story", "events")
+@get("/api/v1/events/{id}/story", tag="events")
 async def get_story(request: web.Request) -> StoryJson:
     """Explain an outage: what happened, and where the fault was.
 

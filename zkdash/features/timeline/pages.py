@@ -30,7 +30,7 @@ from zkdash.web.components.outage import read_impact
 from zkdash.web.components.outage_page import INCIDENT_PAGE
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.query import Query
+from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import TimelineQuery
 from zkdash.web.core.urls import absolute_url, url_for_event
@@ -98,7 +98,7 @@ async def show_event(request: web.Request) -> web.Response:
 
 async def show_story(request: web.Request) -> web.Response:
     """GET /timeline/events/{id}/story"""
-    Query(request, ("ask",))  # links of earlier versions have it
+    check_for_unknown_parameters(request, allowed=("ask",))  # links of earlier versions have it
     report = await require_report(request)
     details = Markup() if is_for_share_link(request) else await _render_event_details(visible_to(request), report.event)
     return await _render_outage_page(request, report, f"{url_for_event(report.event.id)}/story", details)
@@ -222,7 +222,7 @@ async def _render_story(request: web.Request, report: StoryReport) -> Markup:
 
 async def download_markdown(request: web.Request) -> web.Response:
     """GET /timeline/events/{id}/story.md: a Markdown report for a post-mortem."""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     report = await require_report(request)
     event = report.event
 

@@ -36,7 +36,7 @@ from zkdash.web.components.lanes import (
     render_swimlane,
 )
 from zkdash.web.core import Dashboard, SitePart
-from zkdash.web.core.elements import is_update, render_again
+from zkdash.web.core.elements import is_live_update, render_again
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.time_range import TimelineQuery
@@ -151,7 +151,7 @@ class TimelineViews(SitePart):
 
         If the database can't be read, it has only the current states, and `error` says why.
         """
-        cache = self._view_cache if is_update() else {}
+        cache = self._view_cache if is_live_update() else {}
         view = cache.get((address, permissions))
         if view is None or not view.is_fresh(now_ms()):
             view = await read_or_none(self._dashboard, self._read_period(address, permissions))

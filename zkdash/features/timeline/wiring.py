@@ -9,7 +9,7 @@ from zkdash.features.timeline import api, pages
 from zkdash.features.timeline.api import STREAMS, EventStreams
 from zkdash.features.timeline.views import RECORD_TOPICS, TIMELINE, TimelineViews
 from zkdash.web.components.outage_page import OUTAGE_PARTS
-from zkdash.web.core import Live, Shared, menus
+from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.zookeeper.topics import STATE_TOPICS
 
@@ -19,21 +19,37 @@ def setup(app: App) -> None:
     site.provide(STREAMS, app.services.add(EventStreams(site.dashboard)))
     site.provide(TIMELINE, app.services.add(TimelineViews(site.dashboard, site.app.get(RECORDER))))
     site.provide(OUTAGE_PARTS, pages.render_outage_parts)
-    site.page(
+    site.add_page(
         "/timeline",
         pages.show_timeline,
         live=Live((*RECORD_TOPICS, *STATE_TOPICS, VERDICT_CHANGED)),
-        shared=Shared.LIVE,
+        share_link=ShareMode.LIVE_PAGE,
     )
-    site.page("/timeline/events/{id}", pages.show_event, shared=Shared.LIVE)
-    site.page("/timeline/events/{id}/story", pages.show_story, shared=Shared.LIVE)
-    site.resource("/timeline/events/{id}/story.md", pages.download_markdown)
-    site.api(api)
+    site.add_page("/timeline/events/{id}", pages.show_event, share_link=ShareMode.LIVE_PAGE)
+    site.add_page("/timeline/events/{id}/story", pages.show_story, share_link=ShareMode.LIVE_PAGE)
+    site.add_resource("/timeline/events/{id}/story.md", pages.download_markdown)
+    site.add_api(api)
     menus.add(
         Menu.MAIN,
-        MenuItem("timeline", "Timeline", "/timeline", "g t", "events transitions outages", order=3, icon="clock"),
+        MenuItem(
+            key="timeline",
+            text="Timeline",
+            href="/timeline",
+            shortcut="g t",
+            search_terms="events transitions outages",
+            order=3,
+            icon="clock",
+        ),
     )
     menus.add(
         Menu.CLUSTER,
-        MenuItem("timeline", "Timeline", "/timeline?cluster={name}", "c t", "events", order=6, first_part="Events"),
+        MenuItem(
+            key="timeline",
+            text="Timeline",
+            href="/timeline?cluster={name}",
+            shortcut="c t",
+            search_terms="events",
+            order=6,
+            text_as_first_tab="Events",
+        ),
     )

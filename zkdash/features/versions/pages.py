@@ -10,7 +10,7 @@ from aiohttp import web
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.versions.releases import Releases, ReleaseStatus
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.query import Query
+from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import visible_to
 from zkdash.znodes.reader import ClusterReader
@@ -43,7 +43,7 @@ class FleetVersions:
 
 async def show_versions(request: web.Request) -> web.Response:
     """GET /versions"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     releases = request.app[RELEASES]
     cluster_versions = [_collect_versions(request, cluster) for cluster in visible_to(request).clusters]
 

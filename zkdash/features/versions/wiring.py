@@ -11,7 +11,12 @@ from zkdash.web.core.menus import Menu, MenuItem
 
 def setup(app: App) -> None:
     app.site.provide(pages.RELEASES, load_releases(app.config().web.releases))
-    app.site.page("/versions", pages.show_versions)
+    app.site.add_page("/versions", pages.show_versions)
 
     keywords = "releases upgrade vulnerabilities cve"
-    menus.add(Menu.OTHERS, MenuItem("versions", "Versions", "/versions", "g r", keywords, under="next"))
+    menus.add(
+        Menu.OTHERS,
+        MenuItem(
+            key="versions", text="Versions", href="/versions", shortcut="g r", search_terms=keywords, parent_key="next"
+        ),
+    )

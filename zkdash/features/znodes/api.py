@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from http import HTTPStatus
 from typing import Annotated, Any, Literal
 
 from aiohttp import web
@@ -202,7 +203,7 @@ class ZnodesParameters(Fields):
     unmask: Annotated[Flag, UNMASK_DESCRIPTION]
 
 
-@get("/api/v1/clusters/{name}/znodes", "clusters", 503, query=ZnodesParameters)
+@get("/api/v1/clusters/{name}/znodes", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=ZnodesParameters)
 async def get_znode(request: web.Request) -> ZnodeJson:
     """Get a znode: its data, its stat and a page of its children."""
     query = Query(request)
@@ -233,7 +234,7 @@ async def get_znode(request: web.Request) -> ZnodeJson:
 
 
 def stat_to_json(stat: ZnodeStat) -> Stat:
-    return Stat.of(
+    return Stat.from_object(
         stat,
         ctime_ms=stat.ctime,
         mtime_ms=stat.mtime,
@@ -256,7 +257,7 @@ async def _read_sorted_children(
     return listing
 
 
-@get("/api/v1/clusters/{name}/count", "clusters", 503, query=PathParameters)
+@get("/api/v1/clusters/{name}/count", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=PathParameters)
 async def count_znodes(request: web.Request) -> Count:
     """Count the znodes in a subtree.
 
@@ -289,11 +290,11 @@ class ExportQuery(PathParameters):
 
 @get(
     "/api/v1/clusters/{name}/export",
-    "crawls",
-    503,
+    tag="crawls",
+    errors=[HTTPStatus.SERVICE_UNAVAILABLE],
     query=ExportQuery,
-    answer=Export,
-    also={
+    response_type=Export,
+    other_content_types={
         "application/yaml": {"schema": {"type": "string"}},
         "application/zip": {"schema": {"type": "string", "format": "binary"}},
     },
@@ -321,10 +322,10 @@ async def export_subtree(request: web.Request) -> web.StreamResponse:
         cluster=cluster.name,
         path=path,
         format=query.choice("format", ExportFormat) or ExportFormat.JSON,
-        stat=query.flag("stat", default="1"),
-        acl=query.flag("acl", default="1"),
+        stat=query.flag("stat", default=True),
+        acl=query.flag("acl", default=True),
     )
-    wait_s = query.integer("wait", default=0, high=MAX_WAIT_S) or 0
+    wait_s = query.integer("wait", default=0, minimum=0, maximum=MAX_WAIT_S)
 
     export_slots = request.app[EXPORTS]
     if export_slots.locked():

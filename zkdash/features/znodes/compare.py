@@ -81,7 +81,7 @@ class CompareQuery:
 
     def url(self, **changes: Any) -> str:
         """Return the URL of this page."""
-        return urls.with_query(urls.at("/compare"), self.parameters(**changes))
+        return urls.with_query(urls.url_for("/compare"), self.parameters(**changes))
 
     @property
     def scope(self) -> str:

@@ -13,7 +13,7 @@ from markupsafe import Markup
 
 from zkdash.common.bus import Subscriber
 from zkdash.web.core import Dashboard, Live, SitePart
-from zkdash.web.core.elements import is_update
+from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.query import Query
 from zkdash.znodes.jobs import J, Job, Jobs, ResultFile
 from zkdash.zookeeper.topics import CLUSTER_CONNECTED, CLUSTERS_CHANGED
@@ -57,7 +57,7 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
         return NO_JOB
 
     jobs = request.app[CRAWLS].jobs
-    if is_update():  # it's rendered again and again, so it only reads
+    if is_live_update():  # it's rendered again and again, so it only reads
         current_job = cast(J, jobs.find(query.key) or jobs.find_or_start(query.key, query.create_job))
         return {"job": current_job, "elements": query.render_elements(current_job), "refresh": False}
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
+from http import HTTPStatus
 from typing import Annotated, Literal
 
 import orjson
@@ -30,7 +31,7 @@ JSON_LINES = "application/x-ndjson"
 Ended = Literal["done", "failed", "stopped"]
 
 
-class CrawlOfCluster(Fields, of=CompareSide):
+class CrawlOfCluster(Fields, source=CompareSide):
     """The progress of a crawl in one cluster.
 
     cluster: The cluster's name.
@@ -175,7 +176,7 @@ class DifferenceJson(Fields, optional=("below", "data", "acl", "type", "sequence
     sides: list[str]
 
 
-class CompareResult(Fields, of=Counts):
+class CompareResult(Fields, source=Counts):
     """How a comparison ended, and the number of znodes with each result.
 
     phase: done: everything was compared. failed and stopped: differences may be missing.
@@ -211,7 +212,7 @@ class TopZnode(Fields):
     number: int
 
 
-class UsageOfSubtree(Fields, of=SubtreeTotals):
+class UsageOfSubtree(Fields, source=SubtreeTotals):
     """The size of a subtree.
 
     znodes: The number of znodes, including the root.
@@ -290,13 +291,13 @@ class CompareParameters(Fields):
 
 @get(
     "/api/v1/search",
-    "crawls",
+    tag="crawls",
     query=SearchParameters,
-    answer=Annotated[
+    response_type=Annotated[
         SearchHit | SearchEnd,
         "JSON lines: each match as soon as it's found, then a last line that says how the search ended.",
     ],
-    of=JSON_LINES,
+    content_type=JSON_LINES,
 )
 async def search(request: web.Request) -> web.StreamResponse:
     """Search znodes by name, data, owner, age or size, in one or several clusters.
@@ -320,13 +321,13 @@ async def search(request: web.Request) -> web.StreamResponse:
 
 @get(
     "/api/v1/compare",
-    "crawls",
+    tag="crawls",
     query=CompareParameters,
-    answer=Annotated[
+    response_type=Annotated[
         DifferenceJson | CompareEnd,
         "JSON lines: each difference as soon as it's found, then a last line that says how the comparison ended.",
     ],
-    of=JSON_LINES,
+    content_type=JSON_LINES,
 )
 async def compare(request: web.Request) -> web.StreamResponse:
     """Compare two subtrees, in the same cluster or in two clusters."""
@@ -343,7 +344,7 @@ async def compare(request: web.Request) -> web.StreamResponse:
 
 
 def summarize_comparison(job: CompareJob) -> CompareResult:
-    return CompareResult.of(
+    return CompareResult.from_object(
         job.counts, phase=job.phase, trouble=job.trouble, left=crawl_to_json(job.left), right=crawl_to_json(job.right)
     )
 
@@ -351,7 +352,7 @@ def summarize_comparison(job: CompareJob) -> CompareResult:
 def crawl_to_json(part: ClusterCrawl | CompareSide) -> CrawlOfCluster:
     """Return the progress of a crawl in one cluster."""
     progress = part.progress
-    return CrawlOfCluster.of(
+    return CrawlOfCluster.from_object(
         part,
         cluster=part.name,
         znodes=progress.znodes,
@@ -361,7 +362,7 @@ def crawl_to_json(part: ClusterCrawl | CompareSide) -> CrawlOfCluster:
     )
 
 
-@get("/api/v1/clusters/{name}/usage", "crawls", 503, query=PathParameters)
+@get("/api/v1/clusters/{name}/usage", tag="crawls", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=PathParameters)
 async def get_usage(request: web.Request) -> UsageJson:
     """Count the znodes and bytes of a subtree, and list its largest znodes.
 
@@ -379,7 +380,7 @@ async def get_usage(request: web.Request) -> UsageJson:
 
     usage = job.usage
 
-    return UsageJson.of(
+    return UsageJson.from_object(
         usage.total,
         path=usage.root,
         children=usage.find_largest_children(),
@@ -415,7 +416,7 @@ async def _stream_results(
 
 def summarize_search(job: SearchJob) -> SearchResult:
     """Return how a search ended."""
-    return SearchResult.of(
+    return SearchResult.from_object(
         job,
         results=len(job.hits),
         unopened=sum(part.unopened for part in job.parts),

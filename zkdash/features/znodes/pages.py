@@ -31,7 +31,7 @@ from zkdash.features.znodes.watched import ZNODES, ZnodeNotice, ZnodeSnapshot, b
 from zkdash.web.components.applications import render_znode_purpose
 from zkdash.web.core import CHILDREN, HOLDERS, ZKDASH, urls
 from zkdash.web.core.audit import authorize_unmasking
-from zkdash.web.core.elements import is_update, mark_outdated, render_again
+from zkdash.web.core.elements import is_live_update, mark_outdated, render_again
 from zkdash.web.core.failures import Failure, to_failure
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
@@ -77,7 +77,7 @@ async def show_znode(request: web.Request) -> web.StreamResponse:
         raise web.HTTPSeeOther(urls.url_for_znode(cluster.name, paths.from_text(query.text("path").strip())))
 
     path = parse_path(request)
-    if is_update():
+    if is_live_update():
         return await render_update(request, cluster, path, ZnodeQuery.parse(query))
     if query.flag("unmask") and await authorize_unmasking(request, cluster.name, path):
         cluster = require_cluster(request, unmask=True)
@@ -325,7 +325,7 @@ def _list_links_from_missing(cluster: ClusterReader, path: str, nearest_ancestor
         )
     if not is_moment(cluster.name):
         links.append((f"Cluster {cluster.label}", cluster_url))
-    links.append(("Overview", urls.at("/")))
+    links.append(("Overview", urls.url_for("/")))
     return links
 
 

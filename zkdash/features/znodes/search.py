@@ -52,7 +52,7 @@ class SearchQuery:
 
     def url(self, **changes: Any) -> str:
         """Return the URL of this page."""
-        return urls.with_query(urls.at("/search"), self.parameters(**changes))
+        return urls.with_query(urls.url_for("/search"), self.parameters(**changes))
 
     @property
     def labels(self) -> Mapping[str, str]:

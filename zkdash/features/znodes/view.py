@@ -116,7 +116,7 @@ def build_live_url(cluster: str, path: str, parameters: Mapping[str, object]) ->
     if len(path.encode()) > MAX_LIVE_PATH_BYTES:
         return NOT_LIVE
     url = urls.with_query(urls.url_for_znode(cluster, path), parameters)
-    return url.removeprefix(urls.at(""))
+    return url.removeprefix(urls.get_base_path())
 
 
 def list_tabs(visible_stat: ZnodeStat | None) -> tuple[TabLink, ...]:
@@ -157,7 +157,7 @@ def parse_children_query(query: Query) -> ChildrenQuery:
         match=query.choice("match", Match) or Match.TEXT,
         sort=query.choice("sort", Sort) or Sort.NAME,
         after=query.text("after"),
-        skip=query.integer("skip", 0) or 0,
+        skip=query.integer("skip", default=0),
     )
 
 
@@ -181,10 +181,10 @@ class ZnodeQuery:
     def parse(cls, query: Query) -> ZnodeQuery:
         """Parse a request. Raises 400 for an invalid value. `prefix=x` is short for `filter=x&match=prefix`."""
         position = TextPosition(
-            offset=query.integer("offset", 0) or 0,
-            line=query.integer("line", 0) or 0,
+            offset=query.integer("offset", default=0),
+            line=query.integer("line", default=0),
             find=query.text("find")[:MAX_FIND_CHARS],
-            hit=query.integer("hit", 0) or 0,
+            hit=query.integer("hit", default=0),
         )
 
         prefix = query.text("prefix")

@@ -9,7 +9,7 @@ from zkdash.features.znodes import api, compare, crawls_api, pages, search, tree
 from zkdash.features.znodes.crawls import CRAWLS, Crawls, build_live_updates
 from zkdash.features.znodes.pages import LISTER
 from zkdash.features.znodes.watched import ZNODES, WatchedZnodes
-from zkdash.web.core import CHILDREN, Live, Shared, menus
+from zkdash.web.core import CHILDREN, Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.znodes.children import ChildrenLister
 from zkdash.zookeeper.topics import STATE_TOPICS
@@ -23,20 +23,28 @@ def setup(app: App) -> None:
     site.provide(api.EXPORTS, asyncio.Semaphore(api.MAX_EXPORTS))
 
     for path in ("/clusters/{name}/znodes", "/clusters/{name}/znodes/{path:.*}"):
-        site.page(path, pages.show_znode, live=Live(follow=pages.follow_znode), shared=Shared.LIVE)
-    site.resource("/clusters/{name}/tree", tree.show_branches, live=Live(STATE_TOPICS, follow=tree.follow_branches))
-    site.page(
-        "/clusters/{name}/usage", usage.show_usage, live=build_live_updates(usage.parse_request), shared=Shared.SNAPSHOT
+        site.add_page(path, pages.show_znode, live=Live(follow=pages.follow_znode), share_link=ShareMode.LIVE_PAGE)
+    site.add_resource("/clusters/{name}/tree", tree.show_branches, live=Live(STATE_TOPICS, follow=tree.follow_branches))
+    site.add_page(
+        "/clusters/{name}/usage",
+        usage.show_usage,
+        live=build_live_updates(usage.parse_request),
+        share_link=ShareMode.SNAPSHOT,
     )
-    site.page("/clusters/{name}/count", usage.show_count, shared=Shared.SNAPSHOT)
-    site.page("/clusters/{name}/holder", pages.show_holder, shared=Shared.CLIENTS)
-    site.page("/clusters/{name}/watchers", pages.show_watchers, shared=Shared.CLIENTS)
-    site.page("/search", search.show_search, live=build_live_updates(search.parse_request), shared=Shared.SNAPSHOT)
-    site.page(
-        "/compare", compare.show_comparison, live=build_live_updates(compare.parse_request), shared=Shared.SNAPSHOT
+    site.add_page("/clusters/{name}/count", usage.show_count, share_link=ShareMode.SNAPSHOT)
+    site.add_page("/clusters/{name}/holder", pages.show_holder, share_link=ShareMode.SNAPSHOT_WITH_CLIENTS)
+    site.add_page("/clusters/{name}/watchers", pages.show_watchers, share_link=ShareMode.SNAPSHOT_WITH_CLIENTS)
+    site.add_page(
+        "/search", search.show_search, live=build_live_updates(search.parse_request), share_link=ShareMode.SNAPSHOT
     )
-    site.api(api)
-    site.api(crawls_api)
+    site.add_page(
+        "/compare",
+        compare.show_comparison,
+        live=build_live_updates(compare.parse_request),
+        share_link=ShareMode.SNAPSHOT,
+    )
+    site.add_api(api)
+    site.add_api(crawls_api)
 
     _add_menu_items()
 
@@ -47,25 +55,30 @@ def _add_menu_items() -> None:
         text="Search and compare",
         href="/search",
         shortcut="g s",
-        also="find in names and data of znodes",
+        search_terms="find in names and data of znodes",
         order=5,
         icon="list-tree",
-        first_part="Search",
+        text_as_first_tab="Search",
     )
     compare_item = MenuItem(
-        key="compare", text="Compare", href="/compare", shortcut="g c", also="diff two clusters", under="search"
+        key="compare",
+        text="Compare",
+        href="/compare",
+        shortcut="g c",
+        search_terms="diff two clusters",
+        parent_key="search",
     )
     tree_item = MenuItem(
-        key="znodes", text="Znodes", href="/clusters/{name}/znodes", shortcut="c z", also="tree", order=2
+        key="znodes", text="Znodes", href="/clusters/{name}/znodes", shortcut="c z", search_terms="tree", order=2
     )
     sizes_item = MenuItem(
         key="usage",
         text="Sizes",
         href="/clusters/{name}/usage",
         shortcut="c u",
-        also="usage count",
+        search_terms="usage count",
         order=7,
-        under="znodes",
+        parent_key="znodes",
     )
 
     menus.add(Menu.MAIN, search_item)

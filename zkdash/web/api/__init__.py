@@ -13,6 +13,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache, partial
+from http import HTTPStatus
 from types import UnionType
 from typing import Annotated, Any, ClassVar, Literal, Self, Union, get_args, get_origin, get_type_hints
 
@@ -22,7 +23,7 @@ from zkdash.access.permissions import RequiredRole
 from zkdash.apps.application import application_types
 from zkdash.common.clock import format_iso_time
 from zkdash.common.docstrings import read_docstring
-from zkdash.web.core.query import Query
+from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import json_response
 from zkdash.web.core.words import TEXTS
 from zkdash.znodes.stat import hex_id
@@ -63,7 +64,7 @@ SESSION_STATE_DESCRIPTION = (
     "still be valid. LOST: there is no session, because it ended or none has been opened yet."
 )
 JSON = "application/json"
-COMMON_ERROR_STATUSES = (400, 401, 403)
+COMMON_ERROR_STATUSES = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 """The statuses with which every operation may refuse a request."""
 
 
@@ -120,19 +121,19 @@ def _describe_union(members: Sequence[Any]) -> Schema:
 class Fields(dict[str, Any]):
     """A JSON object or the parameters of a query. The docstring of each subclass lists its fields, as `name: meaning`.
 
-    A field has the type that the class annotates. Without one, it has that of the same attribute of the class `of`,
+    A field has the type that the class annotates. Without one, it has that of the same attribute of `source`,
     whose objects it shows; otherwise it's text. `from_` is the field `from`, because Python reserves that word.
     """
 
     _source: ClassVar[type] = object
     _optional: ClassVar[frozenset[str]] = frozenset()
 
-    def __init_subclass__(cls, of: type | None = None, optional: Iterable[str] = ()) -> None:
-        cls._source = of or cls._source
+    def __init_subclass__(cls, source: type | None = None, optional: Iterable[str] = ()) -> None:
+        cls._source = source or cls._source
         cls._optional |= frozenset(optional)
 
     @classmethod
-    def of(cls, source: object = None, /, **overrides: object) -> Self:
+    def from_object(cls, source: object = None, /, **overrides: object) -> Self:
         """Return an object as JSON: its attributes of the same names as the fields, and what is `overrides` instead.
 
         Values are converted to the fields' types: times and session ids to text, objects to their own JSON, and what is
@@ -234,7 +235,7 @@ def _find_converter(hint: Any) -> Callable[[Any], Any] | None:
         convert = _find_converter(arguments[0])
         return list if convert is None else lambda values: [convert(value) for value in values]
     if isinstance(hint, type) and issubclass(hint, Fields):
-        return lambda value: value if isinstance(value, dict) else hint.of(value)
+        return lambda value: value if isinstance(value, dict) else hint.from_object(value)
     return None
 
 
@@ -250,37 +251,36 @@ def _convert_optional_text(convert: Callable[[Any], Any] | None, value: Any) -> 
 
 def read_limit(query: Query) -> int:
     """Return how many entries are requested."""
-    return query.integer("limit", DEFAULT_LIMIT, 1, MAX_LIMIT) or DEFAULT_LIMIT
+    return query.integer("limit", default=DEFAULT_LIMIT, minimum=1, maximum=MAX_LIMIT)
 
 
 @dataclass(frozen=True)
 class Operation:
     """A handler of the API, and what the document says about it besides its name and docstring.
 
-    It responds with the status `ok`, or with one of `problems` for an error. `query` lists the parameters, `body`
-    the fields of the request body. `answer` is the type of the response, by default the handler's return type. `of` is
-    its content type, and `also` describes any others.
+    `query` lists the parameters, `body` the fields of the request body. `response_type` is by default the handler's
+    return type.
     """
 
     handler: Callable[[web.Request], Awaitable[Any]]
     method: str
     path: str
     tag: str
-    problems: tuple[int, ...]
+    error_statuses: Sequence[HTTPStatus]
     role: RequiredRole
     query: Any = None
     body: Any = None
-    answer: Any = None
-    ok: int = 200
-    of: str = JSON
-    also: Mapping[str, Schema] = field(default_factory=dict)
+    response_type: Any = None
+    success_status: HTTPStatus = HTTPStatus.OK
+    content_type: str = JSON
+    other_content_types: Mapping[str, Schema] = field(default_factory=dict)
 
     async def respond(self, request: web.Request) -> web.StreamResponse:
         """Refuse unknown parameters, and send what the handler returns as JSON."""
-        if self.method != "POST" and 400 in self.problems:
-            Query(request, self.query.types() if self.query else ())
+        if self.method != "POST" and HTTPStatus.BAD_REQUEST in self.error_statuses:
+            check_for_unknown_parameters(request, allowed=self.query.types() if self.query else ())
         result = await self.handler(request)
-        return result if isinstance(result, web.StreamResponse) else json_response(result, self.ok)
+        return result if isinstance(result, web.StreamResponse) else json_response(result, self.success_status)
 
     def to_openapi(self) -> Schema:
         """Return the operation as in the document."""
@@ -308,40 +308,44 @@ class Operation:
         return operation
 
     def _describe_responses(self) -> Schema:
-        schema = to_json_schema(self.answer or get_type_hints(self.handler, include_extras=True)["return"])
+        schema = to_json_schema(self.response_type or get_type_hints(self.handler, include_extras=True)["return"])
         description = schema.pop("description", "") or _resolve_reference(schema)["description"]
-        responses = {str(self.ok): {"description": description, "content": {self.of: {"schema": schema}, **self.also}}}
+        content = {self.content_type: {"schema": schema}, **self.other_content_types}
+        responses = {str(self.success_status): {"description": description, "content": content}}
 
         problem = {"application/problem+json": {"schema": to_json_schema(ProblemJson)}}
-        for status in self.problems:
+        for status in self.error_statuses:
             responses[str(status)] = {"description": TEXTS["problems"][str(status)], "content": problem}
         return responses
 
 
 def get(
     path: str,
+    *,
     tag: str,
-    *problems: int,
+    errors: Sequence[HTTPStatus] = (),
     role: RequiredRole = RequiredRole.VIEWER,
-    refused: tuple[int, ...] = COMMON_ERROR_STATUSES,
-    **more: Any,
+    common_errors: Sequence[HTTPStatus] = COMMON_ERROR_STATUSES,
+    **operation_fields: Any,
 ) -> Register:
-    """Make a handler an operation that only reads. For `more` see `Operation`."""
-    problems = (*refused, *_list_path_errors(path), *problems)
-    return lambda handler: Operation(handler, "GET", path, tag, problems, role, **more)
+    """Make a handler an operation that only reads. For `operation_fields` see `Operation`."""
+    error_statuses = [*common_errors, *_list_path_errors(path), *errors]
+    return lambda handler: Operation(handler, "GET", path, tag, error_statuses, role, **operation_fields)
 
 
-def act(method: str, path: str, *problems: int, **more: Any) -> Register:
-    """Make a handler an operation that changes something about alerts. For `more` see `Operation`."""
-    problems = (*COMMON_ERROR_STATUSES, *_list_path_errors(path), *problems, 503)
-    if "body" in more:
-        problems += (413, 415)
-    return lambda handler: Operation(handler, method, path, "alerts", problems, RequiredRole.OPERATOR, **more)
+def alert_action(method: str, path: str, *, errors: Sequence[HTTPStatus] = (), **operation_fields: Any) -> Register:
+    """Make a handler an operation that changes something about alerts. For `operation_fields` see `Operation`."""
+    error_statuses = [*COMMON_ERROR_STATUSES, *_list_path_errors(path), *errors, HTTPStatus.SERVICE_UNAVAILABLE]
+    if "body" in operation_fields:
+        error_statuses += [HTTPStatus.REQUEST_ENTITY_TOO_LARGE, HTTPStatus.UNSUPPORTED_MEDIA_TYPE]
+    return lambda handler: Operation(
+        handler, method, path, "alerts", error_statuses, RequiredRole.OPERATOR, **operation_fields
+    )
 
 
-def _list_path_errors(path: str) -> tuple[int, ...]:
+def _list_path_errors(path: str) -> list[HTTPStatus]:
     """Return 404 for a path with placeholders, which may name something that doesn't exist."""
-    return (404,) if "{" in path else ()
+    return [HTTPStatus.NOT_FOUND] if "{" in path else []
 
 
 def _infer_path_parameters(path: str) -> dict[str, Any]:

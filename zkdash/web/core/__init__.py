@@ -101,17 +101,17 @@ class Live:
         object.__setattr__(self, "topics", topics)
 
 
-class Shared(Enum):
+class ShareMode(Enum):
     """How a page can be shared with people outside the team."""
 
-    LIVE = "live"
+    LIVE_PAGE = "live"
     SNAPSHOT = "snapshot"
     """As it is now, because it's expensive for the cluster or zkdash."""
-    CLIENTS = "clients"
+    SNAPSHOT_WITH_CLIENTS = "clients"
     """As it is now, with the clients of all clusters on the same servers."""
 
 
 LIVE: web.AppKey[Mapping[str, Live]] = web.AppKey("live")
 """The pages that update themselves, by route."""
-SHARED: web.AppKey[Mapping[str, Shared]] = web.AppKey("shared")
+SHARE_MODES: web.AppKey[Mapping[str, ShareMode]] = web.AppKey("shared")
 """The pages that can be shared, by route."""

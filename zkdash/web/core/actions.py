@@ -8,13 +8,13 @@ from aiohttp import web
 
 from zkdash.access.permissions import Permissions, Person, Role, find_reason_against_silencing
 from zkdash.web.core.permissions import require_person
-from zkdash.web.core.query import Query
+from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.visibility import visible_to
 
 
 def can_operate(person: Person | None, cluster: str) -> bool:
     """Return whether the user is an operator of this cluster, even if it is no longer watched."""
-    return person is not None and person.permissions.operates(cluster)
+    return person is not None and person.permissions.can_operate(cluster)
 
 
 def operates_some_clusters(person: Person | None) -> bool:
@@ -28,7 +28,7 @@ def operates_some_clusters(person: Person | None) -> bool:
 
 def build_actions_stylesheet(permissions: Permissions, clusters: Iterable[str]) -> str:
     """Return a stylesheet that hides the actions on clusters that the user doesn't operate."""
-    exceptions = [f'[data-acts-on="{_escape_css(name)}"]' for name in clusters if permissions.operates(name)]
+    exceptions = [f'[data-acts-on="{_escape_css(name)}"]' for name in clusters if permissions.can_operate(name)]
     selector = "[data-acts-on]"
     if exceptions:
         selector += f":not({', '.join(exceptions)})"
@@ -42,6 +42,6 @@ def _escape_css(text: str) -> str:
 
 async def serve_actions_stylesheet(request: web.Request) -> web.Response:
     """GET /acts.css"""
-    Query(request, ())
+    check_for_unknown_parameters(request)
     text = build_actions_stylesheet(require_person(request).permissions, visible_to(request).clusters.names())
     return web.Response(text=text, content_type="text/css", headers={"Cache-Control": "private, no-cache"})

@@ -50,7 +50,7 @@ def live_part(element_id: str, html: Markup | None = None, caller: Callable[[], 
     return Markup(f"\0{element_id}\0")  # noqa: S704 - replaced by `whole`
 
 
-def is_update() -> bool:
+def is_live_update() -> bool:
     """Return whether the page is rendered only for its live elements, so that it can leave out everything else."""
     return _collected.get() is not None
 

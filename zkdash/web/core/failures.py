@@ -208,7 +208,7 @@ def _find_cluster_page_name(request: web.Request) -> str:
 
 def _list_links_back(request: web.Request) -> list[tuple[str, str]]:
     """Return links to the closest existing pages for an error page: (text, URL)."""
-    overview_link = ("Overview", urls.at("/"))
+    overview_link = ("Overview", urls.url_for("/"))
     name = request.match_info.get("name", "")
     cluster = visible_to(request).clusters.get(name)
     if cluster is None:

@@ -14,7 +14,7 @@ from zkdash.access.permissions import Person
 from zkdash.common.words import capitalise
 from zkdash.web.core.permissions import require_person, safe_return_url
 from zkdash.web.core.rendering import FLASH_COOKIE, FLASH_TTL_S
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 from zkdash.web.core.words import ANONYMOUS_ACTOR
 
 MAX_BODY_BYTES = 64 * 1024
@@ -157,7 +157,7 @@ def remember_name(response: web.Response, name: str) -> web.Response:
     """Store the name in a cookie for the next form."""
     if name != ANONYMOUS_ACTOR:
         response.set_cookie(
-            NAME_COOKIE, quote(name), max_age=NAME_COOKIE_TTL_S, path=at("/"), httponly=True, samesite="Strict"
+            NAME_COOKIE, quote(name), max_age=NAME_COOKIE_TTL_S, path=url_for("/"), httponly=True, samesite="Strict"
         )
     return response
 
@@ -170,7 +170,7 @@ def to_acknowledged_flash(clusters: Sequence[str]) -> str:
 def redirect(address: str, done: str) -> web.Response:
     """Redirect from a form to the page with its result (303, so that a reload doesn't repeat it)."""
     response = web.Response(status=303, headers={"Location": address})
-    response.set_cookie(FLASH_COOKIE, done, max_age=FLASH_TTL_S, path=at("/"), httponly=True, samesite="Strict")
+    response.set_cookie(FLASH_COOKIE, done, max_age=FLASH_TTL_S, path=url_for("/"), httponly=True, samesite="Strict")
     return response
 
 

@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from urllib.parse import quote
 
 from zkdash.access.permissions import Person
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 
 MAINTENANCE = "maintenance"
-"""The `under` of pages in a cluster's menu "Maintenance"."""
+"""The `parent_key` of pages in a cluster's menu "Maintenance"."""
 
 
 class Menu(enum.Enum):
@@ -28,21 +28,21 @@ class Menu(enum.Enum):
 class MenuItem:
     """A page in a menu. `href` has no base_path, and may contain {name} for a cluster's name.
 
-    `key` is the name by which a template marks it as the current page. `shortcut` is "" for none, and `also` has more
-    search terms. Items with a lower `order` come first.
+    `key` is the name by which a template marks it as the current page. `shortcut` is "" for none, and "Go to" also
+    finds it by its `search_terms`. Items with a lower `order` come first.
     """
 
     key: str
     text: str
     href: str
     shortcut: str = ""
-    also: str = ""
+    search_terms: str = ""
     order: int = 0
     icon: str = "file"
     """Its icon in the rail."""
-    under: str = ""
+    parent_key: str = ""
     """The key of the tab or the entry of the rail that it belongs to, if it isn't one itself."""
-    first_part: str = ""
+    text_as_first_tab: str = ""
     """If the pages under it are shown as a row of tabs, what it's called as the first of them."""
 
 
@@ -103,13 +103,15 @@ def find_rail_entry(page: str) -> str:
 def list_rail_parts(page: str) -> list[MenuItem]:
     """Return the pages that share an entry of the rail with this one. Their URLs include base_path."""
     parts = _list_parts(find_rail_entry(page), list_items(Menu.MAIN, Menu.OTHERS))
-    return [replace(part, href=at(part.href)) for part in parts]
+    return [replace(part, href=url_for(part.href)) for part in parts]
 
 
 def list_cluster_pages(name: str) -> tuple[MenuItem, ...]:
     """Return the pages of a cluster. Their URLs include base_path."""
     quoted_name = quote(name, safe="")
-    return tuple(replace(item, href=at(item.href.replace("{name}", quoted_name))) for item in list_items(Menu.CLUSTER))
+    return tuple(
+        replace(item, href=url_for(item.href.replace("{name}", quoted_name))) for item in list_items(Menu.CLUSTER)
+    )
 
 
 def build_cluster_menu(name: str, page: str) -> ClusterMenu:
@@ -117,24 +119,24 @@ def build_cluster_menu(name: str, page: str) -> ClusterMenu:
     pages = list_cluster_pages(name)
     current_tab = _find_parent_key(page, pages)
     return ClusterMenu(
-        tabs=[item for item in pages if not item.under],
+        tabs=[item for item in pages if not item.parent_key],
         current_tab=current_tab,
         parts=_list_parts(current_tab, pages),
-        maintenance=[item for item in pages if item.under == MAINTENANCE],
-        others=[item for item in pages if item.under],
+        maintenance=[item for item in pages if item.parent_key == MAINTENANCE],
+        others=[item for item in pages if item.parent_key],
     )
 
 
 def _find_parent_key(key: str, pages: Sequence[MenuItem]) -> str:
-    return next((item.under for item in pages if item.key == key and item.under), key)
+    return next((item.parent_key for item in pages if item.key == key and item.parent_key), key)
 
 
 def _list_parts(key: str, pages: Sequence[MenuItem]) -> list[MenuItem]:
     """Return a page and those under it, without shortcuts; none if it doesn't show them in a row."""
     parent = next((item for item in pages if item.key == key), None)
-    if parent is None or not parent.first_part:
+    if parent is None or not parent.text_as_first_tab:
         return []
 
-    first_part = replace(parent, text=parent.first_part)
-    other_parts = [item for item in pages if item.under == key]
+    first_part = replace(parent, text=parent.text_as_first_tab)
+    other_parts = [item for item in pages if item.parent_key == key]
     return [replace(part, shortcut="") for part in (first_part, *other_parts)]

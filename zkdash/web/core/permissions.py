@@ -10,7 +10,7 @@ from aiohttp.typedefs import Handler
 from zkdash.access.permissions import NO_PERMISSIONS, Decision, Permissions, Person, RequiredRole, Role, decide
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.web.core import REQUIRED_ROLES, ZKDASH
-from zkdash.web.core.urls import at, path_without_base, with_query
+from zkdash.web.core.urls import get_base_path, path_without_base, url_for, with_query
 
 MAX_LOGGED_PATH_LENGTH = 200
 """The maximum length of a URL in the log."""
@@ -87,7 +87,7 @@ def get_route(request: web.Request) -> str:
     resource = request.match_info.route.resource
     if resource is None:
         return "/"
-    return resource.canonical.removeprefix(at("")) or "/"
+    return resource.canonical.removeprefix(get_base_path()) or "/"
 
 
 def current_person(request: web.Request) -> Person | None:
@@ -111,7 +111,7 @@ def get_permissions(request: web.Request) -> Permissions:
 
 def require_operator(person: Person, cluster: str) -> None:
     """Raise 403 if the user isn't an operator of this cluster."""
-    if person.permissions.operates(cluster):
+    if person.permissions.can_operate(cluster):
         return
 
     role = person.permissions.role_on(cluster)
@@ -147,16 +147,21 @@ def sign_in_required(request: web.Request) -> web.HTTPException:
 def url_for_sign_in(after: str = "") -> str:
     """Return the URL of the sign-in page, which redirects to `after` when the user has signed in."""
     return_url = safe_return_url(after)
-    return with_query(at("/sign-in"), {"next": return_url if return_url != at("/") else ""})
+    return with_query(url_for("/sign-in"), {"next": return_url if return_url != url_for("/") else ""})
 
 
 def safe_return_url(text: str) -> str:
     """Return `text` if it's a safe URL within zkdash, without a host; otherwise the URL of the overview."""
-    return text if _is_safe_return_url(text) else at("/")
+    return text if _is_safe_return_url(text) else url_for("/")
 
 
 def _is_safe_return_url(url: str) -> bool:
-    if len(url) > MAX_RETURN_URL_LENGTH or not url.isascii() or not url.isprintable() or not url.startswith(at("/")):
+    if (
+        len(url) > MAX_RETURN_URL_LENGTH
+        or not url.isascii()
+        or not url.isprintable()
+        or not url.startswith(url_for("/"))
+    ):
         return False
 
     # Browsers treat // and /\ as the start of a host, and ignore tabs and line breaks.
@@ -172,4 +177,4 @@ def _is_safe_return_url(url: str) -> bool:
         return False
     if parts.scheme or parts.netloc:
         return False
-    return not parts.path.removeprefix(at("")).startswith(("/sign-in", "/sign-out", "/live"))
+    return not parts.path.removeprefix(get_base_path()).startswith(("/sign-in", "/sign-out", "/live"))

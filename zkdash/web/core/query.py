@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Awaitable, Callable, Collection
 from datetime import UTC, datetime
-from typing import TypeVar
+from typing import TypeVar, overload
 from urllib.parse import parse_qs
 
 from aiohttp import web
@@ -57,14 +57,20 @@ class Query:
         """Return all values of all parameters, for a form that validates them itself."""
         return dict(self._query)
 
-    def integer(self, name: str, default: int | None = None, low: int = 0, high: int = MAX_ID) -> int | None:
-        """Return a whole number from `low` to `high`; `default` if it's missing."""
+    @overload
+    def integer(self, name: str, *, default: int, minimum: int = 0, maximum: int = MAX_ID) -> int: ...
+
+    @overload
+    def integer(self, name: str, *, minimum: int = 0, maximum: int = MAX_ID) -> int | None: ...
+
+    def integer(self, name: str, *, default: int | None = None, minimum: int = 0, maximum: int = MAX_ID) -> int | None:
+        """Return a whole number from `minimum` to `maximum`; `default` if it's missing."""
         text = self.text(name)
         if name not in self._query:
             return default
-        if text.isascii() and text.isdigit() and len(text) < 20 and low <= int(text) <= high:
+        if text.isascii() and text.isdigit() and len(text) < 20 and minimum <= int(text) <= maximum:
             return int(text)
-        bounds = f"from {low} to {high}" if high < MAX_ID else f"from {low}"
+        bounds = f"from {minimum} to {maximum}" if maximum < MAX_ID else f"from {minimum}"
         raise _bad_request(f"The parameter {name} can't be {_quote(text)}. Allowed: whole numbers {bounds}.")
 
     def time(self, name: str) -> int | None:
@@ -75,9 +81,9 @@ class Query:
             raise _bad_request(problems[name])
         return at
 
-    def flag(self, name: str, default: str = "0") -> bool:
+    def flag(self, name: str, *, default: bool = False) -> bool:
         """Return a parameter that is 0 or 1 as a boolean."""
-        text = self.text(name, default)
+        text = self.text(name, default="1" if default else "0")
         if text not in ("0", "1"):
             raise _bad_request(f"The parameter {name} can't be {_quote(text)}. Allowed: 0 and 1.")
         return text == "1"
@@ -90,6 +96,11 @@ class Query:
     def choices(self, name: str, choices: type[E]) -> list[E]:
         """Return values of an enumeration, repeated or separated by commas."""
         return [_parse_choice(name, text, choices) for text in self.texts(name)]
+
+
+def check_for_unknown_parameters(request: web.Request, allowed: Collection[str] = ()) -> None:
+    """For a handler that reads no parameters: raise 400 in the API, and let a page say that it ignores them."""
+    _check_names(request, _parse_query_string(request.rel_url.raw_query_string), allowed)
 
 
 def parse_id(text: str) -> int | None:

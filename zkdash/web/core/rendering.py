@@ -24,14 +24,14 @@ from zkdash.common.clock import format_duration, format_iso_time, now_ms
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import is_moment
 from zkdash.common.words import count, format_exact_size, format_size
-from zkdash.web.core import LIVE, MOMENT_NOTES, RAIL_VIEWS, SHARED, ZKDASH, formatting, menus, urls, words
+from zkdash.web.core import LIVE, MOMENT_NOTES, RAIL_VIEWS, SHARE_MODES, ZKDASH, formatting, menus, urls, words
 from zkdash.web.core.actions import can_operate, operates_some_clusters
 from zkdash.web.core.assets import find_assets_root, get_assets
-from zkdash.web.core.elements import is_update, live_part
+from zkdash.web.core.elements import is_live_update, live_part
 from zkdash.web.core.permissions import current_person, get_route
 from zkdash.web.core.query import IGNORED_PARAMETERS
 from zkdash.web.core.template_loader import UnindentingLoader
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import get_permissions_key, visible_to
 from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes.reader import ClusterReader
@@ -158,7 +158,8 @@ def _add_globals(env: jinja2.Environment) -> None:
         event_word=words.name_event_state,
         cause_words=CAUSE_WORDS,
         cause_explained=words.TEXTS["causes"],
-        at=urls.at,
+        url_for=urls.url_for,
+        get_base_path=urls.get_base_path,
         is_moment=is_moment,
         live_part=live_part,
         child_path=paths.join,
@@ -226,7 +227,7 @@ def _read_names_from_cookie(request: web.Request, cookie: str) -> tuple[str, ...
 
 def _choose_layout(request: web.Request) -> str:
     """Return the template that a page extends."""
-    if is_update():
+    if is_live_update():
         return "live/content.html"
     if is_partial(request):
         return "components/main_only.html"
@@ -242,7 +243,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
     """Return the variables that every page has."""
     person = current_person(request)
     route = get_route(request)
-    page_url = str(request.rel_url).removeprefix(urls.at("")) or "/"
+    page_url = str(request.rel_url).removeprefix(urls.get_base_path()) or "/"
     is_live = request.method != "POST" and route in request.app[LIVE] and len(page_url) <= MAX_LIVE_URL_LENGTH
 
     return {
@@ -262,7 +263,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "has_file": bool(request.app[ZKDASH].config.files),
         "here": page_url,
         "live_page": page_url if is_live else "",
-        "is_shareable": route in request.app[SHARED],
+        "is_shareable": route in request.app[SHARE_MODES],
         "ignored": request.get(IGNORED_PARAMETERS, ()),
         "offers_undo": bool(_find_acknowledged_clusters(request)),
     }
@@ -279,7 +280,7 @@ def render(request: web.Request, template: str, *, status: int = 200, **context:
 
     response = web.Response(text=html, status=status, content_type="text/html", headers={"Vary": "HX-Request"})
     if is_whole_page and FLASH_COOKIE in request.cookies:
-        response.del_cookie(FLASH_COOKIE, path=at("/"), httponly=True, samesite="Strict")
+        response.del_cookie(FLASH_COOKIE, path=url_for("/"), httponly=True, samesite="Strict")
     return response
 
 

@@ -11,7 +11,7 @@ from multidict import MultiMapping
 
 from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.web.core.query import format_datetime_local, parse_id, parse_time
-from zkdash.web.core.urls import at, with_query
+from zkdash.web.core.urls import url_for, with_query
 from zkdash.zookeeper.states import State
 
 RANGES_MS = parse_spans_ms("5m", "15m", "1h", "6h", "24h", "7d")
@@ -65,7 +65,7 @@ class TimelineQuery:
 
     def url(self, **changes: Any) -> str:
         """Return the URL of the timeline page with these filters, after applying `changes`."""
-        return with_query(at("/timeline"), self.parameters(**changes))
+        return with_query(url_for("/timeline"), self.parameters(**changes))
 
 
 def parse_timeline_query(

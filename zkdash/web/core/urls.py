@@ -18,7 +18,12 @@ def set_base_path(base_path: str) -> None:
     _base_path = base_path
 
 
-def at(path: str) -> str:
+def get_base_path() -> str:
+    """Return the prefix of all URLs; "" if there is none."""
+    return _base_path
+
+
+def url_for(path: str) -> str:
     """Return `path`, which starts with a slash, with base_path in front."""
     return f"{_base_path}{path}"
 
@@ -44,7 +49,7 @@ def loggable_path(request: web.Request) -> str:
 
 def url_for_cluster(name: str) -> str:
     """Return the URL of a cluster's page."""
-    return at(f"/clusters/{quote(name, safe='')}")
+    return url_for(f"/clusters/{quote(name, safe='')}")
 
 
 def url_for_znode(name: str, path: str = "/") -> str:
@@ -54,32 +59,32 @@ def url_for_znode(name: str, path: str = "/") -> str:
 
 def url_for_event(event_id: int) -> str:
     """Return the URL of an event's page."""
-    return at(f"/timeline/events/{event_id}")
+    return url_for(f"/timeline/events/{event_id}")
 
 
 def url_for_incident(incident_id: int) -> str:
     """Return the URL of an incident's page."""
-    return at(f"/alerts/incidents/{incident_id}")
+    return url_for(f"/alerts/incidents/{incident_id}")
 
 
 def url_for_delivery(delivery_id: str) -> str:
     """Return the URL of a delivery's page."""
-    return at(f"/alerts/deliveries/{quote(delivery_id, safe='')}")
+    return url_for(f"/alerts/deliveries/{quote(delivery_id, safe='')}")
 
 
 def url_for_silence(silence_id: int) -> str:
     """Return the URL of a silence's page."""
-    return at(f"/alerts/silences/{silence_id}")
+    return url_for(f"/alerts/silences/{silence_id}")
 
 
 def url_for_route(name: str) -> str:
     """Return the URL of an alert route's page."""
-    return at(f"/alerts/routes/{quote(name, safe='')}")
+    return url_for(f"/alerts/routes/{quote(name, safe='')}")
 
 
 def url_for_timeline(**query: object) -> str:
     """Return the URL of the timeline with these filters. None, "" and () are left out; lists are repeated."""
-    return with_query(at("/timeline"), query)
+    return with_query(url_for("/timeline"), query)
 
 
 def with_query(path: str, query: Mapping[str, object]) -> str:

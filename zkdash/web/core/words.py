@@ -22,7 +22,7 @@ from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import drop_timing, format_rule_statement, is_momentary
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 from zkdash.zookeeper.states import Cause, EventKind, Severity, State, explain
 
 TEXTS: Mapping[str, Mapping[str, str]] = read_toml(__file__, "texts.toml")
@@ -207,7 +207,7 @@ def render_mark_icons(marks: tuple[str, ...]) -> Markup:
 
 def render_glossary_link(text: str, word: str = "") -> Markup:
     """Render a label as a link to the glossary. `word` is the entry, if it differs from the label."""
-    return TERM.format(at(f"/glossary#{to_glossary_anchor(word or text)}"), text)
+    return TERM.format(url_for(f"/glossary#{to_glossary_anchor(word or text)}"), text)
 
 
 def to_glossary_anchor(word: str) -> str:

@@ -11,7 +11,7 @@ from zkdash.access.permissions import Decision, RequiredRole, decide
 from zkdash.web.core import LIVE
 from zkdash.web.core.middleware import refuse_foreign_origin
 from zkdash.web.core.permissions import PERSON, current_person, get_required_role, get_route
-from zkdash.web.core.urls import at
+from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import visible_to
 from zkdash.web.live.service import LIVE_PAGES
 
@@ -80,7 +80,7 @@ async def content_request(request: web.Request, address: str) -> web.Request:
     Of the original request's headers, only Host is passed on.
     """
     headers = {"Host": request.host, "HX-Request": "true", "HX-Request-Type": "partial", "HX-Target": "div#node"}
-    page = request.clone(method="GET", rel_url=URL(at(address), encoded=True), headers=headers)
+    page = request.clone(method="GET", rel_url=URL(url_for(address), encoded=True), headers=headers)
     match = await request.app.router.resolve(page)
     match.add_app(request.app)
     page._match_info = match  # aiohttp has no public way to pass a request to another handler

@@ -55,7 +55,7 @@ async def test_ended_sessions_and_revoked_tokens_are_invalid_on_every_replica(st
     known = there.find(secret)
     assert known is not None
     session.seen_at += 2 * LAST_USE_SAVE_INTERVAL_MS
-    await here.write()
+    await here.save_changes()
     await there.refresh()
     assert known.seen_at == session.seen_at
     await here.end([session])
@@ -71,6 +71,6 @@ async def test_a_session_that_is_used_elsewhere_is_not_idle(stores: Pair) -> Non
     known.seen_at -= 2 * round(IDLE_S * 1000)  # as if this replica didn't know of its recent use
     assert await there.select_ended_everywhere([known], IDLE_S) == []
     session.seen_at = now_ms() - round(IDLE_S * 1000) - 3 * LAST_USE_SAVE_INTERVAL_MS
-    here._saved_last_use[session.id] = 0
-    await here.write()
+    here._saved_last_use_by_id[session.id] = 0
+    await here.save_changes()
     assert await there.select_ended_everywhere([known], IDLE_S) == [known]

@@ -431,5 +431,5 @@ def test_version_1_can_read_acknowledgements_after_a_rollback() -> None:
     for kind in set(DeliveryKind) - {DeliveryKind.TEST}:
         payload = build_message(kind, [incident], "ops", T0, MessageContext())
         delivery = new_delivery(1, kind, "ops", payload, T0)
-        assert delivery.to_row()["kind"] in known
-        assert from_row(Delivery, delivery.to_row()) == delivery
+        assert delivery.row["kind"] in known
+        assert from_row(Delivery, delivery.row) == delivery

@@ -377,7 +377,7 @@ def test_secret_in_a_file_means_the_same_as_in_the_configuration(
 def test_time_without_a_zone_is_mentioned(configured: Configured) -> None:
     config = configured(f"{ROUTE}active = Mon-Fri 8:00–18:00, Sat 9:00-12:00 UTC\n")
     assert config.alerts[0].hours is not None
-    assert [(window.start_minute, window.end_minute) for window in config.alerts[0].hours.windows] == [
+    assert [(window.start, window.end) for window in config.alerts[0].hours.parts] == [
         (480, 1080),
         (540, 720),
     ]

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 import sqlite3
 import textwrap
+import tomllib
 from importlib import import_module
 from pathlib import Path
 
@@ -107,10 +109,24 @@ def test_messages_are_only_named_in_their_topics() -> None:
         assert not re.findall(r'(?<!Topic\()"[A-Z]\w+\.[\w/]+!"', file.read_text()), file
 
 
-def test_public_names_can_be_imported() -> None:
+def list_public_names() -> set[tuple[str, str]]:
     page = (ROOT / "docs/reference/extending.md").read_text()
     rows = re.findall(r"^\| `(zkdash[\w.]*)` \| (.*) \|$", page, re.MULTILINE)
-    public = {(module, name) for module, names in rows for name in re.findall(r"`(\w+)`", names)}
+    return {(module, name) for module, names in rows for name in re.findall(r"`(\w+)`", names)}
+
+
+def test_public_classes_keep_their_members() -> None:
+    public = {name: getattr(import_module(module), name) for module, name in list_public_names()}
+    promised = tomllib.loads((ROOT / "tests/data/releases/members.toml").read_text())
+    for name, members in promised.items():
+        missing = set(members)
+        for base in public[name].__mro__:
+            missing -= {*vars(base), *inspect.get_annotations(base)}
+        assert missing == set(), name
+
+
+def test_public_names_can_be_imported() -> None:
+    public = list_public_names()
     assert [(module, name) for module, name in public if not hasattr(import_module(module), name)] == []
 
     for file in (ROOT / "tests/data/releases").glob("*/extensions/**/*.py"):

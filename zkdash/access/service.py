@@ -489,7 +489,7 @@ class AccessService(Service):
         previous_error = self.users.trouble
         if await self.users.reload_if_changed():
             config = self.config.with_users(self.users.all)
-            if config.case_sensitive_names != self.config.case_sensitive_names:
+            if config.apart != self.config.apart:
                 self._apply_config(config)
             self._bus.publish(ACCESS_CHANGED)
         if self.users.trouble != previous_error:

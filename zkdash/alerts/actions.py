@@ -96,7 +96,7 @@ async def queue_test_message(connection: Connection, route: str, *, by: str, now
     number = await delivery_rows.find_next_number(connection)
     author = clean_line(by, description="who sends it")
     delivery = build_test_delivery(route, by=author, now=now, public_url=public_url, number=number)
-    await delivery_rows.add(connection, [delivery.to_row()])
+    await delivery_rows.add(connection, [delivery.row])
     return delivery
 
 
@@ -111,7 +111,7 @@ async def queue_weekly_message(connection: Connection, route: str, payload: str,
     delivery = new_delivery(
         delivery_id=delivery_id, number=number, kind=DeliveryKind.TEST, route=route, payload=payload, now=now
     )
-    await delivery_rows.add(connection, [delivery.to_row()])
+    await delivery_rows.add(connection, [delivery.row])
     return delivery
 
 
@@ -151,5 +151,5 @@ async def _queue_copy(connection: Connection, original: Delivery, now: int) -> D
 
     links = await delivery_rows.find_incident_links(connection, original.id)
     copied_links = [{**link, "delivery_id": copy.id} for link in links]
-    await delivery_rows.add(connection, [copy.to_row()], copied_links)
+    await delivery_rows.add(connection, [copy.row], copied_links)
     return copy

@@ -83,8 +83,9 @@ class Delivery:
         if self.kind is DeliveryKind.REPEAT and self.payload.startswith(_ACKNOWLEDGED_PAYLOAD_START):
             object.__setattr__(self, "kind", DeliveryKind.ACKNOWLEDGED)
 
-    def to_row(self) -> Row:
-        """Return the delivery as a row. Version 1.0 must be able to read it, and doesn't know acknowledgements."""
+    @property
+    def row(self) -> Row:
+        """The delivery as a row. Version 1.0 must be able to read it, and doesn't know acknowledgements."""
         kind = DeliveryKind.REPEAT if self.kind is DeliveryKind.ACKNOWLEDGED else self.kind
         return {**to_row(self), "kind": kind.value}
 

@@ -307,7 +307,7 @@ class Dispatcher:
 
         await delivery_rows.add(
             connection,
-            [delivery.to_row() for delivery in deliveries],
+            [delivery.row for delivery in deliveries],
             incident_links,
             other_upserts=build_notification_upserts(changed_notifications),
         )

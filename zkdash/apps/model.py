@@ -110,7 +110,7 @@ class Model:
     since: int | None = None
     owner_roles: Mapping[str, str] = field(default_factory=dict)
 
-    def within(self, is_visible: Callable[[str], bool]) -> Model | None:
+    def within(self, sees: Callable[[str], bool]) -> Model | None:
         """Return a copy with only the parts that the user may see; None if no parts are left.
 
         Most types have no parts that can be shown separately.

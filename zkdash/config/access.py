@@ -178,7 +178,7 @@ class AccessConfig:
     ignore_case: bool = option("ignore_case", "yes", yes_no)
     """Names of users and groups that differ only in upper and lower case are the same. Say no only if your proxy or
     provider tells them apart."""
-    case_sensitive_names: frozenset[str] = frozenset()
+    apart: frozenset[str] = frozenset()
     """Names, in lower case, that several users have. These are always told apart by upper and lower case."""
     idle_s: float = option("idle", "12h", partial(values.seconds, low=60, high=366 * DAY_S))
     """A session ends after this time without use. An open page alone doesn't count as use."""
@@ -191,13 +191,13 @@ class AccessConfig:
         """Normalize the name of a user or group to the spelling that zkdash compares and shows."""
         name = unicodedata.normalize("NFC", name)
         folded = name.casefold()
-        return folded if self.ignore_case and folded not in self.case_sensitive_names else name
+        return folded if self.ignore_case and folded not in self.apart else name
 
     def with_users(self, users: tuple[User, ...]) -> AccessConfig:
         """Return this configuration with the current content of the users file."""
         users_per_name = Counter(user.name.casefold() for user in users)
         ambiguous_names = frozenset(name for name, number in users_per_name.items() if number > 1)
-        return replace(self, users=users, case_sensitive_names=ambiguous_names)
+        return replace(self, users=users, apart=ambiguous_names)
 
     def limits_paths(self, cluster: str) -> bool:
         """Return whether a grant covers only some paths of a cluster, so that some users may see only part of it."""

@@ -173,9 +173,9 @@ _MISTAKES_IN_SERVERS = tuple(
 """Common mistakes in lists of servers, with their corrections."""
 
 
-def is_srv(host_name: str) -> bool:
+def is_srv(name_of_host: str) -> bool:
     """Return whether a host name refers to SRV records in DNS (RFC 2782), such as _zookeeper._tcp.example.com."""
-    return re.match(r"_[^.]+\._(?:tcp|udp)\.", host_name) is not None
+    return re.match(r"_[^.]+\._(?:tcp|udp)\.", name_of_host) is not None
 
 
 def servers(text: str) -> tuple[tuple[str, int], ...]:

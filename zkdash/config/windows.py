@@ -25,11 +25,11 @@ _WINDOW = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """A window on `days` (0 is Monday) between two minutes of the day. It may extend past midnight."""
+    """A window on `days` (0 is Monday) from `start` to `end`, in minutes of the day. It may extend past midnight."""
 
     days: frozenset[int]
-    start_minute: int
-    end_minute: int
+    start: int
+    end: int
     zone: str
 
     def contains(self, at: int) -> bool:
@@ -37,12 +37,12 @@ class Window:
         local = datetime.fromtimestamp(min(max(at, 0), _LAST_MS) / 1000, time_zone(self.zone))
         minute = local.hour * 60 + local.minute
         day = local.weekday()
-        if self.start_minute < self.end_minute:
-            return day in self.days and self.start_minute <= minute < self.end_minute
+        if self.start < self.end:
+            return day in self.days and self.start <= minute < self.end
 
         # It extends past midnight.
-        has_opened_today = day in self.days and minute >= self.start_minute
-        is_open_since_yesterday = (day - 1) % 7 in self.days and minute < self.end_minute
+        has_opened_today = day in self.days and minute >= self.start
+        is_open_since_yesterday = (day - 1) % 7 in self.days and minute < self.end
         return has_opened_today or is_open_since_yesterday
 
 
@@ -55,18 +55,18 @@ class Windows:
     """
 
     text: str
-    windows: tuple[Window, ...]
+    parts: tuple[Window, ...]
 
     def contains(self, at: int) -> bool:
         """Return whether any window is open at a time, UTC ms."""
-        return any(part.contains(at) for part in self.windows)
+        return any(part.contains(at) for part in self.parts)
 
     @functools.lru_cache(maxsize=256)  # noqa: B019 - it takes a millisecond, and many incidents ask at the same time
     def next_edge(self, at: int) -> int:
         """Return when a window next opens or closes (UTC ms), or when to check again if that's over a week away."""
         step_minutes = 15  # clocks change by multiples of this
-        for window in self.windows:
-            step_minutes = math.gcd(step_minutes, window.start_minute, window.end_minute)
+        for window in self.parts:
+            step_minutes = math.gcd(step_minutes, window.start, window.end)
         step_ms = step_minutes * MINUTE_MS
 
         is_open = self.contains(at)
@@ -94,9 +94,9 @@ def _parse_window(text: str) -> Window:
     if not match:
         raise ValueError(f"write days, times and a time zone such as {EXAMPLE}, several separated by ;")
 
-    start_minute = _parse_minute_of_day(match["from"])
-    end_minute = _parse_minute_of_day(match["to"])
-    if start_minute in (end_minute, _DAY_MINUTES):
+    start = _parse_minute_of_day(match["from"])
+    end = _parse_minute_of_day(match["to"])
+    if start in (end, _DAY_MINUTES):
         raise ValueError("a window begins before 24:00 and ends at another time than it begins; all day is 00:00-24:00")
 
     zone = match["zone"] or "UTC"
@@ -104,7 +104,7 @@ def _parse_window(text: str) -> Window:
         time_zone(zone)
     except ValueError:
         raise ValueError(f"there is no time zone {zone[:40]}: write one such as UTC or Europe/Prague") from None
-    return Window(_parse_days(match["days"] or "mon-sun"), start_minute, end_minute, zone)
+    return Window(_parse_days(match["days"] or "mon-sun"), start, end, zone)
 
 
 def _parse_days(text: str) -> frozenset[int]:

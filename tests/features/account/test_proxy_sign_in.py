@@ -131,7 +131,7 @@ async def test_tokens_use_current_groups_from_the_proxy(site: Site) -> None:
 
 
 async def test_websocket_behind_the_proxy_is_closed_periodically(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sessions, "PROXY_S", 0.0)
+    monkeypatch.setattr(sessions, "PROXY_WEBSOCKET_TTL_S", 0.0)
     socket = await site.listen("/", **ADA)
     while (message := await socket.receive(timeout=patience_s())).type is WSMsgType.TEXT:
         pass

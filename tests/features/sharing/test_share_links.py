@@ -43,7 +43,7 @@ class Team(FakeAccess):
         super().__init__()
         self.permissions_of: dict[str, Permissions] = {}
 
-    def again(self, user: str, _groups: tuple[str, ...], _via: str) -> Permissions:
+    def get_creator_permissions(self, user: str, _groups: tuple[str, ...], _via: str) -> Permissions:
         return self.permissions_of.get(user, NO_PERMISSIONS)
 
 

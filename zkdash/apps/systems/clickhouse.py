@@ -83,9 +83,9 @@ class ClickHouse(Model):
     statements: tuple[DdlStatement, ...]
     at: int = 0
 
-    def within(self, is_visible: Callable[[str], bool]) -> ClickHouse | None:
-        tables = [table for table in self.tables if is_visible(table.path)]
-        statements = [statement for statement in self.statements if is_visible(statement.path)]
+    def within(self, sees: Callable[[str], bool]) -> ClickHouse | None:
+        tables = [table for table in self.tables if sees(table.path)]
+        statements = [statement for statement in self.statements if sees(statement.path)]
         return _build_model(tables, statements, self.at) if tables or statements else None
 
     def named_parts(self, root: str) -> Iterable[NamedPart]:

@@ -36,8 +36,8 @@ class SqlServers(Model):
 
     registries: Mapping[str, tuple[SqlServer, ...]]
 
-    def within(self, is_visible: Callable[[str], bool]) -> SqlServers | None:
-        return _build_model({path: instances for path, instances in self.registries.items() if is_visible(path)})
+    def within(self, sees: Callable[[str], bool]) -> SqlServers | None:
+        return _build_model({path: instances for path, instances in self.registries.items() if sees(path)})
 
     def membership(self) -> Membership:
         instances = (instance for registry in self.registries.values() for instance in registry)

@@ -110,10 +110,10 @@ class Locks(Model):
 
     queues: tuple[Queue, ...]
 
-    def within(self, is_visible: Callable[[str], bool]) -> Locks | None:
+    def within(self, sees: Callable[[str], bool]) -> Locks | None:
         visible_queues = []
         for queue in self.queues:
-            if is_visible(queue.path) and all(is_visible(entry.path) for entry in queue.entries):
+            if sees(queue.path) and all(sees(entry.path) for entry in queue.entries):
                 visible_queues.append(queue)
         return _build_model(visible_queues) if visible_queues else None
 

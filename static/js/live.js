@@ -58,13 +58,25 @@ function findWorstStatus() {
 
 function updateMark() {
   const { state, text } = findWorstStatus();
-  const isFrameOnly = !findSockets().some((socket) => "content" in socket.dataset);
-  const showsLoadTime = isFrameOnly && ["live", "off"].includes(state);
+  const frozen = describeFrozenContent();
+  const showsFrozenText = frozen !== null && ["live", "off"].includes(state);
 
-  setText(document.getElementById("live-text"), showsLoadTime ? `as of ${formatClock(new Date(loadedAt))}` : text);
-  mark.toggleAttribute("data-frame-only", isFrameOnly);
-  mark.title = isFrameOnly ? "Only the states of the clusters are live. Reload the page to update the rest." : "";
+  setText(document.getElementById("live-text"), showsFrozenText ? frozen.text : text);
+  mark.toggleAttribute("data-frame-only", frozen !== null);
+  mark.title = frozen?.title ?? "";
   if (state !== shownState) changeState(state, text);
+}
+
+/** Returns what the mark says if the page's content doesn't follow its clusters, and otherwise null. */
+function describeFrozenContent() {
+  if (document.getElementById("moments")) {
+    return { text: "past moment", title: "Only the states of the clusters are live." };
+  }
+  if (findSockets().some((socket) => "content" in socket.dataset)) return null;
+  return {
+    text: `as of ${formatClock(new Date(loadedAt))}`,
+    title: "Only the states of the clusters are live. Reload the page to update the rest.",
+  };
 }
 
 function changeState(state, text) {

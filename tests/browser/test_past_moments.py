@@ -50,12 +50,14 @@ def test_deleted_subtree_is_found_and_compared_with_the_live_cluster(dash: ZkDas
 
     page.locator("#tree").get_by_role("link", name="winter", exact=True).click()
     expect(page.locator("#value")).to_contain_text("20 % off")
+    expect(page.locator("#live")).to_have_text("past moment")
 
     page.get_by_role("link", name="Applications").click()
     expect(page.locator("#applications")).to_contain_text("longest wait 1 min")
 
     page.get_by_role("link", name="Compare with now").click()
     expect(page.locator("#found")).to_contain_text("/shop/coupons")
+    expect(page.locator("#run")).to_contain_text("backup at 0x", ignore_case=True)
     expect(page.locator("#moments")).to_contain_text("The server's digest confirms it")
 
 

@@ -298,14 +298,14 @@ async def test_only_administrators_learn_the_path_of_a_folder(site: Site) -> Non
 
 
 async def test_moments_cannot_be_shared(site: Site) -> None:
-    assert "/shares/new" not in (await fetch(site, f"/clusters/{BEFORE}/znodes")).html
-
     for page in (
         f"/clusters/{BEFORE}/znodes",
         f"/search?name=a&cluster=prod,{BEFORE}",
         f"/compare?left={BEFORE}:/&right=prod:/",
         f"/compare?left=/&left_in={BEFORE}&right=prod:/",
     ):
+        assert "/shares/new" not in (await fetch(site, page)).html, page
+
         form = {"of": page, "title": "past", "lasts": "7d", "kind": "fixed"}
         async with site.client.post("/shares", data=form, headers=OURS) as response:
             assert "A past moment can't be shared" in unescape(await response.text()), page

@@ -99,7 +99,7 @@ async def wait_until_open(request: web.Request, worker: Worker) -> web.Response 
         raise web.HTTPServiceUnavailable(text="zkdash is still reading the files. Try again in a few seconds.")
     if is_partial(request):
         return web.Response(headers={"HX-Refresh": "true"})
-    response = render(request, "files/opening.html", status=202, worker=worker, live_page="")
+    response = render(request, "files/opening.html", status=202, worker=worker, live_page="", is_shareable=False)
     response.headers["Refresh"] = "0"  # the next request waits again
     return response
 
@@ -114,7 +114,13 @@ def respond_with_failure(request: web.Request, source: Source, failure: Failure)
     if is_for_api(request) or is_partial(request):
         raise error_type(text=failure.sentence)
     return render(
-        request, "files/failure.html", status=error_type.status_code, failure=failure, links=Links(source), live_page=""
+        request,
+        "files/failure.html",
+        status=error_type.status_code,
+        failure=failure,
+        links=Links(source),
+        live_page="",
+        is_shareable=False,
     )
 
 

@@ -263,7 +263,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "has_file": bool(request.app[ZKDASH].config.files),
         "here": page_url,
         "live_page": page_url if is_live else "",
-        "is_shareable": route in request.app[SHARE_MODES],
+        "is_shareable": route in request.app[SHARE_MODES] and MOMENT_NOTES not in request,
         "ignored": request.get(IGNORED_PARAMETERS, ()),
         "offers_undo": bool(_find_acknowledged_clusters(request)),
     }

@@ -11,7 +11,7 @@ from functools import partial
 
 from bench.results import Figures, Measured, alternate
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
-from zkdash.features.sessions.facts import LossEvidence
+from zkdash.features.sessions.facts import LossFacts
 from zkdash.features.sessions.known import SessionTracker
 from zkdash.features.sessions.losses import explain_as_rows
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
@@ -51,9 +51,17 @@ def deadlines(second: int) -> CommandAnswer:
     return CommandAnswer(SERVERS[0], Command.DUMP, Transport.WORD, text.encode(), T0 + 1000 * second)
 
 
-def gather_facts(known: SessionTracker, changes: list[ServerStateChange], now: int) -> LossEvidence:
-    answers = {server: list(times) for server, times in known.answers.items()}
-    return LossEvidence(list(known.by_id.values()), changes, now, tick_ms=2000, late_ms=4000, limit=60, answers=answers)
+def gather_facts(known: SessionTracker, changes: list[ServerStateChange], now: int) -> LossFacts:
+    answers = {server: list(times) for server, times in known.answer_times_by_server.items()}
+    return LossFacts(
+        list(known.by_id.values()),
+        changes,
+        now,
+        tick_ms=2000,
+        notice_delay_ms=4000,
+        max_client_cnxns=60,
+        answer_times_by_server=answers,
+    )
 
 
 def follow(addresses: int, state: ServerState) -> Figures:

@@ -94,6 +94,6 @@ async def test_counter_of_expired_sessions_is_found_in_both_forms(
     )
     assert isinstance(answer, CommandAnswer)
     assert answer.way is way
-    with mock.patch.object(SessionTracker, "count_expired") as counted:
+    with mock.patch.object(SessionTracker, "note_expiry_counter") as counted:
         SessionTracker().add_answers([answer], answer.at)
     counted.assert_called_once_with("zk1", 0, answer.at)

@@ -55,4 +55,4 @@ def end_unclearly(known: SessionTracker, session: int, start_s: int) -> None:
         bodies = (each.body.replace(f"{ID:x}".encode(), f"{session:x}".encode()) for each in answers)
         short = (body.replace(b"to=6000", b"to=2000") for body in bodies)
         known.add_answers([replace(each, body=body) for each, body in zip(answers, short, strict=True)], answers[-1].at)
-    assert known.needs_counter_after == answers[-1].at
+    assert known.counter_needed_after == answers[-1].at

@@ -127,7 +127,7 @@ async def test_clients_are_offered_only_where_they_connect(own_site: Site, monke
         ]
 
     addresses = {"prod": None, "staging": None}
-    monkeypatch.setattr(SessionService, "client_addresses", lambda _, cluster: addresses[cluster])
+    monkeypatch.setattr(SessionService, "list_client_addresses", lambda _, cluster: addresses[cluster])
     assert await offered("q=10.0.0.7&at=prod") == ["/clusters/prod/clients?find=10.0.0.7"]
     assert len(await offered("q=10.0.0.7")) == 2
 

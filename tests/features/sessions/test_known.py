@@ -39,7 +39,7 @@ def test_first_transaction_that_closes_a_session_counts() -> None:
     session = known.by_id[ID]
     assert (session.opened_at, session.timeout_ms, session.has_expired) == (T0 + 500, 6000, True)  # by zkdash's clock
     assert (session.ended_at, session.paths) == (T0 + 20_500, ("/brokers/ids/4",))
-    assert list(known.answers[ANY_LEADER]) == [T0 + 500, T0 + 20_500, T0 + 20_501]
+    assert list(known.answer_times_by_server[ANY_LEADER]) == [T0 + 500, T0 + 20_500, T0 + 20_501]
 
 
 @pytest.mark.parametrize("ahead", [-60_000, 60_000])
@@ -130,13 +130,13 @@ def test_leader_counts_the_sessions_that_expired_while_zkdash_reached_no_server(
     """So zkdash knows whether the only server was frozen, or only zkdash was cut off."""
     known = SessionTracker(500)
     known.add_answers([cons(4), dump(0, 6)], T0)
-    known.count_expired("zk1:2181", 7, T0)
+    known.note_expiry_counter("zk1:2181", 7, T0)
     known.note_no_leader(are_others_serving=False)
     for second in (12, 14):
         known.add_answers([dump(second, None)], T0 + 1000 * second)
-        known.count_expired("zk1:2181", 7, T0 + 11_000)  # an old sample
+        known.note_expiry_counter("zk1:2181", 7, T0 + 11_000)  # an old sample
         assert known.by_id[ID].has_expired is None
-    known.count_expired("zk1:2181", total, T0 + 15_000)
+    known.note_expiry_counter("zk1:2181", total, T0 + 15_000)
     assert known.by_id[ID].has_expired is expired
     assert known.by_id[ID].paths == ("/brokers/ids/4",)
 
@@ -146,10 +146,10 @@ def test_leader_counts_a_session_that_expired_before_it_seemed_silent(total: int
     known = SessionTracker(500)
     known.add_answers([cons(4)], T0)
     known.by_id[ID].timeout_ms = 2000
-    known.count_expired("zk1:2181", 7, T0)
+    known.note_expiry_counter("zk1:2181", 7, T0)
     for second, due in ((0, 1), (0.7, 2), (1.4, 2), (2.1, 2), (2.8, None)):
         known.add_answers([dump(second, due)], T0)
-    known.count_expired("zk1:2181", total, T0 + 15_000)
+    known.note_expiry_counter("zk1:2181", total, T0 + 15_000)
     assert known.by_id[ID].has_expired is expired
 
 
@@ -159,20 +159,20 @@ def test_loss_just_before_the_leader_counted_is_not_counted_again(
     way: Transport, total: int, expired: bool | None
 ) -> None:
     known = SessionTracker(500)
-    known.count_expired("zk1:2181", 7, T0)
+    known.note_expiry_counter("zk1:2181", 7, T0)
     end_unclearly(known, ID, 0)
     known.add_answers([mntr(2.81, 8, way)], T0)
     assert known.by_id[ID].has_expired
-    known.count_expired("zk1:2181", 7, T0)  # the last full probe is still the older one
+    known.note_expiry_counter("zk1:2181", 7, T0)  # the last full probe is still the older one
     end_unclearly(known, ID + 1, 3)
     known.add_answers([mntr(5.81, total, way)], T0)
     assert known.by_id[ID + 1].has_expired is expired
-    assert not known.needs_counter_after
+    assert not known.counter_needed_after
 
 
 def test_probe_without_the_counter_proves_no_loss() -> None:
     known = SessionTracker(500)
-    known.count_expired("zk1:2181", float("nan"), T0)
+    known.note_expiry_counter("zk1:2181", float("nan"), T0)
     end_unclearly(known, ID, 0)
     known.add_answers([mntr(2.81, 500)], T0)
     assert known.by_id[ID].has_expired is None
@@ -189,7 +189,7 @@ def test_session_that_ends_during_an_election_may_have_been_closed() -> None:
     known.add_answers([cons(4), dump(0, 6)], T0)
     known.note_no_leader(are_others_serving=True)
     known.add_answers([elected(dump(4, None))], T0)
-    assert known.needs_counter_after == T0 + 4000
+    assert known.counter_needed_after == T0 + 4000
     known.add_answers([elected(mntr(4.01, 12))], T0)  # it may have ended these when it led before
     assert known.by_id[ID].has_expired is None
     assert known.last_loss_noticed_at == 0
@@ -204,7 +204,7 @@ def test_new_leader_counts_the_sessions_whose_clients_did_not_return(total: int 
     known.add_answers([elected(dump(4, 10)), elected(mntr(4.01, 12))], T0)
     for second in range(5, 11):
         known.add_answers([elected(dump(second, 10 if second < 10 else None))], T0)
-    known.count_expired("zk3:2181", float("nan") if total is None else total, T0 + 10_010)
+    known.note_expiry_counter("zk3:2181", float("nan") if total is None else total, T0 + 10_010)
     assert known.by_id[ID].has_expired is expired
 
 
@@ -221,10 +221,10 @@ def test_total_from_before_a_restart_refutes_no_loss() -> None:
 def test_total_is_ignored_until_the_sessions_that_a_frozen_leader_has_ended_are_known() -> None:
     known = SessionTracker(500)
     known.add_answers([cons(4), dump(0, 6)], T0)
-    known.count_expired("zk1:2181", 7, T0)
+    known.note_expiry_counter("zk1:2181", 7, T0)
     known.note_no_leader(are_others_serving=False)
     known.add_answers([dump(12, None)], T0)
-    known.count_expired("zk1:2181", 8, T0 + 12_500)
+    known.note_expiry_counter("zk1:2181", 8, T0 + 12_500)
     known.add_answers([dump(14, None), mntr(14.01, 8)], T0)
     assert known.by_id[ID].has_expired is True
 
@@ -388,12 +388,12 @@ def test_connection_that_a_server_no_longer_lists_was_closed() -> None:
 def test_known_losses_do_not_show_how_other_sessions_have_ended(total: int, expired: bool | None) -> None:
     known = SessionTracker(500)
     known.add_answers([cons(4), dump(0, 6)], T0)
-    known.count_expired("zk1:2181", 7, T0)
+    known.note_expiry_counter("zk1:2181", 7, T0)
     known.add_transactions([Transaction(1, 7, T0 + 9000, (), 0, closed_by=0)], T0 + 9000)
     known.note_no_leader(are_others_serving=False)
     for second in (12, 14):
         known.add_answers([dump(second, None)], T0 + 1000 * second)
-    known.count_expired("zk1:2181", total, T0 + 15_000)
+    known.note_expiry_counter("zk1:2181", total, T0 + 15_000)
     assert known.by_id[ID].has_expired is expired
 
 

@@ -250,7 +250,7 @@ async def test_leader_is_asked_at_once_whether_a_session_has_expired(
         samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=True, role=ServerRole.LEADER, metrics=metrics)}
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full=samples, facts={})
         followed.tracker.tick_ms = 500
-        followed.tracker.count_expired("zk1:2181", 7, T0)
+        followed.tracker.note_expiry_counter("zk1:2181", 7, T0)
         end_unclearly(followed.tracker, ID, 0)
         for _ in range(2):
             await ensemble.service._poll(followed, ())
@@ -700,5 +700,5 @@ async def test_longest_timeout_and_the_start_of_each_server_are_among_the_facts(
             ensemble.bus.ensemble.latest = lambda _, full=full: EnsembleStatus("prod", full=full)
             await ensemble.tick()
         facts = await ensemble.service._gather_facts(followed, T0)
-        assert facts.start_times == {"zk1": [T0 - 9000]}
+        assert facts.start_times_by_server == {"zk1": [T0 - 9000]}
         assert (facts.tick_ms, facts.max_timeout_ms_by_server) == (500, {"zk1": 10_000})

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_states_at
-from zkdash.features.sessions.facts import LossEvidence
+from zkdash.features.sessions.facts import LossFacts
 from zkdash.features.sessions.known import ANY_LEADER
 from zkdash.features.sessions.session import Session
 from zkdash.features.sessions.verdict import MAX_TIMEOUT_EVIDENCE, Finding, LossKind, LossVerdict, explain_losses
@@ -68,7 +68,7 @@ def facts(
     tick: float = 2,
     limit: int = 0,
     before: tuple[tuple[str, float, ServerState], ...] = CALM,
-) -> LossEvidence:
+) -> LossFacts:
     """Return what is known if servers had these states, and answered on each tick while they were serving."""
     changes = [
         ServerStateChange("prod", name, at(when), None, state, epoch=epoch[0] if epoch else 5)
@@ -79,10 +79,10 @@ def facts(
         for server, state in find_states_at(changes, when - 1).items():
             if state.serves:
                 answers[server].append(when)
-    return LossEvidence(list(sessions), changes, at(now), round(tick * 1000), 4000, limit, answers)
+    return LossFacts(list(sessions), changes, at(now), round(tick * 1000), 4000, limit, answers)
 
 
-def only(given: LossEvidence) -> LossVerdict:
+def only(given: LossFacts) -> LossVerdict:
     (verdict,) = explain_losses(given)
     return verdict
 
@@ -344,14 +344,21 @@ def test_client_is_not_blamed_if_its_server_or_the_leader_may_have_been_frozen()
     for server in ("zk1", "zk2"):
         for since, until in ((33, 46), (33, 200)):  # the second one hasn't answered again yet
             given = facts([lost])
-            given.answers[server][:] = [when for when in given.answers[server] if not at(since) < when < at(until)]
+            given.answer_times_by_server[server][:] = [
+                when for when in given.answer_times_by_server[server] if not at(since) < when < at(until)
+            ]
             assert only(given).kind is LossKind.UNKNOWN
     given = facts([lost])
-    given.answers["zk1"][:] = [when for when in given.answers["zk1"] if not at(33) < when < at(46)]
-    given.answers = {**given.answers, ANY_LEADER: [at(38), at(43)]}  # its transactions show that it was at work
+    given.answer_times_by_server["zk1"][:] = [
+        when for when in given.answer_times_by_server["zk1"] if not at(33) < when < at(46)
+    ]
+    given.answer_times_by_server = {
+        **given.answer_times_by_server,
+        ANY_LEADER: [at(38), at(43)],
+    }  # its transactions show that it was at work
     assert only(given).kind is LossKind.CLIENT
     later = facts([lost])  # the client should have pinged zk2 before
-    later.answers["zk2"][:] = [when for when in later.answers["zk2"] if when < at(41)]
+    later.answer_times_by_server["zk2"][:] = [when for when in later.answer_times_by_server["zk2"] if when < at(41)]
     assert only(later).kind is LossKind.CLIENT
 
 
@@ -403,7 +410,7 @@ def test_client_that_does_not_return_after_a_short_failure_may_have_ended() -> N
 
 def test_nothing_is_known_about_the_time_before_zkdash_was_started() -> None:
     given = facts([session(1, 50, 49)])
-    for times in given.answers.values():
+    for times in given.answer_times_by_server.values():
         times[:] = [when for when in times if when > at(35)]
     assert only(given).kind is LossKind.UNKNOWN
 
@@ -413,14 +420,14 @@ def test_nothing_is_known_about_the_time_before_zkdash_was_started() -> None:
 STANDALONE = ServerState.STANDALONE
 
 
-def with_restart(given: LossEvidence, server: str) -> LossEvidence:
+def with_restart(given: LossFacts, server: str) -> LossFacts:
     """Return the facts if the last change of a server's state has shown that it was restarted."""
     last = [change for change in given.state_changes if change.server == server][-1]
     changes = [replace(change, restarted=True) if change is last else change for change in given.state_changes]
     return replace(given, state_changes=changes)
 
 
-def standalone_restart(*sessions: Session, state: ServerState = DOWN) -> LossEvidence:
+def standalone_restart(*sessions: Session, state: ServerState = DOWN) -> LossFacts:
     """The only server is away from 20 to 26 s, so a timeout of 18 s ends at 44 s."""
     given = facts(sessions, ("zk2", 20, state), ("zk2", 26, STANDALONE), before=(("zk2", -900, STANDALONE),))
     return with_restart(given, "zk2")
@@ -441,7 +448,7 @@ def test_restart_is_named_if_the_client_does_not_come_back() -> None:
 
 def test_client_is_not_blamed_for_a_session_that_has_vanished_in_a_restart() -> None:
     given = facts([session(1, 34, 30, closed=34)], ("zk2", 46, STANDALONE), before=(("zk2", -900, STANDALONE),))
-    verdict = only(replace(with_restart(given, "zk2"), start_times={"zk2": [at(32)]}))
+    verdict = only(replace(with_restart(given, "zk2"), start_times_by_server={"zk2": [at(32)]}))
     assert verdict.sentence == "zk2 restarted: 1 client lost its session"
 
 
@@ -453,9 +460,9 @@ def test_restart_is_not_blamed_for_a_client_that_left_before_or_froze_after_it()
 def test_restart_that_was_too_short_for_the_probes_is_named() -> None:
     sessions = [session(1, 50, 30, closed=34), session(2, None, 95, opened=33, server="zk3")]
     noticed_late = with_restart(facts(sessions, ("zk2", 46, FOLLOWER)), "zk2")
-    verdict = only(replace(noticed_late, start_times={"zk2": [at(-900), at(32)]}))
+    verdict = only(replace(noticed_late, start_times_by_server={"zk2": [at(-900), at(32)]}))
     assert verdict.sentence == "zk2 restarted: 1 client lost its session"
-    assert only(replace(noticed_late, start_times={"zk2": [at(-900), at(44)]})).kind is LossKind.CLIENT
+    assert only(replace(noticed_late, start_times_by_server={"zk2": [at(-900), at(44)]})).kind is LossKind.CLIENT
 
 
 @pytest.mark.parametrize(("state", "until"), [(DOWN, 36), (DOWN, 70), (SILENT, 40), (SILENT, 42), (SILENT, 70)])

@@ -90,7 +90,7 @@ def reports_expired_sessions(sample: Sample) -> bool:
 
 
 def merge_into_loss_row(
-    cluster: str, expiries: Expiries, stored_losses: Mapping[int, Mapping[str, Any]], *, is_refused: bool
+    cluster: str, expiries: Expiries, stored_losses: Mapping[int, Mapping[str, Any]], *, is_dump_refused: bool
 ) -> tuple[int, dict[str, Any]]:
     """Return the id of the stored loss that these expiries continue, 0 for none, and its new row."""
     kind = LossKind.NOT_CLOSED if expiries.seem_harmless else LossKind.UNKNOWN
@@ -110,14 +110,14 @@ def merge_into_loss_row(
         "announced": "",
     }
     for stored_id, stored_row in stored_losses.items():
-        is_same_kind_of_loss = identifying_columns.items() <= stored_row.items()
+        is_same_kind_of_loss = all(stored_row.get(column) == value for column, value in identifying_columns.items())
         if is_same_kind_of_loss and stored_row["last"] >= continued_after:
             loss_id = stored_id
             row |= {name: stored_row[name] for name in ("first", "number", "announced")}
 
     number = row["number"] + expiries.number
-    # It's stored, so it gives no advice: that may have been followed by the time somebody reads it.
-    reason = "dump wasn't allowed, so it's not known whose" if is_refused else "zkdash got no list of them"
+    # The sentence gives no advice: it's stored, and the servers' settings may have changed when it's read.
+    reason = "dump wasn't allowed, so it's not known whose" if is_dump_refused else "zkdash got no list of them"
     sentence = f"{count(number, 'session')} expired on {expiries.server}; {reason}"
     row |= {"last": expiries.until, "number": number, "sentence": to_storable_text(sentence)}
     return loss_id, row | {"evidence": "[]", "sessions": "[]"}

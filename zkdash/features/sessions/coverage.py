@@ -14,7 +14,7 @@ ADDRESSES_CHECK = CheckResult(check="client-addresses", title="Addresses of lost
 NOT_ASKED_YET = "the servers haven't been asked yet"
 TOLERATED_FAILURE_MS = 10_000
 """A command may fail for so long without a loss being missed, because the next answer shows it."""
-LASTING_FAILURE_MS = 60_000
+USE_COUNTER_AFTER_MS = 60_000
 """After the leader has served for so long without listing its sessions, zkdash relies on its counter."""
 MAX_RETRY_PAUSE_MS = 60_000
 """How long a server isn't sent a command that it keeps refusing. Each request is a line in its log."""
@@ -58,7 +58,7 @@ class Coverage:
     def __init__(self) -> None:
         self.visibility = SessionVisibility.not_checked(NOT_ASKED_YET)
         self._failure_streaks: dict[tuple[str, Command], _FailureStreak] = {}
-        self._answered_commands: set[Command] = set()
+        self._ever_answered_commands: set[Command] = set()
         self._reason_not_to_ask = ""
         """Why no server is asked at all."""
         self._is_clickhouse_keeper = False
@@ -94,7 +94,7 @@ class Coverage:
     def note_reply(self, reply: CommandAnswer | CommandFailure, now: int) -> None:
         key = reply.server, reply.command
         if isinstance(reply, CommandAnswer):
-            self._answered_commands.add(reply.command)
+            self._ever_answered_commands.add(reply.command)
             self._failure_streaks.pop(key, None)
         else:
             first_at = self._failure_streaks[key].first_at if key in self._failure_streaks else now
@@ -122,7 +122,8 @@ class Coverage:
             return True  # no setting of the server forbids it
 
         pause_ms = min((streak.last_at - streak.first_at) // 2, MAX_RETRY_PAUSE_MS)
-        return not streak.last_at <= now < streak.last_at + pause_ms
+        is_pausing = streak.last_at <= now < streak.last_at + pause_ms
+        return not is_pausing
 
     def receives_transactions(self, now: int) -> bool:
         received_at = self._transactions_received_at
@@ -131,14 +132,15 @@ class Coverage:
     def does_leader_list_sessions(self) -> bool:
         """Return whether the leader answered when it was last asked for its sessions."""
         is_failing = self._leaderless_since is not None or (self._leader, Command.DUMP) in self._failure_streaks
-        return Command.DUMP in self._answered_commands and not is_failing
+        return Command.DUMP in self._ever_answered_commands and not is_failing
 
     def needs_expiry_counter(self, now: int) -> bool:
         """Return whether only the servers' counters show that sessions expire."""
         streak = self._failure_streaks.get((self._leader, Command.DUMP))
         if streak is None or self.receives_transactions(now):
             return False
-        return Command.DUMP not in self._answered_commands or streak.last_at - streak.first_at >= LASTING_FAILURE_MS
+        has_never_worked = Command.DUMP not in self._ever_answered_commands
+        return has_never_worked or streak.last_at - streak.first_at >= USE_COUNTER_AFTER_MS
 
     def update_visibility(self, now: int, *, recent_losses: int, has_expiry_counter: bool) -> None:
         """Update `visibility`. `recent_losses` is how many sessions were lost lately."""
@@ -165,7 +167,7 @@ class Coverage:
             return LOSSES_CHECK
         if self._reason_not_to_ask:
             return LOSSES_CHECK.not_checked(self._reason_not_to_ask)
-        if self._leaderless_since is not None and self._is_failure_lasting(Command.DUMP, self._leaderless_since, now):
+        if self._leaderless_since is not None and self._does_failure_count(Command.DUMP, self._leaderless_since, now):
             return LOSSES_CHECK.not_checked("zkdash reaches no leader, which alone knows when sessions expire")
         return self._check_command(LOSSES_CHECK, Command.DUMP, [self._leader])
 
@@ -179,7 +181,7 @@ class Coverage:
         failures = []
         for server in servers:
             streak = self._failure_streaks.get((server, command))
-            if streak is not None and self._is_failure_lasting(command, streak.first_at, streak.last_at):
+            if streak is not None and self._does_failure_count(command, streak.first_at, streak.last_at):
                 failures.append(streak.failure)
 
         if refusing := [failure.server for failure in failures if _is_refused_by_whitelist(failure)]:
@@ -187,10 +189,10 @@ class Coverage:
         if failures:
             failing_servers = listed([failure.server for failure in failures])
             return check.not_checked(f"zkdash gets no usable answer to {command.word} from {failing_servers}")
-        return check if command in self._answered_commands else check.not_checked(NOT_ASKED_YET)
+        return check if command in self._ever_answered_commands else check.not_checked(NOT_ASKED_YET)
 
-    def _is_failure_lasting(self, command: Command, since: int, until: int) -> bool:
-        has_never_worked = command not in self._answered_commands
+    def _does_failure_count(self, command: Command, since: int, until: int) -> bool:
+        has_never_worked = command not in self._ever_answered_commands
         return has_never_worked or until - since >= TOLERATED_FAILURE_MS
 
 

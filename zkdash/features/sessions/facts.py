@@ -10,8 +10,14 @@ from functools import cached_property
 from itertools import accumulate, pairwise
 
 from zkdash.ensemble.networks import guess_network
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders, find_states_during
-from zkdash.features.sessions.known import CLOCK_PRECISION_MS
+from zkdash.ensemble.server_states import (
+    ServerState,
+    ServerStateChange,
+    find_resumed_leaders,
+    find_states_at,
+    find_states_during,
+)
+from zkdash.features.sessions.known import ANY_LEADER, CLOCK_PRECISION_MS
 from zkdash.features.sessions.session import Session, is_brief_use
 
 RECONNECT_WINDOW_MS = 60_000
@@ -41,6 +47,15 @@ class ServerFailure:
         return self.restarted or self.state is ServerState.DOWN
 
 
+@dataclass(frozen=True, slots=True)
+class _StatePeriod:
+    """The time (UTC ms) from one change of a server's state to the next one."""
+
+    start: int
+    end: int
+    state_by_server: Mapping[str, ServerState]
+
+
 @dataclass(slots=True)
 class _Lifetimes:
     """The sessions of a server, an address or a network: when the open ones began, and the times of the others."""
@@ -56,7 +71,7 @@ class _Lifetimes:
 
 
 @dataclass(eq=False)
-class LossEvidence:
+class LossFacts:
     """What is known about an ensemble at `now` (UTC ms). Creating it is cheap: the work is done when it's asked."""
 
     sessions: list[Session]
@@ -64,13 +79,13 @@ class LossEvidence:
     """The changes of its servers' states, sorted by time."""
     now: int
     tick_ms: int
-    late_ms: int
-    """How late zkdash may notice something."""
-    limit: int
-    """maxClientCnxns, 0 for none."""
-    answers: Mapping[str, Sequence[int]]
+    notice_delay_ms: int
+    """The longest time between two probes or polls, so zkdash may notice something this much later."""
+    max_client_cnxns: int
+    """How many connections one address may have to one server; 0 for no limit."""
+    answer_times_by_server: Mapping[str, Sequence[int]]
     """When each server answered, sorted."""
-    start_times: Mapping[str, Sequence[int]] = field(default_factory=dict)
+    start_times_by_server: Mapping[str, Sequence[int]] = field(default_factory=dict)
     """When each server began to serve, sorted."""
     max_timeout_ms_by_server: Mapping[str, int] = field(default_factory=dict)
     """maxSessionTimeout (ms) of the servers that report it."""
@@ -80,16 +95,16 @@ class LossEvidence:
     @property
     def expiry_tolerance_ms(self) -> int:
         """How far the time of an expiry may be off."""
-        return 2 * self.tick_ms + self.late_ms
+        return 2 * self.tick_ms + self.notice_delay_ms
 
     # Servers
 
     @cached_property
     def _leader_changes(self) -> list[ServerStateChange]:
         # A leader that was frozen claims to lead until it notices another one. Such claims are left out.
-        is_true_by_claim = find_resumed_leaders(self.state_changes)
+        is_valid_by_claim = find_resumed_leaders(self.state_changes)
         claims = [change for change in self.state_changes if change.now is ServerState.LEADER]
-        return [claim for claim in claims if is_true_by_claim.get(claim, True)]
+        return [claim for claim in claims if is_valid_by_claim.get(claim, True)]
 
     @cached_property
     def election_times(self) -> list[int]:
@@ -126,9 +141,11 @@ class LossEvidence:
 
         Only a full probe shows a restart, which may be much later.
         """
-        starts = [at for at in self.start_times.get(change.server, ()) if at <= change.at]
-        back_at = starts[-1] if starts else change.at
-        if failures and back_at - failures[-1].end <= self.late_ms:
+        earlier_starts = [at for at in self.start_times_by_server.get(change.server, ()) if at <= change.at]
+        back_at = earlier_starts[-1] if earlier_starts else change.at
+
+        ends_last_failure = bool(failures) and back_at - failures[-1].end <= self.notice_delay_ms
+        if ends_last_failure:
             failures[-1] = replace(failures[-1], restarted=True)
         else:
             since = self._find_last_answer_time(change.server, back_at - CLOCK_PRECISION_MS)
@@ -136,7 +153,7 @@ class LossEvidence:
 
     def _find_last_answer_time(self, server: str, before: int) -> int:
         """Return when a server answered last before a time."""
-        times = self.answers.get(server, ())
+        times = self.answer_times_by_server.get(server, ())
         earlier_count = bisect_right(times, before)
         return times[earlier_count - 1] if earlier_count else before
 
@@ -148,13 +165,13 @@ class LossEvidence:
             if failure.start <= until and failure.end >= since
         ]
 
-    def kept_answering(self, server: str, since: int, until: int, max_gap_ms: int, alias: str = "") -> bool:
-        """Return whether a server answered before, during and after [since, until] without a gap of `max_gap_ms` ms.
+    def kept_answering(self, server: str, since: int, until: int, max_gap_ms: int, *, is_leader: bool = False) -> bool:
+        """Return whether a server answered before, during and after [since, until] without a gap of `max_gap_ms` ms."""
+        times = list(self.answer_times_by_server.get(server, ()))
+        if is_leader:
+            times += self.answer_times_by_server.get(ANY_LEADER, ())  # transactions and dumps show that it was at work
+        times.sort()
 
-        The times of `alias` are those of the same server.
-        """
-        # The answers of a leader are also recorded under a second name, `alias`.
-        times = sorted([*self.answers.get(server, ()), *self.answers.get(alias, ())])
         last_before_index = bisect_right(times, since) - 1
         first_after_index = bisect_left(times, until)
         if last_before_index < 0 or first_after_index >= len(times):
@@ -165,20 +182,20 @@ class LossEvidence:
         )
 
     @cached_property
-    def _states_after_changes(self) -> list[tuple[int, list[frozenset[ServerState]]]]:
-        """The states of all servers after each change."""
-        # For the time of each change: the states of each server.
-        times = [change.at for change in self.state_changes]
-        return [(at, list(find_states_during(self.state_changes, at, at).values())) for at in times]
+    def _state_periods(self) -> list[_StatePeriod]:
+        change_times = [change.at for change in self.state_changes]
+        return [
+            _StatePeriod(start, end, find_states_at(self.state_changes, start))
+            for start, end in pairwise([*change_times, self.now + 1])
+        ]
 
-    def were_servers_in_states(self, states: Set[ServerState], min_share: float, since: int, until: int) -> bool:
-        """Return whether this share of the servers was in one of these states at the same time."""
-        last_period = (self.now + 1, list[frozenset[ServerState]]())
-        for (start, states_of_servers), (end, _) in pairwise([*self._states_after_changes, last_period]):
-            if start > until or end < since:
+    def were_servers_ever_in(self, states: Set[ServerState], *, min_fraction: float, since: int, until: int) -> bool:
+        """Return whether this fraction of the servers was in one of these states at any one moment."""
+        for period in self._state_periods:
+            if period.start > until or period.end < since:
                 continue
-            matching = sum(server_states <= states for server_states in states_of_servers)
-            if matching >= min_share * len(states_of_servers):
+            matching_count = sum(state in states for state in period.state_by_server.values())
+            if matching_count >= min_fraction * len(period.state_by_server):
                 return True
         return False
 
@@ -194,25 +211,25 @@ class LossEvidence:
         return by_address
 
     @cached_property
-    def _lifetimes_by_group(self) -> dict[str, _Lifetimes]:
+    def _lifetimes_by_origin(self) -> dict[str, _Lifetimes]:
         """By server, by address and by network."""
-        groups: dict[str, _Lifetimes] = defaultdict(_Lifetimes)
+        by_origin: dict[str, _Lifetimes] = defaultdict(_Lifetimes)
         for address, sessions in list(self.sessions_by_address.items()):
             network = guess_network(address)
             for session in sessions:
                 end = self._find_end_of_activity(session)
-                groups[address].add(session.began_at, end)
-                groups[network].add(session.began_at, end)
+                by_origin[address].add(session.began_at, end)
+                by_origin[network].add(session.began_at, end)
 
                 arrived_at = session.began_at
                 for server, left_at in session.earlier_servers:
-                    groups[server].add(arrived_at, left_at)
+                    by_origin[server].add(arrived_at, left_at)
                     arrived_at = left_at
-                groups[session.server].add(arrived_at, end)
+                by_origin[session.server].add(arrived_at, end)
 
-        for lifetimes in groups.values():
+        for lifetimes in by_origin.values():
             lifetimes.open_since.sort()
-        return groups
+        return by_origin
 
     def _find_end_of_activity(self, session: Session) -> int | None:
         """Return when a session was closed or its client fell silent; None if it's still open."""
@@ -224,9 +241,9 @@ class LossEvidence:
             return session.last_listed_at  # local and read-only sessions end without a trace
         return None
 
-    def count_unaffected_sessions(self, server_or_address: str, since: int, until: int) -> int:
+    def count_unaffected_sessions(self, origin: str, since: int, until: int) -> int:
         """Return how many sessions of a server, an address or a network were open all the time."""
-        lifetimes = self._lifetimes_by_group[server_or_address]
+        lifetimes = self._lifetimes_by_origin[origin]
         still_open = bisect_left(lifetimes.open_since, since)
         ended_later = sum(began < since and until < end for began, end in lifetimes.ended_periods)
         return still_open + ended_later
@@ -234,7 +251,7 @@ class LossEvidence:
     def lost_all_sessions(self, server: str, since: int, until: int) -> bool:
         """Return whether a server had several sessions, and none of them survived."""
         ended_count = sum(
-            began < since <= end <= until for began, end in self._lifetimes_by_group[server].ended_periods
+            began < since <= end <= until for began, end in self._lifetimes_by_origin[server].ended_periods
         )
         return ended_count > 1 and not self.count_unaffected_sessions(server, since, until)
 
@@ -247,7 +264,7 @@ class LossEvidence:
 
     def hit_connection_limit(self, session: Session) -> bool:
         """Return whether a client had no connection, and its address was at the limit of all serving servers."""
-        if not self.limit or session.had_open_connection:
+        if not self.max_client_cnxns or session.had_open_connection:
             return False
 
         key = (session.address, session.silent_since // 1000)  # one answer for all sessions of that second
@@ -259,14 +276,15 @@ class LossEvidence:
         expired_at = session.expired_at
         connections_by_server: Counter[str] = Counter()
         for other in self.sessions_by_address[session.address]:
-            if other.began_at < expired_at and (other.last_listed_at or 0) >= expired_at - 2 * self.late_ms:
+            was_still_listed = (other.last_listed_at or 0) >= expired_at - 2 * self.notice_delay_ms
+            if other.began_at < expired_at and was_still_listed:
                 connections_by_server[other.server] += 1
 
         states = find_states_during(self.state_changes, session.silent_since, expired_at)
         serving = [server for server in states if all(state.serves for state in states[server])]
-        return bool(serving) and all(connections_by_server[server] >= self.limit for server in serving)
+        return bool(serving) and all(connections_by_server[server] >= self.max_client_cnxns for server in serving)
 
-    def is_harmless(self, session: Session) -> bool:
+    def expired_harmlessly(self, session: Session) -> bool:
         """Return whether an expired session was only used for a moment, owned nothing, and had no connection left."""
         opened_after = session.opened_after
         if not session.has_expired or session.paths != () or opened_after is None or session.had_open_connection:
@@ -291,7 +309,7 @@ class LossEvidence:
     def find_return_time(self, session: Session) -> int | None:
         """Return when the client of a lost session opened a new one; None if it didn't, or that isn't known."""
         if session.address not in self._return_times_by_address:
-            self._return_times_by_address[session.address] = self._match_returning_clients(session.address)
+            self._return_times_by_address[session.address] = self._find_return_times(session.address)
         return self._return_times_by_address[session.address].get(session)
 
     def was_replaced(self, session: Session) -> bool:
@@ -299,31 +317,42 @@ class LossEvidence:
         returned_at = self.find_return_time(session)
         return returned_at is not None and returned_at < session.expired_at - self.tick_ms
 
-    def _match_returning_clients(self, address: str) -> dict[Session, int]:
+    def _find_return_times(self, address: str) -> dict[Session, int]:
         """Return when the clients of an address came back. A new session is the return of only one of them."""
         sessions = self.sessions_by_address[address]
-        candidates = [
-            session for session in sessions if session.opened_after is not None and not self.is_harmless(session)
-        ]
         lost_sessions = sorted((session for session in sessions if session.has_expired), key=_get_last_connected_at)
-        # For each session, until when it or an earlier one was in use.
-        in_use_until = list(
-            accumulate((self._find_end_of_activity(session) or self.now + 1 for session in sessions), max)
-        )
+        lost_on_shared_address = self._find_losses_outlived_by_others(sessions)
+        candidates = [session for session in sessions if self._may_be_a_return(session)]
 
         return_times = {}
-        for session in lost_sessions:
-            last_connected_at = _get_last_connected_at(session)
-            earlier_count = bisect_right(sessions, last_connected_at, key=lambda other: other.began_at)
-            is_address_shared = in_use_until[earlier_count - 1] > session.expired_at
-
-            first_index = bisect_right(candidates, last_connected_at, key=lambda other: other.began_at)
+        for lost in lost_sessions:
+            first_index = bisect_right(candidates, _get_last_connected_at(lost), key=lambda other: other.began_at)
             next_candidates = candidates[first_index : first_index + MAX_RETURN_CANDIDATES]
             for index, candidate in enumerate(next_candidates, start=first_index):
-                if _is_same_client(session, candidate, is_address_shared=is_address_shared):
-                    return_times[session] = candidates.pop(index).began_at
+                if _is_same_client(lost, candidate, is_address_shared=lost in lost_on_shared_address):
+                    return_times[lost] = candidate.began_at
+                    del candidates[index]  # it can't be the return of another client too
                     break
         return return_times
+
+    def _may_be_a_return(self, session: Session) -> bool:
+        is_known_to_be_new = session.opened_after is not None
+        return is_known_to_be_new and not self.expired_harmlessly(session)
+
+    def _find_losses_outlived_by_others(self, sessions: Sequence[Session]) -> set[Session]:
+        """Return the expired sessions beside which another one stayed in use. `sessions` are sorted by their start."""
+        end_times = [self._find_end_of_activity(session) or self.now + 1 for session in sessions]
+        latest_end_so_far = list(accumulate(end_times, max))
+
+        outlived = set()
+        for session in sessions:
+            if not session.has_expired:
+                continue
+            # All sessions up to this index began while this one was still connected, or earlier.
+            index = bisect_right(sessions, _get_last_connected_at(session), key=lambda other: other.began_at) - 1
+            if latest_end_so_far[index] > session.expired_at:
+                outlived.add(session)
+        return outlived
 
 
 def _get_last_connected_at(session: Session) -> int:
@@ -337,7 +366,8 @@ def _is_same_client(lost: Session, new: Session, *, is_address_shared: bool) -> 
     If other clients use the address too, only the same ephemeral znode shows that.
     """
     may_be_older = (new.opened_after or 0) < _get_last_connected_at(lost) - LEADER_LOSS_NOTICE_MS
-    if may_be_older or new.began_at > lost.expired_at + RECONNECT_WINDOW_MS or new.timeout_ms != lost.timeout_ms:
+    came_too_late = new.began_at > lost.expired_at + RECONNECT_WINDOW_MS
+    if may_be_older or came_too_late or new.timeout_ms != lost.timeout_ms:
         return False
     if not is_address_shared:
         return True

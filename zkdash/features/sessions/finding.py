@@ -13,7 +13,7 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.web.components.client_finder import FoundClient, FoundClients
 from zkdash.web.core import Dashboard
 
-MAX_ADDRESSES_OF_CLUSTER = 8
+MAX_ADDRESSES_PER_CLUSTER = 8
 STORE_TIMEOUT_S = 1.0
 
 
@@ -36,12 +36,14 @@ def _find_connected(sessions: SessionService, clusters: Sequence[str], part_of_a
     clients: list[FoundClient] = []
     clusters_without_list: list[str] = []
     for cluster in clusters:
-        addresses = sessions.client_addresses(cluster)
+        addresses = sessions.list_client_addresses(cluster)
         if addresses is None:
             clusters_without_list.append(cluster)
             continue
         matching = sorted(address for address in addresses if part_of_address in address)
-        clients += [FoundClient(cluster, address, is_connected=True) for address in matching[:MAX_ADDRESSES_OF_CLUSTER]]
+        clients += [
+            FoundClient(cluster, address, is_connected=True) for address in matching[:MAX_ADDRESSES_PER_CLUSTER]
+        ]
     return FoundClients(clients, clusters_without_list)
 
 

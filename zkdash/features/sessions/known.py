@@ -113,30 +113,35 @@ class SessionTracker:
         self._own_sessions_seen_at: dict[int, int] = {}
         self._own_timeout_ms = 10_000
 
-        # The servers. The answers of ANY_LEADER include its transactions.
-        self.answers: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=600))
-        self.start_times: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=50))
+        # The servers
+        self.answer_times_by_server: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=600))
+        """When each server answered. The times of transactions and dumps are stored under ANY_LEADER."""
+        self.start_times_by_server: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=50))
         self._listed_at_by_server: dict[str, int] = {}
-        self._first_listings_by_server_id: dict[int, Counter[str]] = {}
+        self._name_votes_by_server_id: dict[int, Counter[str]] = {}
+        """A session's id contains the id of the server that opened it. The first server that lists it gets a vote."""
 
-        # Transactions: how far their leader's clock is behind zkdash's, including their shortest delay
+        # Transactions
         self._clock_offset_ms = UNKNOWN_CLOCK_OFFSET_MS
+        """How far the leader's clock is behind zkdash's, plus the shortest delay of a transaction."""
         self._epoch = 0
 
         # The leader's answers to `dump`
         self._last_dump: CommandAnswer | None = None
         self.last_dump_at = 0
         self._expiries: dict[int, Expiry] = {}
-        self.is_stable = False  # the last two had the same sessions, and none is silent
+        self.is_stable = False
+        """Whether the last two dumps had the same sessions, and none is silent."""
 
         # Times without a leader
         self._leader_outage: _LeaderOutage | None = None
-        self._leaderless_at = 0
+        self._last_leaderless_at = 0
         self._leader_resumed_at = 0
 
         # Sessions that may have expired or been closed. The leader's counter of expired sessions decides.
         self._unclear_ids: set[int] = set()
-        self.needs_counter_after = 0  # a time; 0 if it isn't needed
+        self.counter_needed_after = 0
+        """Only a reading of the counter after this time can decide; 0 if none is needed."""
         self._last_counter_reading = _CounterReading(leader="", expired_total=0.0, at=0, session_ids=set())
 
     def add_transactions(self, transactions: Sequence[Transaction], now: int) -> None:
@@ -145,28 +150,30 @@ class SessionTracker:
 
         for transaction in transactions:
             at = transaction.at + self._clock_offset_ms
-            self.note_answers({ANY_LEADER: at})
+            self.note_answer_times({ANY_LEADER: at})
             if _is_own_timeout(transaction.timeout):
                 self._own_sessions_seen_at[transaction.session] = now
             if transaction.session in self._own_sessions_seen_at:
                 continue
 
             session = self._get_or_add_session(transaction.session)
-            if transaction.timeout is not None:  # it opens the session; any other one ends it
+            if transaction.timeout is not None:  # only the transaction that opens a session has one
                 session.opened_at = at
                 session.timeout_ms = transaction.timeout
             elif not session.is_confirmed:  # a client may close it twice: the first one counts
                 self._confirm_end(session, transaction, ended_at=at, now=now)
 
     def _update_clock_offset(self, transactions: Sequence[Transaction], now: int) -> None:
-        # The smallest offset is the most exact one, because it contains the least delay.
         offset_ms = min(now - transaction.at for transaction in transactions)
         epoch = transactions[-1].zxid >> 32
 
-        has_new_leader_other_clock = (
-            epoch != self._epoch and offset_ms > self._clock_offset_ms + MAX_TRANSACTION_DELAY_MS
-        )
-        if has_new_leader_other_clock or offset_ms < self._clock_offset_ms:
+        # The smallest offset is the most exact one, because it contains the least delay.
+        is_more_exact = offset_ms < self._clock_offset_ms
+        # A new leader's clock may be further behind. That shows as an offset that no delay explains.
+        has_new_leader = epoch != self._epoch
+        is_clock_further_behind = offset_ms > self._clock_offset_ms + MAX_TRANSACTION_DELAY_MS
+
+        if is_more_exact or (has_new_leader and is_clock_further_behind):
             self._clock_offset_ms = offset_ms
         self._epoch = epoch
 
@@ -185,8 +192,8 @@ class SessionTracker:
 
     def guess_first_server(self, session_id: int) -> str:
         """Return the server that probably opened a session; "" if it isn't known."""
-        listings_by_server = self._first_listings_by_server_id.get(_extract_server_id(session_id))
-        return listings_by_server.most_common(1)[0][0] if listings_by_server else ""
+        votes = self._name_votes_by_server_id.get(_extract_server_id(session_id))
+        return votes.most_common(1)[0][0] if votes else ""
 
     def list_timeouts(self) -> list[int]:
         """Return the timeouts (ms) of clients' sessions, the shortest first.
@@ -198,16 +205,16 @@ class SessionTracker:
         )
         return timeouts or [self._own_timeout_ms]
 
-    def note_answers(self, answered_at_by_server: Mapping[str, int]) -> None:
+    def note_answer_times(self, answered_at_by_server: Mapping[str, int]) -> None:
         """Note when servers answered their last probe."""
         for server, at in answered_at_by_server.items():
-            times = self.answers[server]
+            times = self.answer_times_by_server[server]
             if not times or at > times[-1]:
                 times.append(at)
 
     def note_start(self, server: str, at: int) -> None:
         """Note a server's start. Its uptime shows a slightly different one each time."""
-        times = self.start_times[server]
+        times = self.start_times_by_server[server]
         is_new_start = not times or at > times[-1] + 2 * CLOCK_PRECISION_MS  # uptimes aren't exact
         if is_new_start:
             times.append(at)
@@ -237,11 +244,11 @@ class SessionTracker:
             elif answer.command is Command.CONS:
                 self._add_connections(answer, asked_at)
             elif (total := parse_expired_count(answer)) is not None:
-                self.count_expired(answer.server, total, answer.at)
+                self.note_expiry_counter(answer.server, total, answer.at)
         self._forget_old_sessions(asked_at)
 
     def _add_connections(self, answer: CommandAnswer, asked_at: int) -> None:
-        self.note_answers({answer.server: answer.at})
+        self.note_answer_times({answer.server: answer.at})
         self._listed_at_by_server[answer.server] = asked_at
 
         for connection in parse_connected_sessions(answer):
@@ -270,8 +277,8 @@ class SessionTracker:
         if session.server:
             session.earlier_servers = (*session.earlier_servers[-MAX_EARLIER_SERVERS:], (session.server, at))
         else:
-            first_listings = self._first_listings_by_server_id.setdefault(_extract_server_id(session.id), Counter())
-            first_listings[server] += 1
+            votes = self._name_votes_by_server_id.setdefault(_extract_server_id(session.id), Counter())
+            votes[server] += 1
         session.server = server
 
     def _note_disconnects(self, server: str, listed_at: int) -> None:
@@ -286,13 +293,13 @@ class SessionTracker:
         outage.leader_woke_at = None
 
         self._leader_outage = outage
-        self._leaderless_at = at
+        self._last_leaderless_at = at
         self.is_stable = False
 
-    def count_expired(self, leader: str, expired_total: float, at: int) -> None:
-        """Take how many sessions had expired at a time since the leader started, which shows how others have ended."""
+    def note_expiry_counter(self, leader: str, expired_total: float, at: int) -> None:
+        """Note the leader's counter of expired sessions, and let it decide how the unclear ones have ended."""
         previous = self._last_counter_reading
-        is_outdated = at <= max(self.needs_counter_after, previous.at, self.last_loss_noticed_at)
+        is_outdated = at <= max(self.counter_needed_after, previous.at, self.last_loss_noticed_at)
         if is_outdated or self._leader_outage is not None:
             return  # it's not known which losses are part of this total
 
@@ -302,7 +309,8 @@ class SessionTracker:
             unexplained_expiries = expired_total - previous.expired_total - new_certain_losses
             # The leader may have been restarted before it resumed, and then counts from 0 again.
             is_comparable = previous.at > self._leader_resumed_at
-            if is_comparable and unexplained_expiries < MIN_COUNTED_SHARE * len(lost_ids & self._unclear_ids):
+            assumed_expiries = len(lost_ids & self._unclear_ids)
+            if is_comparable and unexplained_expiries < MIN_COUNTED_SHARE * assumed_expiries:
                 self._settle_unclear_sessions(have_expired=None, at=at)  # fewer have expired than it seemed
             elif unexplained_expiries >= len(self._unclear_ids):
                 self._settle_unclear_sessions(have_expired=True, at=at)  # the counter has room for all of them
@@ -311,7 +319,7 @@ class SessionTracker:
             leader, expired_total, at, session_ids=lost_ids | self._unclear_ids
         )
         self._unclear_ids = set()
-        self.needs_counter_after = 0
+        self.counter_needed_after = 0
 
     def _settle_unclear_sessions(self, *, have_expired: bool | None, at: int) -> None:
         for id in self._unclear_ids - self._own_sessions_seen_at.keys():
@@ -356,7 +364,7 @@ class SessionTracker:
         if self._hold_back_if_leader_may_be_deposed(dump, due_at_by_id.keys()):
             return
 
-        self.note_answers({ANY_LEADER: dump.at})
+        self.note_answer_times({ANY_LEADER: dump.at})
         self._reopen_sessions(due_at_by_id, dump.at)
         if self._last_dump is not None:
             self._note_opened_and_ended(self._last_dump, dump, due_at_by_id)
@@ -398,7 +406,7 @@ class SessionTracker:
                 if id in self._own_sessions_seen_at or self._get_or_add_session(id).has_expired is None:
                     self._unclear_ids.add(id)
         if self._unclear_ids:
-            self.needs_counter_after = dump.at
+            self.counter_needed_after = dump.at
 
     def _end_sessions(
         self,
@@ -491,7 +499,7 @@ class SessionTracker:
             may_have_had_election = previous_dump.server != dump.server or self._leader_outage is not None
             if may_have_had_election:
                 self._leader_resumed_at = dump.at
-                self.needs_counter_after = dump.at
+                self.counter_needed_after = dump.at
                 previous_expiries = self._adopt_times_of_new_leader(previous_dump, due_at_by_id)
             elif dump.way is not previous_dump.way:  # AdminServer and four-letter words show other clocks
                 previous_expiries = self._adopt_times_of_other_clock(due_at_by_id)
@@ -515,7 +523,7 @@ class SessionTracker:
     ) -> dict[int, Expiry]:
         # A new leader starts the time of every session again, so only a connection shows that its client is alive.
         expiries = self._adopt_times_of_other_clock(due_at_by_id)
-        connections_closed_at = max(previous_dump.at, self._leaderless_at)
+        connections_closed_at = max(previous_dump.at, self._last_leaderless_at)
 
         for id, session in list(self.by_id.items()):
             has_reconnected = (session.last_listed_at or 0) > connections_closed_at
@@ -576,7 +584,8 @@ class SessionTracker:
         for id, session in list(self.by_id.items()):
             last_seen_at = session.ended_at or max(session.last_listed_at or 0, session.opened_at or 0)
             retention_ms = CLOSED_SESSION_RETENTION_MS if session.has_expired is False else SESSION_RETENTION_MS
-            if last_seen_at < now - retention_ms and (session.ended_at or id not in self._expiries):
+            is_open_on_leader = not session.ended_at and id in self._expiries
+            if last_seen_at < now - retention_ms and not is_open_on_leader:
                 del self.by_id[id]
 
     def _get_or_add_session(self, id: int) -> Session:

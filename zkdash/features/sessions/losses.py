@@ -10,7 +10,7 @@ import orjson
 
 from zkdash.common import released_texts
 from zkdash.features.sessions import queries
-from zkdash.features.sessions.facts import LossEvidence
+from zkdash.features.sessions.facts import LossFacts
 from zkdash.features.sessions.session import Session
 from zkdash.features.sessions.verdict import Finding, LossKind, LossVerdict, explain_losses
 from zkdash.store import Store
@@ -80,7 +80,7 @@ class ExplainedLoss(NamedTuple):
     session_ids: set[int]
 
 
-def explain_as_rows(cluster: str, facts: LossEvidence) -> list[ExplainedLoss]:
+def explain_as_rows(cluster: str, facts: LossFacts) -> list[ExplainedLoss]:
     """Explain all losses."""
     losses = []
     for verdict in explain_losses(facts):
@@ -89,7 +89,7 @@ def explain_as_rows(cluster: str, facts: LossEvidence) -> list[ExplainedLoss]:
     return losses
 
 
-def _to_row(cluster: str, verdict: LossVerdict, facts: LossEvidence) -> dict[str, Any]:
+def _to_row(cluster: str, verdict: LossVerdict, facts: LossFacts) -> dict[str, Any]:
     """Return a verdict as a row without its number. The sessions with the most ephemeral znodes come first."""
     by_ephemerals = sorted(verdict.sessions, key=lambda session: len(session.paths or ()), reverse=True)
     sessions = [_to_lost_session(session, facts) for session in by_ephemerals[:MAX_STORED_SESSIONS]]
@@ -108,7 +108,7 @@ def _to_row(cluster: str, verdict: LossVerdict, facts: LossEvidence) -> dict[str
     }
 
 
-def _to_lost_session(session: Session, facts: LossEvidence) -> LostSession:
+def _to_lost_session(session: Session, facts: LossFacts) -> LostSession:
     paths = session.paths or ()
     return LostSession(
         session_id=f"0x{session.id:x}",

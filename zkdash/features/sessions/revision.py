@@ -44,7 +44,7 @@ class Revision:
         self.new_loss_id_by_session: dict[int, int] = {}
         self.final_loss_ids = set(final_loss_ids)
         self.changed_rows: LossRowsById = {}
-        self.new_sessions_by_kind: Counter[str] = Counter()
+        self.new_session_count_by_kind: Counter[str] = Counter()
         self._harmless_session_ids: set[int] = set()
 
     def keep_if_settled(self, session_ids: set[int], *, is_too_old: bool) -> bool:
@@ -64,7 +64,7 @@ class Revision:
         """Insert a loss, or update the one that it continues."""
         loss_id = self._find_continued_loss(session_ids)
         old_row = self.stored_losses.get(loss_id, {"first": row["first"], "number": 0, "announced": ""})
-        row = row | self._update_number_and_announcement(loss_id, old_row, session_ids)
+        row = row | self._compute_number_and_announcement(loss_id, old_row, session_ids)
         row["first"] = min(row["first"], old_row["first"])
 
         if any(old_row.get(column) != value for column, value in row.items()):
@@ -77,16 +77,16 @@ class Revision:
         if row["kind"] == LossKind.NOT_CLOSED:
             self._harmless_session_ids |= session_ids
         else:
-            self.new_sessions_by_kind[row["kind"]] += len(self.find_new_sessions(session_ids))
+            self.new_session_count_by_kind[row["kind"]] += len(self.find_new_sessions(session_ids))
 
     def _find_continued_loss(self, session_ids: set[int]) -> int:
         """Return the id of the stored loss that these sessions continue; 0 for none."""
-        candidates = {
-            self._old_loss_id_by_session[session_id] for session_id in session_ids & self._old_loss_id_by_session.keys()
-        }
-        return min(candidates.difference(self.new_loss_id_by_session.values()), default=0)
+        already_lost = session_ids & self._old_loss_id_by_session.keys()
+        their_loss_ids = {self._old_loss_id_by_session[session_id] for session_id in already_lost}
+        not_continued_yet = their_loss_ids.difference(self.new_loss_id_by_session.values())
+        return min(not_continued_yet, default=0)  # the oldest
 
-    def _update_number_and_announcement(
+    def _compute_number_and_announcement(
         self, loss_id: int, old_row: Mapping[str, Any], session_ids: set[int]
     ) -> dict[str, Any]:
         """Return the columns that depend on which sessions have joined a loss, and which have left it."""
@@ -95,6 +95,7 @@ class Revision:
             session for id, session in self._remembered_sessions.items() if self._old_loss_id_by_session[id] == loss_id
         ]
         departed = [session for session in old_sessions if session.id not in session_ids]
+        # A session that has turned out to be open makes the announced number wrong.
         needs_new_announcement = any(session.ended_at is None for session in departed)
 
         return {
@@ -106,7 +107,7 @@ class Revision:
         """Return those of the sessions that weren't part of any loss."""
         return {session_id for session_id in session_ids if session_id not in self._old_loss_id_by_session}
 
-    def find_obsolete_losses(self) -> set[int]:
+    def find_obsolete_loss_ids(self) -> set[int]:
         old_ids = {self._old_loss_id_by_session[session_id] for session_id in self._remembered_sessions}
         return old_ids.difference(self.new_loss_id_by_session.values())
 

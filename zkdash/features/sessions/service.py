@@ -26,7 +26,7 @@ from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.counter import Expiries, ExpiryCounter, merge_into_loss_row, reports_expired_sessions
 from zkdash.features.sessions.coverage import Coverage, SessionVisibility
-from zkdash.features.sessions.facts import RECONNECT_WINDOW_MS, LossEvidence
+from zkdash.features.sessions.facts import RECONNECT_WINDOW_MS, LossFacts
 from zkdash.features.sessions.known import SESSION_RETENTION_MS, SessionTracker
 from zkdash.features.sessions.losses import MAX_STORED_SESSIONS, ExplainedLoss, explain_as_rows
 from zkdash.features.sessions.revision import LossRowsById, Revision
@@ -124,6 +124,7 @@ class FollowedEnsemble:
     """The recent losses that the rule counts."""
     explained_at: int = 0
     rests_until: float = 0.0
+    """Losses aren't explained again before this time."""
 
     # Losses of which only the number is known
     expiry_counter: ExpiryCounter = field(default_factory=ExpiryCounter)
@@ -147,9 +148,7 @@ class FollowedEnsemble:
         sessions = list(self.tracker.by_id.values())
         return unchanged - {session.server for session in sessions if 0 < session.timeout_ms < short_timeout_ms}
 
-    def note_connections(
-        self, reply: CommandAnswer | CommandFailure, connection_count: float | None, at: float
-    ) -> None:
+    def note_listing(self, reply: CommandAnswer | CommandFailure, connection_count: float | None, at: float) -> None:
         """Note when a server was asked for its connections (monotonic), and how many it had by its last probe."""
         if isinstance(reply, CommandFailure):
             self.listings.pop(reply.server, None)
@@ -162,6 +161,16 @@ class FollowedEnsemble:
             if max_timeout := (config.settings or {}).get("max_session_timeout"):
                 self.max_timeout_ms_by_server[server] = int(max_timeout)
         self.tracker.tick_ms = int(self.server_settings.get("tick_time", self.tracker.tick_ms))
+
+    def count_unlisted_expiries(self, full_samples: Collection[Sample], now: int) -> None:
+        """Take losses from the servers' counters, but only while no dump or transaction shows them."""
+        if self.coverage.does_leader_list_sessions() or self.coverage.receives_transactions(now):
+            self.expiry_counter.set_baselines(full_samples)
+        elif not self.coverage.needs_expiry_counter(now):
+            self.expiry_counter.set_missing_baselines(full_samples)
+        elif expiries := self.expiry_counter.count_new_expiries(full_samples):
+            self.unstored_expiries += expiries
+            self.expiries_counted_at = now
 
     def count_recent_losses(self, now: int) -> int:
         """Return how many sessions were lost in the last RULE_WINDOW_MS, and forget earlier ones."""
@@ -182,12 +191,16 @@ class FollowedEnsemble:
     def needs_explaining(self, now: int) -> bool:
         if self.stored_losses is None:
             return True
-        lost_at = max(self.tracker.last_loss_noticed_at, self.expiries_counted_at)
+        last_loss_at = max(self.tracker.last_loss_noticed_at, self.expiries_counted_at)
+        if not last_loss_at:
+            return False
+
         # Losses are explained again after each delay, because more is known by then.
-        return lost_at > 0 and any(self.explained_at <= lost_at + delay_ms <= now for delay_ms in EXPLANATION_DELAYS_MS)
+        due_times = [last_loss_at + delay_ms for delay_ms in EXPLANATION_DELAYS_MS]
+        return any(self.explained_at < due_at <= now for due_at in due_times)
 
 
-def _explain_and_measure(cluster: str, facts: LossEvidence) -> tuple[list[ExplainedLoss], float]:
+def _explain_and_measure(cluster: str, facts: LossFacts) -> tuple[list[ExplainedLoss], float]:
     """Explain all losses like `explain_as_rows`, and also return the CPU time (s) that it took."""
     began = time.thread_time()
     return explain_as_rows(cluster, facts), time.thread_time() - began
@@ -261,8 +274,8 @@ def _describe_recent_losses(*, identified_count: int, total_count: int, stored_l
         summary = f"{count(total_count, 'client')} lost {their_sessions} in 5 minutes"
         if newest is None:
             return summary
-        # Its sentence says how many clients it cost.
-        return to_phrases(_describe_loss(newest), f". {summary}" if newest["number"] != total_count else "")
+        covers_all = newest["number"] == total_count  # then its own sentence has the total already
+        return to_phrases(_describe_loss(newest), "" if covers_all else f". {summary}")
 
     expired = f"{count(total_count, 'session')} expired in 5 minutes"
     if not identified_count:
@@ -311,14 +324,14 @@ class SessionService(Service):
         self._poll_lock = asyncio.Lock()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
         yield SESSIONS_HEARD.subscriber(self._bus, self._on_transactions)
         yield TICK.subscriber(self._bus, self._on_tick)
         yield HOUSEKEEPING.subscriber(self._bus, self._on_housekeeping)
 
     async def start(self) -> None:
         await super().start()
-        self._on_clusters("")
+        self._on_clusters_changed("")
 
     async def stop(self) -> None:
         await super().stop()
@@ -328,7 +341,7 @@ class SessionService(Service):
         self._followed = {}
         await cancel(*tasks)
 
-    def client_addresses(self, cluster: str) -> set[str] | None:
+    def list_client_addresses(self, cluster: str) -> set[str] | None:
         """Return the addresses of a cluster's open sessions; None if no server has listed them."""
         followed = self._find_followed_ensemble(cluster)
         if followed is None:
@@ -346,7 +359,7 @@ class SessionService(Service):
         first_cluster_of_ensemble = self._clusters.together(cluster)[0]
         return self._followed.get(first_cluster_of_ensemble)
 
-    def _on_clusters(self, _message: str) -> None:
+    def _on_clusters_changed(self, _message: str) -> None:
         """Follow each ensemble once, even if several clusters are paths of it."""
         clusters = self._clusters
         containers = {name: clusters.get(name) for name in clusters.names() if clusters.together(name)[0] == name}
@@ -387,7 +400,7 @@ class SessionService(Service):
         while True:
             is_full_round = time.monotonic() >= next_round_at
             if is_full_round:
-                await self._wait_for_other_ensembles(followed)
+                await self._wait_for_turn(followed)
 
             began_at = time.monotonic()
             new_session_ids = followed.new_session_ids
@@ -409,7 +422,7 @@ class SessionService(Service):
                 async with asyncio.timeout(max(next_round_at - time.monotonic(), 0.0)):
                     await followed.has_new_transactions.wait()
 
-    async def _wait_for_other_ensembles(self, followed: FollowedEnsemble) -> None:
+    async def _wait_for_turn(self, followed: FollowedEnsemble) -> None:
         async with self._poll_lock:
             await asyncio.sleep(PAUSE_BETWEEN_ENSEMBLES_S)
         followed.poll_interval_s = min(time.monotonic() - followed.last_round_at, MAX_MEASURED_INTERVAL_S)
@@ -486,7 +499,7 @@ class SessionService(Service):
 
         for reply in replies:
             if reply.command is Command.CONS:
-                followed.note_connections(reply, connections_by_server.get(reply.server), asked_at_monotonic)
+                followed.note_listing(reply, connections_by_server.get(reply.server), asked_at_monotonic)
                 followed.coverage.note_reply(reply, asked_at)
         if dumps := [reply for reply in replies if reply.command is Command.DUMP]:
             self._note_dumps(followed, dumps, asked_at)
@@ -524,10 +537,10 @@ class SessionService(Service):
         """Let the leader's counter decide whether sessions have expired, if the lists leave that open."""
         tracker = followed.tracker
         expired_total = full_sample.metrics.get(EXPIRED, math.nan)  # NaN decides nothing
-        tracker.count_expired(leader.name, expired_total, full_sample.at)
+        tracker.note_expiry_counter(leader.name, expired_total, full_sample.at)
 
         may_have_counter = EXPIRED in full_sample.metrics or not full_sample.ok
-        if tracker.needs_counter_after and may_have_counter:  # it needs a newer value than the last probe's
+        if tracker.counter_needed_after and may_have_counter:  # it needs a newer value than the last probe's
             answer = await ask(leader, Command.MNTR)
             if isinstance(answer, CommandAnswer):
                 tracker.add_answers([answer], asked_at)
@@ -540,31 +553,30 @@ class SessionService(Service):
         for name, followed in self._followed.items():
             self._use_latest_samples(followed, now)
 
-            is_only_polling = len(followed.tasks) == 1
-            if followed.needs_explaining(now) and is_only_polling and time.monotonic() >= followed.rests_until:
+            is_idle = len(followed.tasks) == 1  # the task that polls is always there
+            has_rested = time.monotonic() >= followed.rests_until
+            if followed.needs_explaining(now) and is_idle and has_rested:
                 add_task(followed.tasks, self._explain_losses(followed, now))
             if self._tick_count % TICKS_PER_EVALUATION == 0:
                 self._rules.evaluate(name, self._count_clients(followed, now))
 
     def _use_latest_samples(self, followed: FollowedEnsemble, now: int) -> None:
-        """Use the latest probes, and announce if zkdash can see more or less than before."""
         full_samples: Collection[Sample] = ()
         if (status := self._ensemble.latest(followed.container.name)) is not None:
-            followed.tracker.note_answers({server: sample.at for server, sample in status.samples.items() if sample.ok})
+            followed.tracker.note_answer_times(
+                {server: sample.at for server, sample in status.samples.items() if sample.ok}
+            )
             full_samples = status.full.values()
         for sample in full_samples:
             if sample.ok and sample.uptime_ms is not None:
                 followed.tracker.note_start(sample.server, sample.at - sample.uptime_ms)
 
-        coverage = followed.coverage
-        if coverage.does_leader_list_sessions() or coverage.receives_transactions(now):
-            followed.expiry_counter.set_baselines(full_samples)
-        elif not coverage.needs_expiry_counter(now):
-            followed.expiry_counter.set_missing_baselines(full_samples)
-        elif expiries := followed.expiry_counter.count_new_expiries(full_samples):
-            followed.unstored_expiries += expiries
-            followed.expiries_counted_at = now
+        followed.count_unlisted_expiries(full_samples, now)
+        self._update_visibility(followed, full_samples, now)
 
+    def _update_visibility(self, followed: FollowedEnsemble, full_samples: Collection[Sample], now: int) -> None:
+        """Announce if zkdash can see more or less than before."""
+        coverage = followed.coverage
         old_visibility = coverage.visibility
         coverage.update_visibility(
             now,
@@ -592,7 +604,7 @@ class SessionService(Service):
             return  # pages say that the database can't be used, and the next tick tries again
         except Exception:
             L.exception("Lost sessions couldn't be explained.", struct_data={"cluster": cluster})
-        followed.explained_at = now + 1  # just after now, so that the same delay isn't due again
+        followed.explained_at = now
 
     async def _read_stored_losses(self, followed: FollowedEnsemble) -> LossRowsById:
         """Return the latest losses, and ignore their sessions: their transactions may arrive again after a restart."""
@@ -603,21 +615,21 @@ class SessionService(Service):
             }
         return {row["id"]: dict(row) for row in rows}
 
-    async def _gather_facts(self, followed: FollowedEnsemble, now: int) -> LossEvidence:
+    async def _gather_facts(self, followed: FollowedEnsemble, now: int) -> LossFacts:
         tracker = followed.tracker
         sessions = [
             session for session in list(tracker.by_id.values()) if session.id not in followed.ignored_session_ids
         ]
         since = min((session.silent_since for session in sessions if session.has_expired), default=now)
-        return LossEvidence(
+        return LossFacts(
             sessions=sessions,
             state_changes=await self._server_states.between(followed.container.name, since - SESSION_RETENTION_MS, now),
             now=now,
             tick_ms=tracker.tick_ms,
-            late_ms=round(1000 * max(followed.container.config.probe_every_s, followed.poll_interval_s)),
-            limit=int(followed.server_settings.get("max_client_cnxns", 0)),
-            answers={server: list(times) for server, times in tracker.answers.items()},
-            start_times={server: list(times) for server, times in tracker.start_times.items()},
+            notice_delay_ms=round(1000 * max(followed.container.config.probe_every_s, followed.poll_interval_s)),
+            max_client_cnxns=int(followed.server_settings.get("max_client_cnxns", 0)),
+            answer_times_by_server={server: list(times) for server, times in tracker.answer_times_by_server.items()},
+            start_times_by_server={server: list(times) for server, times in tracker.start_times_by_server.items()},
             max_timeout_ms_by_server=dict(followed.max_timeout_ms_by_server),
         )
 
@@ -627,7 +639,7 @@ class SessionService(Service):
         while followed.unstored_expiries:
             expiries = followed.unstored_expiries[0]
             loss_id, row = merge_into_loss_row(
-                cluster, expiries, stored_losses, is_refused=followed.coverage.visibility.is_ruled_out
+                cluster, expiries, stored_losses, is_dump_refused=followed.coverage.visibility.is_ruled_out
             )
             async with self._store.begin_recording() as connection:
                 loss_id = await queries.put(connection, loss_id, row)
@@ -664,7 +676,7 @@ class SessionService(Service):
                 if row["kind"] != LossKind.NOT_CLOSED and age_ms < RULE_WINDOW_MS:
                     followed.loss_noticed_at_by_session |= dict.fromkeys(revision.find_new_sessions(session_ids), now)
 
-            obsolete_ids = revision.find_obsolete_losses()
+            obsolete_ids = revision.find_obsolete_loss_ids()
             await queries.delete_losses(connection, obsolete_ids)
 
         self._withdraw_announcements(cluster, revision, obsolete_ids)
@@ -672,7 +684,7 @@ class SessionService(Service):
         stored_losses |= revision.changed_rows
         _drop_finished_losses(stored_losses, obsolete_ids, now)
         if revision.changed_rows or obsolete_ids:
-            self._bus.publish(SESSIONS_LOST, cluster, revision.new_sessions_by_kind)
+            self._bus.publish(SESSIONS_LOST, cluster, revision.new_session_count_by_kind)
 
     def _withdraw_announcements(self, cluster: str, revision: Revision, obsolete_ids: set[int]) -> None:
         """Correct the event log where the sessions of an announced loss have turned out to be open."""
@@ -681,21 +693,24 @@ class SessionService(Service):
             row = revision.stored_losses[loss_id]
             if row["announced"]:
                 text = f"{count(reopened[loss_id], 'session')} that seemed lost didn't expire"
-                self._record_loss(cluster, row["last"], text)
+                self._add_to_event_log(cluster, row["last"], text)
 
     async def _announce_losses(self, cluster: str, stored_losses: LossRowsById, now: int) -> None:
         """Add losses to the event log once no more sessions follow, and once more if another cause was found."""
         for loss_id, row in stored_losses.items():
             may_be_explained = row["kind"] == LossKind.UNKNOWN and row["finding"] != Finding.ONLY_COUNTED
             quiet_ms = RECONNECT_WINDOW_MS if may_be_explained else ANNOUNCE_AFTER_QUIET_MS
-            is_settled = now - row["last"] >= quiet_ms or now - row["first"] >= MAX_ANNOUNCEMENT_DELAY_MS + quiet_ms
-            if is_settled and _waits_for_announcement(row):
+            is_quiet = now - row["last"] >= quiet_ms
+            is_overdue = now - row["first"] >= MAX_ANNOUNCEMENT_DELAY_MS + quiet_ms
+            if (is_quiet or is_overdue) and _waits_for_announcement(row):
                 correction = "Correction: " if row["announced"] else ""
-                self._record_loss(cluster, row["last"], to_phrases(correction, _describe_loss(row, max_evidence=1)))
+                self._add_to_event_log(
+                    cluster, row["last"], to_phrases(correction, _describe_loss(row, max_evidence=1))
+                )
                 await self._store.write(queries.put, loss_id, {"announced": row["kind"]})
                 row["announced"] = row["kind"]
 
-    def _record_loss(self, cluster: str, at: int, text: Text) -> None:
+    def _add_to_event_log(self, cluster: str, at: int, text: Text) -> None:
         observation = Observation(cluster, at, EventKind.APPLICATION, Cause.APPLICATION, subject=SESSIONS_SUBJECT)
         self._engine.record(observation, text)
 

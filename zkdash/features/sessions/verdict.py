@@ -34,8 +34,8 @@ from zkdash.common.clock import format_duration
 from zkdash.common.words import count, listed
 from zkdash.ensemble.networks import guess_network
 from zkdash.ensemble.server_states import ServerState, find_states_during
-from zkdash.features.sessions.facts import LEADER_LOSS_NOTICE_MS, RECONNECT_WINDOW_MS, LossEvidence, ServerFailure
-from zkdash.features.sessions.known import ANY_LEADER, CLOCK_PRECISION_MS
+from zkdash.features.sessions.facts import LEADER_LOSS_NOTICE_MS, RECONNECT_WINDOW_MS, LossFacts, ServerFailure
+from zkdash.features.sessions.known import CLOCK_PRECISION_MS
 from zkdash.features.sessions.session import Session, is_brief_use
 
 MIN_LOOP_SESSIONS = 4
@@ -95,7 +95,7 @@ class LossVerdict:
     finding: Finding = Finding.NONE
 
 
-def explain_losses(facts: LossEvidence) -> list[LossVerdict]:
+def explain_losses(facts: LossFacts) -> list[LossVerdict]:
     """Explain all losses."""
     lost = [session for session in facts.sessions if _is_lost(session, facts)]
     lost.sort(key=lambda session: session.silent_since)
@@ -129,7 +129,7 @@ def explain_losses(facts: LossEvidence) -> list[LossVerdict]:
 # 1. Which sessions were lost?
 
 
-def _is_lost(session: Session, facts: LossEvidence) -> bool:
+def _is_lost(session: Session, facts: LossFacts) -> bool:
     """Return whether the servers ended a session because they didn't hear from its client.
 
     An administrator can end sessions too, and some clients close theirs with a request of number 0, like the servers.
@@ -159,12 +159,12 @@ def _was_heard_too_late_to_expire(session: Session) -> bool:
 # 2. Why was each of them lost?
 
 
-def _find_cause(session: Session, facts: LossEvidence) -> Cause:
+def _find_cause(session: Session, facts: LossFacts) -> Cause:
     return (
-        _check_missing_facts(session, facts)
+        _give_up_if_facts_missing(session, facts)
         or _blame_election(session, facts)
         or _blame_server_of_replaced_session(session, facts)
-        or _check_zkdash_cut_off(session, facts)
+        or _give_up_if_zkdash_cut_off(session, facts)
         or _blame_long_failure(session, facts)
         or _blame_paused_leader(session, facts)
         or _blame_connection_limit(session, facts)
@@ -174,7 +174,7 @@ def _find_cause(session: Session, facts: LossEvidence) -> Cause:
     )
 
 
-def _check_missing_facts(session: Session, facts: LossEvidence) -> Cause | None:
+def _give_up_if_facts_missing(session: Session, facts: LossFacts) -> Cause | None:
     """Without probes of its server, nothing proves that the client is to blame."""
     was_probed = any(state.serves or state.fails for state in _find_server_states(session, facts))
     if session.timeout_ms and session.address and was_probed:
@@ -182,14 +182,14 @@ def _check_missing_facts(session: Session, facts: LossEvidence) -> Cause | None:
     return UNKNOWN_CAUSE
 
 
-def _blame_election(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_election(session: Session, facts: LossFacts) -> Cause | None:
     """An election closes every connection, and starts the time of every session again."""
     elected_at = _find_fatal_election_time(session, facts)
     if elected_at is None:
         return None
 
     # The ensemble still worked at this time.
-    before_election_at = min(elected_at - 2 * session.timeout_ms, session.last_listed_at or 0) - facts.late_ms
+    before_election_at = min(elected_at - 2 * session.timeout_ms, session.last_listed_at or 0) - facts.notice_delay_ms
     old_leader = facts.find_leader_at(before_election_at)
 
     if _had_left_before_election(session, facts, old_leader, elected_at):
@@ -198,7 +198,7 @@ def _blame_election(session: Session, facts: LossEvidence) -> Cause | None:
         return Cause(LossKind.LIMIT, session.address)
 
     for failure in facts.find_failures(session.server, before_election_at, session.expired_at):
-        if failure.start <= elected_at + facts.late_ms and failure.end >= session.expired_at:
+        if failure.start <= elected_at + facts.notice_delay_ms and failure.end >= session.expired_at:
             return Cause(LossKind.SERVER, session.server)  # it didn't come back in time
 
     # zkdash may have noticed the new leader before its epoch, as if there had been two elections.
@@ -211,15 +211,15 @@ def _blame_election(session: Session, facts: LossEvidence) -> Cause | None:
         return Cause(LossKind.CLIENT, session.address)
 
     failed_states = {ServerState.DOWN, ServerState.SILENT}
-    had_no_quorum = facts.were_servers_in_states(
-        failed_states, min_share=0.5, since=before_election_at, until=elected_at
+    had_no_quorum = facts.were_servers_ever_in(
+        failed_states, min_fraction=0.5, since=before_election_at, until=elected_at
     )
     if had_no_quorum:
         return Cause(LossKind.ENSEMBLE)
     return _blame_server_of_replaced_session(session, facts) or Cause(LossKind.ELECTION)
 
 
-def _find_fatal_election_time(session: Session, facts: LossEvidence) -> int | None:
+def _find_fatal_election_time(session: Session, facts: LossFacts) -> int | None:
     """Return the time of the election after which a session expired without being connected again."""
     elected_at = max((at for at in facts.election_times if at <= session.expired_at), default=None)
     if elected_at is None:
@@ -232,7 +232,7 @@ def _find_fatal_election_time(session: Session, facts: LossEvidence) -> int | No
     return elected_at
 
 
-def _had_left_before_election(session: Session, facts: LossEvidence, old_leader: str, elected_at: int) -> bool:
+def _had_left_before_election(session: Session, facts: LossFacts, old_leader: str, elected_at: int) -> bool:
     """Return whether the client had closed its connection before its server or the leader failed."""
     closed_at = _find_time_closed_by_client(session, facts)
     for server in (session.server, old_leader):
@@ -242,7 +242,7 @@ def _had_left_before_election(session: Session, facts: LossEvidence, old_leader:
     return False
 
 
-def _was_expired_by_deposed_leader(former_leader: str, session: Session, facts: LossEvidence) -> bool:
+def _was_expired_by_deposed_leader(former_leader: str, session: Session, facts: LossFacts) -> bool:
     """Return whether a leader that had been frozen told the client that its session had expired."""
     tolerance_ms = facts.expiry_tolerance_ms
     for failure in facts.find_failures(former_leader, session.silent_since - tolerance_ms, session.expired_at):
@@ -258,7 +258,7 @@ def _was_expired_by_deposed_leader(former_leader: str, session: Session, facts: 
     return False
 
 
-def _blame_server_of_replaced_session(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_server_of_replaced_session(session: Session, facts: LossFacts) -> Cause | None:
     """ClickHouse never resumes a session, and Curator gives its own up after the timeout."""
     failure = _find_failure_during_connection(session, facts)
     if failure is not None and failure.has_closed_connections and facts.was_replaced(session):
@@ -266,12 +266,12 @@ def _blame_server_of_replaced_session(session: Session, facts: LossEvidence) -> 
     return None
 
 
-def _check_zkdash_cut_off(session: Session, facts: LossEvidence) -> Cause | None:
+def _give_up_if_zkdash_cut_off(session: Session, facts: LossFacts) -> Cause | None:
     since = session.silent_since - facts.expiry_tolerance_ms
     until = session.expired_at
 
     # If no server answered, zkdash itself may have been cut off, and then its probes prove nothing.
-    all_were_silent = facts.were_servers_in_states({ServerState.SILENT}, min_share=1.0, since=since, until=until)
+    all_were_silent = facts.were_servers_ever_in({ServerState.SILENT}, min_fraction=1.0, since=since, until=until)
     if not all_were_silent:
         return None
     if facts.lost_all_sessions(session.server, since, until):
@@ -279,7 +279,7 @@ def _check_zkdash_cut_off(session: Session, facts: LossEvidence) -> Cause | None
     return _blame_restart(session, facts) or UNKNOWN_CAUSE  # a server that has restarted was really gone
 
 
-def _blame_long_failure(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_long_failure(session: Session, facts: LossFacts) -> Cause | None:
     failure = _find_long_failure(session, facts)
     if failure is None:
         return None
@@ -292,7 +292,7 @@ def _blame_long_failure(session: Session, facts: LossEvidence) -> Cause | None:
     return _blame_connection_limit(session, facts) or Cause(LossKind.SERVER, session.server)
 
 
-def _find_long_failure(session: Session, facts: LossEvidence) -> ServerFailure | None:
+def _find_long_failure(session: Session, facts: LossFacts) -> ServerFailure | None:
     """Return a failure of its server that silenced a connected client, and lasted for half of its timeout."""
     closed_at = _find_time_closed_by_client(session, facts)
     since = session.silent_since - facts.expiry_tolerance_ms
@@ -307,7 +307,7 @@ def _find_long_failure(session: Session, facts: LossEvidence) -> ServerFailure |
     return None
 
 
-def _blame_paused_leader(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_paused_leader(session: Session, facts: LossFacts) -> Cause | None:
     """When the leader is back, it ends the sessions that it hasn't heard of."""
     since = session.silent_since - facts.expiry_tolerance_ms
     expired_at = session.expired_at
@@ -323,11 +323,11 @@ def _blame_paused_leader(session: Session, facts: LossEvidence) -> Cause | None:
     return None
 
 
-def _blame_connection_limit(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_connection_limit(session: Session, facts: LossFacts) -> Cause | None:
     return Cause(LossKind.LIMIT, session.address) if facts.hit_connection_limit(session) else None
 
 
-def _blame_restart(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_restart(session: Session, facts: LossFacts) -> Cause | None:
     """A standalone server starts the time of every session again, so its restart is over when a client seems silent."""
     failure = _find_failure_during_connection(session, facts)
     if failure is None:
@@ -339,7 +339,7 @@ def _blame_restart(session: Session, facts: LossEvidence) -> Cause | None:
     return None
 
 
-def _blame_client(session: Session, facts: LossEvidence) -> Cause | None:
+def _blame_client(session: Session, facts: LossFacts) -> Cause | None:
     """Probes may have missed that a server was frozen, but that shows in the times of its answers."""
     if _was_heard_too_late_to_expire(session):
         return None
@@ -349,19 +349,20 @@ def _blame_client(session: Session, facts: LossEvidence) -> Cause | None:
     # The client's server only counts until the next ping was due.
     next_ping_at = min(session.silent_since + session.ping_interval_ms + facts.tick_ms, expired_at)
     has_disconnected = _find_time_closed_by_client(session, facts) != NEVER
-    if not has_disconnected and not facts.kept_answering(
-        session.server, session.silent_since, next_ping_at, fatal_gap_ms
-    ):
-        return None  # its server may have been frozen
+    if not has_disconnected:
+        was_server_awake = facts.kept_answering(session.server, session.silent_since, next_ping_at, fatal_gap_ms)
+        if not was_server_awake:
+            return None  # its server may have been frozen
 
     leader = facts.find_leader_at(session.silent_since) or session.server
     fatal_leader_gap_ms = fatal_gap_ms - facts.tick_ms // 2  # followers report pings twice per tick
-    if not facts.kept_answering(leader, session.silent_since, expired_at, fatal_leader_gap_ms, alias=ANY_LEADER):
+    if not facts.kept_answering(leader, session.silent_since, expired_at, fatal_leader_gap_ms, is_leader=True):
         return None  # the leader may have been frozen
 
     if ServerState.LOAD_BALANCER in _find_server_states(session, facts):
         # A server behind it may have failed. If that was frozen, it lists the connection again afterwards.
-        was_open = -facts.expiry_tolerance_ms <= expired_at - (session.last_listed_at or 0) < fatal_gap_ms
+        unlisted_ms = expired_at - (session.last_listed_at or 0)
+        was_open = -facts.expiry_tolerance_ms <= unlisted_ms < fatal_gap_ms
         failures = facts.find_failures(session.server, session.silent_since - facts.expiry_tolerance_ms, expired_at)
         if failures or not was_open:
             return None
@@ -373,7 +374,7 @@ def _compute_fatal_gap_ms(session: Session) -> int:
     return session.timeout_ms * 2 // 3  # the first third may have passed since the last ping
 
 
-def _find_server_states(session: Session, facts: LossEvidence) -> frozenset[ServerState]:
+def _find_server_states(session: Session, facts: LossFacts) -> frozenset[ServerState]:
     """Return the states that a session's server had while its client was silent."""
     states = find_states_during(
         facts.state_changes, session.silent_since - facts.expiry_tolerance_ms, session.expired_at
@@ -381,7 +382,7 @@ def _find_server_states(session: Session, facts: LossEvidence) -> frozenset[Serv
     return states.get(session.server, frozenset())
 
 
-def _find_failure_during_connection(session: Session, facts: LossEvidence) -> ServerFailure | None:
+def _find_failure_during_connection(session: Session, facts: LossFacts) -> ServerFailure | None:
     """Return the failure of its server that began while a session had its last connection, and was still in use."""
     if session.last_listed_at is None:
         return None
@@ -394,7 +395,7 @@ def _find_failure_during_connection(session: Session, facts: LossEvidence) -> Se
     return max(failures, key=lambda failure: failure.has_closed_connections, default=None)
 
 
-def _find_time_closed_by_client(session: Session, facts: LossEvidence) -> int:
+def _find_time_closed_by_client(session: Session, facts: LossFacts) -> int:
     """Return when a client had closed its connection; NEVER if a server may have closed it."""
     if session.disconnected_at is None:
         return NEVER
@@ -415,15 +416,15 @@ def _find_time_closed_by_client(session: Session, facts: LossEvidence) -> int:
 # 3. Did it matter?
 
 
-def _did_no_harm(session: Session, cause: Cause, facts: LossEvidence) -> bool:
+def _did_no_harm(session: Session, cause: Cause, facts: LossFacts) -> bool:
     is_no_server_to_blame = cause.kind in (LossKind.CLIENT, LossKind.UNKNOWN)
-    return is_no_server_to_blame and facts.is_harmless(session)
+    return is_no_server_to_blame and facts.expired_harmlessly(session)
 
 
 # 4. Which losses belong together?
 
 
-def _group_losses(causes: Mapping[Session, Cause], facts: LossEvidence) -> list[tuple[Cause, list[Session]]]:
+def _group_losses(causes: Mapping[Session, Cause], facts: LossFacts) -> list[tuple[Cause, list[Session]]]:
     """Group sessions, which are sorted by when they fell silent, by that moment and their cause."""
     groups: dict[tuple[Cause, int], list[Session]] = defaultdict(list)
     for moment_index, simultaneous in enumerate(_split_by_moment(causes, facts)):
@@ -442,23 +443,21 @@ def _group_losses(causes: Mapping[Session, Cause], facts: LossEvidence) -> list[
     return [(cause, sessions) for (cause, _), sessions in groups.items()]
 
 
-def _split_by_moment(lost: Iterable[Session], facts: LossEvidence, extra_gap_ms: int = 0) -> list[list[Session]]:
+def _split_by_moment(lost: Iterable[Session], facts: LossFacts, extra_gap_ms: int = 0) -> list[list[Session]]:
     """Group sessions whose clients fell silent together, or at most `extra_gap_ms` apart.
 
     Clients send something every third of their timeout.
     """
     moments: list[list[Session]] = []
     for session in lost:
-        max_gap_ms = (session.ping_interval_ms or facts.late_ms) + 2 * facts.tick_ms + extra_gap_ms
+        max_gap_ms = (session.ping_interval_ms or facts.notice_delay_ms) + 2 * facts.tick_ms + extra_gap_ms
         if not moments or session.silent_since - moments[-1][-1].silent_since > max_gap_ms:
             moments.append([])
         moments[-1].append(session)
     return moments
 
 
-def _merge_clients_by_network(
-    by_cause: Mapping[Cause, list[Session]], facts: LossEvidence
-) -> dict[Cause, list[Session]]:
+def _merge_clients_by_network(by_cause: Mapping[Cause, list[Session]], facts: LossFacts) -> dict[Cause, list[Session]]:
     """Combine the clients of a network if all of them fell silent together, with open connections."""
     by_network: dict[str, list[Cause]] = defaultdict(list)
     for cause, lost in by_cause.items():
@@ -468,16 +467,16 @@ def _merge_clients_by_network(
     combined = dict(by_cause)
     for network, causes in by_network.items():
         lost = [session for cause in causes for session in by_cause[cause]]
-        if len(causes) > 1 and not facts.count_unaffected_sessions(
-            network, _find_first_silence_time(lost), _find_last_expiry_time(lost)
-        ):
+        since = _find_first_silence_time(lost)
+        until = _find_last_expiry_time(lost)
+        if len(causes) > 1 and not facts.count_unaffected_sessions(network, since, until):
             for cause in causes:
                 del combined[cause]
             combined[Cause(LossKind.NETWORK, network)] = lost
     return combined
 
 
-def _explain_repeated_losses(groups: Iterable[tuple[Cause, list[Session]]], facts: LossEvidence) -> list[LossVerdict]:
+def _explain_repeated_losses(groups: Iterable[tuple[Cause, list[Session]]], facts: LossFacts) -> list[LossVerdict]:
     by_address: dict[str, list[Session]] = defaultdict(list)
     for cause, sessions in groups:
         if cause.kind is LossKind.CLIENT:
@@ -494,20 +493,20 @@ def _explain_repeated_losses(groups: Iterable[tuple[Cause, list[Session]]], fact
     return verdicts
 
 
-def _explain_crash_loop(address: str, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict | None:
+def _explain_crash_loop(address: str, lost: Sequence[Session], facts: LossFacts) -> LossVerdict | None:
     """Explain the losses of a client that restarts in a loop: most sessions are brief, and one follows the other."""
     brief_sessions = [session for session in lost if _was_used_briefly(session, facts)]
     if len(brief_sessions) < MIN_LOOP_SESSIONS or len(brief_sessions) <= len(lost) / 2:
         return None
 
     brief_sessions.sort(key=lambda session: session.began_at)
-    took_ms = brief_sessions[-1].began_at - brief_sessions[0].began_at
-    overlapping = sum((session.last_listed_at or 0) > later.began_at for session, later in pairwise(brief_sessions))
-    if overlapping >= len(brief_sessions) / 2 or took_ms < facts.tick_ms:
+    loop_duration_ms = brief_sessions[-1].began_at - brief_sessions[0].began_at
+    overlap_count = sum((session.last_listed_at or 0) > later.began_at for session, later in pairwise(brief_sessions))
+    if overlap_count >= len(brief_sessions) / 2 or loop_duration_ms < facts.tick_ms:
         return None  # these are several clients
 
     if all(session.opened_at for session in brief_sessions):
-        interval_s = took_ms / (len(brief_sessions) - 1) / 1000
+        interval_s = loop_duration_ms / (len(brief_sessions) - 1) / 1000
         sentence = f"A client on {address} opens a new session every {interval_s:.1f} s and doesn't close it"
     else:  # the servers may have listed only some of them
         sentence = f"A client on {address} keeps opening new sessions and doesn't close them"
@@ -517,11 +516,11 @@ def _explain_crash_loop(address: str, lost: Sequence[Session], facts: LossEviden
     )
 
 
-def _was_used_briefly(session: Session, facts: LossEvidence) -> bool:
+def _was_used_briefly(session: Session, facts: LossFacts) -> bool:
     return is_brief_use(session.silent_since - session.began_at, session.timeout_ms, facts.tick_ms)
 
 
-def _explain_client_pauses(address: str, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict | None:
+def _explain_client_pauses(address: str, lost: Sequence[Session], facts: LossFacts) -> LossVerdict | None:
     """Explain the losses of a client that is back within its timeout each time, and then loses that session too.
 
     If it's back before its session has expired, or its connections were closed, it didn't pause: it was started again.
@@ -530,7 +529,7 @@ def _explain_client_pauses(address: str, lost: Sequence[Session], facts: LossEvi
     longest_silence_ms = 0
     for session, later in pairwise(lost):
         is_same_client = facts.find_return_time(session) == later.began_at and not facts.was_replaced(session)
-        if is_same_client and later.began_at <= session.expired_at + session.timeout_ms + facts.late_ms:
+        if is_same_client and later.began_at <= session.expired_at + session.timeout_ms + facts.notice_delay_ms:
             repeatedly_lost |= {session: None, later: None}
             longest_silence_ms = max(longest_silence_ms, later.began_at - session.silent_since)
 
@@ -553,7 +552,7 @@ def _explain_client_pauses(address: str, lost: Sequence[Session], facts: LossEvi
     return verdict
 
 
-def _had_max_session_timeout(lost: Iterable[Session], facts: LossEvidence) -> bool:
+def _had_max_session_timeout(lost: Iterable[Session], facts: LossFacts) -> bool:
     return all(session.timeout_ms == facts.max_timeout_ms_by_server.get(session.server) for session in lost)
 
 
@@ -582,18 +581,19 @@ _STATE_PHRASES = {
 }
 
 
-def _build_verdict(cause: Cause, lost: Sequence[Session], facts: LossEvidence) -> LossVerdict:
+def _build_verdict(cause: Cause, lost: Sequence[Session], facts: LossFacts) -> LossVerdict:
     clients = _describe_lost_clients(lost)
     draft = LossVerdict(kind=cause.kind, subject=cause.subject, sentence=clients, evidence=(), sessions=tuple(lost))
     match cause.kind:
         case LossKind.SERVER:
-            return _explain_server_loss(draft, facts)
+            return _explain_server_failure(draft, facts)
         case LossKind.ELECTION | LossKind.ENSEMBLE:
-            return _explain_election_loss(draft, facts)
+            return _explain_election(draft, facts)
         case LossKind.CLIENT:
-            return _explain_client_loss(draft, facts)
+            return _explain_client_silence(draft, facts)
         case LossKind.LIMIT:
-            sentence = f"{cause.subject} couldn't reconnect: it already had {facts.limit:,} connections to each server"
+            limit = facts.max_client_cnxns
+            sentence = f"{cause.subject} couldn't reconnect: it already had {limit:,} connections to each server"
             return replace(draft, sentence=sentence, evidence=(f"{clients}. The limit is maxClientCnxns.",))
         case LossKind.NETWORK:
             sentence = f"The clients in {cause.subject} were cut off or froze together: {clients}"
@@ -605,42 +605,52 @@ def _build_verdict(cause: Cause, lost: Sequence[Session], facts: LossEvidence) -
     return replace(unknown, evidence=("zkdash hasn't seen these connections, so the clients' addresses aren't known.",))
 
 
-def _explain_server_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdict:
+def _explain_server_failure(draft: LossVerdict, facts: LossFacts) -> LossVerdict:
     server = draft.subject
     lost = draft.sessions
-    since = _find_first_silence_time(lost)
-    until = _find_last_expiry_time(lost)
-    last_connected_at = min(since - facts.expiry_tolerance_ms, _find_earliest_last_listing(lost))
-    failures = facts.find_failures(server, last_connected_at, until)
-    failure = max(failures, key=lambda failure: failure.lasted_ms)
+    silent_since = _find_first_silence_time(lost)
+    last_expired_at = _find_last_expiry_time(lost)
+    failure = _find_longest_failure(server, lost, facts)
     verdict = replace(draft, sentence=f"{server} {_describe_failure(failure, facts)}: {_describe_lost_clients(lost)}")
 
-    has_woken = failure.state is ServerState.SILENT and failure.end < until and not failure.restarted
-    was_deposed = facts.find_leader_at(failure.start) == server and facts.find_leader_at(until) != server
+    has_woken = failure.state is ServerState.SILENT and failure.end < last_expired_at and not failure.restarted
+    was_deposed = facts.find_leader_at(failure.start) == server and facts.find_leader_at(last_expired_at) != server
     if has_woken and was_deposed:
         return replace(verdict, evidence=(DEPOSED_LEADER_EVIDENCE,), finding=Finding.PAUSED_LEADER)
-    if server == facts.find_leader_at(since) and any(session.server != server for session in lost):
+
+    was_leader = facts.find_leader_at(silent_since) == server
+    hit_clients_of_other_servers = any(session.server != server for session in lost)
+    if was_leader and hit_clients_of_other_servers:
         return replace(verdict, evidence=(PAUSED_LEADER_EVIDENCE,), finding=Finding.PAUSED_LEADER)
-    if replacement_evidence := _describe_replaced(lost, facts):
+
+    if replacement_evidence := _describe_replaced_sessions(lost, facts):
         return replace(verdict, evidence=(replacement_evidence,), finding=Finding.REPLACED_SESSION)
 
     if failure.restarted:
         verdict = replace(verdict, finding=Finding.RESTARTED_SERVER)
-    if moved_count := facts.count_moved_sessions(server, failure.start, until + facts.late_ms):
+    if moved_count := facts.count_moved_sessions(server, failure.start, last_expired_at + facts.notice_delay_ms):
         evidence = f"{count(moved_count, 'other')} moved to another server in time. Do the lost ones know all servers?"
         verdict = replace(verdict, evidence=(evidence,))
     return verdict
 
 
-def _describe_failure(failure: ServerFailure, facts: LossEvidence) -> str:
+def _find_longest_failure(server: str, lost: Sequence[Session], facts: LossFacts) -> ServerFailure:
+    """Return the longest failure of a server between the time when these sessions were connected and their end."""
+    silent_since = _find_first_silence_time(lost)
+    last_connected_at = min(silent_since - facts.expiry_tolerance_ms, _find_earliest_last_listing(lost))
+    failures = facts.find_failures(server, last_connected_at, _find_last_expiry_time(lost))
+    return max(failures, key=lambda failure: failure.lasted_ms)
+
+
+def _describe_failure(failure: ServerFailure, facts: LossFacts) -> str:
     duration = format_duration(round(failure.lasted_ms, -3))
     if failure.restarted:
-        return f"restarted, which took {duration}" if failure.lasted_ms > facts.late_ms else "restarted"
+        return f"restarted, which took {duration}" if failure.lasted_ms > facts.notice_delay_ms else "restarted"
     what_happened = _STATE_PHRASES.get(failure.state, "failed")
     return f"{what_happened} for {duration}" if failure.end < facts.now else what_happened
 
 
-def _explain_election_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdict:
+def _explain_election(draft: LossVerdict, facts: LossFacts) -> LossVerdict:
     lost = draft.sessions
     if draft.kind is LossKind.ENSEMBLE:
         first_part = f"The ensemble had no quorum. {_describe_lost_clients(lost)}"
@@ -649,7 +659,7 @@ def _explain_election_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdi
         first_part = _describe_lost_clients(lost)
         when = "after an election"
 
-    if replacement_evidence := _describe_replaced(lost, facts):
+    if replacement_evidence := _describe_replaced_sessions(lost, facts):
         return replace(
             draft, sentence=f"{first_part} {when}", evidence=(replacement_evidence,), finding=Finding.REPLACED_SESSION
         )
@@ -659,7 +669,7 @@ def _explain_election_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdi
     )
 
 
-def _describe_replaced(lost: Sequence[Session], facts: LossEvidence) -> str:
+def _describe_replaced_sessions(lost: Sequence[Session], facts: LossFacts) -> str:
     """Say that clients opened new sessions instead of resuming theirs; "" unless most of them did."""
     replaced_count = sum(map(facts.was_replaced, lost))
     if replaced_count <= len(lost) / 2:
@@ -669,7 +679,7 @@ def _describe_replaced(lost: Sequence[Session], facts: LossEvidence) -> str:
     return f"{replaced_count:,} of them opened a new session instead of resuming the old one."
 
 
-def _explain_client_loss(draft: LossVerdict, facts: LossEvidence) -> LossVerdict:
+def _explain_client_silence(draft: LossVerdict, facts: LossFacts) -> LossVerdict:
     lost = draft.sessions
     since = _find_first_silence_time(lost)
     is_address_shared = facts.count_unaffected_sessions(draft.subject, since, _find_last_expiry_time(lost)) > 0
@@ -700,12 +710,12 @@ def _describe_who_lost(address: str, session_count: int, *, is_address_shared: b
     return f"{address} lost {session_count:,} sessions"
 
 
-def _describe_silence(lost: Sequence[Session], pronoun: str, facts: LossEvidence) -> tuple[str, Finding]:
+def _describe_silence(lost: Sequence[Session], pronoun: str, facts: LossFacts) -> tuple[str, Finding]:
     """Say what a client did instead of pinging."""
     timeout = _format_shortest_timeout(lost)
     if all(session.had_open_connection for session in lost):
-        evidence = f"{pronoun.capitalize()} was silent for at least {timeout}, with its connection open"
-        return f"froze or was cut off. {evidence}", Finding.FROZEN_CLIENT
+        proof = f"{pronoun.capitalize()} was silent for at least {timeout}, with its connection open"
+        return f"froze or was cut off. {proof}", Finding.FROZEN_CLIENT
     if all(map(facts.was_replaced, lost)):
         return "opened a new session without closing the old one", Finding.REPLACED_SESSION
     if any(_may_have_been_connected(session, facts) for session in lost):
@@ -713,29 +723,31 @@ def _describe_silence(lost: Sequence[Session], pronoun: str, facts: LossEvidence
     return f"ended without closing it, or didn't reconnect within {timeout}", Finding.ENDED_CLIENT
 
 
-def _may_have_been_connected(session: Session, facts: LossEvidence) -> bool:
+def _may_have_been_connected(session: Session, facts: LossFacts) -> bool:
     """Return whether its connection was open, was listed too rarely to tell, or was closed by an election."""
-    if session.had_open_connection or facts.late_ms > session.ping_interval_ms:
+    if session.had_open_connection or facts.notice_delay_ms > session.ping_interval_ms:
         return True
     met_election = any((session.last_listed_at or 0) <= at <= session.expired_at for at in facts.election_times)
     return met_election and _find_time_closed_by_client(session, facts) == NEVER
 
 
-def _describe_unaffected(draft: LossVerdict, facts: LossEvidence) -> tuple[str, ...]:
+def _describe_unaffected(draft: LossVerdict, facts: LossFacts) -> tuple[str, ...]:
     """Return the evidence that clears the servers."""
     since = _find_first_silence_time(draft.sessions)
     until = _find_last_expiry_time(draft.sessions)
     servers = sorted({session.server for session in draft.sessions})
-    origins = {server: f"on {server}" for server in servers} | {draft.subject: f"from {draft.subject}"}
+    phrase_by_origin = {server: f"on {server}" for server in servers}
+    phrase_by_origin[draft.subject] = f"from {draft.subject}"
 
     evidence = []
-    for group, origin in origins.items():
-        if unaffected := facts.count_unaffected_sessions(group, since, until):
+    for origin, phrase in phrase_by_origin.items():
+        if unaffected := facts.count_unaffected_sessions(origin, since, until):
             were = "wasn't" if unaffected == 1 else "weren't"
-            evidence.append(f"{count(unaffected, 'other session')} {origin} {were} affected.")
+            evidence.append(f"{count(unaffected, 'other session')} {phrase} {were} affected.")
 
     connected_at = min(since, _find_earliest_last_listing(draft.sessions))
-    if not any(facts.find_failures(server, connected_at, until) for server in {*servers, facts.find_leader_at(since)}):
+    servers_and_leader = {*servers, facts.find_leader_at(since)}
+    if not any(facts.find_failures(server, connected_at, until) for server in servers_and_leader):
         evidence.append(f"{listed(servers)} answered all the time.")
     return tuple(evidence)
 

@@ -56,7 +56,7 @@ async def test_children_that_were_only_counted_are_unknown_until_their_parent_is
         await queries.add(connection, [change_to_row(one) for one in (short_lived, lasting)])
 
         async def counted(path: str, *times: int) -> list[list[str]]:
-            return [await queries.find_counted_parents(connection, "prod", path, at) for at in times]
+            return [await queries.find_parents_with_unrecorded_children(connection, "prod", path, at) for at in times]
 
         assert await counted("/", 3, 4, 6, 10, 99) == [[], ["/a"], [], ["/a/b"], ["/a/b"]]
         assert await counted("/a/b/c", 99) == [["/a/b"]]

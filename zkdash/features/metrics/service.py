@@ -103,7 +103,7 @@ class Metrics(SitePart, Collector):
         yield build_family("zkdash_sessions_lost", _select_counts(self._lost_session_counts, included))
 
         recorded_names = [cluster.name for cluster in clusters if cluster.config.record]
-        has_recorder_error = {(name,): bool(self._recorder.trouble(name)) for name in recorded_names}
+        has_recorder_error = {(name,): bool(self._recorder.list_problems(name)) for name in recorded_names}
         yield build_family("zkdash_recorder_trouble", has_recorder_error)
         yield from build_write_families(clusters)
 

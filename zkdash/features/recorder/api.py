@@ -150,7 +150,7 @@ def _describe_recording(recorder: RecorderService, cluster: ClusterReader) -> Re
     problems = []
     if cluster.may_see_all():
         server = recorder.get_observed_server(cluster.name)
-        problems = recorder.trouble(cluster.name)
+        problems = recorder.list_problems(cluster.name)
 
     return Recording(
         paths=[path for path in cluster.config.record if cluster.may_list(path)],

@@ -46,35 +46,34 @@ class CountedChildren:
 
     def __init__(self, since: int) -> None:
         self.since = since
-        self._deleted_by_parent: Counter[str] = Counter()
-        self._remaining_by_parent: Counter[str] = Counter()
+        self._deleted_count_by_parent: Counter[str] = Counter()
+        self._existing_count_by_parent: Counter[str] = Counter()
 
     def __contains__(self, parent: str) -> bool:
-        return parent in self._deleted_by_parent or parent in self._remaining_by_parent
+        return parent in self._deleted_count_by_parent or parent in self._existing_count_by_parent
 
     def add_creation(self, parent: str) -> None:
         """Count a new child that isn't recorded and may still exist."""
-        self._remaining_by_parent[parent] += 1
+        self._existing_count_by_parent[parent] += 1
 
     def add_short_lived_child(self, parent: str) -> None:
         """Count a child that was deleted before it was recorded."""
-        self._deleted_by_parent[parent] += 1
+        self._deleted_count_by_parent[parent] += 1
 
-    def try_add_deletion(self, parent: str) -> bool:
+    def try_mark_one_deleted(self, parent: str) -> bool:
         """Count the deletion of an unrecorded child. Returns False if no such child is left."""
-        if not self._remaining_by_parent[parent]:
-            del self._remaining_by_parent[parent]
+        if self._existing_count_by_parent[parent] == 0:
             return False
-        self._remaining_by_parent[parent] -= 1
-        self._deleted_by_parent[parent] += 1
+        self._existing_count_by_parent[parent] -= 1
+        self._deleted_count_by_parent[parent] += 1
         return True
 
     def to_changes(self, cluster: str, now: int) -> list[Change]:
         """Return the counts of children up to now (UTC ms) as changes."""
         changes = []
-        for parent, count in self._deleted_by_parent.items():
+        for parent, count in self._deleted_count_by_parent.items():
             changes.append(Change(cluster, parent, Operation.CHILDREN, at=now, since=self.since, writes=count))
-        for parent, count in self._remaining_by_parent.items():
+        for parent, count in self._existing_count_by_parent.items():
             if count:
                 changes.append(Change(cluster, parent, Operation.CHILDREN, at=self.since, writes=count))
         return changes
@@ -100,11 +99,11 @@ class FrequentChanges(Generic[T]):
         self._creation_limit = RateLimit(MAX_CHILDREN_PER_MINUTE)
 
     def start_next(self) -> FrequentChanges[T]:
-        """Return an empty sample that continues the counts of this one."""
-        next_sample = FrequentChanges(self._measure_bytes)
-        next_sample._write_limit = self._write_limit
-        next_sample._creation_limit = self._creation_limit
-        return next_sample
+        """Return an empty collection that keeps the rate limits of this one."""
+        successor = FrequentChanges(self._measure_bytes)
+        successor._write_limit = self._write_limit
+        successor._creation_limit = self._creation_limit
+        return successor
 
     def must_hold_write(self, path: str, now: int) -> bool:
         """Count a write at a time (UTC ms). Returns whether it must be held because there are too many."""
@@ -144,7 +143,7 @@ class FrequentChanges(Generic[T]):
             self.held_bytes -= self._measure_bytes(self.held_by_path.pop(path))
             self.child_counts.add_short_lived_child(parent)
             return True
-        return not was_recorded and self.child_counts.try_add_deletion(parent)
+        return not was_recorded and self.child_counts.try_mark_one_deleted(parent)
 
     def _schedule_sample(self, now: int) -> None:
         if self.due_at == math.inf:

@@ -100,7 +100,7 @@ class ListeningRecorder(Recorder):
         self._stored_zxid = 0
         """The position: the transaction up to which everything is stored; 0 until the subtrees have been read."""
         self._position_save_due_at = 0.0
-        self._sample: FrequentChanges[ChangeWithData] = FrequentChanges(_measure_value)
+        self._frequent: FrequentChanges[ChangeWithData] = FrequentChanges(_measure_value)
         self._first_held_zxid = 0
         """The first transaction in the sample; 0 if it's empty."""
 
@@ -144,7 +144,7 @@ class ListeningRecorder(Recorder):
         position, znode_rows = await self._run_in_store(read_position_and_znodes)
         self._known_znodes = rows_to_known_znodes(znode_rows)
         self._clear_queue()
-        self._start_next_sample()
+        self._reset_frequent_changes()
 
         if position is not None and position["paths"] == " ".join(self._roots):
             self._received_zxid = position["zxid"]
@@ -189,11 +189,12 @@ class ListeningRecorder(Recorder):
         members, addresses = await find_quorum_servers(self.container)
         latest_zxid = await fetch_last_zxid(self.container)
 
-        resolve_gap: Callable[[], Awaitable[None]]
         if self._received_zxid is not None and is_recent(self._received_zxid, latest_zxid):
             after_zxid = self._received_zxid
         else:
             after_zxid = latest_zxid
+
+        resolve_gap: Callable[[], Awaitable[None]]
         if after_zxid == self._received_zxid:
             resolve_gap = self._delete_open_gaps  # the ensemble sends everything that was missed
         else:
@@ -271,14 +272,14 @@ class ListeningRecorder(Recorder):
 
     async def _record_forever(self) -> None:
         while True:
-            until_sample_s = max(self._sample.due_at - time.monotonic(), 0.0)
-            await _wait_at_most(self._queue_changed, until_sample_s)
+            until_due_s = max(self._frequent.due_at - time.monotonic(), 0.0)
+            await _wait_at_most(self._queue_changed, until_due_s)
             self._queue_changed.clear()
             self._batch_is_full.clear()
 
             unsaved_changes = await self._drain_queue()
-            if self._sample.due_at <= time.monotonic() or self._sample.held_bytes > MAX_HELD_BYTES:
-                unsaved_changes += self._take_sample()
+            if self._frequent.due_at <= time.monotonic() or self._frequent.held_bytes > MAX_HELD_BYTES:
+                unsaved_changes += self._drain_frequent_changes()
             # The queue is empty, so this records everything that was received.
             await self._save_changes(unsaved_changes, self._received_zxid)
 
@@ -302,7 +303,7 @@ class ListeningRecorder(Recorder):
                     continue
                 await self._save_changes(batch, last_zxid)
             else:
-                await self._save_changes(batch + self._take_sample(), last_zxid)
+                await self._save_changes(batch + self._drain_frequent_changes(), last_zxid)
                 await transaction_or_work()
 
             batch = []
@@ -333,17 +334,17 @@ class ListeningRecorder(Recorder):
 
         path = write.path
         znode = KnownZnode(transaction.zxid, write.version, change.owner)
-        if write.kind is WriteKind.CREATE and self._sample.try_hold_creation(path, (change, write), now):
+        if write.kind is WriteKind.CREATE and self._frequent.try_hold_creation(path, (change, write), now):
             self._first_held_zxid = self._first_held_zxid or transaction.zxid
-            if path in self._sample.held_new_paths:
+            if path in self._frequent.held_new_paths:
                 self._known_znodes[path] = znode
             return
 
         if write.kind is not WriteKind.ACL:
             self._known_znodes[path] = znode
-        if write.kind is WriteKind.SET and self._sample.must_hold_write(path, now):
+        if write.kind is WriteKind.SET and self._frequent.must_hold_write(path, now):
             self._first_held_zxid = self._first_held_zxid or transaction.zxid
-            self._sample.hold(path, (self._merge_with_held(change), write), now)
+            self._frequent.hold(path, (self._merge_with_held(change), write), now)
         else:
             yield change, write
 
@@ -370,32 +371,32 @@ class ListeningRecorder(Recorder):
         path = change.path
         was_known = self._known_znodes.pop(path, None) is not None
 
-        has_held_changes = path in self._sample.held_by_path or path in self._sample.child_counts
-        if has_held_changes and path not in self._sample.held_new_paths:
-            yield from self._take_sample()  # they happened before the deletion
-        if not self._sample.try_count_deletion(path, was_recorded=was_known):
+        has_held_changes = path in self._frequent.held_by_path or path in self._frequent.child_counts
+        if has_held_changes and path not in self._frequent.held_new_paths:
+            yield from self._drain_frequent_changes()  # they happened before the deletion
+        if not self._frequent.try_count_deletion(path, was_recorded=was_known):
             yield change, None
 
     def _merge_with_held(self, change: Change) -> Change:
         """Return a change that also stands for the one that is held for its znode, if there is one."""
-        if change.path not in self._sample.held_by_path:
+        if change.path not in self._frequent.held_by_path:
             return change
 
-        earlier, _ = self._sample.held_by_path[change.path]
+        earlier, _ = self._frequent.held_by_path[change.path]
         change = replace(change, writes=change.writes + earlier.writes)
-        if change.path in self._sample.held_new_paths:
+        if change.path in self._frequent.held_new_paths:
             return replace(change, operation=Operation.CREATE, since=earlier.since or earlier.at)
         return change
 
-    def _take_sample(self) -> list[ChangeWithData]:
+    def _drain_frequent_changes(self) -> list[ChangeWithData]:
         """Return the held changes: frequent writes, new children that still exist, and the counts of other children."""
-        changes = list(self._sample.held_by_path.values())
-        changes += [(change, None) for change in self._sample.child_counts.to_changes(self._cluster_name, self.now())]
-        self._start_next_sample()
+        changes = list(self._frequent.held_by_path.values())
+        changes += [(change, None) for change in self._frequent.child_counts.to_changes(self._cluster_name, self.now())]
+        self._reset_frequent_changes()
         return changes
 
-    def _start_next_sample(self) -> None:
-        self._sample = self._sample.start_next()
+    def _reset_frequent_changes(self) -> None:
+        self._frequent = self._frequent.start_next()
         self._first_held_zxid = 0
 
     async def _save_changes(self, changes: list[ChangeWithData], up_to_zxid: int | None = None) -> None:
@@ -504,7 +505,11 @@ class ListeningRecorder(Recorder):
         async def close_gaps(connection: Connection) -> None:
             for root in self._roots:
                 await queries.close_gaps(
-                    connection, self._cluster_name, root, until=self.now(), including_initial=not self._read_error
+                    connection,
+                    self._cluster_name,
+                    root,
+                    until=self.now(),
+                    include_time_before_recording=not self._read_error,
                 )
             await self._set_position(connection, until_zxid)
 
@@ -529,7 +534,7 @@ class ListeningRecorder(Recorder):
 
     async def _reread_subtree(self, root: str, *, until_zxid: int, gap_start: int, newest_zxid: int) -> None:
         """Record what has changed in a subtree. `newest_zxid` is the newest transaction recorded before the gap."""
-        missing_paths, read_error = await record_differences(
+        reread = await record_differences(
             self.container,
             root,
             known_znodes=self._known_znodes,
@@ -539,11 +544,12 @@ class ListeningRecorder(Recorder):
             save=self._save_changes,
             until_zxid=until_zxid,
         )
-        if read_error:
-            self._read_error = read_error
+        if reread.problem:
+            self._read_error = reread.problem
 
         # Deletions that have been received meanwhile are recorded from their transactions.
         await self._wait_until_caught_up()
+        missing_paths = set(reread.missing_paths)
         for transaction in self._iter_queued_transactions():
             missing_paths -= {write.path for write in transaction.writes or () if write.kind is WriteKind.DELETE}
         deletions = remove_deleted_znodes(

@@ -400,7 +400,7 @@ def _render_list(
     ]
 
     recorded_roots = [path for path in cluster.config.record if cluster.may_list(path)]
-    problems = recorder.trouble(cluster.name)
+    problems = recorder.list_problems(cluster.name)
     has_open_gap = any(gap.until is None for gap in change_list.gaps)
     status = dashboard.ensemble.latest(cluster.name)
     has_several_servers = len(cluster.config.servers) > 1 or (status is not None and status.verdict.servers > 1)
@@ -474,5 +474,5 @@ async def show_changes(request: web.Request) -> web.Response:
 
 async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:
     """Render why not all changes of a cluster are recorded; empty if they are."""
-    problems = request.app[RECORDER].trouble(cluster.name) if cluster.may_see_all() else []
+    problems = request.app[RECORDER].list_problems(cluster.name) if cluster.may_see_all() else []
     return fragment("recorder/_section.html", cluster=cluster, recording_problems=problems)

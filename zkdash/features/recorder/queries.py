@@ -101,7 +101,7 @@ async def find_last_changes(
     return rows
 
 
-async def find_counted_parents(connection: Connection, cluster: str, path: str, at: int) -> list[str]:
+async def find_parents_with_unrecorded_children(connection: Connection, cluster: str, path: str, at: int) -> list[str]:
     """Return the znodes whose children, as of `at` (UTC ms), were only counted and not recorded individually.
 
     This covers the subtree of `path` and its parent. The children are known again once their parent was deleted, or was
@@ -302,11 +302,11 @@ def _is_open_gap(cluster: str, path: str) -> ColumnElement[bool]:
 
 
 async def close_gaps(
-    connection: Connection, cluster: str, path: str, until: int, *, including_initial: bool = True
+    connection: Connection, cluster: str, path: str, until: int, *, include_time_before_recording: bool = True
 ) -> None:
-    """Record that a subtree has been watched since `until`. The initial gap is the time before recording began."""
+    """Record that a subtree has been watched since `until`. The time before recording is a gap since 0."""
     statement = update(recorder_gaps).where(_is_open_gap(cluster, path)).values(until=until)
-    if not including_initial:
+    if not include_time_before_recording:
         statement = statement.where(_gap.since > 0)
     await connection.execute(statement)
 

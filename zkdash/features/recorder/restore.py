@@ -32,7 +32,7 @@ MAX_NAMED_ZNODES = 5
 """The maximum number of znodes named in a sentence."""
 MASK_BYTES = MARK.encode()
 NO_STAT = ZnodeStat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
-KEYSTROKES = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """Control characters that a terminal takes for keystrokes if a script is pasted. Tabs and lines are safe in quotes."""
 
 
@@ -48,7 +48,7 @@ class Since(enum.StrEnum):
 class Restorable:
     """A znode that has changed since a past time.
 
-    `then` and `now` are its last changes up to that time and up to now, None if it didn't exist. `skip_reason` says why
+    `then` and `now` are its last changes up to that time and up to now, None if it didn't exist. `obstacle` says why
     a script can't restore it, empty if it can. `has_children` is whether scripts create znodes below it, so that it
     must exist.
     """
@@ -66,8 +66,8 @@ class Restorable:
             return "it didn't exist then, and scripts never delete znodes"
         if then.owner:
             return "it was ephemeral, and only its client can create it"
-        if self._why_data_is_lost and not self.no_data_reason:
-            return self._why_data_is_lost
+        if self._lost_data_reason and not self.no_data_reason:
+            return self._lost_data_reason
         if self.since is Since.CHANGED and (self.now is None or self.now.version is None):
             return "its current version isn't known"
         return ""
@@ -75,7 +75,7 @@ class Restorable:
     @property
     def no_data_reason(self) -> str:
         """Why scripts create the znode without data, only as a parent for its children; "" if they don't."""
-        return self._why_data_is_lost if self.has_children and self.since is Since.DELETED else ""
+        return self._lost_data_reason if self.has_children and self.since is Since.DELETED else ""
 
     @property
     def value(self) -> bytes | None:
@@ -83,7 +83,7 @@ class Restorable:
         return None if self.then is None or self.no_data_reason else self.then.value
 
     @property
-    def _why_data_is_lost(self) -> str:
+    def _lost_data_reason(self) -> str:
         then = self.then
         if then is None or not then.was_value_recorded:
             return "its data isn't known"
@@ -291,7 +291,7 @@ def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str
 
 @dataclass(frozen=True, slots=True)
 class _ShellPlan:
-    """How zkCli.sh restores a znode. It can do less than kazoo, so there are more reasons for both."""
+    """How zkCli.sh restores a znode. It can do less than kazoo, so it skips more znodes and more data."""
 
     argument: str = ""
     obstacle: str = ""
@@ -301,7 +301,7 @@ class _ShellPlan:
 def _plan_shell_command(znode: Restorable) -> _ShellPlan:
     if znode.obstacle:
         return _ShellPlan(obstacle=znode.obstacle, no_data_reason=znode.no_data_reason)
-    if KEYSTROKES.search(znode.path):
+    if CONTROL_CHARACTERS.search(znode.path):
         skip_reason = "its name has control characters: use the Python script"
         return _ShellPlan(obstacle=skip_reason, no_data_reason=znode.no_data_reason)
 
@@ -332,7 +332,7 @@ def _to_shell_argument(value: bytes | None) -> str | None:
         text = value.decode()
     except UnicodeDecodeError:
         return None
-    if KEYSTROKES.search(text) or text.startswith("-"):
+    if CONTROL_CHARACTERS.search(text) or text.startswith("-"):
         return None
     return shlex.quote(text)
 

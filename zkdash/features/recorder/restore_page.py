@@ -74,7 +74,7 @@ async def show_restore(request: web.Request) -> web.Response:
 async def _compare_with_now(recorder: RecorderService, cluster: ClusterReader, path: str, at: int) -> _Comparison:
     why_unknown = await recorder.unknown_at(cluster.name, path, at, may_list=cluster.may_list)
     if why_unknown:
-        problems = recorder.trouble(cluster.name) if cluster.may_see_all() else []
+        problems = recorder.list_problems(cluster.name) if cluster.may_see_all() else []
         return _Comparison(why_unknown=" ".join([why_unknown, *problems]))
 
     past_state, current_state = await asyncio.gather(

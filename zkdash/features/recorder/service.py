@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 L = get_logger("zkdash.recorder.service")  # its name in released versions
 RETENTION_INTERVAL_S = 600.0
 """How often the size of the recorded changes is checked."""
-SHRINK_TO_SHARE = 0.9
+SHRINK_TO_FRACTION = 0.9
 TOP_WRITERS_PERIOD_MS = 300_000
 TOP_WRITERS_MAX_CHANGES = 20_000
 MAX_TOP_WRITERS = 5
@@ -109,12 +109,14 @@ class RecordedChanges:
     ) -> list[str]:
         """Return the znodes whose children weren't all recorded at a time (UTC ms).
 
-        `recorded_znodes` are the recorded znodes of the subtree. If `path` itself isn't among them, it may be such a
-        child.
+        `recorded_znodes` are the recorded znodes of the subtree.
         """
-        parents = await self._store.read(queries.find_counted_parents, cluster, path, at)
-        is_recorded = any(change.path == path for change in recorded_znodes)
-        return [parent for parent in parents if paths.is_within(parent, path) or not is_recorded]
+        parents = await self._store.read(queries.find_parents_with_unrecorded_children, cluster, path, at)
+
+        is_path_recorded = any(change.path == path for change in recorded_znodes)
+        if not is_path_recorded:
+            return parents  # including its own parent: `path` may be one of the children that were only counted
+        return [parent for parent in parents if paths.is_within(parent, path)]
 
     async def find_last_deletion(
         self, cluster: str, path: str, at: int, may_see: Callable[[str], bool] = lambda _: True
@@ -295,7 +297,7 @@ class RecorderService(Service, RecordedChanges):
     def _log_changed_problems(self) -> None:
         """Log each problem once, and when it's resolved."""
         earlier_problems = self._logged_problems
-        self._logged_problems = {cluster: " ".join(self.trouble(cluster)) for cluster in self._running}
+        self._logged_problems = {cluster: " ".join(self.list_problems(cluster)) for cluster in self._running}
 
         for cluster, problem in self._logged_problems.items():
             if problem == earlier_problems.get(cluster, ""):
@@ -308,7 +310,7 @@ class RecorderService(Service, RecordedChanges):
 
     # Queries for pages
 
-    def trouble(self, cluster: str) -> list[str]:
+    def list_problems(self, cluster: str) -> list[str]:
         """Return sentences that say which parts of a cluster aren't recorded, and why."""
         running = self._running.get(cluster)
         if running is None:
@@ -364,7 +366,7 @@ class RecorderService(Service, RecordedChanges):
     async def find_gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
         """Return the gaps in which changes may have been missed, newest first."""
         gaps = []
-        if self.trouble(cluster):
+        if self.list_problems(cluster):
             gaps += [gap for gap in await self._find_unstored_gaps(cluster) if gap.since < until]
         return gaps + await self._read_stored_gaps(cluster, since, until)
 
@@ -399,7 +401,7 @@ class RecorderService(Service, RecordedChanges):
         total_bytes = await self._store.read(queries.estimate_size)
         if total_bytes <= config.record_bytes:
             return
-        while total_bytes > config.record_bytes * SHRINK_TO_SHARE:
+        while total_bytes > config.record_bytes * SHRINK_TO_FRACTION:
             async with self._store.begin() as connection:
                 pruned_count = await queries.prune_changes(connection, now_ms(), BATCH)
                 if not pruned_count and not await queries.delete_oldest_values(connection, BATCH):

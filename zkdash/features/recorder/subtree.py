@@ -133,7 +133,17 @@ class _Chunk:
 
     kinds_by_path: dict[str, list[ChangeKind]] = field(default_factory=dict)
     znodes: dict[str, ReadZnode] = field(default_factory=dict)
-    size: int = 0
+    size_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class RereadResult:
+    """What reading a subtree again has shown, besides the changes that were saved."""
+
+    missing_paths: set[str] = field(default_factory=set)
+    """The known znodes that no longer exist."""
+    problem: str = ""
+    """Why the subtree couldn't be read as a whole; "" if it could."""
 
 
 class SubtreeRecorder(Recorder):
@@ -146,7 +156,7 @@ class SubtreeRecorder(Recorder):
     def __init__(self, container: ClusterContainer, root: str, **dependencies: Any) -> None:
         super().__init__(container, **dependencies)
         self.root = root
-        self._is_loaded = False
+        self._are_known_znodes_loaded = False
         """Whether the known znodes and the newest transaction have been read from the store."""
         self._newest_zxid = 0
         """The newest recorded transaction. After a gap, znodes with a later czxid are recorded as created."""
@@ -154,7 +164,7 @@ class SubtreeRecorder(Recorder):
         """The time (UTC ms) up to which no change was missed; None before the first complete read."""
         self._progress = Progress.GAP
         self._pending_messages: list[ZnodeChange] = []
-        self._sample: FrequentChanges[list[ChangeKind]] = FrequentChanges()
+        self._frequent: FrequentChanges[list[ChangeKind]] = FrequentChanges()
 
     async def run(self) -> None:
         with contextlib.suppress(InvalidPath):
@@ -184,7 +194,7 @@ class SubtreeRecorder(Recorder):
                 L.exception("Changes of znodes could not be recorded.", struct_data={"cluster": self._cluster_name})
             self._progress = Progress.GAP
             self._known_znodes = {}
-            self._is_loaded = False  # the store may lack the latest changes, so load the known znodes again
+            self._are_known_znodes_loaded = False  # the store may lack the latest changes
             self._schedule_reread()
             await asyncio.sleep(RETRY_DELAY_S)
 
@@ -198,7 +208,7 @@ class SubtreeRecorder(Recorder):
         if self._progress is Progress.RECORDING:
             self._progress = Progress.COMPLETE
         try:
-            async with asyncio.timeout(max(self._sample.due_at - time.monotonic(), 0.0)):
+            async with asyncio.timeout(max(self._frequent.due_at - time.monotonic(), 0.0)):
                 self._pending_messages.append(await anext(subscription))
         except TimeoutError:
             pass
@@ -228,7 +238,7 @@ class SubtreeRecorder(Recorder):
 
     async def _record_batch(self, batch: list[ZnodeChange], subscription: Subscription) -> None:
         if subscription.shallow:
-            await self._explain_shallow_watch()
+            await self._report_unwatched_subtree()
             return
 
         gap_indexes = [index for index, message in enumerate(batch) if message.kind is ChangeKind.GAP]
@@ -240,21 +250,21 @@ class SubtreeRecorder(Recorder):
 
         batch_taken_at = self.now()
         kinds_by_path = self._group_or_hold(batch)
-        due_sample = None
-        if self._sample.due_at <= time.monotonic():
-            due_sample = self._take_sample()
-            kinds_by_path |= due_sample.held_by_path
+        due_changes = None
+        if self._frequent.due_at <= time.monotonic():
+            due_changes = self._drain_frequent_changes()
+            kinds_by_path |= due_changes.held_by_path
 
-        await self._read_and_record(kinds_by_path, find_last_changed_children(batch), subscription, due_sample)
+        await self._read_and_record(kinds_by_path, find_last_changed_children(batch), subscription, due_changes)
         if self._progress is not Progress.GAP:
             self._complete_until = batch_taken_at
 
-    def _take_sample(self) -> FrequentChanges[list[ChangeKind]]:
-        sample = self._sample
-        self._sample = sample.start_next()
-        return sample
+    def _drain_frequent_changes(self) -> FrequentChanges[list[ChangeKind]]:
+        frequent = self._frequent
+        self._frequent = frequent.start_next()
+        return frequent
 
-    async def _explain_shallow_watch(self) -> None:
+    async def _report_unwatched_subtree(self) -> None:
         """Say why the subtree isn't watched. A server that answers late isn't an old one, so try again then."""
         features = await fetch_features(self.container)
         problem = TOO_OLD if features.is_known and not features.persistent_watches else VERSION_UNKNOWN
@@ -271,11 +281,15 @@ class SubtreeRecorder(Recorder):
     async def _reread_subtree(self, subscription: Subscription) -> None:
         """Read the subtree, and record its differences from the last known state."""
         self._progress = Progress.GAP
-        sample = self._take_sample()  # only its counts are kept, because the read returns newer data
-        gap_start = await self._open_gap_and_load()
+        frequent = self._drain_frequent_changes()  # only its counts are kept, because the read returns newer data
+        async with self.store.begin_recording() as connection:
+            gap_start = await self._ensure_open_gap(connection)
+            await queries.delete_position(connection, self._cluster_name)
+            if not self._are_known_znodes_loaded:
+                await self._load_known_znodes(connection)
 
         self.problem = ""
-        missing_paths, self.problem = await record_differences(
+        reread = await record_differences(
             self.container,
             self.root,
             known_znodes=self._known_znodes,
@@ -284,38 +298,42 @@ class SubtreeRecorder(Recorder):
             now=self.now,
             save=self._store_changes,
         )
+        self.problem = reread.problem
 
         # Deletions that the watch has reported meanwhile are recorded with the next batch.
         self._pending_messages = subscription.take()
-        missing_paths -= {message.path for message in self._pending_messages if message.kind is ChangeKind.DELETED}
+        reported_paths = {message.path for message in self._pending_messages if message.kind is ChangeKind.DELETED}
+        missing_paths = reread.missing_paths - reported_paths
+
         gap_end = self.now()
         changes = remove_deleted_znodes(
             self._cluster_name, self._known_znodes, missing_paths, since=gap_start, at=gap_end
         )
-        changes += [(change, None) for change in sample.child_counts.to_changes(self._cluster_name, gap_end)]
+        changes += [(change, None) for change in frequent.child_counts.to_changes(self._cluster_name, gap_end)]
         await self._store_changes(changes)
 
         if self.container.is_connected():
-            async with self.store.begin_recording() as connection:
-                await queries.close_gaps(
-                    connection, self._cluster_name, self.root, until=gap_end, including_initial=not self.problem
-                )
-            self._complete_until = gap_end
-            self._progress = Progress.RECORDING
+            await self._close_gaps(gap_end)
         self.on_recorded()
 
-    async def _open_gap_and_load(self) -> int:
-        """Open a gap unless one is already open, and load the known znodes. Returns the gap's start (UTC ms)."""
+    async def _close_gaps(self, gap_end: int) -> None:
+        was_read_completely = not self.problem
         async with self.store.begin_recording() as connection:
-            gap_start = await self._ensure_open_gap(connection)
-            await queries.delete_position(connection, self._cluster_name)
+            await queries.close_gaps(
+                connection,
+                self._cluster_name,
+                self.root,
+                until=gap_end,
+                include_time_before_recording=was_read_completely,
+            )
+        self._complete_until = gap_end
+        self._progress = Progress.RECORDING
 
-            if not self._is_loaded:
-                rows = await queries.find_existing_znodes(connection, self._cluster_name, self.root)
-                self._newest_zxid = await queries.find_newest_zxid(connection, self._cluster_name, self.root)
-                self._known_znodes = rows_to_known_znodes(rows)
-                self._is_loaded = True
-        return gap_start
+    async def _load_known_znodes(self, connection: Connection) -> None:
+        rows = await queries.find_existing_znodes(connection, self._cluster_name, self.root)
+        self._newest_zxid = await queries.find_newest_zxid(connection, self._cluster_name, self.root)
+        self._known_znodes = rows_to_known_znodes(rows)
+        self._are_known_znodes_loaded = True
 
     async def _ensure_open_gap(self, connection: Connection) -> int:
         """Return the start (UTC ms) of the open gap, after opening one if necessary."""
@@ -340,23 +358,23 @@ class SubtreeRecorder(Recorder):
     def _group_or_hold(self, batch: Iterable[ZnodeChange]) -> dict[str, list[ChangeKind]]:
         """Group the messages by path. Messages that are too frequent are held for the next sample."""
         now = self.now()
-        sample = self._sample
+        frequent = self._frequent
         kinds_by_path: dict[str, list[ChangeKind]] = {}
         for kind, path in batch:
-            if kind is ChangeKind.DELETED and path in sample.child_counts:
-                sample.due_at = 0.0  # record the counts now: a restore must know that some children are missing
+            if kind is ChangeKind.DELETED and path in frequent.child_counts:
+                frequent.due_at = 0.0  # record the counts now: a restore must know that some children are missing
 
             is_unrecorded = path not in kinds_by_path and path not in self._known_znodes
-            if is_unrecorded and kind is ChangeKind.CREATED and sample.try_hold_creation(path, [kind], now):
+            if is_unrecorded and kind is ChangeKind.CREATED and frequent.try_hold_creation(path, [kind], now):
                 continue
-            if is_unrecorded and kind is ChangeKind.DELETED and sample.try_count_deletion(path, was_recorded=False):
+            if is_unrecorded and kind is ChangeKind.DELETED and frequent.try_count_deletion(path, was_recorded=False):
                 continue
 
-            if path in sample.held_by_path:
-                sample.held_by_path[path].append(kind)
-            elif kind is ChangeKind.CHANGED and sample.must_hold_write(path, now):
+            if path in frequent.held_by_path:
+                frequent.held_by_path[path].append(kind)
+            elif kind is ChangeKind.CHANGED and frequent.must_hold_write(path, now):
                 earlier_kinds = kinds_by_path.pop(path, [])
-                sample.hold(path, [*earlier_kinds, kind], now)
+                frequent.hold(path, [*earlier_kinds, kind], now)
             else:
                 kinds_by_path.setdefault(path, []).append(kind)
         return kinds_by_path
@@ -366,27 +384,27 @@ class SubtreeRecorder(Recorder):
         kinds_by_path: Mapping[str, list[ChangeKind]],
         last_child_by_parent: Mapping[str, str],
         subscription: Subscription,
-        sample: FrequentChanges[list[ChangeKind]] | None,
+        frequent: FrequentChanges[list[ChangeKind]] | None,
     ) -> None:
         reads = BulkReads(self.container)
         unread_paths = list(kinds_by_path)
         read_bytes = 0
         while unread_paths:
-            if sample is not None and read_bytes > MAX_SAMPLE_BYTES:
-                for path in sample.held_new_paths.intersection(unread_paths):
-                    sample.child_counts.add_creation(paths.parent(path) or "/")
-                unread_paths = [path for path in unread_paths if path not in sample.held_new_paths]
+            if frequent is not None and read_bytes > MAX_SAMPLE_BYTES:
+                for path in frequent.held_new_paths.intersection(unread_paths):
+                    frequent.child_counts.add_creation(paths.parent(path) or "/")
+                unread_paths = [path for path in unread_paths if path not in frequent.held_new_paths]
                 read_bytes = 0
                 continue
 
             chunk = await _read_chunk(reads, unread_paths, kinds_by_path)
             unread_paths = unread_paths[len(chunk.kinds_by_path) :]
-            read_bytes += chunk.size
-            await self._derive_and_store_changes(chunk, last_child_by_parent, subscription, sample)
+            read_bytes += chunk.size_bytes
+            await self._derive_and_store_changes(chunk, last_child_by_parent, subscription, frequent)
 
-        if sample is None:
+        if frequent is None:
             return
-        child_counts = sample.child_counts.to_changes(self._cluster_name, self.now())
+        child_counts = frequent.child_counts.to_changes(self._cluster_name, self.now())
         if child_counts:
             await self._store_changes([(change, None) for change in child_counts])
             self.on_recorded()
@@ -396,7 +414,7 @@ class SubtreeRecorder(Recorder):
         chunk: _Chunk,
         last_child_by_parent: Mapping[str, str],
         subscription: Subscription,
-        sample: FrequentChanges[list[ChangeKind]] | None,
+        frequent: FrequentChanges[list[ChangeKind]] | None,
     ) -> None:
         # The server reports a change before any reply that reflects it. So if a deletion has been reported by now,
         # the data may belong to a znode that was created later.
@@ -411,8 +429,12 @@ class SubtreeRecorder(Recorder):
         for path, kinds in chunk.kinds_by_path.items():
             znode = None if path in maybe_replaced else chunk.znodes.get(path)
             steps = derive_steps(kinds, self._known_znodes.get(path), znode)
-            held_since = sample.child_counts.since if sample is not None and path in sample.held_new_paths else None
-            changes += self._to_changes(path, steps, held_since=held_since, deletion_zxid=deletion_zxids.get(path))
+            held_since = (
+                frequent.child_counts.since if frequent is not None and path in frequent.held_new_paths else None
+            )
+            changes += self._steps_to_changes(
+                path, steps, held_since=held_since, deletion_zxid=deletion_zxids.get(path)
+            )
 
             if path in deleted_paths:
                 self._known_znodes.pop(path, None)
@@ -425,7 +447,7 @@ class SubtreeRecorder(Recorder):
         if changes:
             self.on_recorded()
 
-    def _to_changes(
+    def _steps_to_changes(
         self, path: str, steps: Sequence[Step], *, held_since: int | None, deletion_zxid: int | None
     ) -> list[ChangeWithData]:
         """Return a znode's steps as changes. `held_since` (UTC ms) is set for a new child that waited for a sample."""
@@ -498,7 +520,7 @@ async def _read_chunk(
 ) -> _Chunk:
     """Read the first znodes of `unread_paths`, until they have MAX_BATCH_BYTES of data."""
     chunk = _Chunk()
-    while unread_paths and chunk.size < MAX_BATCH_BYTES:
+    while unread_paths and chunk.size_bytes < MAX_BATCH_BYTES:
         next_paths = unread_paths[: reads.size]
         unread_paths = unread_paths[len(next_paths) :]
         chunk.kinds_by_path |= {path: kinds_by_path[path] for path in next_paths}
@@ -510,7 +532,7 @@ async def _read_chunk(
             if isinstance(answer, tuple):
                 value, stat = answer
                 chunk.znodes[path] = ReadZnode(value, stat)
-                chunk.size += len(value or b"")
+                chunk.size_bytes += len(value or b"")
     return chunk
 
 
@@ -524,11 +546,10 @@ async def record_differences(
     now: Callable[[], int],
     save: Callable[[list[ChangeWithData]], Awaitable[None]],
     until_zxid: int | None = None,
-) -> tuple[set[str], str]:
+) -> RereadResult:
     """Read a subtree, save its differences from `known_znodes`, and update those.
 
-    `newest_zxid` is the newest recorded transaction, and changes after `until_zxid` are ignored. Returns the known
-    znodes that no longer exist, and why the subtree couldn't be read as a whole, or "".
+    `newest_zxid` is the newest recorded transaction, and changes after `until_zxid` are ignored.
     """
 
     def find_missed_changes(path: str, znode: ReadZnode) -> Iterator[ChangeWithData]:
@@ -545,7 +566,7 @@ async def record_differences(
         async with contextlib.aclosing(crawl(container, root, data=True, rate_limit=CRAWL_RATE)) as batches:
             async for batch in batches:
                 if too_large := explain_size_limit(root, batch.progress.total or 0):
-                    return set(), too_large
+                    return RereadResult(problem=too_large)
                 unreadable_roots += [path for path, _ in batch.failed]
                 missing_paths.difference_update(batch.paths)
 
@@ -556,9 +577,9 @@ async def record_differences(
     except NoNodeError:
         pass  # the whole subtree was deleted or doesn't exist yet
     except NoAuthError:
-        return set(), f"zkdash may not read {root}."
+        return RereadResult(problem=f"zkdash may not read {root}.")
 
-    return {path for path in missing_paths if not _is_within_any(path, unreadable_roots)}, ""
+    return RereadResult(missing_paths={path for path in missing_paths if not _is_within_any(path, unreadable_roots)})
 
 
 def _is_within_any(path: str, roots: Iterable[str]) -> bool:

@@ -58,7 +58,7 @@ class Writers:
         writers = [connection for connection in connections if connection.last_operation in WRITE_OPERATIONS]
         candidates = self._earlier_writers + writers
         if writers:
-            self._earlier_writers = writers  # a busy client's last transaction is often one that is asked for next
+            self._earlier_writers = writers  # they may have made the changes of the next batch
         return match_writers(candidates, zxids)
 
     async def find_addresses(self, sessions: Collection[int]) -> Mapping[int, str]:
@@ -87,10 +87,8 @@ class Writers:
             if isinstance(answer, CommandAnswer):
                 connections += await _parse_connections(answer)
         if connections:
-            self._earlier_address_by_session, self._address_by_session = (
-                self._address_by_session,
-                {connection.session: connection.client for connection in connections},
-            )
+            self._earlier_address_by_session = self._address_by_session
+            self._address_by_session = {connection.session: connection.client for connection in connections}
             self._addresses_expire_at = time.monotonic() + CLIENT_ADDRESS_TTL_S
         return connections
 

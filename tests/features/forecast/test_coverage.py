@@ -120,7 +120,7 @@ NOT_COUNTED = results_of(EVIDENCE)["sequence"]
 def test_rule_resolves_only_if_the_check_that_made_it_fire_was_made(
     fired: str | None, result: CheckResult, resolves: bool
 ) -> None:
-    outlook = Outlook([], NOW, checks=[result], last_date_by_check={fired: NOW + DAY_MS} if fired else {})
+    outlook = Outlook([], NOW, checks=[result], predicted_at_by_check={fired: NOW + DAY_MS} if fired else {})
     settings: RuleConfig = replace(default_rule_settings()["disk-use"], warning=7, critical=None)
     assert BREAKS_SOON.condition(outlook, settings)[""].is_true is (False if resolves else None)
 

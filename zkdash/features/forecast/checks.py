@@ -18,7 +18,7 @@ from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.common.words import count, format_size, listed
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.failures import get_serving_samples, group_servers_by_host, predict_failure
-from zkdash.features.forecast.history import DATA_SIZE_METRIC, History, estimate_typical_day, split_into_days
+from zkdash.features.forecast.history import DATA_SIZE_METRIC, History, estimate_daily_growth, split_into_days
 from zkdash.features.versions.releases import Releases
 from zkdash.znodes.usage import CrowdedParent
 
@@ -29,19 +29,21 @@ LAST_SEQUENCE = 0x7FFF_FFFF
 MAX_BUFFER = 0xF_FFFF
 """The default of jute.maxbuffer: the largest answer that Java clients accept, in bytes."""
 OLD_MAX_BUFFER_BYTES = 4 << 20
-"""The same before 3.6. Advice must not lower it."""
+"""The default of jute.maxbuffer in clients before 3.6. Advice must not lower it."""
 REPLY_BYTES = 88
 """What an answer has besides a znode's data."""
 HORIZON_MS = 30 * DAY_MS
 """What happens later isn't reported."""
 SEQUENCE_HORIZON_MS = 365 * DAY_MS
-"""The same for the numbers of sequential znodes."""
+"""How far ahead it's reported that the numbers of sequential znodes run out."""
+MAX_EXTRAPOLATION_FACTOR = 30
+"""A short history may show only an import, so forecasts reach at most this many times as far ahead as it goes back."""
 AUTOPURGE_SETTING = "autopurge.purgeInterval=24"
 GIB = 1 << 30
 HEAP_BYTES_PER_ZNODE = 325
 """What a znode needs besides its path and data. Measured on Java 17."""
 EMPTY_SERVER_HEAP_BYTES = 8 << 20
-NEARLY_FULL_HEAP_SHARE = 0.6
+NEARLY_FULL_HEAP_FRACTION = 0.6
 
 FIXES = {
     "election": "Restart the leader at a quiet time before: each new leader's counter begins at 0.",
@@ -171,17 +173,18 @@ def _check_transaction_counter(status: EnsembleStatus, history: History) -> Iter
     servers = [sample.server for sample in samples]
     server = max(servers, key=lambda server: len(history.get_averages(server, "zxid")))
     hourly_rates = history.get_averages(server, "zxid")
-    is_dated = history.has_a_week(server, "zxid")
+    is_dated = history.has_week_of_data(server, "zxid")
     if is_dated:
-        per_second = estimate_typical_day([fmean(day) for day in split_into_days(hourly_rates)])
+        per_second = estimate_daily_growth([fmean(day) for day in split_into_days(hourly_rates)])
     else:
         per_second = fmean(hourly_rates or [0.0])
     if not per_second:
         return
 
     left_ms = transactions_left / per_second * 1000
-    if not is_dated and left_ms >= len(hourly_rates) * 30 * HOUR_MS:
-        return  # an hour says little about the next month, because it may be that of an import
+    history_ms = len(hourly_rates) * HOUR_MS
+    if not is_dated and left_ms >= MAX_EXTRAPOLATION_FACTOR * history_ms:
+        return
 
     yield Forecast(
         check="election",
@@ -332,7 +335,7 @@ def _check_heaps(status: EnsembleStatus, history: History, now: int) -> Iterator
         znodes_per_ms = history.estimate_growth_per_ms(server, "znode_count")
         bytes_per_ms = history.estimate_growth_per_ms(server, DATA_SIZE_METRIC) + HEAP_BYTES_PER_ZNODE * znodes_per_ms
 
-        if bytes_per_ms and NEARLY_FULL_HEAP_SHARE * heap_bytes < needed_bytes < heap_bytes:
+        if bytes_per_ms and NEARLY_FULL_HEAP_FRACTION * heap_bytes < needed_bytes < heap_bytes:
             yield Forecast(
                 check="heap",
                 text=f"{server}'s data fills its heap.",

@@ -161,7 +161,7 @@ def _explain_missing_conf(
 
 
 def _has_week_of_history(evidence: Evidence, metric: str) -> bool:
-    return all(evidence.history.has_a_week(server, metric) for server in get_serving_samples(evidence.status))
+    return all(evidence.history.has_week_of_data(server, metric) for server in get_serving_samples(evidence.status))
 
 
 def _assess_disk_coverage(evidence: Evidence) -> list[CheckResult]:

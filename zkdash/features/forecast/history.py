@@ -25,8 +25,8 @@ MIN_TREND_DAYS = 4
 """A change that lasts so many days in a row is a trend, and no import."""
 STEADY_WEEK_FACTOR = 5
 """A week has no import if it has grown more than this many times as much as its busiest day."""
-MIN_GROWTH_STEPS = 4
-"""A size that grows in fewer steps, such as one import, says nothing about the future."""
+MIN_GROWING_DAYS = 4
+"""Growth that is concentrated on fewer days, such as one import, says nothing about the future."""
 MIN_SNAPSHOTS = 3
 
 
@@ -40,14 +40,14 @@ class History:
         """Return the hourly averages of the last whole weeks, or of all hours if there's less than a week."""
         return _drop_gaps(self._get_whole_weeks(server, metric))
 
-    def has_a_week(self, server: str, metric: str) -> bool:
+    def has_week_of_data(self, server: str, metric: str) -> bool:
         """Return whether there's enough for a date: at least a week, with data for four fifths of the hours."""
         hours = self._get_whole_weeks(server, metric)
         return len(hours) >= HOURS_PER_WEEK and len(_drop_gaps(hours)) >= len(hours) * 4 // 5
 
     def estimate_growth_per_ms(self, server: str, metric: str) -> float:
         """Return how fast a size grows; 0 if that's unknown, it doesn't grow, or it has grown in a few steps."""
-        if not self.has_a_week(server, metric):
+        if not self.has_week_of_data(server, metric):
             return 0.0
 
         size_by_day = {}
@@ -58,7 +58,7 @@ class History:
         daily_growth = [
             (size_by_day[later] - size_by_day[earlier]) / (later - earlier) for earlier, later in pairwise(size_by_day)
         ]
-        return max(0.0, estimate_typical_day(daily_growth)) / DAY_MS
+        return max(0.0, estimate_daily_growth(daily_growth)) / DAY_MS
 
     def estimate_snapshot_ms(self, server: str) -> float:
         """Return how long a server usually takes to write a snapshot, 0 if unknown. One slow snapshot doesn't count."""
@@ -82,7 +82,7 @@ class History:
         return hours[len(hours) % HOURS_PER_WEEK :]
 
 
-def estimate_typical_day(daily_growth: Sequence[float]) -> float:
+def estimate_daily_growth(daily_growth: Sequence[float]) -> float:
     """Return the growth to expect per day, 0 if it's unknown because only a few days have grown.
 
     If the last days all differ in the same way from the same weekdays a week earlier, that trend goes on. Otherwise the
@@ -96,13 +96,12 @@ def estimate_typical_day(daily_growth: Sequence[float]) -> float:
     if _has_trend(before=same_weekdays, after=last_days):
         return fmean(previous_week) * sum(last_days) / sum(same_weekdays)
 
-    if _is_steady(last_week):
-        days = last_week
-    elif _is_steady(previous_week):
-        days = previous_week
-    else:
-        days = daily_growth
-    return fmean(days) if sum(days) >= MIN_GROWTH_STEPS * max(days) else 0.0
+    for week in (last_week, previous_week):
+        if _is_steady(week):
+            return fmean(week)
+
+    is_spread_over_several_days = sum(daily_growth) >= MIN_GROWING_DAYS * max(daily_growth)
+    return fmean(daily_growth) if is_spread_over_several_days else 0.0
 
 
 def _has_trend(*, before: Sequence[float], after: Sequence[float]) -> bool:

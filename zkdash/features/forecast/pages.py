@@ -44,6 +44,12 @@ class SkippedChecks:
 
 
 @dataclass(frozen=True, slots=True)
+class _Scenario:
+    title: str
+    failed_servers: list[str]
+
+
+@dataclass(frozen=True, slots=True)
 class FailureRow:
     title: str
     servers: list[str]
@@ -74,7 +80,7 @@ async def show_all_risks(request: web.Request) -> web.Response:
     checks_by_cluster = {
         name: get_visible_checks(request, clusters[name], forecasts) for name, forecasts in forecasts_by_cluster.items()
     }
-    skipped = _find_clusters_by_skipped_check(checks_by_cluster)
+    clusters_by_skipped_title = _find_clusters_by_skipped_check(checks_by_cluster)
 
     return render(
         request,
@@ -83,9 +89,9 @@ async def show_all_risks(request: web.Request) -> web.Response:
         is_history_readable=is_history_readable,
         has_any_data=bool(forecasts_by_cluster),
         rows=rows,
-        checked=_list_checked_everywhere(checks_by_cluster, skipped),
+        checked=_list_checked_everywhere(checks_by_cluster, skipped_somewhere=clusters_by_skipped_title.keys()),
         counted_at=find_oldest_count(chain.from_iterable(checks_by_cluster.values())),
-        skipped=_group_skipped_checks(skipped, clusters),
+        skipped=_group_skipped_checks(clusters_by_skipped_title, clusters),
         unchecked=unchecked,
         without_data=without_data,
         versions=find_old_versions(request),
@@ -114,10 +120,11 @@ def _group_skipped_checks(
 
 
 def _list_checked_everywhere(
-    results_by_cluster: Mapping[str, Sequence[CheckResult]], skipped_titles: Collection[str]
+    results_by_cluster: Mapping[str, Sequence[CheckResult]], skipped_somewhere: Collection[str]
 ) -> list[str]:
-    titles = dict.fromkeys(list_checked(chain.from_iterable(results_by_cluster.values())))
-    return [title for title in titles if title not in skipped_titles]
+    all_results = chain.from_iterable(results_by_cluster.values())
+    checked_somewhere = dict.fromkeys(list_checked(all_results))
+    return [title for title in checked_somewhere if title not in skipped_somewhere]
 
 
 async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:
@@ -188,8 +195,8 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
         request_counts = request.app[REQUEST_COUNTS]
         clients = await fetch_clients(holders, request_counts, cluster, watches=False, rates=False)
     failures = [
-        FailureRow(title, failed, predict_failure(status, failed, clients))
-        for title, failed in _list_scenarios(status, servers, chosen_servers)
+        FailureRow(scenario.title, scenario.failed_servers, predict_failure(status, scenario.failed_servers, clients))
+        for scenario in _list_scenarios(status, servers, chosen_servers)
     ]
 
     await request.app[FORECASTS].read_certificate_expiries(cluster.name)  # so that the forecasts include them
@@ -215,14 +222,12 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
     )
 
 
-def _list_scenarios(
-    status: EnsembleStatus, servers: list[str], chosen_servers: list[str]
-) -> list[tuple[str, list[str]]]:
-    """Return the title and servers of what can fail: the user's choice, hosts with several servers, each server."""
+def _list_scenarios(status: EnsembleStatus, servers: list[str], chosen_servers: list[str]) -> list[_Scenario]:
+    """Return what can fail: the user's choice, hosts with several servers, and each server."""
     scenarios = []
     if len(chosen_servers) > 1:
-        scenarios.append((listed(chosen_servers), chosen_servers))
+        scenarios.append(_Scenario(listed(chosen_servers), chosen_servers))
     for host, servers_on_host in group_servers_by_host(status).items():
         if len(servers_on_host) > 1:
-            scenarios.append((f"Host {host}", servers_on_host))
-    return scenarios + [(server, [server]) for server in servers]
+            scenarios.append(_Scenario(f"Host {host}", servers_on_host))
+    return scenarios + [_Scenario(server, [server]) for server in servers]

@@ -19,25 +19,26 @@ from zkdash.zookeeper.states import Severity
 if TYPE_CHECKING:
     from zkdash.features.forecast.checks import Forecast
 
-FORGOTTEN_AT_RESTART = frozenset({"sequence", "certificate between servers"})
+CHECKS_FORGOTTEN_AT_RESTART = frozenset({"sequence", "certificate between servers"})
 """Checks with dates that are only made on request, and whose results aren't stored."""
 ABSENT_SERVERS = "absent-servers"
+"""The check that is skipped if some servers report no data."""
 WITHOUT_DATA = "forecasts"
-"""The checks that stand for all others, if some or all servers report no data."""
+"""The check that is skipped if no server reports data."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
     """The forecasts of a cluster at the time `now` (UTC ms); None if none have been made yet.
 
-    `checks` are the results of their checks. `last_date_by_check` has what each check found last (UTC ms) since
-    zkdash started.
+    `checks` are the results of their checks. `predicted_at_by_check` says when something breaks (UTC ms),
+    by the last dated forecast that each check has made since zkdash started.
     """
 
     forecasts: Sequence[Forecast] | None
     now: int
     checks: Sequence[CheckResult] = ()
-    last_date_by_check: Mapping[str, int] = field(default_factory=dict)
+    predicted_at_by_check: Mapping[str, int] = field(default_factory=dict)
 
 
 def _is_relevant_check_skipped(outlook: Outlook, limit_days: float) -> bool:
@@ -50,12 +51,12 @@ def _is_relevant_check_skipped(outlook: Outlook, limit_days: float) -> bool:
         return True
 
     deadline = outlook.now + limit_days * DAY_MS
-    firing_checks = {check for check, at in outlook.last_date_by_check.items() if at < deadline}
+    firing_checks = {check for check, at in outlook.predicted_at_by_check.items() if at < deadline}
     if firing_checks:
         return any(check in skipped for check in firing_checks - {"sequence"})  # only a new count removes that finding
 
     # It may have fired before zkdash started. Without a remedy, the check wasn't possible then either.
-    return any(check in skipped and skipped[check].remedy for check in FORGOTTEN_AT_RESTART)
+    return any(check in skipped and skipped[check].remedy for check in CHECKS_FORGOTTEN_AT_RESTART)
 
 
 def _evaluate_breaks_soon(outlook: Outlook, settings: RuleConfig) -> Evaluations:

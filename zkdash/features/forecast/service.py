@@ -107,9 +107,10 @@ class _ClusterState:
     forecasts: tuple[Forecast, ...] | None = None
     """None if no server reports its data."""
     checks: tuple[CheckResult, ...] = ()
-    sendable_forecasts: Sequence[Forecast] | None = None
-    """The latest forecasts that notifications may mention."""
-    last_date_by_check: dict[str, int] = field(default_factory=dict)
+    forecasts_for_alerts: Sequence[Forecast] | None = None
+    """The latest forecasts, without those that name a path if notifications may not name any."""
+    predicted_at_by_check: dict[str, int] = field(default_factory=dict)
+    """When something breaks, by each check's last dated forecast. It stays when a check finds nothing any more."""
 
     def set_results(
         self, status: EnsembleStatus, *, forecasts: tuple[Forecast, ...] | None, checks: Iterable[CheckResult]
@@ -222,10 +223,10 @@ class ForecastService(Service):
         """Return the evidence for the rule breaks-soon."""
         state = self._states[cluster]
         return Outlook(
-            forecasts=state.sendable_forecasts,
+            forecasts=state.forecasts_for_alerts,
             now=now,
             checks=state.checks,
-            last_date_by_check=state.last_date_by_check,
+            predicted_at_by_check=state.predicted_at_by_check,
         )
 
     def find_unchecked(self, clusters: Iterable[str]) -> list[str]:
@@ -323,13 +324,15 @@ class ForecastService(Service):
             large_znode_sizes=state.large_znode_sizes,
         )
         state.set_results(status, forecasts=forecasts, checks=with_findings(check_coverage(evidence), forecasts))
+        self._publish_for_alerts(cluster, state, forecasts)
 
+    def _publish_for_alerts(self, cluster: str, state: _ClusterState, forecasts: Iterable[Forecast]) -> None:
         may_send_paths = may_send_names(self._config().access, [cluster])
-        state.sendable_forecasts = [forecast for forecast in forecasts if may_send_paths or not forecast.path]
-        for forecast in reversed(state.sendable_forecasts):  # so that the nearest date of each check remains
+        state.forecasts_for_alerts = [forecast for forecast in forecasts if may_send_paths or not forecast.path]
+        for forecast in reversed(state.forecasts_for_alerts):  # so that the nearest date of each check remains
             if forecast.dated and forecast.at is not None:
-                state.last_date_by_check[forecast.check] = forecast.at
-        self._bus.publish(FORECASTS_MADE, cluster, state.sendable_forecasts)
+                state.predicted_at_by_check[forecast.check] = forecast.at
+        self._bus.publish(FORECASTS_MADE, cluster, state.forecasts_for_alerts)
 
     async def _gather_evidence(self, cluster: str, status: EnsembleStatus) -> Evidence:
         history = await self._get_history(cluster)

@@ -5,6 +5,7 @@ Durations are those of the present, because servers report sums and counts.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -58,24 +59,23 @@ class Activity:
         """The writes of this server's own clients."""
         return self.rate("cnt_updatelatency")  # the count of ZooKeeper's summary of write latencies
 
-    def compare_with_unusual_rate(self, counter: str, current_rate: float, min_rate: float) -> float:
-        """Return how clearly a rate is higher than this one: at least 1 if it is. Below `min_rate`, none matters."""
-        # This activity is the usual one.
+    def get_unusual_threshold(self, counter: str, *, at_least: float) -> float:
+        """Return from which rate on a counter is unusual, if this activity is the usual one; infinite if unknown."""
         if counter not in self.rates:
-            return 0.0
-        unusual_rate = UNUSUAL_LOAD_FACTOR * max(self.rates[counter], 1.0)
-        return current_rate / max(min_rate, unusual_rate)  # from 1 on, it's unusual
+            return math.inf
+        usual_rate = max(self.rates[counter], 1.0)
+        return max(at_least, UNUSUAL_LOAD_FACTOR * usual_rate)
 
     def mean(self, metric: str) -> float:
         """Return the average of a duration (ms) or number, 0 if there was none."""
         count = self.rate(f"cnt_{metric}")
         return self.rate(f"sum_{metric}") / count if count > 0 else 0.0
 
-    def probe_quantile_ms(self, share: float) -> float:
-        """Return the duration (ms) that this share of the quick probes stayed below; 0 if there were too few."""
+    def probe_quantile_ms(self, fraction: float) -> float:
+        """Return the duration (ms) that this fraction of the quick probes stayed below; 0 if there were too few."""
         if len(self.probe_durations_ms) < MIN_PROBES:
             return 0.0
-        index = min(int(share * len(self.probe_durations_ms)), len(self.probe_durations_ms) - 1)
+        index = min(int(fraction * len(self.probe_durations_ms)), len(self.probe_durations_ms) - 1)
         return sorted(self.probe_durations_ms)[index]
 
     @property

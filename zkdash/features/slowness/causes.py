@@ -31,6 +31,12 @@ CLIENT_CAUSES = frozenset({"reads", "writes", "replies", "throttling"})
 """The causes behind which there may be a single client that sends the most requests."""
 DISK_CAUSES = frozenset({"disk", "stalls"})
 MAX_NAMED_ZNODES = 3
+
+CLIENT_SLOT = "{client}"
+PATH_SLOT = "{below}"
+"""The places in a cause's text that are filled in for each reader, who may not see clients or paths."""
+BELOW_PATH = " below {path}"
+"""What usually fills PATH_SLOT."""
 _PLACEHOLDER = re.compile(r"(\{client\}|\{below\})")
 
 
@@ -39,7 +45,7 @@ class Slowness:
     """A cause of slowness. `weight` is how clear the evidence is: the measured value divided by its limit.
 
     `felt` is whether clients may have to wait because of it; with `affects_all_servers`, on any server. In
-    `text`, {client} stands for the client, and {below} for what is `below` the {path}, so that both can be left out.
+    `text`, CLIENT_SLOT is replaced by the `client`, and PATH_SLOT by `below` with the `path` in it.
     People recognise the client by its `client_ephemerals`.
     """
 
@@ -56,14 +62,14 @@ class Slowness:
 
     def to_phrases(self, *, with_path: bool = True) -> tuple[Phrase, ...]:
         """Return the cause in words. Paths are those of the servers, and mean nothing to a cluster with a chroot."""
-        replacements: dict[str, str | Phrase] = {"{client}": "a client", "{below}": ""}
+        replacements: dict[str, str | Phrase] = {CLIENT_SLOT: "a client", PATH_SLOT: ""}
         if self.client:
             client = self.client
             if self.client_ephemerals and with_path:
                 client = f"{client} (the owner of {listed(self.client_ephemerals, MAX_NAMED_ZNODES)})"
-            replacements["{client}"] = Phrase.about_clients(client, instead="a client")
+            replacements[CLIENT_SLOT] = Phrase.about_clients(client, instead="a client")
         if self.path and with_path:
-            replacements["{below}"] = Phrase(self.below.replace("{path}", self.path), path=self.path, is_shared=True)
+            replacements[PATH_SLOT] = Phrase(self.below.replace("{path}", self.path), path=self.path, is_shared=True)
         return to_phrases(*(replacements.get(part, part) for part in _PLACEHOLDER.split(self.text)))
 
     @property

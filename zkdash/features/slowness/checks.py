@@ -37,11 +37,11 @@ def check_slowness(
         _check_load(causes, compared_servers, servers_without_history),
     ]
 
-    # Servers that report no durations either are already named in the first result.
     without_reply_sizes = set(_find_servers_without(status, "response_bytes"))
-    too_old = without_reply_sizes.difference(_find_servers_without(status, "cnt_readlatency"))
-    if too_old:
-        reason = f"the size of replies isn't reported by {listed(sorted(too_old), MAX_NAMED_SERVERS)}"
+    without_durations = set(_find_servers_without(status, "cnt_readlatency"))  # the first result names these
+    lacking_only_reply_sizes = sorted(without_reply_sizes - without_durations)
+    if lacking_only_reply_sizes:
+        reason = f"the size of replies isn't reported by {listed(lacking_only_reply_sizes, MAX_NAMED_SERVERS)}"
         results.append(REPLIES_CHECK.not_checked(reason, remedy="This needs ZooKeeper 3.7 or newer."))
     return results
 

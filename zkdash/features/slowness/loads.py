@@ -18,13 +18,13 @@ from zkdash.features.slowness.activity import (
     Activities,
     Activity,
 )
-from zkdash.features.slowness.causes import Slowness
+from zkdash.features.slowness.causes import BELOW_PATH, CLIENT_SLOT, PATH_SLOT, Slowness
 from zkdash.zookeeper.admin import PathLoad
 
 MIN_BUSY_REQUESTS_PER_S = 250
 """Fewer requests per second are no load for any server."""
-DOMINANT_SHARE = 0.8
-"""Requests are only called reads or writes if this share of them are."""
+DOMINANT_FRACTION = 0.8
+"""Requests are only called reads or writes if this fraction of them are."""
 MANY_BYTES_PER_S = 1e6
 LARGE_WRITE_BYTES = 20_000
 """Writes are large if they have this size on average, and MANY_BYTES_PER_S per second together."""
@@ -32,8 +32,9 @@ SLOW_WRITE_MS = 10
 MANY_THROTTLED_REQUESTS_PER_S = 10
 MANY_REPLY_BYTES_PER_S = 5e6
 MANY_NOTIFICATIONS_PER_S = 500
+MIN_NOTIFICATIONS_PER_REQUEST = 0.5
 MANY_RECONNECTS_PER_MINUTE = 6
-"""Per minute. A Java client whose request ends its connection reconnects after a second or two."""
+"""A Java client whose request ends its connection reconnects after a second or two."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +73,10 @@ class _ServerLoad:
         return self.current.rate(RECEIVED_METRIC)
 
     @property
+    def unusual_requests_per_s(self) -> float:
+        return self.expected.get_unusual_threshold(RECEIVED_METRIC, at_least=MIN_BUSY_REQUESTS_PER_S)
+
+    @property
     def dominant_client(self) -> str:
         """The client that sends more than half of the requests; "" if there is none."""
         return _find_majority(self.current.rate_by_client, self.requests_per_s)
@@ -86,9 +91,9 @@ def weigh_loads(current: Activities, usual: Activities) -> Iterator[Slowness]:
     # The clients of a server that restarts connect to another one, and stay there.
     usual_of_deserted_servers = []
     for server, usual_activity in usual.items():
-        if usual_activity.rate(RECEIVED_METRIC) > UNUSUAL_LOAD_FACTOR * current.get(server, IDLE_ACTIVITY).rate(
-            RECEIVED_METRIC
-        ):
+        current_requests_per_s = current.get(server, IDLE_ACTIVITY).rate(RECEIVED_METRIC)
+        is_deserted = usual_activity.rate(RECEIVED_METRIC) > UNUSUAL_LOAD_FACTOR * current_requests_per_s
+        if is_deserted:
             usual_of_deserted_servers.append(usual_activity)
     writes_by_server = {server: RequestRates.from_activity(activity).writes for server, activity in current.items()}
 
@@ -121,7 +126,7 @@ def _weigh_throttling(load: _ServerLoad) -> Slowness:
     return Slowness(
         cause="throttling",
         servers=(load.server,),
-        text=f"{text}; {{client}} sends the most",
+        text=f"{text}; {CLIENT_SLOT} sends the most",
         weight=weight,
         client=load.dominant_client,
     )
@@ -130,7 +135,7 @@ def _weigh_throttling(load: _ServerLoad) -> Slowness:
 def _weigh_requests(load: _ServerLoad) -> Slowness:
     # Most clients read a znode again when they are notified that it has changed. That is the watches' load.
     unprompted_per_s = load.requests_per_s - load.notifications_per_s
-    weight = load.expected.compare_with_unusual_rate(RECEIVED_METRIC, unprompted_per_s, MIN_BUSY_REQUESTS_PER_S)
+    weight = unprompted_per_s / load.unusual_requests_per_s
 
     requests = RequestRates.from_activity(load.current)
     session_requests_per_s = 2 * requests.new_sessions  # one to open it, one to close it
@@ -141,20 +146,19 @@ def _weigh_requests(load: _ServerLoad) -> Slowness:
 
 def _describe_many_requests(load: _ServerLoad, requests: RequestRates, weight: float) -> Slowness:
     kind = "writes" if requests.writes > requests.reads else "reads"
-    noun = kind if max(requests.reads, requests.writes) >= DOMINANT_SHARE * load.requests_per_s else "requests"
+    noun = kind if max(requests.reads, requests.writes) >= DOMINANT_FRACTION * load.requests_per_s else "requests"
     usual_rate = round(load.usual.rate(RECEIVED_METRIC))
 
-    # {client} and {below} are filled in for each reader, who may not see clients or paths.
     if load.dominant_client:
         sent_per_s = min(load.current.rate_by_client[load.dominant_client], load.requests_per_s)
         text = (
-            f"{{client}} sends {sent_per_s:,.0f} {noun} per second{{below}} to {load.server}, "
+            f"{CLIENT_SLOT} sends {sent_per_s:,.0f} {noun} per second{PATH_SLOT} to {load.server}, "
             f"which usually gets {count(usual_rate, 'request')} per second"
         )
         path_phrase = ", most of them below {path},"
     else:
         sent_per_s = load.requests_per_s
-        text = f"{load.server} gets {sent_per_s:,.0f} {noun} per second instead of {usual_rate:,}{{below}}"
+        text = f"{load.server} gets {sent_per_s:,.0f} {noun} per second instead of {usual_rate:,}{PATH_SLOT}"
         path_phrase = ", most of them below {path}"
 
     return Slowness(
@@ -195,9 +199,9 @@ def _weigh_replies(load: _ServerLoad) -> Slowness:
     bytes_per_s = load.current.rate("response_bytes")
     text = (
         f"{load.server} sends {bytes_per_s / 1e6:,.0f} MB per second: "
-        "{client} reads large znodes or long lists{below}"
+        f"{CLIENT_SLOT} reads large znodes or long lists{PATH_SLOT}"
     )
-    weight = load.expected.compare_with_unusual_rate("response_bytes", bytes_per_s, MANY_REPLY_BYTES_PER_S)
+    weight = bytes_per_s / load.expected.get_unusual_threshold("response_bytes", at_least=MANY_REPLY_BYTES_PER_S)
 
     bytes_by_path = {path: path_load.read_bytes for path, path_load in load.current.load_by_path.items()}
     path = _find_majority(bytes_by_path, total=bytes_per_s)
@@ -208,7 +212,7 @@ def _weigh_replies(load: _ServerLoad) -> Slowness:
         weight=weight,
         client=load.dominant_client,
         path=path,
-        below=" below {path}",
+        below=BELOW_PATH,
     )
 
 
@@ -217,18 +221,7 @@ def _weigh_watches(load: _ServerLoad) -> Slowness:
     changes_per_s = sum(load.current.rate(f"cnt_{name}") for name in WATCH_METRICS)
     text = (
         f"{load.server} notifies watchers {notifications_per_s:,.0f} times per second, "
-        f"{notifications_per_s / max(changes_per_s, 1):,.0f} for each change{{below}}"
-    )
-
-    # The history knows only one kind of watches. The others matter if most requests follow from them.
-    data_watch_counter = "sum_node_changed_watch_count"
-    weight_by_history = load.expected.compare_with_unusual_rate(
-        data_watch_counter, load.current.rate(data_watch_counter), MANY_NOTIFICATIONS_PER_S
-    )
-    share_of_requests = notifications_per_s / max(load.requests_per_s, 1)
-    weight_by_requests = min(
-        2 * share_of_requests,  # at least 1 if it's half of them
-        load.expected.compare_with_unusual_rate(RECEIVED_METRIC, load.requests_per_s, MIN_BUSY_REQUESTS_PER_S),
+        f"{notifications_per_s / max(changes_per_s, 1):,.0f} for each change{PATH_SLOT}"
     )
 
     reads_by_path = {path: path_load.reads for path, path_load in load.current.load_by_path.items()}
@@ -237,10 +230,28 @@ def _weigh_watches(load: _ServerLoad) -> Slowness:
         cause="watches",
         servers=(load.server,),
         text=text,
-        weight=max(weight_by_history, weight_by_requests),
+        weight=max(_weigh_data_watches(load), _weigh_requests_after_notifications(load)),
         path=path,
-        below=" below {path}",
+        below=BELOW_PATH,
     )
+
+
+def _weigh_data_watches(load: _ServerLoad) -> float:
+    """Compare the notifications about changed data with the history. It has none about changed children."""
+    counter = "sum_node_changed_watch_count"
+    threshold = load.expected.get_unusual_threshold(counter, at_least=MANY_NOTIFICATIONS_PER_S)
+    return load.current.rate(counter) / threshold
+
+
+def _weigh_requests_after_notifications(load: _ServerLoad) -> float:
+    """Return at least 1 if there are unusually many requests, and notifications explain half of them.
+
+    Most clients read a znode again after each notification. This works for every kind of watch.
+    """
+    notifications_per_request = load.notifications_per_s / max(load.requests_per_s, 1)
+    weight_of_notifications = notifications_per_request / MIN_NOTIFICATIONS_PER_REQUEST
+    weight_of_requests = load.requests_per_s / load.unusual_requests_per_s
+    return min(weight_of_notifications, weight_of_requests)
 
 
 def _find_majority(rates: Mapping[str, float], total: float) -> str:
@@ -263,10 +274,10 @@ def find_large_writes(current: Activities, usual: Activities) -> Iterator[Slowne
 
     path, load = max(large_loads, key=lambda path_and_load: path_and_load[1].written_bytes)
     text = (
-        f"clients write {load.written_bytes / 1e6:,.1f} MB per second{{below}}, "
+        f"clients write {load.written_bytes / 1e6:,.1f} MB per second{PATH_SLOT}, "
         f"{load.written_bytes / load.writes / 1e3:,.0f} kB in each write on average"
     )
-    felt = any(_writes_slowly(activity, usual.get(server, IDLE_ACTIVITY)) for server, activity in current.items())
+    felt = any(_has_slow_writes(activity, usual.get(server, IDLE_ACTIVITY)) for server, activity in current.items())
     weight = load.written_bytes / MANY_BYTES_PER_S
     yield Slowness(
         cause="large-writes",
@@ -275,7 +286,7 @@ def find_large_writes(current: Activities, usual: Activities) -> Iterator[Slowne
         weight=weight,
         felt=felt,
         path=path,
-        below=" below {path}",
+        below=BELOW_PATH,
     )
 
 
@@ -283,7 +294,7 @@ def _has_large_writes(load: PathLoad) -> bool:
     return load.writes > 0 and load.written_bytes >= max(MANY_BYTES_PER_S, LARGE_WRITE_BYTES * load.writes)
 
 
-def _writes_slowly(current: Activity, usual: Activity) -> bool:
+def _has_slow_writes(current: Activity, usual: Activity) -> bool:
     return current.mean("updatelatency") > max(SLOW_WRITE_MS, 3 * usual.mean("updatelatency"))
 
 
@@ -304,7 +315,7 @@ def find_reconnects(samples_by_server: Mapping[str, Sequence[Sample]]) -> Slowne
     if resumes_per_minute < MANY_RECONNECTS_PER_MINUTE or not has_resumes_in_each_round:
         return None
     text = (
-        "{client} loses its connection again and again: "
+        f"{CLIENT_SLOT} loses its connection again and again: "
         f"sessions are resumed {resumes_per_minute:,.0f} times per minute"
     )
     return Slowness(

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator, Sequence
 from statistics import median
+from typing import NamedTuple
 
 from zkdash.common.clock import format_duration
 from zkdash.common.words import listed
@@ -36,6 +37,11 @@ UNKNOWN_DELAY_MS = math.inf
 MIN_LINK_DELAY_MS = 15
 CPU_THROTTLE_MS = 110
 """Linux stops a container that has used up its CPU time for less than 100 ms at a time."""
+
+
+class _EffectOnClients(NamedTuple):
+    do_they_wait: bool
+    description: str
 
 
 def find_leader(current: Activities) -> str:
@@ -72,7 +78,7 @@ def _check_pauses(server: str, current: Activities, usual: Activities, *, was_pa
     if not is_delay_known and len(activity.probe_durations_ms) < MIN_PROBES_WITHOUT_EVIDENCE:
         return None
 
-    # Compare its slow answers to probes with those of the others. If they have waited too, fewer are enough.
+    # Compare its slow answers with those of the others. With delayed messages, fewer slow ones are enough.
     slow_answer_of_others_ms = median(other.probe_quantile_ms(SLOW_QUANTILE) for other in others)
     expected_ms = max(slow_answer_of_others_ms, activity.fastest_probe_ms, 1.0)
     limit_ms = max(LATE_ANSWER_MS, 3 * expected_ms)
@@ -83,9 +89,16 @@ def _check_pauses(server: str, current: Activities, usual: Activities, *, was_pa
     if weight < 1 and not is_suspected:
         return None
 
-    kind, text = _describe_pauses(server, activity, expected_ms, is_delay_known=is_delay_known)
-    is_leader = server == find_leader(current)
-    return Slowness(cause=kind, servers=(server,), text=text, weight=weight, affects_all_servers=is_leader)
+    is_throttled = is_delay_known and _looks_like_cpu_throttling(activity, expected_ms)
+    return Slowness(
+        cause="cpu" if is_throttled else "pauses",
+        servers=(server,),
+        text=_describe_pauses(
+            server, activity.slowest_probe_ms, is_delay_known=is_delay_known, is_throttled=is_throttled
+        ),
+        weight=weight,
+        affects_all_servers=server == find_leader(current),
+    )
 
 
 def _do_most_answer_late(activities: Sequence[Activity]) -> bool:
@@ -105,20 +118,24 @@ def _measure_peer_delay_ms(server: str, current: Activities, usual: Activities) 
     )
 
 
-def _describe_pauses(server: str, activity: Activity, expected_ms: float, *, is_delay_known: bool) -> tuple[str, str]:
-    """Return the kind of cause, and its text."""
-    longest_ms = activity.slowest_probe_ms
-    if not is_delay_known:
-        return "pauses", (
-            f"{server} answers late again and again, by up to {longest_ms:.0f} ms: garbage collection, swapping, "
-            "too little CPU time, its virtual machine, or the network between it and zkdash"
-        )
+def _looks_like_cpu_throttling(activity: Activity, expected_ms: float) -> bool:
+    if activity.slowest_probe_ms < CPU_THROTTLE_MS:
+        return True
 
     # If a container is throttled most of the time, some answers have to wait twice.
     is_mostly_late = activity.probe_quantile_ms(0.35) > expected_ms
-    if longest_ms < CPU_THROTTLE_MS or (is_mostly_late and activity.probe_quantile_ms(0.8) < CPU_THROTTLE_MS):
-        return "cpu", f"{server} gets too little CPU time: it stops again and again, for up to {longest_ms:.0f} ms"
-    return "pauses", (
+    return is_mostly_late and activity.probe_quantile_ms(0.8) < CPU_THROTTLE_MS
+
+
+def _describe_pauses(server: str, longest_ms: float, *, is_delay_known: bool, is_throttled: bool) -> str:
+    if not is_delay_known:
+        return (
+            f"{server} answers late again and again, by up to {longest_ms:.0f} ms: garbage collection, swapping, "
+            "too little CPU time, its virtual machine, or the network between it and zkdash"
+        )
+    if is_throttled:
+        return f"{server} gets too little CPU time: it stops again and again, for up to {longest_ms:.0f} ms"
+    return (
         f"{server} stops again and again, for up to {longest_ms:.0f} ms: garbage collection, swapping, "
         "too little CPU time, or its virtual machine"
     )
@@ -136,15 +153,15 @@ def find_slow_disks(current: Activities, usual: Activities, paused_servers: Coll
         return
 
     slow_servers = tuple(weights)
-    do_clients_wait, effect = _assess_waiting(current, slow_servers, paused_servers)
-    text = f"{_describe_disks(current, slow_servers)}; {effect}"
+    effect = _assess_waiting(current, slow_servers, paused_servers)
+    text = f"{_describe_disks(current, slow_servers)}; {effect.description}"
     yield Slowness(
         cause="disk",
         servers=slow_servers,
         text=text,
         weight=max(weights.values()),
-        felt=do_clients_wait,
-        affects_all_servers=do_clients_wait,
+        felt=effect.do_they_wait,
+        affects_all_servers=effect.do_they_wait,
     )
 
 
@@ -167,22 +184,22 @@ def _describe_disks(current: Activities, slow_servers: Sequence[str]) -> str:
 
 def _assess_waiting(
     current: Activities, slow_servers: Sequence[str], paused_servers: Collection[str]
-) -> tuple[bool, str]:
+) -> _EffectOnClients:
     """Return whether clients wait for these slow disks, and the words for that."""
     leader = find_leader(current)
     if not leader:
-        return False, "it isn't known whether clients wait for it"
+        return _EffectOnClients(do_they_wait=False, description="it isn't known whether clients wait for it")
 
     write_wait_ms = current[leader].mean("quorum_ack_latency" if len(current) > 1 else "fsynctime")
     if write_wait_ms <= 0.8 * min(current[server].mean("fsynctime") for server in slow_servers):
-        return False, "no client waits for it, because a majority is faster"
+        return _EffectOnClients(do_they_wait=False, description="no client waits for it, because a majority is faster")
 
     voters = {server for server, activity in current.items() if activity.role is not ServerRole.OBSERVER}
     healthy_voters = voters - {*slow_servers, *paused_servers}
     if len(healthy_voters) > len(voters) / 2:
         # Under load, writes take as long without waiting for a slow disk.
-        return False, "it isn't known whether clients wait for it"
-    return True, f"every write waits for it ({write_wait_ms:.0f} ms)"
+        return _EffectOnClients(do_they_wait=False, description="it isn't known whether clients wait for it")
+    return _EffectOnClients(do_they_wait=True, description=f"every write waits for it ({write_wait_ms:.0f} ms)")
 
 
 def find_slow_links(current: Activities, usual: Activities, excluded_servers: Collection[str]) -> Iterator[Slowness]:

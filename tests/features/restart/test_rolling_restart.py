@@ -115,7 +115,7 @@ def test_rolling_restart_waits_for_a_server_that_is_not_in_sync() -> None:
 def test_rolling_restart_waits_until_a_restart_is_confirmed() -> None:
     waiting = advice(L, F, F, away={2: NOW + 1})
     assert (waiting.next, waiting.sentence) == ("", "Wait: zkdash doesn't know yet whether zk2 has restarted.")
-    assert [step.is_known for step in waiting.steps] == [False, True, True]
+    assert [step.is_certain for step in waiting.steps] == [False, True, True]
     # A restart before this rolling restart doesn't count.
     assert advice(L, F, F, restarted={2: BEGAN - 1}, away={2: NOW + 1}).next == ""
     # The election that follows doesn't matter for a server that has restarted.
@@ -129,7 +129,7 @@ def test_a_restart_while_zkdash_was_not_running_is_known_by_the_first_election_s
     unsure = advise(replace(status, full=full), BEGAN)
     assert unsure.next == "zk3"  # the others may only have had an election
     assert unsure.sentence.endswith(" zk3 may have restarted already: zkdash can't tell that from an election.")
-    assert [(step.server, step.is_known) for step in unsure.steps] == [("zk2", True), ("zk3", False), ("zk1", False)]
+    assert [(step.server, step.is_certain) for step in unsure.steps] == [("zk2", True), ("zk3", False), ("zk1", False)]
     assert advise(replace(status, full=full), NOW - 59_000).next == "zk2"
 
 
@@ -149,7 +149,7 @@ def test_a_restart_of_a_server_that_had_just_started_is_not_taken_for_an_electio
         now = replace(status, full={**status.full, "zk2": after}, first={"zk2": first})
         advices.append([advise(now, since).steps[0] for since in (NOW, NOW + 3_000)])
     assert [[step.restarted_at for step in steps] for steps in advices] == [[None, None], *[[NOW + 1_500, None]] * 3]
-    assert all(step.is_known for steps in advices for step in steps)
+    assert all(step.is_certain for steps in advices for step in steps)
 
 
 def test_servers_without_counters_may_have_restarted_or_had_an_election() -> None:
@@ -158,7 +158,7 @@ def test_servers_without_counters_may_have_restarted_or_had_an_election() -> Non
     after = replace(before, at=NOW + 9_000, uptime_ms=1_000)
     first = choose_first_sample_of_process(choose_first_sample_of_process(None, None, before), before, after)
     step = advise(replace(status, full={**status.full, "zk2": after}, first={"zk2": first}), NOW).steps[0]
-    assert (step.server, step.restarted_at, step.is_known) == ("zk2", None, False)
+    assert (step.server, step.restarted_at, step.is_certain) == ("zk2", None, False)
 
 
 def test_servers_that_are_down_must_be_started_first() -> None:

@@ -35,7 +35,8 @@ class RestartStep:
     is_leader: bool
     restarted_at: int | None
     """UTC ms; None if it hasn't restarted, or if that isn't known."""
-    is_known: bool
+    is_certain: bool
+    """Whether zkdash can tell if it has restarted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +74,7 @@ def advise(status: EnsembleStatus, began_at: int, blocker: str = "") -> RestartA
 
     step = remaining[0]
     sentence = _recommend_restart(status.verdict, step.server)
-    if not step.is_known:
+    if not step.is_certain:
         sentence += f" {step.server} may have restarted already: zkdash can't tell that from an election."
     return RestartAdvice(sentence, next=step.server, steps=steps)
 
@@ -102,12 +103,12 @@ def _to_step(status: EnsembleStatus, server: str, began_at: int) -> RestartStep:
             last_started_at = max(last_started_at, serving_since)
 
     has_restarted = last_started_at >= began_at
-    has_not_restarted = _has_reported_uptime(status, server) and serving_since < began_at
+    has_run_all_along = _has_reported_uptime(status, server) and serving_since < began_at
     return RestartStep(
         server=server,
         is_leader=server == status.verdict.leader,
         restarted_at=last_started_at if has_restarted else None,
-        is_known=has_restarted or has_not_restarted,
+        is_certain=has_restarted or has_run_all_along,
     )
 
 
@@ -152,12 +153,15 @@ def _advise_on_servers(verdict: Verdict) -> str:
             sentence += f" Start {listed(verdict.down)} if they're stopped."
         return sentence
 
+    # A server that closes zkdash's connections without an answer may still serve others.
     unobserved = (*verdict.closing, *verdict.unreachable, *verdict.unknown)
     if unobserved:
         return f"zkdash can't reach {listed(unobserved)}. Check it yourself before you restart another server."
 
-    if verdict.synced is not None and verdict.voters is not None and verdict.synced < verdict.voters:
-        return f"Wait: {verdict.synced} of {verdict.voters} voting servers are in sync with the leader."
+    synced_count = verdict.synced
+    voter_count = verdict.voters
+    if synced_count is not None and voter_count is not None and synced_count < voter_count:
+        return f"Wait: {synced_count} of {voter_count} voting servers are in sync with the leader."
     if verdict.diverged:
         return "Wait: the servers' data differs. Find out which is right first: a restart can spread the wrong data."
     return ""

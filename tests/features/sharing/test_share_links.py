@@ -229,7 +229,7 @@ async def test_all_invalid_links_get_the_same_response(site: Site, monkeypatch: 
     link = await share(site, "/clusters/prod")
     await site.text(link)
     site.platform.access.permissions_of["ada"] = someone(Role.OPERATOR, "other").permissions
-    site.client.server.app[SHARING]._view_cache.clear()  # type: ignore[attr-defined]  # of a TestServer
+    site.client.server.app[SHARING]._content_cache.clear()  # type: ignore[attr-defined]  # of a TestServer
     await over(site, link)
     site.platform.access.permissions_of["ada"] = someone(Role.VIEWER, "prod").permissions
     await over(site, link)
@@ -339,7 +339,7 @@ async def test_link_asks_for_its_password(site: Site) -> None:
 
 @READS
 async def test_concurrent_requests_share_one_rendering(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service, "VIEW_TTL_S", 60.0)
+    monkeypatch.setattr(service, "CONTENT_TTL_S", 60.0)
     link = await share(site, "/clusters/prod")
     rendered = []
 

@@ -24,7 +24,7 @@ from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.sharing import status, status_content
-from zkdash.features.sharing.status_content import compute_usable_share, find_repeated_outages
+from zkdash.features.sharing.status_content import compute_usable_time_fraction, find_repeated_outages
 from zkdash.store.access import AuditFilter
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.events import Availability, Outage
@@ -173,7 +173,7 @@ def test_status_page_options_are_read(tmp_path: Path) -> None:
 async def test_service_is_down_while_an_application_in_it_cannot_be_used(site: Site) -> None:
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
     assert kafka.severity is Severity.CRITICAL
-    site.platform.apps._get_state(site["prod"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["prod"]).applications = ClusterApplications((kafka,), at=1)
     text = await site.text("/status/shop")
     assert ("All services are operational" in text, ">down<" in text) == (False, True)
 
@@ -196,9 +196,9 @@ async def test_service_is_down_before_its_application_has_been_read_after_a_rest
 def test_time_without_a_usable_application_lowers_the_availability() -> None:
     availability = Availability(T0, T0, T0 + 1000, up_ms=900, suspended_ms=0, lost_ms=100, unknown_ms=0, outages=())
     topic, other = (incident(id, 100 * id, Severity.CRITICAL, 100 * id + 200) for id in (2, 3))
-    assert compute_usable_share(availability, []) == 0.9
-    assert compute_usable_share(availability, [other, topic]) == 0.6
-    assert compute_usable_share(availability, [incident(3, 600, Severity.CRITICAL)]) == 0.5
+    assert compute_usable_time_fraction(availability, []) == 0.9
+    assert compute_usable_time_fraction(availability, [other, topic]) == 0.6
+    assert compute_usable_time_fraction(availability, [incident(3, 600, Severity.CRITICAL)]) == 0.5
 
 
 async def test_incidents_of_one_outage_are_one_entry_without_contradictions(site: Site) -> None:

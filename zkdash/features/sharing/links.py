@@ -237,7 +237,7 @@ async def revoke_link(request: web.Request) -> web.Response:
     return forms.redirect(url_for("/shares"), "revoked")
 
 
-async def release_link(request: web.Request) -> web.Response:
+async def release_held_link(request: web.Request) -> web.Response:
     """POST /shares/{id}/release"""
     await read_form(request, ())
     share = await _require_own_link(request, require_person(request))

@@ -25,7 +25,7 @@ MAX_VIEWS_CHECKED = 40
 MAX_VIEWS_SHOWN = 6
 
 
-class ViewCache(SitePart):
+class SavedViewCache(SitePart):
     """Everybody's saved views. They are read every minute, since another replica may have changed them."""
 
     def __init__(self, dashboard: Dashboard) -> None:
@@ -52,11 +52,11 @@ class ViewCache(SitePart):
         return [view for view in self._views if view.owner in ("", user)]
 
 
-VIEW_CACHE: web.AppKey[ViewCache] = web.AppKey("view cache")
+SAVED_VIEW_CACHE: web.AppKey[SavedViewCache] = web.AppKey("view cache")
 
 
 @web.middleware
-async def add_rail_views(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def add_saved_views_to_rail(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Choose the views for the rail, if the request is for a whole page."""
     is_whole_page = (
         request.method == "GET"
@@ -69,7 +69,7 @@ async def add_rail_views(request: web.Request, handler: Handler) -> web.StreamRe
 
 
 async def _find_first_visible_views(request: web.Request) -> tuple[SavedView, ...]:
-    views = request.app[VIEW_CACHE].list_views_for(require_person(request).name)
+    views = request.app[SAVED_VIEW_CACHE].list_views_for(require_person(request).name)
     visible: list[SavedView] = []
     for view in views[:MAX_VIEWS_CHECKED]:
         if await is_view_visible(request, view):

@@ -33,10 +33,10 @@ from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 
 TICKET_TTL_S = 12 * 3600
-VIEW_TTL_S = 1.0
-VIEW_TTL_PER_RENDER_TIME = 4.0
+CONTENT_TTL_S = 1.0
+CONTENT_TTL_PER_RENDER_TIME = 4.0
 """A view is cached for this many times as long as rendering took, so that one link can't use a whole processor core."""
-VIEW_TOPICS: tuple[Topic[...], ...] = (
+SHARED_PAGE_TOPICS: tuple[Topic[...], ...] = (
     ACCESS_CHANGED,
     EVENT_RECORDED,
     INCIDENT_CHANGED,
@@ -57,7 +57,7 @@ class LinkAccess:
 
 
 @dataclass(frozen=True, slots=True)
-class SharedView:
+class SharedPageContent:
     title: Markup
     content: Markup
 
@@ -78,18 +78,18 @@ class Sharing(SitePart):
         self.links = ShareLinks(dashboard.store, dashboard.access.normalize)
         self.throttle = GuessThrottle()
         self._tickets_by_hash: dict[str, _Ticket] = {}
-        self._view_cache = TimedCache[SharedView]()
+        self._content_cache = TimedCache[SharedPageContent]()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        for topic in VIEW_TOPICS:
-            yield topic.subscriber(self._bus, self._clear_view_cache)
+        for topic in SHARED_PAGE_TOPICS:
+            yield topic.subscriber(self._bus, self._clear_content_cache)
 
     async def stop(self) -> None:
         await super().stop()
-        await self._view_cache.stop()
+        await self._content_cache.stop()
 
-    def _clear_view_cache(self, _message: str, *_: object) -> None:
-        self._view_cache.clear()
+    def _clear_content_cache(self, _message: str, *_: object) -> None:
+        self._content_cache.clear()
 
     def issue_ticket(self, share: ShareLink) -> str:
         """Return a cookie value that unlocks the link for somebody who has entered the password."""
@@ -129,22 +129,25 @@ class Sharing(SitePart):
         creator = Person(page_permissions, share.made_by, share.groups, via="share", session=f"share {share.id}")
         return LinkAccess(page, creator)
 
-    async def get_view(self, request: web.Request, share: ShareLink) -> SharedView:
+    async def get_content(self, request: web.Request, share: ShareLink) -> SharedPageContent:
         """Return what a link shows now. Raises NotShared if the link no longer works."""
         access = await self.require_working_link(request, share)
         if share.fixed:
             snapshot = Markup(share.content)  # noqa: S704 - sanitized when the link was made
-            return SharedView(Markup.escape(share.title), snapshot)
+            return SharedPageContent(Markup.escape(share.title), snapshot)
 
         if is_live_update():  # all open pages of a link share it already, and it must not be older than they say
-            return await _render_live_view(share, access)
+            return await _render_live_content(share, access)
         cache_key = (share.id, access.creator.permissions)
-        return await self._view_cache.get(
-            cache_key, lambda: _render_live_view(share, access), VIEW_TTL_S, keep_times=VIEW_TTL_PER_RENDER_TIME
+        return await self._content_cache.get(
+            cache_key,
+            lambda: _render_live_content(share, access),
+            CONTENT_TTL_S,
+            keep_times=CONTENT_TTL_PER_RENDER_TIME,
         )
 
 
-async def _render_live_view(share: ShareLink, access: LinkAccess) -> SharedView:
+async def _render_live_content(share: ShareLink, access: LinkAccess) -> SharedPageContent:
     try:
         content = await render_content(access.page, access.creator)
     except (ClusterUnavailable, NoNodeError, NoAuthError) as error:
@@ -156,4 +159,4 @@ async def _render_live_view(share: ShareLink, access: LinkAccess) -> SharedView:
     title = share.title
     if share.has_live_title:  # an outage that was ongoing when it was shared may have ended
         title = await build_outage_title(access.page) or share.title
-    return SharedView(Markup.escape(title), content)
+    return SharedPageContent(Markup.escape(title), content)

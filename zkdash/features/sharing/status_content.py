@@ -1,7 +1,7 @@
 """What a status page says about its clusters and their incidents, without internal details.
 
 Each cluster is a "service". Incidents with one cause are one entry, which is described by the most severe of them
-and ends with these, whatever warnings remain.
+and ends when the most severe ones end, even if warnings remain.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ from zkdash.zookeeper.states import Severity
 
 INCIDENT_MAX_AGE_MS = 90 * 24 * HOUR_MS
 MAX_INCIDENTS = 100
-MIN_MONITORED_SHARE = 0.99
-"""If less than this share of a window was monitored, its availability is shown with a remark."""
+MIN_MONITORED_FRACTION = 0.99
+"""If less than this fraction of a window was monitored, its availability is shown with a remark."""
 APP_UNAVAILABLE = "app-unavailable"
 
 
@@ -143,8 +143,8 @@ async def _build_row(dashboard: Dashboard, cluster: ClusterFacts, now: int) -> S
     for window in WINDOWS_MS:
         availability = availabilities[window]
         cells_by_window[window] = AvailabilityCell(
-            percent=format_percent(compute_usable_share(availability, app_incidents)),
-            remark=_describe_monitored_share(availability.known),
+            percent=format_percent(compute_usable_time_fraction(availability, app_incidents)),
+            remark=_describe_monitored_fraction(availability.known),
         )
 
     return StatusRow(
@@ -159,7 +159,7 @@ async def _build_row(dashboard: Dashboard, cluster: ClusterFacts, now: int) -> S
 def _assess_state(dashboard: Dashboard, cluster: ClusterFacts) -> DisplayState:
     """Return the worst state of zkdash's session, the ensemble and the applications in it.
 
-    One that works with less reserve is operational.
+    An ensemble that has lost some servers but still works counts as operational.
     """
     if _has_unavailable_application(dashboard, cluster.name):
         return DisplayState.LOST
@@ -178,8 +178,8 @@ def _has_unavailable_application(dashboard: Dashboard, cluster: str) -> bool:
     return any(group.first.rule == APP_UNAVAILABLE for group in dashboard.alerts.current(cluster).groups)
 
 
-def compute_usable_share(availability: Availability, app_incidents: Iterable[Incident]) -> float | None:
-    """Return the share of the known time when the cluster was up and its applications worked, 0 to 1."""
+def compute_usable_time_fraction(availability: Availability, app_incidents: Iterable[Incident]) -> float | None:
+    """Return the fraction of the known time when the cluster was up and its applications worked, 0 to 1."""
     if not availability.known_ms:
         return None
 
@@ -193,10 +193,10 @@ def compute_usable_share(availability: Availability, app_incidents: Iterable[Inc
     return max(0, availability.up_ms - unusable_ms) / availability.known_ms
 
 
-def _describe_monitored_share(share: float) -> str:
-    if share >= MIN_MONITORED_SHARE:
+def _describe_monitored_fraction(fraction: float) -> str:
+    if fraction >= MIN_MONITORED_FRACTION:
         return ""
-    return f"of the {format_percent(share)} that were monitored"
+    return f"of the {format_percent(fraction)} that were monitored"
 
 
 async def _build_public_incidents(
@@ -209,11 +209,13 @@ async def _build_public_incidents(
     filters = IncidentFilter(clusters=tuple(rows_by_cluster), since=now - INCIDENT_MAX_AGE_MS)
     incidents = await dashboard.alerts.incidents(filters, MAX_INCIDENTS, open_first=False)
     recorded_cluster_by_id = {incident.id: incident.cluster for incident in incidents}
-    copies = _copy_for_affected_clusters(dashboard, filter(_is_public, incidents), rows_by_cluster.keys())
-    notes_by_id = await dashboard.alerts.public_notes([incident.id for incident in copies])
+    incidents_per_service = _copy_for_affected_clusters(
+        dashboard, filter(_is_public, incidents), rows_by_cluster.keys()
+    )
+    notes_by_id = await dashboard.alerts.public_notes([incident.id for incident in incidents_per_service])
 
     entries = []
-    for group in group_by_cause(copies, ClusterLookup()):
+    for group in group_by_cause(incidents_per_service, ClusterLookup()):
         most_severe = _select_most_severe(group.incidents)
         main_incident = most_severe[0]
         oldest_incident = min(group.incidents, key=lambda incident: incident.id)
@@ -252,12 +254,12 @@ def _copy_for_affected_clusters(
 ) -> list[Incident]:
     """Clusters on the same servers share incidents, but each service has its own entries."""
     lookup = ClusterLookup(clusters_on_same_ensemble=dashboard.clusters.together)
-    copies: list[Incident] = []
+    incidents_per_service: list[Incident] = []
     for incident in incidents:
-        copies.extend(
+        incidents_per_service.extend(
             replace(incident, cluster=name) for name in lookup.affected_clusters(incident) if name in clusters
         )
-    return copies
+    return incidents_per_service
 
 
 def _select_most_severe(incidents: Sequence[Incident]) -> list[Incident]:

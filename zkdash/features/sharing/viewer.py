@@ -13,7 +13,7 @@ from zkdash.access.sharing import ShareLink
 from zkdash.access.throttle import TooManyGuesses
 from zkdash.common.clock import now_ms
 from zkdash.features.sharing.pages import NotShared
-from zkdash.features.sharing.service import SHARING, TICKET_TTL_S, SharedView
+from zkdash.features.sharing.service import SHARING, TICKET_TTL_S, SharedPageContent
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
 from zkdash.web.core.elements import end_updates, is_live_update, render_again
@@ -30,7 +30,7 @@ RENDER_INTERVAL_S = 5.0
 PRIVACY_HEADERS = {"X-Robots-Tag": "noindex, nofollow", "Referrer-Policy": "no-referrer", "Cache-Control": "no-store"}
 
 
-async def show_view(request: web.Request) -> web.Response:
+async def show_shared_page(request: web.Request) -> web.Response:
     """GET /s/{token}"""
     if is_live_update():
         return await _render_update(request)
@@ -42,17 +42,17 @@ async def show_view(request: web.Request) -> web.Response:
         await sharing.require_working_link(request, share)
         if not _is_unlocked(request, share):
             return _render_password_form(was_wrong=False)
-        view = await sharing.get_view(request, share)
+        page = await sharing.get_content(request, share)
     except NotShared:
         return await _reject_link(request, started_at)
 
     await sharing.links.opened(share)
     await audit_link(request, "share-open", share, made_by=share.made_by)
     socket_url = "" if share.fixed else f"{_get_link_url(request)}/live"
-    return _render_view(share, view, socket_url=socket_url)
+    return _render_shared_page(share, page, socket_url=socket_url)
 
 
-async def unlock_view(request: web.Request) -> web.Response:
+async def unlock_shared_page(request: web.Request) -> web.Response:
     """POST /s/{token} (password)"""
     started_at = time.monotonic()
     share = await _find_link(request)
@@ -98,7 +98,7 @@ async def _check_password(request: web.Request, share: ShareLink, password: str)
 
 
 async def serve_updates(request: web.Request) -> web.StreamResponse:
-    """GET /s/{token}/live: a websocket that sends the view whenever it changes. Plain requests get it once."""
+    """GET /s/{token}/live: a websocket that sends the page whenever it changes. Plain requests get it once."""
     started_at = time.monotonic()
     refuse_foreign_origin(request)
 
@@ -110,24 +110,24 @@ async def serve_updates(request: web.Request) -> web.StreamResponse:
     except NotShared:
         return await _reject_link(request, started_at)
 
-    view_request = await content_request(request, f"/s/{request.match_info['token']}")
-    return await serve_pages(request, [view_request])
+    page_request = await content_request(request, f"/s/{request.match_info['token']}")
+    return await serve_pages(request, [page_request])
 
 
 async def _render_update(request: web.Request) -> web.Response:
-    """Render the live elements of a view that somebody has open, until the link expires or is revoked."""
+    """Render the live elements of a page that somebody has open, until the link expires or is revoked."""
     try:
         share = await _require_link(request)
-        view = await request.app[SHARING].get_view(request, share)
+        page = await request.app[SHARING].get_content(request, share)
     except NotShared:
         return _end_updates_with_expiry_page()
 
     render_again(RENDER_INTERVAL_S)
-    return _render_view(share, view, socket_url="")
+    return _render_shared_page(share, page, socket_url="")
 
 
 async def end_updates_if_expired(request: web.Request) -> None:
-    """End the updates of an open view if its link has expired or was revoked."""
+    """End the updates of an open page if its link has expired or was revoked."""
     try:
         share = await _require_link(request)
         await request.app[SHARING].require_working_link(request, share)
@@ -187,9 +187,9 @@ def _reject_too_many_guesses() -> web.Response:
     return web.Response(status=429, text="Wait a little.", headers=PRIVACY_HEADERS | {"Retry-After": "10"})
 
 
-def _render_view(share: ShareLink, view: SharedView, *, socket_url: str) -> web.Response:
+def _render_shared_page(share: ShareLink, page: SharedPageContent, *, socket_url: str) -> web.Response:
     return _render_bare_page(
-        "sharing/viewer.html", share=share, title=view.title, content=view.content, socket_url=socket_url, now=now_ms()
+        "sharing/viewer.html", share=share, title=page.title, content=page.content, socket_url=socket_url, now=now_ms()
     )
 
 

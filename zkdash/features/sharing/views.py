@@ -6,7 +6,7 @@ from aiohttp import web
 
 from zkdash.access.permissions import Role
 from zkdash.access.sharing import SavedView, SavedViews
-from zkdash.features.sharing.rail import VIEW_CACHE, is_view_visible
+from zkdash.features.sharing.rail import SAVED_VIEW_CACHE, is_view_visible
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
 from zkdash.web.core.forms import read_form, read_text_field
@@ -73,7 +73,7 @@ async def save_view(request: web.Request) -> web.Response:
     except ValueError as error:
         return await _render_list(unread_request, form=form, problems={"name": f"{str(error).capitalize()}."})
     await write_audit_entry(request, "view-save", name, of=page_url[:MAX_AUDIT_TEXT_LENGTH])
-    await request.app[VIEW_CACHE].refresh()
+    await request.app[SAVED_VIEW_CACHE].refresh()
     return forms.redirect(url_for("/views"), "saved")
 
 
@@ -90,7 +90,7 @@ async def change_view(request: web.Request) -> web.Response:
 
     await _get_saved_views(request).change(view.id, name, pinned=form["pinned"] == "yes")
     await write_audit_entry(request, "view-save", name, of=view.address[:MAX_AUDIT_TEXT_LENGTH])
-    await request.app[VIEW_CACHE].refresh()
+    await request.app[SAVED_VIEW_CACHE].refresh()
     return forms.redirect(url_for("/views"), "saved")
 
 
@@ -101,7 +101,7 @@ async def remove_view(request: web.Request) -> web.Response:
 
     await _get_saved_views(request).remove(view.id)
     await write_audit_entry(request, "view-remove", view.name, of=view.address[:MAX_AUDIT_TEXT_LENGTH])
-    await request.app[VIEW_CACHE].refresh()
+    await request.app[SAVED_VIEW_CACHE].refresh()
     return forms.redirect(url_for("/views"), "removed")
 
 

@@ -6,8 +6,8 @@ from zkdash.access.permissions import RequiredRole
 from zkdash.common.tasks import TimedCache
 from zkdash.context import App
 from zkdash.features.sharing import links, status, viewer, views
-from zkdash.features.sharing.rail import VIEW_CACHE, ViewCache, add_rail_views
-from zkdash.features.sharing.service import SHARING, VIEW_TOPICS, Sharing
+from zkdash.features.sharing.rail import SAVED_VIEW_CACHE, SavedViewCache, add_saved_views_to_rail
+from zkdash.features.sharing.service import SHARED_PAGE_TOPICS, SHARING, Sharing
 from zkdash.features.sharing.status import STATUS_PAGE_CACHE
 from zkdash.web.core import Live, menus
 from zkdash.web.core.menus import Menu, MenuItem
@@ -17,8 +17,8 @@ def setup(app: App) -> None:
     site = app.site
     site.provide(SHARING, app.services.add(Sharing(site.dashboard)))
     site.provide(STATUS_PAGE_CACHE, TimedCache())
-    site.provide(VIEW_CACHE, app.services.add(ViewCache(site.dashboard)))
-    site.app.middlewares.append(add_rail_views)
+    site.provide(SAVED_VIEW_CACHE, app.services.add(SavedViewCache(site.dashboard)))
+    site.app.middlewares.append(add_saved_views_to_rail)
 
     site.add_page("/views", views.list_views)
     site.add_action("/views", views.save_view, RequiredRole.VIEWER)
@@ -29,11 +29,11 @@ def setup(app: App) -> None:
     site.add_action("/shares", links.create_link)
     site.add_page("/shares/new", links.show_form, RequiredRole.OPERATOR)
     site.add_action("/shares/{id}/revoke", links.revoke_link)
-    site.add_action("/shares/{id}/release", links.release_link, RequiredRole.ADMIN)
+    site.add_action("/shares/{id}/release", links.release_held_link, RequiredRole.ADMIN)
 
-    view_updates = Live(VIEW_TOPICS, guard=viewer.end_updates_if_expired)
-    site.add_page("/s/{token}", viewer.show_view, RequiredRole.NOTHING, live=view_updates)
-    site.add_action("/s/{token}", viewer.unlock_view, RequiredRole.NOTHING)
+    shared_page_updates = Live(SHARED_PAGE_TOPICS, guard=viewer.end_updates_if_expired)
+    site.add_page("/s/{token}", viewer.show_shared_page, RequiredRole.NOTHING, live=shared_page_updates)
+    site.add_action("/s/{token}", viewer.unlock_shared_page, RequiredRole.NOTHING)
     site.add_resource("/s/{token}/live", viewer.serve_updates, RequiredRole.NOTHING)
 
     site.add_page("/status/{page}", status.show_page, RequiredRole.NOTHING)

@@ -346,8 +346,8 @@ class Board(SitePart):
 
     def _list_needing_attention(self, viewer: Permissions) -> list[str]:
         """Return the red clusters, then the amber ones, each in the order of the overview."""
-        cards = [card for card in self._cards.list_visible(viewer) if card.state_with_alerts.needs_attention]
-        cards.sort(key=lambda card: (card.state_with_alerts.look.rank, card.sort_key))
+        cards = [card for card in self._cards.list_visible(viewer) if card.displayed_state.needs_attention]
+        cards.sort(key=lambda card: (card.displayed_state.look.rank, card.sort_key))
         return [card.cluster.name for card in cards]
 
     def own(self, viewer: Permissions, names: Iterable[str], current_cluster: str = "") -> Markup:
@@ -365,8 +365,8 @@ class Board(SitePart):
                 list=list_id,
                 name=name,
                 label=card.label,
-                display_state=card.state_with_alerts.symbol,
-                word=card.state_with_alerts.counted_as,
+                display_state=card.displayed_state.symbol,
+                word=card.displayed_state.counted_as,
                 is_silenced=self.alert_cache.get(name).is_silenced,
                 is_current=name == current_cluster,
             )
@@ -392,10 +392,10 @@ class Board(SitePart):
 
     def _render_frame(self, viewer: Permissions) -> Frame:
         cards = self._cards.list_visible(viewer)
-        states = [card.state_with_alerts.counted_as for card in cards]
+        states = [card.displayed_state.counted_as for card in cards]
         state_counts = [(COUNT_SYMBOLS[state], count, state) for state, count in count_clusters(states).items()]
         summary_text = summarize_counts(states)
-        worst_state = find_worst_state(card.state_with_alerts.look for card in cards) or "none"
+        worst_state = find_worst_state(card.displayed_state.look for card in cards) or "none"
         favicon = url_for(f"/favicon.svg?state={worst_state}")
 
         return Frame(

@@ -119,12 +119,12 @@ class Card:
     """A cluster's state with its cached markup.
 
     `state_started_at` (UTC ms) is exact if zkdash saw the state begin.
-    `state_with_alerts` is the state that pages show, which also depends on open incidents.
+    `displayed_state` is what pages show: `state`, made worse by open incidents.
     """
 
     cluster: ClusterFacts
     state: ClusterState
-    state_with_alerts: ClusterState
+    displayed_state: ClusterState
     state_started_at: int
     is_start_exact: bool
     section: Section
@@ -140,15 +140,15 @@ class Card:
     @property
     def filter_states(self) -> tuple[str, ...]:
         """The states by which the filter finds it. Saved links to the degraded clusters must not miss critical ones."""
-        if self.state_with_alerts.counted_as == "critical":
+        if self.displayed_state.counted_as == "critical":
             return "critical", "degraded"
-        return (self.state_with_alerts.counted_as,)
+        return (self.displayed_state.counted_as,)
 
     @cached_property
     def sort_key(self) -> str:
         """A text that sorts by section, colour, environment (production first), state and label, also in browsers."""
-        colour_rank = self.state_with_alerts.look.rank
-        state_rank = self.state_with_alerts.display_state.rank
+        colour_rank = self.displayed_state.look.rank
+        state_rank = self.displayed_state.display_state.rank
         environment_rank = rank_environment(self.label)
 
         if self.section is Section.HEALTHY:
@@ -224,11 +224,11 @@ class Cards(dict[str, Card]):
         state = _determine_state(cluster, ensemble_status)
 
         if _has_reconnected_since_last_probe(cluster, ensemble_status):
-            state_with_alerts = state  # its incidents resolve after the next probes
+            displayed_state = state  # ignore its alerts: they are stale until the next probe
         else:
             rules = self._dashboard.config.rules.for_cluster(cluster.name)
             applications = self._dashboard.apps.latest(cluster.name).statuses
-            state_with_alerts = with_alerts(state, alerts, find_worst_severity(applications, rules))
+            displayed_state = with_alerts(state, alerts, find_worst_severity(applications, rules))
 
         if previous is not None and previous.cluster is not cluster:
             previous = None  # a reload has replaced the cluster
@@ -237,10 +237,10 @@ class Cards(dict[str, Card]):
         return Card(
             cluster=cluster,
             state=state,
-            state_with_alerts=state_with_alerts,
+            displayed_state=displayed_state,
             state_started_at=state_started_at,
             is_start_exact=is_start_exact,
-            section=_choose_section(state, state_with_alerts, alerts),
+            section=_choose_section(state, displayed_state, alerts),
         )
 
     async def read_outage_impacts(self, names: Iterable[str]) -> None:
@@ -274,12 +274,12 @@ class Cards(dict[str, Card]):
 
     def get_visible_names(self, viewer: Permissions) -> Collection[str]:
         """Return the names of the visible clusters, in the order of the configuration."""
-        return self._get_full_access_by_visible_cluster(viewer).keys()
+        return self._get_full_access_by_cluster(viewer).keys()
 
     def _sees_all_paths(self, viewer: Permissions, name: str) -> bool:
-        return self._get_full_access_by_visible_cluster(viewer).get(name, False)
+        return self._get_full_access_by_cluster(viewer).get(name, False)
 
-    def _get_full_access_by_visible_cluster(self, viewer: Permissions) -> dict[str, bool]:
+    def _get_full_access_by_cluster(self, viewer: Permissions) -> dict[str, bool]:
         """Return for each visible cluster whether the viewer can see all of its paths."""
         full_access_by_cluster = self._full_access_cache.get(viewer)
         if full_access_by_cluster is not None:
@@ -304,7 +304,7 @@ class Cards(dict[str, Card]):
     def _simplify_permissions(self, name: str, viewer: Permissions) -> Permissions:
         """Return permissions with which a cluster's row looks the same, so that most people share one rendering."""
         names_on_ensemble = {name, *self._dashboard.clusters.together(name)}
-        full_access_by_cluster = self._get_full_access_by_visible_cluster(viewer)
+        full_access_by_cluster = self._get_full_access_by_cluster(viewer)
         fully_visible_names = frozenset(filter(full_access_by_cluster.get, names_on_ensemble))
 
         alerts = self._alerts.get(name)
@@ -320,7 +320,7 @@ class Cards(dict[str, Card]):
             card.cell_cache[grouping] = fragment(
                 "overview/_cell.html",
                 cluster=card.cluster,
-                cluster_state=card.state_with_alerts,
+                cluster_state=card.displayed_state,
                 short_label=short_label,
             )
         return card.cell_cache[grouping]
@@ -335,7 +335,7 @@ class Cards(dict[str, Card]):
 
     def _render_table_row(self, card: Card, order: SortOrder, viewer: Permissions) -> TableRow:
         name = card.cluster.name
-        state = card.state_with_alerts
+        state = card.displayed_state
         meter = self.meters[name]
         ensemble_status = self._dashboard.ensemble.latest(name)
         health = Health.UNKNOWN if ensemble_status is None else ensemble_status.verdict.health
@@ -439,7 +439,7 @@ class Cards(dict[str, Card]):
         state_terms = " ".join(f":{state}" for state in card.filter_states)
         silenced_term = " :silenced" if self._alerts.get(card.cluster.name).is_silenced else ""
         applications = " ".join(self._list_application_titles(card, sees_all_paths))
-        state_label = card.state_with_alerts.word
+        state_label = card.displayed_state.word
         return f"{card.label} {card.cluster.name} {applications} {state_label} {state_terms}{silenced_term}".lower()
 
     def _render_row(self, card: Card, viewer: Permissions, grouped_cards: Sequence[Card] = ()) -> Markup:
@@ -469,7 +469,7 @@ class Cards(dict[str, Card]):
             sort_key=cards_in_row[0].sort_key,
             filter_text=" ".join(self._build_filter_text(member, sees_all_paths) for member in cards_in_row),
             # Their state
-            cluster_state=card.state_with_alerts,
+            cluster_state=card.displayed_state,
             state_without_alerts=card.state.display_state,
             is_healthy=is_ensemble_healthy and card.section is Section.HEALTHY,
             problem_started_at=_find_problem_start(card, alerts),
@@ -529,9 +529,7 @@ class Cards(dict[str, Card]):
     def render_tiles(self, viewer: Permissions, *, has_many_clusters: bool) -> list[Element]:
         """Return the wall's tiles by id, the worst problem first. Of many clusters, only problems have a tile."""
         cards = [
-            card
-            for card in self.list_visible(viewer)
-            if card.state_with_alerts.needs_attention or not has_many_clusters
+            card for card in self.list_visible(viewer) if card.displayed_state.needs_attention or not has_many_clusters
         ]
         groups = sorted(self._group_into_rows(cards, viewer, has_many_clusters=has_many_clusters), key=_rank_tile)
         return [self._render_group(group, viewer) for group in groups]
@@ -579,7 +577,7 @@ class Cards(dict[str, Card]):
     def _fingerprint_problem(self, card: Card, viewer: Permissions) -> Hashable:
         """Return a value that is equal for clusters whose rows would say the same."""
         name = card.cluster.name
-        state = card.state_with_alerts
+        state = card.displayed_state
         alerts = self._alerts.get(name)
         needs_own_row = alerts.is_silenced or not state.needs_attention or not self._sees_all_paths(viewer, name)
         if needs_own_row:
@@ -709,7 +707,7 @@ def _find_problem_start(card: Card, alerts: AlertSummary) -> int:
     if not card.is_start_exact and alerts.opened_at:
         started_at = min(started_at, alerts.opened_at)
 
-    is_worsened_by_alerts = card.state_with_alerts.word != card.state.word
+    is_worsened_by_alerts = card.displayed_state.word != card.state.word
     if is_worsened_by_alerts:
         return alerts.alert.began_at if alerts.alert else started_at
     if card.state.word == DisplayState.SUSPENDED:  # the session's state; the servers may have been at risk before
@@ -717,16 +715,16 @@ def _find_problem_start(card: Card, alerts: AlertSummary) -> int:
     return _find_outage_start(started_at, alerts)
 
 
-def _choose_section(state: ClusterState, state_with_alerts: ClusterState, alerts: AlertSummary) -> Section:
+def _choose_section(state: ClusterState, displayed_state: ClusterState, alerts: AlertSummary) -> Section:
     """Return the section of the overview where a cluster belongs."""
-    if state_with_alerts.display_state is DisplayState.CONNECTING:
+    if displayed_state.display_state is DisplayState.CONNECTING:
         return Section.CONNECTING
-    if not state_with_alerts.needs_attention:
+    if not displayed_state.needs_attention:
         return Section.HEALTHY
 
     is_lost = state.display_state is DisplayState.LOST
     will_become_critical = alerts.worsens
-    is_urgent = is_lost or state_with_alerts.is_critical or will_become_critical or _has_open_critical_incident(alerts)
+    is_urgent = is_lost or displayed_state.is_critical or will_become_critical or _has_open_critical_incident(alerts)
     if alerts.silence is not None or not is_urgent:
         return Section.CAN_WAIT
     if alerts.acknowledged is None or _has_unacknowledged_critical_incident(alerts, is_lost=is_lost):
@@ -750,7 +748,7 @@ def _has_unacknowledged_critical_incident(alerts: AlertSummary, *, is_lost: bool
 def _rank_tile(group: Sequence[Card]) -> tuple[bool, int, int, int]:
     """Return a tile's sort key: what can't wait, then lost before critical before degraded, then the most clusters."""
     first_card = group[0]
-    state = first_card.state_with_alerts
+    state = first_card.displayed_state
     return not first_card.is_urgent, state.look.rank, state.display_state.rank, -len(group)
 
 

@@ -162,10 +162,11 @@ def _assess_servers_up(
     """
     is_up = {}
     for labels, sample in samples.items():
-        if not sample.never_reached or labels in servers_reached_in_earlier_runs:
+        was_reached_in_this_run = not sample.never_reached
+        if was_reached_in_this_run or labels in servers_reached_in_earlier_runs:
             is_up[labels] = float(sample.ok)
 
-    # If no server of a cluster answers, those that only the others could name have no sample.
+    # zkdash learns of some servers only from their peers. While no peer answers, they have no sample.
     silent_clusters = {ensemble.cluster for ensemble in ensembles if _has_no_answering_server(ensemble)}
     for cluster, server in sorted(servers_reached_in_earlier_runs):
         if cluster in silent_clusters:

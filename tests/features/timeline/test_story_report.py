@@ -45,7 +45,7 @@ def test_story_lists_session_and_servers_in_order_of_time() -> None:
 def test_events_are_described_in_words() -> None:
     rule = replace(SUSPENDED, kind=EventKind.RULE, rule="no-leader", cause=Cause.FIRING, reason="2 of 3 are down.")
     resolved = replace(rule, cause=Cause.RESOLVED, reason="zk1 leads again.")
-    described = [line.what for line in list_story_lines(replace(evidence(), rules=(rule, resolved)))]
+    described = [line.what for line in list_story_lines(replace(evidence(), rule_events=(rule, resolved)))]
     assert described == [
         "zkdash's session is suspended: the connection broke",
         "2 of 3 are down",

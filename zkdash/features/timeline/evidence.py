@@ -35,7 +35,7 @@ class Evidence:
     """From the one that ended CONNECTED to the next CONNECTED."""
     changes: tuple[ServerStateChange, ...] = ()
     """In order, starting early enough to include each server's state before the outage."""
-    rules: tuple[Event, ...] = ()
+    rule_events: tuple[Event, ...] = ()
     notices: tuple[Event, ...] = ()
     other_clusters: Mapping[str, str] = field(default_factory=dict)
     """The clusters of other ensembles that were connected when the outage began, each with the name of its ensemble."""

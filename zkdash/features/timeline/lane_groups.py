@@ -14,7 +14,7 @@ from zkdash.features.timeline.outages import OutageRow
 from zkdash.web.components.lanes import TROUBLE_STATES, LaneSpan
 from zkdash.zookeeper.states import Severity
 
-MIN_GAP_SHARE = 0.01
+MIN_GAP_FRACTION = 0.01
 """A folded lane mentions gaps if a cluster was watched for so much less of the time than another one."""
 
 
@@ -38,14 +38,18 @@ class ClusterLane:
         return self.current_state in TROUBLE_STATES
 
     @property
+    def down_spans(self) -> list[LaneSpan]:
+        return [span for span in self.spans if span.word in TROUBLE_STATES]
+
+    @property
     def is_uneventful(self) -> bool:
-        if self.is_down_now or any(span.word in TROUBLE_STATES for span in self.spans):
+        if self.is_down_now or self.down_spans:
             return False
         return all(incident.severity is not Severity.CRITICAL for incident in self.incidents)
 
     @property
     def down_ms(self) -> int:
-        return sum(span.end - span.start for span in self.spans if span.word in TROUBLE_STATES)
+        return sum(span.end - span.start for span in self.down_spans)
 
     @property
     def watched_ms(self) -> int:
@@ -119,7 +123,7 @@ def _fold_uneventful(lanes: Sequence[ClusterLane]) -> LaneGroup:
 
     longest_watched_ms = max(lane.watched_ms for lane in lanes)
     gap_ms = longest_watched_ms - min(lane.watched_ms for lane in lanes)
-    if gap_ms > max(MIN_GAP_SHARE * longest_watched_ms, MINUTE_MS):
+    if gap_ms > max(MIN_GAP_FRACTION * longest_watched_ms, MINUTE_MS):
         notes.append("with gaps")
     return LaneGroup(key="calm", lanes=lanes, title=f"{len(lanes)} clusters without an outage", note=", ".join(notes))
 

@@ -56,7 +56,7 @@ def list_story_lines(evidence: Evidence) -> list[StoryLine]:
 
     It contains the states of the session and the servers, and the rules that fired or resolved.
     """
-    lines = [_event_to_line(event) for event in (*evidence.transitions, *evidence.notices, *evidence.rules)]
+    lines = [_event_to_line(event) for event in (*evidence.transitions, *evidence.notices, *evidence.rule_events)]
     still_leads = find_resumed_leaders(evidence.changes)
     lines += [_change_to_line(change, still_leads.get(change)) for change in evidence.changes if change.was is not None]
 
@@ -212,7 +212,7 @@ async def read_own_evidence(sources: Sources, event: Event, now: int) -> Evidenc
     return replace(
         evidence,
         changes=tuple(changes),
-        rules=tuple(rule for rule in reversed(newest_first) if rule.kind is EventKind.RULE),
+        rule_events=tuple(candidate for candidate in reversed(newest_first) if candidate.kind is EventKind.RULE),
         notices=tuple(notice for notice in reversed(newest_first) if notice.kind is EventKind.NOTICE),
         is_probed_often=_is_probed_often(sources.clusters.get(cluster)),
         servers_with_uptime=with_uptime_before & with_uptime_after,

@@ -53,8 +53,8 @@ async def read_visible_report(request: web.Request, event: Event) -> StoryReport
     if report is None:
         return None
 
-    readable_rules = tuple(visible.reader.redact_event(rule) for rule in report.evidence.rules)
-    evidence = replace(report.evidence, rules=readable_rules)
+    redacted_events = tuple(map(visible.reader.redact_event, report.evidence.rule_events))
+    evidence = replace(report.evidence, rule_events=redacted_events)
     return replace(report, evidence=evidence, losses=await _read_visible_losses(request, event.cluster, evidence))
 
 

@@ -49,7 +49,7 @@ ZNODES_TIMEOUT_S = 1.0
 """The timeout for reading znodes, so that a slow cluster doesn't delay the other results."""
 MAX_SEARCHED_INCIDENTS = 200
 MAX_TYPED_CHARS = 1000
-ADDRESS = re.compile(r"(?=.*[.:\d])[0-9a-fA-F.:]{3,}")
+PARTIAL_ADDRESS = re.compile(r"(?=.*[.:\d])[0-9a-fA-F.:]{3,}")
 WORD_SEPARATORS = re.compile(r"[\s/.:,_-]+")
 OTHER_CLUSTER_RANK = 5
 SEVERITY_DISPLAY_STATES = {Severity.CRITICAL: "lost", Severity.WARNING: "suspended"}
@@ -282,13 +282,20 @@ async def _find_clients(
         found = await request.app[CLIENT_FINDER](list(label_by_cluster), address)
 
     hits = [_to_client_hit(client, label_by_cluster[client.cluster]) for client in found.clients[:MAX_HITS_PER_KIND]]
-    clusters_without_client_list = found.unlisted[:MAX_SEARCHED_CLUSTERS]
-    for cluster in clusters_without_client_list:
-        is_worth_asking = cluster == current_cluster.name if current_cluster else not found.clients
-        if is_worth_asking:
-            href = urls.with_query(f"{urls.url_for_cluster(cluster)}/clients", {"find": address})
-            hits.append(Hit(f"Look for {address} in {label_by_cluster[cluster]}", href, "its clients aren't known yet"))
+
+    # Offer to look where the clients aren't known: in the current cluster, or else in all if nothing was found.
+    unlisted_names = found.unlisted[:MAX_SEARCHED_CLUSTERS]
+    if current_cluster is not None:
+        unlisted_names = [name for name in unlisted_names if name == current_cluster.name]
+    elif found.clients:
+        unlisted_names = []
+    hits += [_offer_client_search(address, name, label_by_cluster[name]) for name in unlisted_names]
     return tuple(hits)
+
+
+def _offer_client_search(address: str, cluster_name: str, cluster_label: str) -> Hit:
+    href = urls.with_query(f"{urls.url_for_cluster(cluster_name)}/clients", {"find": address})
+    return Hit(f"Look for {address} in {cluster_label}", href, "its clients aren't known yet")
 
 
 def _to_client_hit(client: FoundClient, cluster_label: str) -> Hit:
@@ -465,4 +472,4 @@ def parse_typed_path(typed_text: str) -> tuple[str, str] | None:
 
 def parse_typed_address(typed_text: str) -> str:
     """Return the query if it may be part of a client's address, else ""."""
-    return typed_text.strip() if ADDRESS.fullmatch(typed_text.strip()) else ""
+    return typed_text.strip() if PARTIAL_ADDRESS.fullmatch(typed_text.strip()) else ""

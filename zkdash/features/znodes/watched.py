@@ -83,7 +83,7 @@ class WatchedZnodes(SitePart):
             znode = self._znodes[key] = WatchedZnode(find_cluster, path)
             znode.start()
 
-        znode.viewers += 1
+        znode.viewer_count += 1
         try:
             await znode.wait_for_first_read()
             version = -1
@@ -91,8 +91,8 @@ class WatchedZnodes(SitePart):
                 version = await znode.version.wait_for_change(version)
                 yield
         finally:
-            znode.viewers -= 1
-            if not znode.viewers:
+            znode.viewer_count -= 1
+            if not znode.viewer_count:
                 del self._znodes[key]
                 znode.stop()
 
@@ -101,12 +101,12 @@ async def build_news_context(notice: ZnodeNotice, snapshot: ZnodeSnapshot | None
     """Return the context of `_news.html`: the news, and how the data has changed, as a whole and in each line."""
     data_difference: Difference | None = None
     line_notes: dict[int, str] = {}
-    if notice.before is not None and snapshot is not None and not notice.deleted:
+    if notice.previous_snapshot is not None and snapshot is not None and not notice.deleted:
         data_difference, line_notes = await asyncio.to_thread(
-            _compare_values, notice.before.value or b"", snapshot.value or b"", query
+            _compare_values, notice.previous_snapshot.value or b"", snapshot.value or b"", query
         )
     has_masked_values = any(
-        znode is not None and list_applied_rules(znode.value) for znode in (notice.before, snapshot)
+        znode is not None and list_applied_rules(znode.value) for znode in (notice.previous_snapshot, snapshot)
     )
     return {
         "news": notice,
@@ -146,7 +146,7 @@ class WatchedZnode:
     def __init__(self, find_cluster: Callable[[], ClusterReader | None], path: str) -> None:
         self._find_cluster = find_cluster
         self.path = path
-        self.viewers = 0
+        self.viewer_count = 0
         self.version = Version()
         self.snapshot: ZnodeSnapshot | None = None
         self.notice = ZnodeNotice()
@@ -176,9 +176,9 @@ class WatchedZnode:
     async def refresh(self) -> bool:
         """Update `snapshot` and `notice`. Return whether either has changed."""
         async with self._lock:
-            before = self.snapshot, self.notice
+            old_state = (self.snapshot, self.notice)
             await self._update()
-            return (self.snapshot, self.notice) != before
+            return (self.snapshot, self.notice) != old_state
 
     async def _update(self) -> None:
         cluster = self._find_cluster()
@@ -211,20 +211,25 @@ class WatchedZnode:
             return NO_ZNODE
 
     def _apply_snapshot(self, snapshot: ZnodeSnapshot) -> None:
-        previous = self.snapshot
         if snapshot.stat is None:
-            self.snapshot = previous or snapshot  # the page keeps showing the last data
-            deleted_at = self.notice.at if self.notice.deleted else now_ms()
-            self.notice = ZnodeNotice(at=deleted_at, before=self.notice.before, deleted=True)
+            self._note_deletion(snapshot)
             return
 
+        previous = self.snapshot or NO_ZNODE
         self.snapshot = snapshot
-        previous_stat = None if previous is None else previous.stat
-        was_written = previous_stat is not None and previous_stat.mzxid != snapshot.stat.mzxid
+
+        existed_before = previous.stat is not None
+        was_written = previous.stat is not None and previous.stat.mzxid != snapshot.stat.mzxid
         if was_written or self.notice.deleted:
-            self.notice = ZnodeNotice(at=now_ms(), before=None if previous_stat is None else previous)
+            self.notice = ZnodeNotice(at=now_ms(), previous_snapshot=previous if existed_before else None)
         elif self.notice.read_error:
             self.notice = replace(self.notice, read_error="")
+
+    def _note_deletion(self, empty_snapshot: ZnodeSnapshot) -> None:
+        if self.snapshot is None:  # otherwise the page keeps showing the last data
+            self.snapshot = empty_snapshot
+        deleted_at = self.notice.at if self.notice.deleted else now_ms()
+        self.notice = ZnodeNotice(at=deleted_at, previous_snapshot=self.notice.previous_snapshot, deleted=True)
 
     async def _read_after_changes(self) -> None:
         while True:
@@ -243,12 +248,12 @@ class WatchedZnode:
 class ZnodeNotice:
     """Changes to a znode since somebody opened its page. `at` is UTC ms.
 
-    `before` is the snapshot before its data last changed. `deleted` says whether it no longer exists. `read_error` says
-    why it can't be read; the page then shows the last known data.
+    `previous_snapshot` is from before its data last changed. `deleted` says whether it no longer exists. `read_error`
+    says why it can't be read; the page then shows the last known data.
     """
 
     at: int = 0
-    before: ZnodeSnapshot | None = None
+    previous_snapshot: ZnodeSnapshot | None = None
     deleted: bool = False
     read_error: str = ""
 

@@ -103,7 +103,7 @@ async def test_idle_clients_are_marked(site: Site, monkeypatch: pytest.MonkeyPat
 
 async def test_clients_are_named_by_their_role_in_applications(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     kafka = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["a"]).known = ClusterApplications(tuple(kafka), at=1)
+    site.platform.apps._get_state(site["a"]).applications = ClusterApplications(tuple(kafka), at=1)
     owned = "0x1:\n\t/kafka/brokers/ids/3\n0x2:\n\t/kafka/controller\n"
     dump = text(Command.DUMP, f"Sessions with Ephemerals (2):\n{owned}")
     clients_known = taken(

@@ -426,7 +426,7 @@ async def test_a_warning_of_an_application_does_not_take_the_headline_from_a_dea
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
     warning = replace(kafka.model.problems[0], severity=Severity.WARNING, text="A replica lags")
     lagging = replace(kafka, model=replace(kafka.model, problems=(warning,)))
-    site.platform.apps._get_state(site["b"]).known = ClusterApplications((lagging,), at=1)
+    site.platform.apps._get_state(site["b"]).applications = ClusterApplications((lagging,), at=1)
     degraded = Verdict(Health.DEGRADED, "2 of 3 serving", quorum=True, serving=2, servers=3, may_fail=0, down=("c",))
     site.platform.ensemble.judged("b", degraded)
 
@@ -449,7 +449,7 @@ async def test_the_impact_stays_with_the_outage_and_after_the_recovery(site: Sit
     assert "there were 36 connections" in text
     (story,) = set(re.findall(r'href="(/timeline/events/\d+/story)"', text))
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["a"]).applications = ClusterApplications((kafka,), at=1)
     text = await site.text(story)
     assert "There were 36 connections" in text
     assert "<dt>Applications</dt><dd>Kafka</dd>" in text

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from zkdash.features.clusters.sequence import SequenceLine, describe_outages, drop_transient_roles
+from zkdash.features.clusters.sequence import EventLine, describe_outages, drop_transient_roles
 from zkdash.timeline.events import Outage
 
 
@@ -19,10 +19,10 @@ def test_a_loss_that_has_ended_has_one_line_with_its_length() -> None:
 
 def test_only_the_role_after_an_election_is_listed() -> None:
     lines = [
-        SequenceLine(0, "follows", "", "zk1", "connected"),
-        SequenceLine(1000, "is down", "", "zk1", "lost"),
-        SequenceLine(2000, "follows again", "", "zk1", "connected"),
-        SequenceLine(2500, "follows", "", "zk2", "connected"),
-        SequenceLine(3000, "leads", "", "zk1", "connected"),
+        EventLine(0, "follows", "", "zk1", "connected"),
+        EventLine(1000, "is down", "", "zk1", "lost"),
+        EventLine(2000, "follows again", "", "zk1", "connected"),
+        EventLine(2500, "follows", "", "zk2", "connected"),
+        EventLine(3000, "leads", "", "zk1", "connected"),
     ]
     assert [line.at for line in drop_transient_roles(lines)] == [3000, 2500, 1000, 0]

@@ -28,7 +28,7 @@ async def show_form(request: web.Request) -> web.Response:
     """GET /add-cluster"""
     _require_trusted_user(request)
     check_for_unknown_parameters(request)
-    return _render_form(request, dict.fromkeys(FIELDS, ""), {}, None)
+    return _render_form(request, dict.fromkeys(FIELDS, ""), problems={}, trial=None)
 
 
 async def submit_form(request: web.Request) -> web.Response:
@@ -48,7 +48,7 @@ async def submit_form(request: web.Request) -> web.Response:
         return _render_form(request, typed, error.errors, trial=None)
 
     async with CONNECTION_TESTS:
-        return _render_form(request, typed, {}, trial=await try_cluster(cluster))
+        return _render_form(request, typed, problems={}, trial=await try_cluster(cluster))
 
 
 def _parse_cluster(typed: dict[str, str]) -> ClusterConfig:

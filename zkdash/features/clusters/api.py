@@ -15,7 +15,7 @@ from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.clusters import chart_data
 from zkdash.features.clusters import servers as server_rows
 from zkdash.features.clusters.chart_data import BY_METRIC, CHARTS, POINTS, ChartKind, ChartSeries
-from zkdash.features.clusters.pages import OUTAGES_LISTED, require_server
+from zkdash.features.clusters.pages import MAX_LISTED_OUTAGES, require_server
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.timeline.events import WINDOWS_MS, Availability, Outage
 from zkdash.timeline.service import compute_availability_by_window
@@ -32,7 +32,7 @@ DEFAULT_SPAN_MS = 3_600_000
 HEALTH_BY_STATE = {State.CONNECTED: "ok", State.SUSPENDED: "suspended", State.LOST: "lost"}
 CONCLUSIVE_HEALTHS = tuple(health for health in Health if health not in (Health.UNKNOWN, Health.NOT_PROBED))
 
-NO_ANSWER = SimpleNamespace(role=ServerRole.UNKNOWN, at=None, way=None, took_ms=None, version="", uptime_ms=None)
+MISSING_SAMPLE = SimpleNamespace(role=ServerRole.UNKNOWN, at=None, way=None, took_ms=None, version="", uptime_ms=None)
 
 
 class ClusterJson(Fields, source=ClusterStatus):
@@ -234,7 +234,7 @@ class WindowJson(Fields, source=Availability):
     lost: float
     unknown: float
     outages_total: int
-    outages: Annotated[list[OutageJson], f"The latest {OUTAGES_LISTED} outages, newest first."]
+    outages: Annotated[list[OutageJson], f"The latest {MAX_LISTED_OUTAGES} outages, newest first."]
 
 
 class AvailabilityJson(Fields):
@@ -286,9 +286,7 @@ def _to_cluster_json(cluster: ClusterFacts, verdict: Verdict | None = None) -> C
 
 
 def to_health_word(state: State, cause: Cause, verdict: Verdict | None) -> str:
-    """Return one word for a traffic light: the verdict on the servers if the cluster is connected, otherwise its
-    state.
-    """
+    """Return the health of the servers if the cluster is connected, otherwise the state of zkdash's session."""
     if cause is Cause.STARTING:
         return Health.UNKNOWN
     if state is State.CONNECTED and verdict is not None and verdict.health in CONCLUSIVE_HEALTHS:
@@ -320,14 +318,14 @@ async def get_ensemble(request: web.Request) -> EnsembleJson:
 async def get_server(request: web.Request) -> ServerDetails:
     """Get a server's state and metrics."""
     ensemble, server = require_server(request)
-    full = ensemble.full.get(server.name)
+    full_sample = ensemble.full.get(server.name)
     metrics = server_rows.merge_metrics(ensemble, server.name)
     refusals = ensemble.refusals.get(server.name, ())
     return ServerDetails(
         _to_server_json(ensemble, server),
         cluster=ensemble.cluster,
         metrics={name: value for name, value in metrics.items() if math.isfinite(value)},
-        metrics_at=None if full is None else format_iso_time(full.at),
+        metrics_at=None if full_sample is None else format_iso_time(full_sample.at),
         refusals=[ServerRefusal.from_object(refusal, command=refusal.command.title) for refusal in refusals],
     )
 
@@ -335,8 +333,9 @@ async def get_server(request: web.Request) -> ServerDetails:
 def _to_server_json(ensemble: EnsembleStatus, server: Server) -> ServerJson:
     """Return a server with its last answer."""
     sample = ensemble.samples.get(server.name)
+    failure_reason = sample.refusal.reason if sample is not None and sample.refusal else ""
     return ServerJson.from_object(
-        sample or NO_ANSWER,
+        sample or MISSING_SAMPLE,
         name=server.name,
         id=server.number,
         peer=server.peer,
@@ -344,7 +343,7 @@ def _to_server_json(ensemble: EnsembleStatus, server: Server) -> ServerJson:
         told=server.listed,
         state=server_rows.determine_state(server.name, sample, ensemble.verdict),
         zxid=None if sample is None or sample.zxid is None else f"0x{sample.zxid:x}",
-        reason=server.other_ensemble or (sample.refusal.reason if sample is not None and sample.refusal else ""),
+        reason=server.other_ensemble or failure_reason,
     )
 
 
@@ -400,7 +399,11 @@ def _require_chart(name: str) -> ChartKind:
 
 def _to_line_json(chart: ChartKind, server: str, series: ChartSeries) -> Line:
     points = series.lines[server, chart.metric]
-    lowest, average, highest = ([None if point is None else point[index] for point in points] for index in range(3))
+    triples = [point or (None, None, None) for point in points]
+    lowest = [minimum for minimum, _, _ in triples]
+    average = [mean for _, mean, _ in triples]
+    highest = [maximum for _, _, maximum in triples]
+
     has_no_spread = lowest == highest
     return Line(
         server=server,
@@ -431,5 +434,5 @@ def _to_window_json(name: str, availability: Availability) -> WindowJson:
         lost=availability.lost_ms / 1000,
         unknown=availability.unknown_ms / 1000,
         outages_total=len(availability.outages),
-        outages=availability.outages[:OUTAGES_LISTED],
+        outages=availability.outages[:MAX_LISTED_OUTAGES],
     )

@@ -177,11 +177,16 @@ def _divide_sums_by_counts(sums: Sequence[Point] | None, counts: Sequence[Point]
 
     The minimum and maximum aren't known, so both are set to the average.
     """
-    means: list[Point] = []
-    for total, count in zip(sums or (), counts or (), strict=False):
-        if total is None or count is None or count[1] <= 0:
-            means.append(None)
-        else:
-            value = total[1] / count[1]
-            means.append((value, value, value))
-    return means
+    return [_divide_sum_by_count(total, count) for total, count in zip(sums or (), counts or (), strict=False)]
+
+
+def _divide_sum_by_count(total: Point, count: Point) -> Point:
+    if total is None or count is None:
+        return None
+    _, average_total, _ = total
+    _, average_count, _ = count
+    if average_count <= 0:
+        return None
+
+    mean = average_total / average_count
+    return mean, mean, mean

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
 
 from markupsafe import Markup
 
@@ -58,74 +57,112 @@ class ChartMark:
     href: str
 
 
-async def read_lanes(
-    visible: Visible, cluster: ClusterFacts, servers: Sequence[str], since: int, until: int, live: int
-) -> dict[str, Any]:
-    """Return the template variables for _chart_events.html. Raises StoreUnavailable.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterLanes:
+    """The rendered lanes of a cluster from `since` to `until` (UTC ms), and their axis."""
 
-    `live` is the full length (ms) of a live range, 0 for a fixed one. A live range never starts before zkdash began to
-    watch the cluster.
+    session: Markup
+    marks: Markup
+    roles_by_server: Mapping[str, Markup]
+    newest_periods: Sequence[tuple[str, StatePeriod]]
+    """The servers' states as a list, each with its server."""
+    ticks: Sequence[lanes.Tick]
+    since: int
+    until: int
+    live_span_ms: int
+    """The full length of a live range; 0 for a fixed one."""
+
+    @property
+    def has_max_periods(self) -> bool:
+        """Whether older periods may be missing in the list."""
+        return len(self.newest_periods) == MAX_LISTED_PERIODS
+
+
+async def read_lanes(
+    visible: Visible, cluster: ClusterFacts, servers: Sequence[str], since: int, until: int, live_span_ms: int
+) -> ClusterLanes:
+    """Read and render a cluster's lanes. Raises StoreUnavailable.
+
+    `live_span_ms` is 0 for a fixed range. A live range never starts before zkdash began to watch the cluster.
     """
     name = cluster.name
-    recorded = await visible.events.lanes([name], since, until)
-    since = lanes.find_axis_start(recorded.values(), since, until) if live else since
+    session_states = (await visible.events.lanes([name], since, until))[name]
+    if live_span_ms:
+        since = lanes.find_axis_start([session_states], since, until)
+
     events = await visible.events.find(clusters=[name], since=since, until=until, limit=MAX_EVENT_MARKS)
-    changes = await visible.unfiltered.server_states.between(name, since, until)
+    server_changes = await visible.unfiltered.server_states.between(name, since, until)
     return render_lanes(
-        cluster, servers, recorded=recorded[name], events=events, changes=changes, since=since, until=until, live=live
+        cluster,
+        servers,
+        session_states=session_states,
+        events=events,
+        server_changes=server_changes,
+        since=since,
+        until=until,
+        live_span_ms=live_span_ms,
     )
 
 
 async def read_lanes_since_first_probe(
-    visible: Visible, cluster: ClusterFacts, servers: Sequence[str], since: int, until: int, live: int
-) -> dict[str, Any]:
+    visible: Visible, cluster: ClusterFacts, servers: Sequence[str], since: int, until: int, live_span_ms: int
+) -> ClusterLanes:
     """Like `read_lanes`, without events. A new cluster's lanes begin with its first probes, so that they are full."""
     name = cluster.name
-    recorded = (await visible.events.lanes([name], since, until))[name]
-    changes = await visible.unfiltered.server_states.between(name, since, until)
+    session_states = (await visible.events.lanes([name], since, until))[name]
+    server_changes = await visible.unfiltered.server_states.between(name, since, until)
 
-    watched_since = min((segment.start for segment in recorded if segment.state is not None), default=since)
+    watched_since = min((segment.start for segment in session_states if segment.state is not None), default=since)
     if watched_since > since:
-        first_probes = [
-            change.at for change in changes if change.was is None and change.at < watched_since + FIRST_PROBES_WITHIN_MS
+        first_probe_times = [
+            change.at
+            for change in server_changes
+            if change.was is None and change.at < watched_since + FIRST_PROBES_WITHIN_MS
         ]
-        since = min(max([watched_since, *first_probes]), until - MIN_RANGE_MS)
+        since = min(max([watched_since, *first_probe_times]), until - MIN_RANGE_MS)
     return render_lanes(
-        cluster, servers, recorded=recorded, events=(), changes=changes, since=since, until=until, live=live
+        cluster,
+        servers,
+        session_states=session_states,
+        events=(),
+        server_changes=server_changes,
+        since=since,
+        until=until,
+        live_span_ms=live_span_ms,
     )
 
 
 def render_lanes(
     cluster: ClusterFacts,
     servers: Sequence[str],
-    recorded: Sequence[LaneSegment],
+    session_states: Sequence[LaneSegment],
     events: Iterable[Event],
-    changes: Sequence[ServerStateChange],
+    server_changes: Sequence[ServerStateChange],
     since: int,
     until: int,
-    live: int,
-) -> dict[str, Any]:
+    live_span_ms: int,
+) -> ClusterLanes:
     """Like `read_lanes`, for data that has been read. Without data, it shows only the session's current state."""
     name = cluster.name
-    watched_intervals = [(segment.start, segment.end) for segment in recorded if segment.state is not None]
-    states = build_state_periods(changes, _merge_adjacent(watched_intervals), since, until)
+    watched_intervals = [(segment.start, segment.end) for segment in session_states if segment.state is not None]
+    states = build_state_periods(server_changes, _merge_adjacent(watched_intervals), since, until)
     periods_by_server = {server: states.get(server, ()) for server in servers}
-    lane = build_lane(cluster, recorded, until, to_now=bool(live))
+    lane = build_lane(cluster, session_states, until, to_now=bool(live_span_ms))
+    marks = _list_marks(name, events, states, since=since, until=until)
 
-    return {
-        "session": render_swimlane(name, lane, since, until, live=live),
-        "marks": _render_marks(_list_marks(name, events, states, since, until), since, until, live),
-        "roles": [
-            (server, _render_role_lane(server, periods, since, until, live))
+    return ClusterLanes(
+        session=render_swimlane(name, lane, since, until, live=live_span_ms),
+        marks=fragment("clusters/_chart_marks.html", marks=marks, since=since, until=until, live=live_span_ms),
+        roles_by_server={
+            server: _render_role_lane(server, periods, since=since, until=until, live_span_ms=live_span_ms)
             for server, periods in periods_by_server.items()
-        ],
-        "list": list_newest_periods(periods_by_server, MAX_LISTED_PERIODS),
-        "listed": MAX_LISTED_PERIODS,
-        "ticks": lanes.list_ticks(since, until, runs_on=bool(live)),
-        "since": since,
-        "until": until,
-        "live": live,
-    }
+        },
+        newest_periods=list_newest_periods(periods_by_server, MAX_LISTED_PERIODS),
+        ticks=lanes.list_ticks(since, until, runs_on=bool(live_span_ms)),
+        since=since,
+        until=until,
+        live_span_ms=live_span_ms,
+    )
 
 
 def _merge_adjacent(intervals: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
@@ -175,19 +212,14 @@ def _choose_mark_kind(event: Event) -> str | None:
     """Return the kind of an event's mark, based on its new state or its rule; None for a notice."""
     if event.kind == "rule":
         return "resolved" if event.cause == "resolved" else "firing"
-    word = words.name_event_state(event)
-    return None if word == "notice" else word
+    state = words.name_event_state(event)
+    return None if state == "notice" else state
 
 
-def _render_marks(marks: Sequence[ChartMark], since: int, until: int, live: int) -> Markup:
-    """Render the marks in their lane."""
-    return fragment("clusters/_chart_marks.html", marks=marks, since=since, until=until, live=live)
-
-
-def _render_role_lane(server: str, periods: Sequence[StatePeriod], since: int, until: int, live: int) -> Markup:
+def _render_role_lane(server: str, periods: Sequence[StatePeriod], since: int, until: int, live_span_ms: int) -> Markup:
     """Render a server's states as a lane."""
     spans = [LaneSpan(period.state, period.start, period.end) for period in periods]
-    runs_on = bool(live and periods and periods[-1].end >= until)
+    runs_on = bool(live_span_ms and periods and periods[-1].end >= until)
     summary = ", ".join(dict.fromkeys(period.state for period in periods)) or "nothing recorded"
     return fragment(
         "clusters/_role_lane.html",
@@ -196,5 +228,5 @@ def _render_role_lane(server: str, periods: Sequence[StatePeriod], since: int, u
         bars=lanes.lay_out_bars(spans, since, until, runs_on, DRAWING_ORDER, TROUBLE_STATES),
         since=since,
         until=until,
-        live=live,
+        live=live_span_ms,
     )

@@ -40,8 +40,8 @@ class ChartTable:
     chart: ChartKind
     servers: Sequence[str]
     rows: list[tuple[int, list[Cell]]]
-    more: int
-    api: str
+    unlisted_count: int
+    api_url: str
 
 
 async def show_charts(request: web.Request) -> web.Response:
@@ -61,9 +61,9 @@ async def show_charts(request: web.Request) -> web.Response:
     tables = []
     if servers and not problems:
         lanes = await read_lanes(
-            visible_to(request), cluster, servers, since=since, until=until, live=selection.time.live
+            visible_to(request), cluster, servers, since=since, until=until, live_span_ms=selection.time.live
         )
-        since = lanes["since"]
+        since = lanes.since
         if selection.form == "tables":
             series = await chart_data.read_series(
                 dashboard.history, cluster.name, servers=servers, charts=selection.charts, since=since, until=until
@@ -80,16 +80,16 @@ async def show_charts(request: web.Request) -> web.Response:
         cluster=cluster,
         view=selection,
         problems=problems,
-        asked=typed_range | _format_custom_range(selection),
+        typed_range=typed_range | _format_custom_range(selection),
         ranges=RANGE_WORDS,
         forms=FORMS,
         servers=all_servers,
-        shown=servers,
+        selected_servers=servers,
         probed=ensemble is None or ensemble.verdict.health is not Health.NOT_PROBED,
         history_trouble=dashboard.history.trouble,
         size=dashboard.history.size(),
         resolution=f"{format_duration(until - since)}; drag to zoom",
-        drawn=lanes,
+        lanes=lanes,
         tables=tables,
     )
 
@@ -122,8 +122,8 @@ def _build_table(
         chart=chart,
         servers=servers,
         rows=rows[::-1][:MAX_TABLE_ROWS],
-        more=max(len(rows) - MAX_TABLE_ROWS, 0),
-        api=api_url,
+        unlisted_count=max(len(rows) - MAX_TABLE_ROWS, 0),
+        api_url=api_url,
     )
 
 

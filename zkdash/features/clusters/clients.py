@@ -34,27 +34,27 @@ PARAMETERS = ("sort", "find", "address", "watches")
 
 @dataclass(frozen=True, slots=True)
 class ClientsQuery:
-    """The page's query: `find` filters the list, `address` opens one client."""
+    """The page's query: `search_text` filters the list, `address` opens one client."""
 
-    name: str
+    cluster: str
     sort: ClientSort = ClientSort.CONNECTIONS
-    find: str = ""
+    search_text: str = ""
     address: str = ""
-    watches: bool = False
+    counts_watches: bool = False
 
     def url(self, **changes: Any) -> str:
         """Return the URL of the same page with changes."""
         parameters = {
             "sort": self.sort if self.sort is not ClientSort.CONNECTIONS else "",
-            "find": self.find,
+            "find": self.search_text,
             "address": self.address,
-            "watches": int(self.watches) or "",
+            "watches": 1 if self.counts_watches else "",
         }
-        return with_query(f"{url_for_cluster(self.name)}/clients", parameters | changes)
+        return with_query(f"{url_for_cluster(self.cluster)}/clients", parameters | changes)
 
     def select(self, connected: ConnectedClients) -> list[Client]:
         """Return the clients that match the query, sorted."""
-        clients = [client for client in connected.clients if self.find in client.address]
+        clients = [client for client in connected.clients if self.search_text in client.address]
         if self.address:
             clients = [client for client in clients if client.address == self.address]
         return sort_clients(clients, self.sort)
@@ -62,32 +62,34 @@ class ClientsQuery:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientsView:
-    """What the page shows. `names` are the clients' roles in applications, by address."""
+    """What the page shows. The roles are those in applications, such as a broker."""
 
     clients: list[Client]
-    matching: int
-    near: tuple[Client, ...]
-    idle: int
-    names: dict[str, tuple[str, ...]]
+    matching_count: int
+    near_limit: tuple[Client, ...]
+    idle_count: int
+    roles_by_address: dict[str, tuple[str, ...]]
 
 
 async def show_clients(request: web.Request) -> web.Response:
     """GET /clusters/{name}/clients"""
     cluster = require_whole_cluster(request)
     query = read_clients_query(request)
-    connected = await fetch_clients(request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=query.watches)
+    connected = await fetch_clients(
+        request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=query.counts_watches
+    )
     applications = request.app[ZKDASH].apps.latest(cluster.name)
     view = await asyncio.to_thread(_build_view, connected, query, applications)
     return render(
         request,
         "clusters/clients.html",
         cluster=cluster,
-        census=connected,
+        connected=connected,
         query=query,
         view=view,
-        opened=view.clients[0] if query.address and view.clients else None,
-        shown=MAX_LISTED,
-        names_of=lambda session: _find_client_roles([session], connected, applications),
+        opened_client=view.clients[0] if query.address and view.clients else None,
+        max_listed=MAX_LISTED,
+        find_roles=lambda session: _find_client_roles([session], connected, applications),
         operations=OPERATIONS,
     )
 
@@ -97,10 +99,10 @@ def _build_view(connected: ConnectedClients, query: ClientsQuery, applications: 
     listed_clients = matching[:MAX_LISTED]
     return ClientsView(
         clients=listed_clients,
-        matching=len(matching),
-        near=connected.near,
-        idle=sum(client.only_pings for client in connected.clients),
-        names={
+        matching_count=len(matching),
+        near_limit=connected.near,
+        idle_count=sum(client.only_pings for client in connected.clients),
+        roles_by_address={
             client.address: _find_client_roles(client.sessions, connected, applications) for client in listed_clients
         },
     )
@@ -117,9 +119,9 @@ def _find_client_roles(
 def read_clients_query(request: web.Request) -> ClientsQuery:
     query = Query(request, PARAMETERS)
     return ClientsQuery(
-        name=request.match_info["name"],
+        cluster=request.match_info["name"],
         sort=query.choice("sort", ClientSort) or ClientSort.CONNECTIONS,
-        find=to_zookeeper_notation(query.text("find").strip()),
+        search_text=to_zookeeper_notation(query.text("find").strip()),
         address=to_zookeeper_notation(query.text("address")),
-        watches=query.flag("watches"),
+        counts_watches=query.flag("watches"),
     )

@@ -234,8 +234,13 @@ async def get_watchers(request: web.Request) -> Watchers:
 
 
 def _to_watcher_json(watcher: Watcher) -> WatcherJson:
-    client, since = (watcher.connection.client, watcher.connection.since) if watcher.connection else (None, None)
-    return WatcherJson.from_object(watcher, session_id=watcher.session, client=client, since=since)
+    connection = watcher.connection
+    return WatcherJson.from_object(
+        watcher,
+        session_id=watcher.session,
+        client=connection.client if connection else None,
+        since=connection.since if connection else None,
+    )
 
 
 @get("/api/v1/clusters/{name}/clients", tag="clusters", query=ClientsParameters)
@@ -248,7 +253,9 @@ async def get_clients(request: web.Request) -> Clients:
     """
     cluster = require_whole_cluster(request)
     query = read_clients_query(request)
-    connected = await fetch_clients(request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=query.watches)
+    connected = await fetch_clients(
+        request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=query.counts_watches
+    )
     away = [{"session_id": hex_id(session), "ephemerals": count} for session, count in sorted(connected.away.items())]
     return Clients.from_object(
         connected,

@@ -45,21 +45,21 @@ def build_metric_rows(metrics: Mapping[str, float]) -> list[MetricRow]:
 
 
 def _to_plain_row(name: str, value: float) -> MetricRow:
-    meaning = find_description(name) or MetricDescription(OTHER, "")
-    return MetricRow(name, meaning.group, meaning.text, (("", format_value(value, meaning.unit)),))
+    description = find_description(name) or MetricDescription(OTHER, "")
+    return MetricRow(name, description.group, description.text, (("", format_value(value, description.unit)),))
 
 
-def _to_summary_row(base: str, metrics: Mapping[str, float]) -> MetricRow:
-    meaning = find_description(base) or MetricDescription(OTHER, "")
-    measurement_count = metrics.get(f"cnt_{base}", 0)
+def _to_summary_row(summary_name: str, metrics: Mapping[str, float]) -> MetricRow:
+    description = find_description(summary_name) or MetricDescription(OTHER, "")
+    measurement_count = metrics.get(f"cnt_{summary_name}", 0)
     values = []
     for statistic in STATISTICS:
-        value = metrics.get(f"{statistic}_{base}")
+        value = metrics.get(f"{statistic}_{summary_name}")
         if value is None or (not measurement_count and statistic != "cnt"):
             continue  # without measurements, ZooKeeper reports 0 for every statistic
-        unit = "" if statistic == "cnt" else meaning.unit
+        unit = "" if statistic == "cnt" else description.unit
         values.append((STATISTIC_WORDS.get(statistic, statistic), format_value(value, unit)))
-    return MetricRow(base, meaning.group, meaning.text, tuple(values))
+    return MetricRow(summary_name, description.group, description.text, tuple(values))
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,15 +71,12 @@ class MetricDescription:
     unit: str = ""
 
 
-_TABLE: dict[str, dict[str, str]] = read_toml(__file__, "metrics.toml")
-
-
-GROUPS = (*_TABLE, OTHER)
-
-
+_TEXTS_BY_GROUP: dict[str, dict[str, str]] = read_toml(__file__, "metrics.toml")
+"""Each text is a description, optionally followed by "|" and the unit."""
+GROUPS = (*_TEXTS_BY_GROUP, OTHER)
 DESCRIPTIONS: dict[str, MetricDescription] = {
     name: MetricDescription(group, *text.split("|", 1))
-    for group, table in _TABLE.items()
+    for group, table in _TEXTS_BY_GROUP.items()
     for name, text in table.items()
 }
 _PER_SERVER_METRICS = (

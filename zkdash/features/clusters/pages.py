@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import groupby
-from typing import Any
 
 from aiohttp import web
 from markupsafe import Markup
@@ -16,8 +15,9 @@ from zkdash.ensemble.samples import Server
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.clusters import chart_marks
 from zkdash.features.clusters.chart_data import ChartQuery
+from zkdash.features.clusters.chart_marks import ClusterLanes
 from zkdash.features.clusters.metrics import build_metric_rows
-from zkdash.features.clusters.sequence import LOOK_BACK_MS, render_sequence
+from zkdash.features.clusters.sequence import LOOK_BACK_MS, render_recent_events
 from zkdash.features.clusters.servers import list_refusing_servers, merge_metrics
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.features.clusters.vitals import list_vitals
@@ -39,24 +39,24 @@ from zkdash.web.core.words import display_state
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper.states import State
 
-CLUSTER_RANGE = "6h"
+MAX_RANGE_WITHOUT_PROBLEM = "6h"
 RANGE_TO_PROBLEM_RATIO = 1.3
 """Lanes are at least this many times as long as the current problem, so that they also show the time before it."""
 DEFAULT_WINDOW = "30d"
 SERVER_RANGE = "1h"
 SERVER_CHART_METRICS = ("avg_latency", "outstanding_requests", "num_alive_connections", "fsynctime")
 """The charts on a server's page."""
-OUTAGES_LISTED = 200
+MAX_LISTED_OUTAGES = 200
 """The maximum number of outages in the list, newest first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ClusterPast:
-    """What a cluster's page shows from the store."""
+class StoredParts:
+    """The parts of a cluster's page that are read from the store."""
 
     availability: dict[str, Availability]
-    lanes: dict[str, Any]
-    sequence: Markup
+    lanes: ClusterLanes
+    recent_events: Markup
     outage: OutageContext | None
 
 
@@ -65,7 +65,9 @@ async def show_cluster(request: web.Request) -> web.Response:
     cluster = require_cluster(request)
     dashboard = request.app[ZKDASH]
     views = request.app[CLUSTER_VIEWS]
-    past = await read_or_none(dashboard, _read_past(request, cluster)) or _build_past_without_store(request, cluster)
+    stored = await read_or_none(dashboard, _read_stored_parts(request, cluster))
+    if stored is None:
+        stored = _build_placeholders(request, cluster)
 
     ensemble = views.latest_status(cluster.name)
     numbers = compute_numbers(ensemble)
@@ -74,11 +76,11 @@ async def show_cluster(request: web.Request) -> web.Response:
         request,
         "clusters/page.html",
         cluster=cluster,
-        verdict=views.render_verdict(visible_to(request), cluster, past.outage),
-        drawn=past.lanes,
+        verdict=views.render_verdict(visible_to(request), cluster, stored.outage),
+        lanes=stored.lanes,
         vitals=list_vitals(numbers, views.cached_history(cluster.name)),
         versions=numbers.versions,
-        sequence=past.sequence,
+        recent_events=stored.recent_events,
         display_state=display_state(cluster.status.state, cluster.status.cause),
         checks=[
             (title, verb, check, format_value(round(check.latency_ms or 0.0, 1), "ms"))
@@ -88,7 +90,7 @@ async def show_cluster(request: web.Request) -> web.Response:
         probed_at=max((sample.at for sample in ensemble.samples.values()), default=None),
         rows=[views.build_row(ensemble, server) for server in ensemble.servers],
         refusals=list_refusing_servers(ensemble),
-        windows=past.availability,
+        windows=stored.availability,
         window_words=WINDOW_WORDS,
         applications=render_applications_section(dashboard.apps.latest(cluster.name), cluster),
         warnings=await render_slot(request, CLUSTER_WARNINGS, cluster),
@@ -96,7 +98,7 @@ async def show_cluster(request: web.Request) -> web.Response:
     )
 
 
-async def _read_past(request: web.Request, cluster: ClusterReader) -> ClusterPast:
+async def _read_stored_parts(request: web.Request, cluster: ClusterReader) -> StoredParts:
     """Raises StoreUnavailable."""
     views = request.app[CLUSTER_VIEWS]
     visible = visible_to(request)
@@ -110,34 +112,42 @@ async def _read_past(request: web.Request, cluster: ClusterReader) -> ClusterPas
 
     period = TimelineQuery(range=choose_range(cluster, alerts, watched_ms, now))
     lanes = await chart_marks.read_lanes_since_first_probe(
-        visible, cluster, servers, since=period.since(now), until=now, live=period.live
+        visible, cluster, servers, since=period.since(now), until=now, live_span_ms=period.live
     )
 
     outages = availability["30d"].outages
     changes = await visible.unfiltered.server_states.between(cluster.name, now - LOOK_BACK_MS, now)
-    return ClusterPast(
+    return StoredParts(
         availability=drop_redundant_windows(availability),
         lanes=lanes,
         outage=await views.read_outage(cluster, outages, changes),
-        sequence=await render_sequence(visible, cluster.name, changes, outages),
+        recent_events=await render_recent_events(visible, cluster.name, changes, outages),
     )
 
 
-def _build_past_without_store(request: web.Request, cluster: ClusterReader) -> ClusterPast:
+def _build_placeholders(request: web.Request, cluster: ClusterReader) -> StoredParts:
+    """Return what the page shows while the store can't be read."""
     now = now_ms()
     servers = [server.name for server in request.app[CLUSTER_VIEWS].latest_status(cluster.name).servers]
     alerts = request.app[ZKDASH].alerts.current(cluster.name)
     period = TimelineQuery(range=choose_range(cluster, alerts, watched_ms=0, now=now))
 
     lanes = chart_marks.render_lanes(
-        cluster, servers, recorded=(), events=(), changes=(), since=period.since(now), until=now, live=period.live
+        cluster,
+        servers,
+        session_states=(),
+        events=(),
+        server_changes=(),
+        since=period.since(now),
+        until=now,
+        live_span_ms=period.live,
     )
-    sequence = fragment("clusters/_sequence.html", unreadable=True)
-    return ClusterPast(availability={}, lanes=lanes, sequence=sequence, outage=None)
+    recent_events = fragment("clusters/_recent_events.html", unreadable=True)
+    return StoredParts(availability={}, lanes=lanes, recent_events=recent_events, outage=None)
 
 
 async def render_verdict(request: web.Request, cluster: ClusterReader, others: Iterable[ClusterReader]) -> Markup:
-    """Return a cluster's state, with what people ask in an outage that also affects the others."""
+    """Render a cluster's state. Its outage also affects `others`, whose applications are named too."""
     views = request.app[CLUSTER_VIEWS]
     visible = visible_to(request)
     now = now_ms()
@@ -162,7 +172,7 @@ def choose_range(cluster: ClusterReader, alerts: ClusterAlerts, watched_ms: int,
     if problem_starts:
         needed_ms = round((now - min(problem_starts)) * RANGE_TO_PROBLEM_RATIO)
     else:
-        needed_ms = min(watched_ms, RANGES_MS[CLUSTER_RANGE])
+        needed_ms = min(watched_ms, RANGES_MS[MAX_RANGE_WITHOUT_PROBLEM])
     return next((name for name, span in RANGES_MS.items() if span >= needed_ms), list(RANGES_MS)[-1])
 
 
@@ -181,10 +191,10 @@ async def show_availability(request: web.Request) -> web.Response:
         cluster=cluster,
         windows=drop_redundant_windows(by_window),
         window=window,
-        chosen=by_window[window],
-        words=WINDOW_WORDS,
-        outages=outages[:OUTAGES_LISTED],
-        more=max(len(outages) - OUTAGES_LISTED, 0),
+        availability=by_window[window],
+        window_words=WINDOW_WORDS,
+        outages=outages[:MAX_LISTED_OUTAGES],
+        unlisted_count=max(len(outages) - MAX_LISTED_OUTAGES, 0),
     )
 
 
@@ -194,16 +204,17 @@ async def show_server(request: web.Request) -> web.Response:
     dashboard = request.app[ZKDASH]
     now = now_ms()
     ensemble, server = require_server(request)
-    search = Query(request, ("q",)).text("q").strip()
+    search_text = Query(request, ("q",)).text("q").strip()
 
     charts = ChartQuery(cluster.name, TimelineQuery(range=SERVER_RANGE), (server.name,), SERVER_CHART_METRICS)
     since = charts.time.since(now)
 
-    full_sample = ensemble.full.get(server.name)  # its last data, even if it's silent now; the page shows the time
-    metrics = build_metric_rows(
-        merge_metrics(ensemble, server.name) or (full_sample.metrics if full_sample is not None else {})
-    )
-    matching = [row for row in metrics if row.matches(search)]
+    full_sample = ensemble.full.get(server.name)
+    metrics = merge_metrics(ensemble, server.name)
+    if not metrics and full_sample is not None:
+        metrics = full_sample.metrics  # it's silent now, so show its last data with their time
+    metric_rows = build_metric_rows(metrics)
+    matching = [row for row in metric_rows if row.matches(search_text)]
     return render(
         request,
         "clusters/server.html",
@@ -214,21 +225,21 @@ async def show_server(request: web.Request) -> web.Response:
         refusals=ensemble.refusals.get(server.name, ()),
         restarted=ensemble.restarts.get(server.name),
         groups=[(group, [*group_rows]) for group, group_rows in groupby(matching, key=lambda row: row.group)],
-        total=len(metrics),
-        wanted=search,
+        total=len(metric_rows),
+        search_text=search_text,
         here=url_for_server(cluster.name, server.name),
         full_at=full_sample.at if full_sample is not None else None,
         view=charts,
         range_words=RANGE_WORDS[SERVER_RANGE],
-        drawn=await chart_marks.read_lanes(
-            visible_to(request), cluster, [server.name], since, now, live=charts.time.live
+        lanes=await chart_marks.read_lanes(
+            visible_to(request), cluster, [server.name], since=since, until=now, live_span_ms=charts.time.live
         ),
         history_trouble=dashboard.history.trouble,
     )
 
 
 def require_server(request: web.Request) -> tuple[EnsembleStatus, Server]:
-    """Return the server in the URL, after the status of its ensemble. Raises 404."""
+    """Return the status of the ensemble, and its server that the URL names. Raises 404."""
     name = request.match_info["server"]
     cluster = require_cluster(request)
     ensemble = request.app[CLUSTER_VIEWS].latest_status(cluster.name)

@@ -21,12 +21,13 @@ from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, State
 
 MAX_LINES = 8
 LOOK_BACK_MS = 24 * 3_600_000
-SETTLING_MS = 5000
+ROLE_SETTLING_MS = 5000
+"""A role that a server keeps for less than this is only a step of an election."""
 SERVER_WORDS = TEXTS["server_changes"]
 
 
 @dataclass(frozen=True, slots=True)
-class SequenceLine:
+class EventLine:
     """A line about an event, with its time (UTC ms). `who` is the server that it's about, if any.
 
     It's shown with `icon`, or else with the shape of `display_state`.
@@ -40,78 +41,86 @@ class SequenceLine:
     icon: str = ""
 
 
-async def render_sequence(
+async def render_recent_events(
     visible: Visible, cluster: str, changes: Sequence[ServerStateChange], outages: Iterable[Outage]
 ) -> Markup:
     """Render a cluster's latest events, with its servers' changes and its outages. Raises StoreUnavailable."""
     since = now_ms() - LOOK_BACK_MS
     events = await visible.events.find(clusters=[cluster], since=since, limit=4 * MAX_LINES)
+    alerts = visible.unfiltered.alerts.current(cluster)
+
     lines = [
         *describe_outages(outages, since),
         *describe_events(events),
         *drop_transient_roles(describe_server_changes(cluster, changes)),
-        *_describe_notifications(visible.unfiltered.alerts.current(cluster)),
+        *_describe_notifications(alerts),
+        *_describe_acknowledgements(alerts),
     ]
     newest = sorted(lines, key=lambda line: line.at, reverse=True)[:MAX_LINES]
-    return fragment("clusters/_sequence.html", lines=newest, unreadable=False)
+    return fragment("clusters/_recent_events.html", lines=newest, unreadable=False)
 
 
-def describe_outages(outages: Iterable[Outage], since: int) -> Iterator[SequenceLine]:
+def describe_outages(outages: Iterable[Outage], since: int) -> Iterator[EventLine]:
     """Yield a line for each loss that has ended since then. It stands at its end, above the steps that led to it."""
     for outage in outages:
         if outage.lost and outage.ended and outage.end >= since and outage.event_id is not None:
-            what = f"It was lost for {format_duration(outage.lasted_ms)}"
-            yield SequenceLine(outage.end, what, url_for_event(outage.event_id), display_state="lost")
+            text = f"It was lost for {format_duration(outage.lasted_ms)}"
+            yield EventLine(outage.end, text, url_for_event(outage.event_id), display_state="lost")
 
 
-def drop_transient_roles(lines: Iterable[SequenceLine]) -> list[SequenceLine]:
+def drop_transient_roles(lines: Iterable[EventLine]) -> list[EventLine]:
     """Leave out that a server served, if it said so again moments later: after an election, only the result counts."""
     lasting_lines = []
-    next_line_by_server: dict[str, SequenceLine] = {}
+    next_line_by_server: dict[str, EventLine] = {}
     for line in sorted(lines, key=lambda line: line.at)[::-1]:
-        later = next_line_by_server.get(line.who)
-        serves_again = later is not None and later.display_state == "connected" and later.at - line.at < SETTLING_MS
-        if line.display_state != "connected" or not serves_again:
+        if not _is_transient_role(line, next_line_by_server.get(line.who)):
             lasting_lines.append(line)
         next_line_by_server[line.who] = line
     return lasting_lines
 
 
-def describe_events(events: Iterable[Event]) -> Iterator[SequenceLine]:
+def _is_transient_role(line: EventLine, next_line: EventLine | None) -> bool:
+    if next_line is None:
+        return False
+    both_serve = line.display_state == "connected" and next_line.display_state == "connected"
+    return both_serve and next_line.at - line.at < ROLE_SETTLING_MS
+
+
+def describe_events(events: Iterable[Event]) -> Iterator[EventLine]:
     """Yield a line for each event, except those of rules about outages, which the servers' own states show already."""
     for event in events:
         href = url_for_event(event.id)
         if event.kind is EventKind.RULE:
             if get_cause_name(event.rule) != "outage" and is_worth_listing(event):
-                yield SequenceLine(event.at, describe_event(event), href, display_state=choose_event_symbol(event))
+                yield EventLine(event.at, describe_event(event), href, display_state=choose_event_symbol(event))
         elif event.kind is EventKind.APPLICATION:
-            yield SequenceLine(event.at, describe_event(event), href)
+            yield EventLine(event.at, describe_event(event), href)
         elif event.cause in (Cause.STARTING, Cause.STOPPED) or event.to_state is None:
-            moved = f": {event.reason}" if event.cause is Cause.STARTING and event.reason else ""
-            what = f"{CAUSE_WORDS[event.cause]}{moved}"
-            yield SequenceLine(event.at, what, href, display_state=choose_event_symbol(event))
+            new_addresses = f": {event.reason}" if event.cause is Cause.STARTING and event.reason else ""
+            text = f"{CAUSE_WORDS[event.cause]}{new_addresses}"
+            yield EventLine(event.at, text, href, display_state=choose_event_symbol(event))
         elif event.to_state is State.CONNECTED:
             server = f" to {event.server}" if event.server else ""
-            yield SequenceLine(event.at, f"zkdash is connected{server}", href, display_state="connected")
+            yield EventLine(event.at, f"zkdash is connected{server}", href, display_state="connected")
         else:
-            word = event.to_state.lower()
-            yield SequenceLine(
-                event.at, f"zkdash's session is {word}: {CAUSE_WORDS[event.cause]}", href, display_state=word
+            state = event.to_state.lower()
+            yield EventLine(
+                event.at, f"zkdash's session is {state}: {CAUSE_WORDS[event.cause]}", href, display_state=state
             )
 
 
-def describe_server_changes(cluster: str, changes: Sequence[ServerStateChange]) -> Iterator[SequenceLine]:
+def describe_server_changes(cluster: str, changes: Sequence[ServerStateChange]) -> Iterator[EventLine]:
     """Yield a line for each state change of a server, except its first observation and its removal."""
-    resumed = find_resumed_leaders(changes)
+    stayed_leader_by_change = find_resumed_leaders(changes)
     for change in changes:
         is_unchanged = change.was is change.now and not change.restarted
         if change.was is None or change.now is ServerState.NOT_PROBED or is_unchanged:
             continue
 
         description = SERVER_WORDS[change.now]
-        if change in resumed:
-            description = SERVER_WORDS["still leader" if resumed[change] else "former leader"]
-        yield SequenceLine(
+        if change in stayed_leader_by_change:
+            description = SERVER_WORDS["still leader" if stayed_leader_by_change[change] else "former leader"]
+        yield EventLine(
             at=change.at,
             what=f"was restarted and {description}" if change.restarted else description,
             href=url_for_server(cluster, change.server),
@@ -128,24 +137,28 @@ def _to_display_state(state: ServerState) -> str:
     return "connected" if state.serves else "lost"
 
 
-def _describe_notifications(alerts: ClusterAlerts) -> Iterator[SequenceLine]:
-    """Yield lines about who was notified of open incidents and who acknowledged them."""
-    notified: dict[tuple[str, int], SequenceLine] = {}
+def _describe_notifications(alerts: ClusterAlerts) -> Iterator[EventLine]:
+    """Yield a line for each message about open incidents. One message may be about several."""
+    described_messages: set[tuple[str, int]] = set()
     for notification in alerts.notifications:
-        arrival = alerts.progress.get((notification.incident_id, notification.route))
-        if arrival is not None and arrival.first_sent_at is not None:
-            href = url_for_incident(notification.incident_id)
-            notified.setdefault(
-                (notification.route, arrival.first_sent_at),
-                SequenceLine(arrival.first_sent_at, f"{notification.route} was notified", href, icon="bell"),
-            )
-    yield from notified.values()
+        progress = alerts.progress.get((notification.incident_id, notification.route))
+        if progress is None or progress.first_sent_at is None:
+            continue
 
-    acknowledged = {
-        (incident.acknowledged_by, incident.acknowledged_at): incident
-        for group in alerts.groups
-        for incident in group.incidents
-    }
-    for (by, at), incident in acknowledged.items():
-        if at is not None:
-            yield SequenceLine(at, f"{by} acknowledged it", url_for_incident(incident.id), icon="check")
+        message = (notification.route, progress.first_sent_at)
+        if message not in described_messages:
+            described_messages.add(message)
+            href = url_for_incident(notification.incident_id)
+            yield EventLine(progress.first_sent_at, f"{notification.route} was notified", href, icon="bell")
+
+
+def _describe_acknowledgements(alerts: ClusterAlerts) -> Iterator[EventLine]:
+    """Yield a line for each acknowledgement of open incidents. One may cover several."""
+    incident_by_acknowledgement = {}
+    for group in alerts.groups:
+        for incident in group.incidents:
+            if incident.acknowledged_at is not None:
+                incident_by_acknowledgement[incident.acknowledged_by, incident.acknowledged_at] = incident
+
+    for (person, at), incident in incident_by_acknowledgement.items():
+        yield EventLine(at, f"{person} acknowledged it", url_for_incident(incident.id), icon="check")

@@ -42,7 +42,7 @@ from zkdash.web.components.cluster_state import (
     with_data_loss,
 )
 from zkdash.web.components.notified import AlertSummary, redact_alert_summary, summarize_alerts
-from zkdash.web.components.numbers import LATENCY
+from zkdash.web.components.numbers import LATENCY, get_maximum
 from zkdash.web.components.outage import OutageContext, assess_progress, find_recent_recovery, read_impact
 from zkdash.web.components.sparkline import SPARKLINE_POINTS, build_latency_sparkline
 from zkdash.web.core import Dashboard, SitePart, words
@@ -94,8 +94,8 @@ class ClusterViews(SitePart):
         self._health_changes: dict[str, HealthChange] = {}
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield VERDICT_CHANGED.subscriber(self._bus, self._on_verdict)
-        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield VERDICT_CHANGED.subscriber(self._bus, self._on_verdict_changed)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
 
     async def read_history(self, cluster: str, watched_ms: int) -> None:
         """Read the last hour for the sparklines, once a minute. Raises StoreUnavailable.
@@ -145,64 +145,67 @@ class ClusterViews(SitePart):
         ensemble = self.latest_status(cluster.name)
         recovered = find_recent_recovery(outages, now) if cluster.is_connected() else None
         if recovered:
-            began = recovered.start
+            began_at = recovered.start
         else:
-            began = self._find_start_of_situation(cluster, summarize_alerts(self._dashboard, cluster.name, now)) or now
+            alerts = summarize_alerts(self._dashboard, cluster.name, now)
+            began_at = self._find_start_of_situation(cluster, alerts) or now
 
-        impact = await read_impact(self._dashboard.history, cluster.name, began, ensemble)
+        impact = await read_impact(self._dashboard.history, cluster.name, began_at, ensemble)
         has_read_applications = bool(self._dashboard.apps.latest(cluster.name).statuses)
         return OutageContext(
-            progress=assess_progress(ensemble, changes, began),
+            progress=assess_progress(ensemble, changes, began_at),
             impact=impact,
-            before=tuple(outage for outage in outages if outage.lost and outage.ended and outage.start < began),
+            earlier_outages=tuple(
+                outage for outage in outages if outage.lost and outage.ended and outage.start < began_at
+            ),
             recovered=recovered,
-            applications=() if has_read_applications else await self._read_application_titles(cluster.name),
+            application_titles=() if has_read_applications else await self._read_application_titles(cluster.name),
         )
 
     async def _read_application_titles(self, cluster: str) -> tuple[str, ...]:
         """Return the titles of the applications that a cluster's log of the last 30 days names."""
         types = application_types()
-        logged = await self._dashboard.events.applications(cluster, now_ms() - WINDOWS_MS["30d"])
-        return tuple(types[name].title for name in logged if name in types)
+        logged_types = await self._dashboard.events.applications(cluster, now_ms() - WINDOWS_MS["30d"])
+        return tuple(types[name].title for name in logged_types if name in types)
 
     def render_verdict(
         self,
         visible: Visible,
         cluster: ClusterFacts,
-        context: OutageContext | None = None,
+        outage: OutageContext | None = None,
         others: Iterable[ClusterFacts] = (),
     ) -> Markup:
         """Render a cluster's state, what it means for clients, who was notified, and the possible actions.
 
-        `context` is None if the store can't be read. The applications of `others` are also affected.
+        `outage` is None if the store can't be read. The applications of `others` are also affected.
         """
         ensemble = self.latest_status(cluster.name)
         health = ensemble.verdict.health
         state = determine_cluster_state(cluster.status, ensemble)
-        current = describe_situation(cluster.status, ensemble)
+        situation = describe_situation(cluster.status, ensemble)
         alerts = redact_alert_summary(summarize_alerts(self._dashboard, cluster.name, now_ms()), visible.reader)
 
-        is_lost = current.display_state == "lost"
+        is_lost = situation.display_state == "lost"
         is_working = not is_lost and cluster.is_connected()
-        troubled = keep_with_problems(self._dashboard.apps.latest(cluster.name).statuses) if is_working else ()
-        problem = find_worst_severity(troubled, self._dashboard.config.rules.for_cluster(cluster.name))
-        applications_come_first = bool(troubled) and (
-            current.display_state == "connected" or problem is Severity.CRITICAL
+        troubled_apps = keep_with_problems(self._dashboard.apps.latest(cluster.name).statuses) if is_working else ()
+        app_severity = find_worst_severity(troubled_apps, self._dashboard.config.rules.for_cluster(cluster.name))
+        applications_come_first = bool(troubled_apps) and (
+            situation.display_state == "connected" or app_severity is Severity.CRITICAL
         )
-        headline = self._choose_headline(cluster, current, alerts, applications_come_first=applications_come_first)
+        headline = self._choose_headline(cluster, situation, alerts, applications_come_first=applications_come_first)
 
-        recovered = context.recovered if context and not is_lost else None
-        affected_names = [cluster.name, *(other.name for other in others)]
+        recovered = outage.recovered if outage and not is_lost else None
+        affected_clusters = [cluster.name, *(other.name for other in others)]
         applications: list[ApplicationStatus] = []
-        for name in affected_names:
+        for name in affected_clusters:
             applications += self._dashboard.apps.latest(name).statuses
 
         return fragment(
             "clusters/_verdict.html",
             cluster=cluster,
             status=cluster.status,
-            situation=with_data_loss(current, alerts),
-            state=with_alerts(state, alerts, problem),
+            situation=with_data_loss(situation, alerts),
+            state=with_alerts(state, alerts, app_severity),
             headline=headline,
             servers_are_fine=is_working and health is Health.HEALTHY and are_all_members_known(ensemble.verdict),
             health=health,
@@ -210,25 +213,25 @@ class ClusterViews(SitePart):
             advice=render_connection_advice(cluster),
             warnings=list(words.list_warnings(ensemble)),
             notes=list(words.list_unreachable_servers(ensemble)),
-            no_quorum="".join(state.why) if health is Health.NO_QUORUM else "",
-            attention=alerts,
-            troubled=troubled,
+            no_quorum_reason="".join(state.why) if health is Health.NO_QUORUM else "",
+            alerts=alerts,
+            troubled_apps=troubled_apps,
             applications=applications,
-            trouble_of=summarize_problems,
+            summarize_problems=summarize_problems,
             application_url=build_application_url,
-            context=context or OutageContext(assess_progress(ensemble, (), headline.since)),
+            outage=outage or OutageContext(assess_progress(ensemble, (), headline.since)),
             recovered=None if headline.is_about_lost_data else recovered,  # it serves again, but hasn't recovered
-            first=choose_first_step(ensemble, self._advise(alerts), cluster.config.servers[0]),
-            names_applications=visible.permissions.sees_in_all(affected_names),
-            names=affected_names,
-            story=_find_story_path(recovered, alerts),
+            first_step=choose_first_step(ensemble, self._suggest_what_to_check(alerts), cluster.config.servers[0]),
+            may_name_applications=visible.permissions.sees_in_all(affected_clusters),
+            affected_clusters=affected_clusters,
+            story_path=_find_story_path(recovered, alerts),
         )
 
     def _choose_headline(
-        self, cluster: ClusterFacts, current: Situation, alerts: AlertSummary, *, applications_come_first: bool
+        self, cluster: ClusterFacts, situation: Situation, alerts: AlertSummary, *, applications_come_first: bool
     ) -> Headline:
         """Choose between lost data, the problems of applications and the state of the servers, in this order."""
-        data_loss = find_data_loss(current, alerts)
+        data_loss = find_data_loss(situation, alerts)
         if data_loss is not None:
             return Headline(since=data_loss.began_at, is_about_lost_data=True)
         if not applications_come_first:
@@ -237,11 +240,11 @@ class ClusterViews(SitePart):
         alert = alerts.alert
         if alert is None or not alert.rule.startswith("app-"):
             return Headline(since=None, is_about_applications=True)
-        # Servers that have recovered meanwhile date the sentence, but a reconnect of zkdash itself doesn't.
+        # The time starts again when the servers' health changes, but not when zkdash reconnects.
         since = max(alert.began_at, self._health_changed_at(cluster.name) or 0)
         return Headline(since=since, is_about_applications=True)
 
-    def _advise(self, alerts: AlertSummary) -> str:
+    def _suggest_what_to_check(self, alerts: AlertSummary) -> str:
         if alerts.group is None:
             return "Whether the servers run, and the network to them."
         return find_advice(
@@ -251,8 +254,9 @@ class ClusterViews(SitePart):
     def _find_start_time(self, ensemble: EnsembleStatus, server: str) -> int | None:
         """Return the time (UTC ms) when a server started serving. It only changes after a restart."""
         sample = ensemble.samples.get(server)
-        if sample is None or sample.uptime_ms is None:
-            sample = None if server in ensemble.away else ensemble.full.get(server)  # out of date if it has been away
+        has_uptime = sample is not None and sample.uptime_ms is not None
+        if not has_uptime and server not in ensemble.away:  # a server that was away may have restarted
+            sample = ensemble.full.get(server)
         if sample is None or sample.uptime_ms is None:
             return None
 
@@ -266,22 +270,20 @@ class ClusterViews(SitePart):
         """Return the table row for a server."""
         history = self.cached_history(ensemble.cluster)
         buckets = history.series.get((server.name, LATENCY), ()) if history else ()
-        peak_latencies = [None if bucket is None else bucket[2] for bucket in buckets]
-        return servers.build_row(
-            ensemble, server, build_latency_sparkline(peak_latencies), self._find_start_time(ensemble, server.name)
-        )
+        sparkline = build_latency_sparkline([get_maximum(bucket) for bucket in buckets])
+        return servers.build_row(ensemble, server, sparkline, self._find_start_time(ensemble, server.name))
 
-    def _on_verdict(self, _message: str, cluster: str, status: EnsembleStatus) -> None:
+    def _on_verdict_changed(self, _message: str, cluster: str, status: EnsembleStatus) -> None:
         previous = self._health_changes.get(cluster)
         if previous is None:
             self._health_changes[cluster] = HealthChange(status.verdict.health, at=None)
         elif previous.health is not status.verdict.health:
             self._health_changes[cluster] = HealthChange(status.verdict.health, at=now_ms())
 
-    def _on_clusters(self, _message: str) -> None:
+    def _on_clusters_changed(self, _message: str) -> None:
         watched = set(self._dashboard.clusters.names())
-        self._histories = {name: read for name, read in self._histories.items() if name in watched}
-        self._start_times = {key: at for key, at in self._start_times.items() if key[0] in watched}
+        self._histories = {name: history for name, history in self._histories.items() if name in watched}
+        self._start_times = {(name, server): at for (name, server), at in self._start_times.items() if name in watched}
         self._health_changes = {name: change for name, change in self._health_changes.items() if name in watched}
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from zkdash.ensemble.samples import MAX_GAP_MS, Sample, compute_counter_increase
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.history.rollups import Series
+from zkdash.history.rollups import Bucket, Series
 
 LATENCY = "avg_latency"
 REQUESTS = "packets_received"
@@ -63,24 +63,24 @@ def compute_numbers(ensemble: EnsembleStatus | None, earlier: Sequence[Sample] =
 
     verdict = ensemble.verdict
     connections = read_metric(CONNECTIONS)
-    has_unseen = bool(verdict.unreachable or verdict.nameless or verdict.unknown)
+    has_unseen_servers = bool(verdict.unreachable or verdict.nameless or verdict.unknown)
     return Numbers(
         latency_ms=max(read_metric(LATENCY), default=None),
-        requests_per_s=_requests_per_s(earlier, samples),
+        requests_per_s=_compute_request_rate(earlier, samples),
         connections=sum(connections) if connections else None,
         znodes=max(read_metric(ZNODES), default=None),
         data_bytes=max(read_metric(DATA), default=None),
         versions=tuple(sorted({sample.version for sample in samples if sample.version})),
-        is_partial=has_unseen or len(connections) < len(samples),
+        is_partial=has_unseen_servers or len(connections) < len(samples),
     )
 
 
-def _requests_per_s(earlier: Sequence[Sample], latest: Sequence[Sample]) -> float | None:
+def _compute_request_rate(earlier: Sequence[Sample], latest: Sequence[Sample]) -> float | None:
     """Return the sum of the servers' rates; None unless that of each is known."""
-    by_server = {sample.server: sample for sample in earlier}
+    earlier_by_server = {sample.server: sample for sample in earlier}
     total = 0.0
     for sample in latest:
-        before = by_server.get(sample.server, sample)
+        before = earlier_by_server.get(sample.server, sample)
         elapsed_ms = sample.at - before.at
         if not 0 < elapsed_ms <= MAX_GAP_MS or REQUESTS not in before.metrics or REQUESTS not in sample.metrics:
             return None
@@ -94,6 +94,14 @@ def combine_history(recorded: Series, metric: str) -> list[float | None]:
     server_series = [buckets for (_, name), buckets in recorded.series.items() if name == metric]
     points: list[float | None] = []
     for buckets in zip(*server_series, strict=True):
-        averages = [bucket[1] for bucket in buckets if bucket is not None]
+        averages = [average for _minimum, average, _maximum in filter(None, buckets)]
         points.append(combine(averages) if averages else None)
     return points
+
+
+def get_maximum(bucket: Bucket | None) -> float | None:
+    """Return the highest value of an interval; None if there is no data."""
+    if bucket is None:
+        return None
+    _minimum, _average, maximum = bucket
+    return maximum

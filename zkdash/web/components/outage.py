@@ -13,10 +13,13 @@ from zkdash.ensemble.verdict import EnsembleStatus, shorten_server_names
 from zkdash.history import HistoryService
 from zkdash.history.rollups import Series
 from zkdash.timeline.events import Outage
+from zkdash.web.components.numbers import get_maximum
 
-CONNECTIONS, EPHEMERALS = "num_alive_connections", "ephemerals_count"
+CONNECTIONS = "num_alive_connections"
+EPHEMERALS = "ephemerals_count"
 IMPACT_LOOKBACK_MS = 120_000
 """How long before an outage the servers' last answers are still looked for."""
+IMPACT_POINTS = 8
 RECOVERY_SHOWN_FOR_MS = 3_600_000
 """How long a cluster's page still shows an outage after the recovery."""
 AWAY_STATES = (ServerState.DOWN, ServerState.SILENT, ServerState.CLOSING)
@@ -53,7 +56,8 @@ async def read_impact(
     The last numbers aren't enough, because clients may still have been reconnecting after an earlier outage. The
     history is written a few seconds late. Until then, the numbers come from the servers' latest full answers.
     """
-    recorded = await history.series(cluster, None, [CONNECTIONS, EPHEMERALS], began - IMPACT_LOOKBACK_MS, began + 1, 8)
+    since = began - IMPACT_LOOKBACK_MS
+    recorded = await history.series(cluster, None, [CONNECTIONS, EPHEMERALS], since, began + 1, IMPACT_POINTS)
     connections = _list_peaks_by_server(recorded, CONNECTIONS)
     ephemerals = _list_peaks_by_server(recorded, EPHEMERALS)
 
@@ -77,7 +81,7 @@ def _list_peaks_by_server(recorded: Series, metric: str) -> list[list[float]]:
     peaks = []
     for (_, name), buckets in recorded.series.items():
         if name == metric:
-            peaks.append([0 if bucket is None else bucket[2] for bucket in buckets])
+            peaks.append([get_maximum(bucket) or 0 for bucket in buckets])
     return peaks
 
 
@@ -85,13 +89,13 @@ def _list_peaks_by_server(recorded: Series, metric: str) -> list[list[float]]:
 class Progress:
     """Whether an outage is getting better.
 
-    `answering` of the `needed` servers answer; `needed` is 0 if unknown. `back` is a server that answers again.
+    `answering` of the `needed` servers answer; `needed` is 0 if unknown. `returned_server` answers again.
     """
 
     answering: int
     needed: int
     changed_at: int | None
-    back: str = ""
+    returned_server: str = ""
 
     @property
     def sentence(self) -> str:
@@ -122,25 +126,27 @@ def assess_progress(ensemble: EnsembleStatus, changes: Iterable[ServerStateChang
     newest = max(transitions, key=lambda change: change.at)
     has_returned = newest.was in AWAY_STATES and newest.now not in AWAY_STATES
     short_name = shorten_server_names(ensemble.servers).get(newest.server, newest.server)
-    return replace(unchanged, changed_at=newest.at, back=short_name if has_returned else "")
+    return replace(unchanged, changed_at=newest.at, returned_server=short_name if has_returned else "")
 
 
 @dataclass(frozen=True, slots=True)
 class OutageContext:
     """What the store knows about a cluster's outage.
 
-    `before` are earlier outages, newest first. `recovered` is the last one, if it ended within the last hour.
-    `applications` are the titles of those that the log names, if zkdash hasn't read any since it was started.
+    `earlier_outages` are sorted newest first. `recovered` is the last one, if it ended within the last hour.
+    `application_titles` are those that the log names, if zkdash hasn't read any since it was started.
     """
 
     progress: Progress
     impact: Impact | None = None
-    before: tuple[Outage, ...] = ()
+    earlier_outages: tuple[Outage, ...] = ()
     recovered: Outage | None = None
-    applications: tuple[str, ...] = ()
+    application_titles: tuple[str, ...] = ()
 
 
 def find_recent_recovery(outages: Collection[Outage], now: int) -> Outage | None:
     """Return the latest outage if the cluster has recovered from it within the last hour."""
     latest = next(iter(outages), None)
-    return latest if latest and latest.lost and latest.ended and now - latest.end < RECOVERY_SHOWN_FOR_MS else None
+    if latest is None or not latest.lost or not latest.ended:
+        return None
+    return latest if now - latest.end < RECOVERY_SHOWN_FOR_MS else None

@@ -113,14 +113,12 @@ def render_znode_purpose(applications: ClusterApplications, cluster: ClusterRead
     for status in visible_applications(applications, cluster).statuses:
         application = status.application
         meaning = describe_znode(application, path)
-        enclosing_paths = [location.path for location in application.places if paths.is_within(path, location.path)]
-        if meaning is None and not (enclosing_paths and path == enclosing_paths[0]):
+        root = next((place.path for place in application.places if paths.is_within(path, place.path)), "")
+        if meaning is None and path != root:
             continue
 
-        href = build_application_url(
-            cluster.name, application, enclosing_paths[0] if application.type.together and enclosing_paths else ""
-        )
-        text = meaning[0] if meaning is not None else ""
+        href = build_application_url(cluster.name, application, root if application.type.together else "")
+        text, _owner_role = meaning or ("", "")
         related = status.model.related_part(application.root.rstrip("/"), path) if status.model else None
         return fragment(
             "apps/_about.html", title=application.type.title, text=text, href=href, cluster=cluster, related=related

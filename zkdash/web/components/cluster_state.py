@@ -36,7 +36,7 @@ SESSION_WORDS = {
     Cause.NO_ANSWER: "no answer",
 }
 """More specific words than "lost" for a lost session."""
-_FAILURE_TOLERANCE = re.compile(r"(at least )?(no|\d+) more may fail")
+_FAILURE_TOLERANCE = re.compile(r"(?P<qualifier>at least )?(?P<count>no|\d+) more may fail")
 NUMBER_WORDS = ("no", "one", "two", "three", "four")
 
 
@@ -119,19 +119,19 @@ def _describe_unhealthy_ensemble(ensemble: EnsembleStatus) -> ClusterState:
     )
 
 
-def with_alerts(state: ClusterState, alerts: AlertSummary, problem: Severity | None) -> ClusterState:
-    """Return the state to show on pages. A cluster isn't fine with an alert, or an application's `problem`."""
+def with_alerts(state: ClusterState, alerts: AlertSummary, app_severity: Severity | None) -> ClusterState:
+    """Return the state to show on pages. A cluster isn't fine with an alert, or an application's problem."""
     if state.display_state is DisplayState.CONNECTING:
         return state
 
     is_silenced = alerts.silence is not None
     alert = None if is_silenced else alerts.alert
     alert_severity = alert.severity if alert else None
-    is_critical = not is_silenced and Severity.CRITICAL in (problem, alert_severity)
+    is_critical = not is_silenced and Severity.CRITICAL in (app_severity, alert_severity)
     if state.needs_attention:
         return replace(state, is_critical=is_critical)
 
-    if problem is not None:
+    if app_severity is not None:
         word = "application problem"
     elif alert is not None:
         word = f"{alert.severity} alert" if alert.firing else "flapping"
@@ -165,11 +165,16 @@ def is_outdated(status: ClusterStatus, ensemble: EnsembleStatus) -> bool:
 def format_verdict_sentence(ensemble: EnsembleStatus) -> str:
     """Return the verdict's sentence, capitalised unless it starts with a server's name."""
     text = _FAILURE_TOLERANCE.sub(_reword_tolerance, ensemble.verdict.sentence)
-    return text if text.partition(" ")[0] in shorten_server_names(ensemble.servers).values() else capitalise(text)
+    first_word, _, _ = text.partition(" ")
+    starts_with_server = first_word in shorten_server_names(ensemble.servers).values()
+    return text if starts_with_server else capitalise(text)
 
 
-def _reword_tolerance(found: re.Match[str]) -> str:
-    return "can't lose another server" if found[2] == "no" else f"can lose {found[1] or ''}{found[2]} more"
+def _reword_tolerance(match: re.Match[str]) -> str:
+    if match["count"] == "no":
+        return "can't lose another server"
+    qualifier = match["qualifier"] or ""
+    return f"can lose {qualifier}{match['count']} more"
 
 
 def _describe_servers(ensemble: EnsembleStatus) -> Reason:
@@ -214,7 +219,7 @@ def _format_tolerated_failures(verdict: Verdict) -> str:
 
 @dataclass(frozen=True, slots=True)
 class ServerMark:
-    """A server's symbol. `look` is "leader", "unknown" or a DisplayState; `words` describe it."""
+    """A server's symbol. `look` is "leader", "unknown" or a DisplayState."""
 
     look: str
     description: str
@@ -299,32 +304,32 @@ def _describe_disconnected_cluster(status: ClusterStatus, ensemble: EnsembleStat
 def _describe_answering_servers(ensemble: EnsembleStatus) -> str:
     """Say which servers answer, when none is known to be serving."""
     verdict = ensemble.verdict
-    answering = len(verdict.looking) + len(verdict.out_of_quorum)
+    answering_count = len(verdict.looking) + len(verdict.out_of_quorum)
     if len(ensemble.servers) == 1:
         subject = "Its only server" if verdict.voters == 1 else "The only configured server"
-        return f"{subject} answers, but isn't serving." if answering else f"{subject} doesn't answer."
+        return f"{subject} answers, but isn't serving." if answering_count else f"{subject} doesn't answer."
 
-    if answering == 0:
+    if answering_count == 0:
         return "No server answers."
-    if answering == 1:
+    if answering_count == 1:
         return "1 server answers, but isn't serving."
-    return f"{count(answering, 'server')} answer, but none is serving."
+    return f"{count(answering_count, 'server')} answer, but none is serving."
 
 
-def find_data_loss(current: Situation, alerts: AlertSummary) -> Incident | None:
+def find_data_loss(situation: Situation, alerts: AlertSummary) -> Incident | None:
     """Return the open incident about lost data, unless the cluster is lost, which comes first."""
-    if current.display_state == "lost":
+    if situation.display_state == "lost":
         return None
     return next((incident for incident in alerts.incidents if incident.rule == "data-lost" and incident.is_open), None)
 
 
-def with_data_loss(current: Situation, alerts: AlertSummary) -> Situation:
+def with_data_loss(situation: Situation, alerts: AlertSummary) -> Situation:
     """Correct a situation: servers that have lost data look well, but refuse their clients."""
-    data_loss = find_data_loss(current, alerts)
+    data_loss = find_data_loss(situation, alerts)
     if data_loss is None:
-        return current
+        return situation
     return replace(
-        current, sentence="The cluster has lost data.", clients=describe_known_impact(data_loss, ClusterLookup())
+        situation, sentence="The cluster has lost data.", clients=describe_known_impact(data_loss, ClusterLookup())
     )
 
 
@@ -414,18 +419,18 @@ def _describe_missing_path(path: str, verdict: Verdict) -> Situation:
 
 
 def find_situation_start(
-    status: ClusterStatus, state: str, changed_at: int | None, incidents: Sequence[Incident]
+    status: ClusterStatus, state: str, health_changed_at: int | None, incidents: Sequence[Incident]
 ) -> int | None:
     """Return the time (UTC ms) since when a cluster's sentence has been true; None if unknown.
 
-    `changed_at` is the time when the ensemble's health last changed. `incidents` are the open ones of the worst group.
+    `incidents` are the open ones of the worst group.
     """
     if state == "connected":
-        return max(status.since, changed_at or 0)  # the servers may have recovered after zkdash's session
+        return max(status.since, health_changed_at or 0)  # the servers may have recovered after zkdash's session
     if status.missing_path:
         return None
     if status.state is State.CONNECTED:
-        return changed_at or (incidents[0].opened_at if incidents else None)
+        return health_changed_at or (incidents[0].opened_at if incidents else None)
     if state != "lost":
         return status.since
 

@@ -1,4 +1,4 @@
-"""Swimlanes of a cluster's states with marks for incidents, and sparklines of a metric's last hour."""
+"""Swimlanes of a cluster's states with marks for incidents."""
 
 from __future__ import annotations
 
@@ -172,21 +172,21 @@ def _merge_into_slots(lane: Sequence[LaneSpan], since: int, until: int, drawing_
 
 def merge_lanes(lanes: Iterable[Sequence[LaneSpan]]) -> tuple[LaneSpan, ...]:
     """Combine lanes into one with the worst state at each time. It's unknown only while all of them are."""
-    changes: dict[int, Counter[str]] = {}
+    count_changes_by_time: dict[int, Counter[str]] = {}
     for lane in lanes:
         for span in lane:
-            changes.setdefault(span.start, Counter())[span.word] += 1
-            changes.setdefault(span.end, Counter())[span.word] -= 1
+            count_changes_by_time.setdefault(span.start, Counter())[span.word] += 1
+            count_changes_by_time.setdefault(span.end, Counter())[span.word] -= 1
 
     spans: list[LaneSpan] = []
-    present = Counter[str]()
-    for start, end in pairwise(sorted(changes)):
-        present.update(changes[start])
-        word = next((word for word in WORST_FIRST if present[word] > 0), "unknown")
-        if spans and spans[-1].word == word:
+    lane_count_by_state = Counter[str]()
+    for start, end in pairwise(sorted(count_changes_by_time)):
+        lane_count_by_state.update(count_changes_by_time[start])
+        state = next((state for state in WORST_FIRST if lane_count_by_state[state] > 0), "unknown")
+        if spans and spans[-1].word == state:
             spans[-1] = replace(spans[-1], end=end)
         else:
-            spans.append(LaneSpan(word, start, end))
+            spans.append(LaneSpan(state, start, end))
     return tuple(spans)
 
 
@@ -210,17 +210,17 @@ def describe_lane(lane: Sequence[LaneSpan], since: int, until: int) -> str:
 
 def list_ticks(since: int, until: int, marks: int = 6, runs_on: bool = False) -> list[Tick]:
     """Return about `marks` ticks at round UTC times. With `runs_on`, they continue into the future."""
-    span = max(until - since, 1)
-    step = next((step for step in TICK_STEPS_MS if span / step <= marks), TICK_STEPS_MS[-1])
-    end = until + span if runs_on else until
+    length_ms = max(until - since, 1)
+    step = next((step for step in TICK_STEPS_MS if length_ms / step <= marks), TICK_STEPS_MS[-1])
+    end = until + length_ms if runs_on else until
     first_tick_at = math.ceil(since / step) * step
 
     ticks = []
     for at in range(first_tick_at, end + 1, step):
         when = datetime.fromtimestamp(at / 1000, UTC)
-        form = "day" if span > 36 * HOUR_MS else "clock"
+        form = "day" if length_ms > 36 * HOUR_MS else "clock"
         text = f"{when:%H:%M}" if form == "clock" else f"{when:%b} {when.day}"
-        ticks.append(Tick(round((at - since) * 100 / span, 3), at, form, text))
+        ticks.append(Tick(round((at - since) * 100 / length_ms, 3), at, form, text))
     return ticks
 
 
@@ -297,23 +297,23 @@ def group_by_cluster(incidents: Iterable[Incident]) -> dict[str, list[Incident]]
 
 def place_incident_marks(incidents: Iterable[Incident], since: int, until: int) -> list[LaneMark]:
     """Return the incident marks of a lane from `since` to `until` (UTC ms), sorted by time."""
-    span = max(until - since, 1)
+    length_ms = max(until - since, 1)
     groups: list[list[Incident]] = []
     for incident in sorted(incidents, key=lambda incident: incident.opened_at):
         if not since <= incident.opened_at < until:
             continue
-        if groups and (incident.opened_at - groups[-1][0].opened_at) * 100 / span < MIN_MARK_DISTANCE_PERCENT:
+        if groups and (incident.opened_at - groups[-1][0].opened_at) * 100 / length_ms < MIN_MARK_DISTANCE_PERCENT:
             groups[-1].append(incident)
         else:
             groups.append([incident])
-    return [_to_mark(group, since, span) for group in groups]
+    return [_to_mark(group, since, length_ms) for group in groups]
 
 
-def _to_mark(group: list[Incident], since: int, span: int) -> LaneMark:
+def _to_mark(group: list[Incident], since: int, length_ms: int) -> LaneMark:
     worst = max(group, key=lambda incident: (incident.is_open, _SEVERITY_ORDER[incident.severity], incident.opened_at))
     return LaneMark(
         incidents=len(group),
-        x=round((worst.opened_at - since) * 100 / span, 3),
+        x=round((worst.opened_at - since) * 100 / length_ms, 3),
         at=worst.opened_at,
         severity=str(worst.severity),
         words=_describe_incident(worst) + (f"; and {len(group) - 1} more" if len(group) > 1 else ""),
@@ -324,8 +324,8 @@ def _to_mark(group: list[Incident], since: int, span: int) -> LaneMark:
 
 def _describe_incident(incident: Incident) -> str:
     """Describe an incident in one line: "server down zk2:2181, warning, for 3 min"."""
-    about = f" {incident.subject}" if incident.subject else ""
-    lasts = (
-        "open" if incident.resolved_at is None else f"for {format_duration(incident.resolved_at - incident.opened_at)}"
-    )
-    return f"{format_rule_name(incident.rule)}{about}, {incident.severity}, {lasts}"
+    subject = f" {incident.subject}" if incident.subject else ""
+    summary = f"{format_rule_name(incident.rule)}{subject}, {incident.severity}"
+    if incident.resolved_at is None:
+        return f"{summary}, open"
+    return f"{summary}, for {format_duration(incident.resolved_at - incident.opened_at)}"

@@ -25,10 +25,10 @@ class _Loss(Generic[T]):
     item: T
 
 
-def group_simultaneous_losses(lost: Iterable[tuple[int, str, T]], total: int) -> list[list[T]]:
+def group_simultaneous_losses(lost: Iterable[tuple[int, str, T]], cluster_count: int) -> list[list[T]]:
     """Group clusters that were lost at about the same time and share a part of their labels, such as the region.
 
-    `lost` has each one's time (UTC ms), its label and what to return for it. If nearly all of `total` clusters were
+    `lost` has each one's time (UTC ms), its label and what to return for it. If nearly all clusters were
     lost at once, they're one group, whatever they're called. Each of the other clusters is a group of its own.
     """
     ungrouped = [_Loss(at, casefold_parts(label), item) for at, label, item in lost]
@@ -36,7 +36,7 @@ def group_simultaneous_losses(lost: Iterable[tuple[int, str, T]], total: int) ->
 
     groups = []
     while ungrouped:
-        group = _find_next_group(ungrouped, total)
+        group = _find_next_group(ungrouped, cluster_count)
         groups.append([loss.item for loss in group])
         ungrouped = [loss for loss in ungrouped if loss not in group]
     return groups

@@ -38,16 +38,16 @@ class NotificationLine:
 
 
 def describe_notification(
-    notification: Notification, arrival: DeliveryProgress | None, *, is_open: bool = True
+    notification: Notification, progress: DeliveryProgress | None, *, is_open: bool = True
 ) -> NotificationLine:
-    """Describe a route's notification of an incident. `arrival` is the delivery state of its newest message."""
+    """Describe a route's notification of an incident. `progress` is the delivery state of its newest message."""
     route = notification.route
     if notification.state is NotificationState.SKIPPED:
         return NotificationLine(route, f"{route} wasn't notified: {notification.why or 'it resolved before'}")
-    if arrival is not None and arrival.state is not DeliveryState.SENT:
-        return _describe_undelivered(route, arrival.state, tried=arrival.tried, is_open=is_open)
+    if progress is not None and progress.state is not DeliveryState.SENT:
+        return _describe_undelivered(route, progress.state, tried=progress.tried, is_open=is_open)
 
-    sent_at = arrival.sent_at if arrival is not None else None
+    sent_at = progress.sent_at if progress is not None else None
     if notification.resolved_told_at is not None:
         text = f"{route} was notified that it resolved"
         return NotificationLine(route, text, sent_at or notification.resolved_told_at)
@@ -117,8 +117,8 @@ def describe_group_notifications(
             if is_first_sent:
                 notified_routes.add(route)
             if is_first_sent or route not in line_by_route:
-                arrival = progress.get((incident.id, route))
-                line_by_route[route] = describe_notification(notification, arrival, is_open=incident.is_open)
+                route_progress = progress.get((incident.id, route))
+                line_by_route[route] = describe_notification(notification, route_progress, is_open=incident.is_open)
 
     for upcoming in expected:
         has_failed = upcoming.route in line_by_route and line_by_route[upcoming.route].bad
@@ -141,9 +141,9 @@ class AlertSummary:
     """The alerts of a cluster, for its page and its row on the overview.
 
     `groups` are the open incidents by cause, worst first. `notified` describes the notifications of the first group,
-    and `next` its next escalation if nobody acknowledges it. `silence` covers the whole cluster, `partly` only some
-    of its incidents. `silenced_until` is the end of either (UTC ms), if known. `worsens`: a critical incident will open
-    soon if nothing changes.
+    and `next` its next escalation if nobody acknowledges it. `silence` covers the whole cluster, `partial_silence`
+    only some of its incidents. `silenced_until` is the end of either (UTC ms), if known. `worsens`: a critical incident
+    will open soon if nothing changes.
     """
 
     groups: tuple[IncidentGroup, ...] = ()
@@ -220,7 +220,7 @@ class AlertSummary:
 
 
 def summarize_alerts(dashboard: Dashboard, cluster: str, now: int) -> AlertSummary:
-    """Return a cluster's alerts, without informational incidents. Pages show them after `word_attention`."""
+    """Return a cluster's alerts, without informational incidents. Pages must call `redact_alert_summary`."""
     alerts = dashboard.alerts.current(cluster)
     partial_silence = None if alerts.silence else next(iter(alerts.partial_silences), None)
     silence = alerts.silence or partial_silence
@@ -255,8 +255,8 @@ def redact_alert_summary(alerts: AlertSummary, reader: Reader) -> AlertSummary:
     """Return a cluster's alerts without what the reader may not see."""
     groups = tuple(IncidentGroup(tuple(map(reader.redact_incident, group.incidents))) for group in alerts.groups)
     silence = _without_hidden_reason(alerts.silence, reader)
-    partly = _without_hidden_reason(alerts.partial_silence, reader)
-    return replace(alerts, groups=groups, silence=silence, partial_silence=partly)
+    partial_silence = _without_hidden_reason(alerts.partial_silence, reader)
+    return replace(alerts, groups=groups, silence=silence, partial_silence=partial_silence)
 
 
 def _without_hidden_reason(silence: Silence | None, reader: Reader) -> Silence | None:
@@ -277,9 +277,11 @@ def _find_next_escalation(
         if incident.acknowledged_at is not None or incident.flapping_since is not None:
             continue
 
-        of_incident = list(notifications.get(incident.id, ()))
-        notified_routes = {notification.route for notification in of_incident if notification.told_at is not None}
-        for notification in of_incident:
+        incident_notifications = list(notifications.get(incident.id, ()))
+        notified_routes = {
+            notification.route for notification in incident_notifications if notification.told_at is not None
+        }
+        for notification in incident_notifications:
             route = routes.get(notification.route)
             if route is None or route.escalate_to in notified_routes:
                 continue
@@ -302,14 +304,14 @@ def _find_escalation_time(notification: Notification, route: AlertConfig) -> int
 
 
 class AlertSummaryCache:
-    """Caches the Attention of each cluster until its alerts change."""
+    """Caches the AlertSummary of each cluster until its alerts change."""
 
     def __init__(self, dashboard: Dashboard) -> None:
         self._dashboard = dashboard
         self._by_cluster: dict[str, AlertSummary] = {}
 
     def get(self, cluster: str) -> AlertSummary:
-        """Return a cluster's Attention, from the cache if possible."""
+        """Return a cluster's summary, from the cache if possible."""
         if cluster not in self._by_cluster:
             self._by_cluster[cluster] = summarize_alerts(self._dashboard, cluster, now_ms())
         return self._by_cluster[cluster]
@@ -331,12 +333,12 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
     if not covered:
         return "No cluster matches."
 
-    names = ClusterLookup(lambda name: labels.get(name, name), dashboard.clusters.together)
+    lookup = ClusterLookup(lambda name: labels.get(name, name), dashboard.clusters.together)
     incident_ids: set[int] = set()
     for name in covered:
         for group in dashboard.alerts.current(name).groups:
             incident_ids.update(
-                incident.id for incident in group.incidents if matchers.matches_incident(incident, names)
+                incident.id for incident in group.incidents if matchers.matches_incident(incident, lookup)
             )
 
     preview = f"Silences {count(len(covered), 'cluster')}, {count(len(incident_ids), 'open incident')}"
@@ -344,7 +346,7 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
         preview += f": only its {limits}" if len(covered) == 1 else f": only their {limits}"
 
     covered_names = set(covered)
-    if all(covered_names.issuperset(names.clusters_on_same_ensemble(name)) for name in covered):
+    if all(covered_names.issuperset(lookup.clusters_on_same_ensemble(name)) for name in covered):
         return f"{preview}."
     return f"{preview}. Incidents that also affect other clusters on the same servers aren't silenced."
 

@@ -52,9 +52,11 @@ def to_trend_path(points: Sequence[float | None]) -> str:
     if not value_by_index:
         return ""
     trimmed = list(points[min(value_by_index) : max(value_by_index) + 1])
-    return to_svg_path(
-        trimmed if len(trimmed) > 1 else trimmed * 2, floor=max(HEADROOM * max(value_by_index.values()), 1.0)
-    )
+    if len(trimmed) == 1:
+        trimmed *= 2  # a flat line instead of a dot
+
+    highest = max(value_by_index.values())
+    return to_svg_path(trimmed, floor=max(HEADROOM * highest, 1.0))
 
 
 @dataclass(frozen=True, slots=True)

@@ -212,8 +212,9 @@ def is_partial(request: web.Request) -> bool:
 
 def read_pinned_and_recent_clusters(request: web.Request) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the pinned and the recently visited clusters from this browser's cookies (see static/js/side.js)."""
-    if not request.app[FRAMES].is_large(get_permissions_key(request)):
-        return (), ()
+    sees_many_clusters = request.app[FRAMES].is_large(get_permissions_key(request))
+    if not sees_many_clusters:
+        return (), ()  # the sidebar lists all of them
 
     pinned = _read_names_from_cookie(request, PINNED_COOKIE)[:MAX_PINNED_CLUSTERS]
     recent = _read_names_from_cookie(request, RECENT_COOKIE)[:MAX_RECENT_CLUSTERS]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from zkdash.timeline.takeover import LogEntry, drop_recorded, find_missing_in_log
+from zkdash.timeline.takeover import LastEvent, drop_recorded, find_missing_in_log
 from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 NOW = 100_000
@@ -17,8 +17,8 @@ FIRING = Observation("prod", 52_000, EventKind.RULE, Cause.FIRING, rule="no-lead
 RESOLVED = replace(FIRING, at=60_000, cause=Cause.RESOLVED)
 
 
-def log(what: State | Cause, at: int, *key: str) -> dict[tuple[str, ...], LogEntry]:
-    return {("prod", *key): LogEntry(what, at)}
+def log(what: State | Cause, at: int, *key: str) -> dict[tuple[str, ...], LastEvent]:
+    return {("prod", *key): LastEvent(what, at)}
 
 
 def test_transitions_seen_by_both_replicas_are_written_once() -> None:

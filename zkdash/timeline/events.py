@@ -17,7 +17,7 @@ from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.store.rows import Row, from_row, to_row, to_storable_text
 from zkdash.zookeeper.states import Cause, Observation, State, signed
 
-_LONGEST_TEXT = 2_000
+_MAX_TEXT_CHARS = 2_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,7 +38,7 @@ def to_event_row(observation: Observation, run_id: int, seq: int) -> dict[str, A
     row = to_row(observation)
     for column in ("server", "reason", "rule", "subject"):
         if row[column]:
-            row[column] = to_storable_text(row[column][:_LONGEST_TEXT])
+            row[column] = to_storable_text(row[column][:_MAX_TEXT_CHARS])
 
     row["reason_phrases"] = to_storable_text(observation.reason_phrases)
     row["session_id"] = signed(observation.session_id)
@@ -121,7 +121,7 @@ def build_lane(
     lane_end = min(until, now)
     lane: list[LaneSegment] = []
     filled_until = since
-    for segment in _to_watched_segments(_since_last_move(transitions), runs, now):
+    for segment in _to_watched_segments(_drop_before_address_change(transitions), runs, now):
         start = max(segment.start, since)
         end = min(segment.end, lane_end)
         if start >= end:
@@ -137,9 +137,11 @@ def build_lane(
     return tuple(lane)
 
 
-def _since_last_move(transitions: Sequence[Transition]) -> Sequence[Transition]:
-    last_move = max((index for index, transition in enumerate(transitions) if transition.has_new_addresses), default=0)
-    return transitions[last_move:]
+def _drop_before_address_change(transitions: Sequence[Transition]) -> Sequence[Transition]:
+    last_change = max(
+        (index for index, transition in enumerate(transitions) if transition.has_new_addresses), default=0
+    )
+    return transitions[last_change:]
 
 
 def _to_watched_segments(
@@ -222,8 +224,8 @@ class Availability:
     @property
     def known(self) -> float:
         """The share of the window that zkdash watched, 0 to 1."""
-        span = self.until - self.since
-        return self.known_ms / span if span > 0 else 0.0
+        window_ms = self.until - self.since
+        return self.known_ms / window_ms if window_ms > 0 else 0.0
 
 
 def compute_availability(

@@ -44,7 +44,7 @@ from zkdash.timeline.events import (
     to_event_row,
     transition_from_row,
 )
-from zkdash.timeline.takeover import MAX_OBSERVATION_DELAY_MS, LogEntry, LogKey, drop_recorded, find_missing_in_log
+from zkdash.timeline.takeover import MAX_OBSERVATION_DELAY_MS, LastEvent, SubjectKey, drop_recorded, find_missing_in_log
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Cause, EventKind, Observation, State
@@ -241,7 +241,7 @@ class EventService(Service):
         """
         started_at = self._now()
         try:
-            previous_run, log = await self._read_end_of_log()
+            previous_run, last_events = await self._read_end_of_log()
             await self._begin_run(previous_run, started_at, was_standby=was_standby)
         except StoreUnavailable as error:
             raise StartError(f"can't write the history: {error}") from error
@@ -250,7 +250,7 @@ class EventService(Service):
         # No other replica has recorded since that sign of life, so anything seen in the meantime is new.
         since = (self.last_alive or 0) - MAX_OBSERVATION_DELAY_MS
         unlogged_observations = find_missing_in_log(
-            self._recent_observations, log, since, self._now(), continues_run=was_standby
+            self._recent_observations, last_events, since, self._now(), continues_run=was_standby
         )
 
         self._is_standby = False
@@ -260,20 +260,20 @@ class EventService(Service):
         self._writer.start()
         return unlogged_observations
 
-    async def _read_end_of_log(self) -> tuple[Row | None, dict[LogKey, LogEntry]]:
+    async def _read_end_of_log(self) -> tuple[Row | None, dict[SubjectKey, LastEvent]]:
         """Return the previous run, and what the log last said about the observed clusters."""
         clusters = {observation.cluster for observation in self._recent_observations}
         previous_run, transitions, conditions = await self._store.read(event_rows.read_recorded_state, clusters)
 
-        log = _to_rule_entries(conditions)
-        log |= await self._store.read(_read_state_entries, transitions)
+        last_events = _to_last_rule_events(conditions)
+        last_events |= await self._store.read(_read_last_state_events, transitions)
 
         kinds = {observation.kind for observation in self._recent_observations}
         if previous_run is not None and EventKind.APPLICATION in kinds:
-            log |= await self._store.read(
-                _read_application_entries, previous_run["alive_at"] - OBSERVATION_RETENTION_MS
+            last_events |= await self._store.read(
+                _read_last_application_events, previous_run["alive_at"] - OBSERVATION_RETENTION_MS
             )
-        return previous_run, log
+        return previous_run, last_events
 
     async def _begin_run(self, previous_run: Row | None, started_at: int, *, was_standby: bool) -> None:
         if previous_run is not None and was_standby:
@@ -427,30 +427,32 @@ def _share_no_address(address_list: str, other_address_list: str) -> bool:
     return set(address_list.split(", ")).isdisjoint(other_address_list.split(", "))
 
 
-async def _read_state_entries(connection: Connection, last_transitions: Sequence[Row]) -> dict[LogKey, LogEntry]:
+async def _read_last_state_events(
+    connection: Connection, last_transitions: Sequence[Row]
+) -> dict[SubjectKey, LastEvent]:
     """Return each cluster's state after its last transition in the log, and the notices after that."""
-    entries: dict[LogKey, LogEntry] = {}
+    last_events: dict[SubjectKey, LastEvent] = {}
     for row in last_transitions:
         # A replica that stopped watching a cluster says nothing about its state.
         state = None if row["cause"] == Cause.STOPPED else State(row["to_state"])
-        entries[(row["cluster"],)] = LogEntry(state, row["at"])
+        last_events[(row["cluster"],)] = LastEvent(state, row["at"])
 
     outage_ids = {row["cluster"]: row["id"] for row in last_transitions if row["to_state"] != State.CONNECTED}
     for notice in await event_rows.find_notices_after(connection, outage_ids):
-        entries[notice["cluster"], notice["cause"]] = LogEntry(Cause(notice["cause"]), notice["at"])
-    return entries
+        last_events[notice["cluster"], notice["cause"]] = LastEvent(Cause(notice["cause"]), notice["at"])
+    return last_events
 
 
-async def _read_application_entries(connection: Connection, since: int) -> dict[LogKey, LogEntry]:
+async def _read_last_application_events(connection: Connection, since: int) -> dict[SubjectKey, LastEvent]:
     """Return the events of applications after a time (UTC ms), each with the time when it was last logged."""
     rows = await event_rows.find_application_events(connection, since)
-    return {(row["cluster"], row["subject"], row["reason"]): LogEntry(Cause.APPLICATION, row["at"]) for row in rows}
+    return {(row["cluster"], row["subject"], row["reason"]): LastEvent(Cause.APPLICATION, row["at"]) for row in rows}
 
 
-def _to_rule_entries(conditions: Sequence[Row]) -> dict[LogKey, LogEntry]:
+def _to_last_rule_events(conditions: Sequence[Row]) -> dict[SubjectKey, LastEvent]:
     """Return the last state of each rule in the log, firing or resolved, and the time (UTC ms) when it began."""
-    entries: dict[LogKey, LogEntry] = {}
+    last_events: dict[SubjectKey, LastEvent] = {}
     for row in conditions:
         cause = Cause.FIRING if row["present"] else Cause.RESOLVED
-        entries[row["cluster"], row["rule"], row["subject"]] = LogEntry(cause, row["since"])
-    return entries
+        last_events[row["cluster"], row["rule"], row["subject"]] = LastEvent(cause, row["since"])
+    return last_events

@@ -1,4 +1,4 @@
-"""Compare what this replica has seen with the log of the previously active replica. Pure functions."""
+"""Compare what this replica has seen with the event log of the previously active replica. Pure functions."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 MAX_OBSERVATION_DELAY_MS = 2_000
 """How much later this replica may have seen a change that another replica has already recorded."""
-LogKey = tuple[str, ...]
+SubjectKey = tuple[str, ...]
 """What an observation is about: a cluster's session, a notice, a rule or an application. It begins with the cluster."""
 
 
-class LogEntry(NamedTuple):
-    """The last state or cause that the log has for a key, and its time (UTC ms)."""
+class LastEvent(NamedTuple):
+    """The last state or cause that the event log has for a subject, and its time (UTC ms)."""
 
     value: State | Cause | None
     at: int
@@ -24,7 +24,7 @@ class LogEntry(NamedTuple):
 
 def find_missing_in_log(
     observations: Sequence[Observation],
-    log: Mapping[LogKey, LogEntry],
+    recorded_events: Mapping[SubjectKey, LastEvent],
     since: int,
     now: int,
     *,
@@ -36,20 +36,20 @@ def find_missing_in_log(
     still differs from the current state. If this replica starts a new run, it also records the states of clusters that
     haven't changed, because its run says nothing about them otherwise.
     """
-    updated_log = dict(log)
+    last_events = dict(recorded_events)
     changes = []
     for observation in observations:
-        logged = _find_log_entry(updated_log, observation)
+        logged = _find_last_event(last_events, observation)
         if _is_unrecorded_change(observation, logged, since):
             changes.append(_with_logged_from_state(observation, logged))
-            updated_log[_to_log_key(observation)] = LogEntry(_to_logged_value(observation), observation.at)
+            last_events[_to_subject_key(observation)] = LastEvent(_to_logged_value(observation), observation.at)
 
     if not continues_run:
-        updated_log = _without_unchanged_clusters(updated_log, observations, changes)
+        last_events = _without_unchanged_clusters(last_events, observations, changes)
 
     corrections = []
     for observation in _select_current(observations):
-        logged = _find_log_entry(updated_log, observation)
+        logged = _find_last_event(last_events, observation)
         if logged.value != _to_logged_value(observation):
             correction = _with_logged_from_state(observation, logged)
             corrections.append(replace(correction, at=max(now, logged.at), lasted_ms=None))
@@ -66,7 +66,7 @@ def drop_recorded(observations: Sequence[Observation], before: int) -> list[Obse
     return [observation for observation in observations if observation.at >= before or id(observation) in current_ids]
 
 
-def _is_unrecorded_change(observation: Observation, logged: LogEntry, since: int) -> bool:
+def _is_unrecorded_change(observation: Observation, logged: LastEvent, since: int) -> bool:
     if observation.cause is Cause.STARTING and logged.value is not None:
         return False  # the start of this process says nothing new about the cluster
     if observation.kind is EventKind.APPLICATION:  # the same may happen again
@@ -75,12 +75,14 @@ def _is_unrecorded_change(observation: Observation, logged: LogEntry, since: int
 
 
 def _without_unchanged_clusters(
-    log: Mapping[LogKey, LogEntry], observations: Sequence[Observation], changes: Sequence[Observation]
-) -> dict[LogKey, LogEntry]:
-    """Keep only the entries of clusters whose state has changed, and of rules that this replica has seen."""
+    last_events: Mapping[SubjectKey, LastEvent], observations: Sequence[Observation], changes: Sequence[Observation]
+) -> dict[SubjectKey, LastEvent]:
+    """Keep only the last events of clusters whose state has changed, and of rules that this replica has seen."""
     changed_clusters = {change.cluster for change in changes if change.kind is EventKind.STATE}
-    rule_keys = {_to_log_key(observation) for observation in observations if observation.kind is EventKind.RULE}
-    return {key: entry for key, entry in log.items() if key in rule_keys or key[0] in changed_clusters}
+    rule_keys = {_to_subject_key(observation) for observation in observations if observation.kind is EventKind.RULE}
+    return {
+        key: event for key, event in last_events.items() if key in rule_keys or _get_cluster(key) in changed_clusters
+    }
 
 
 def _select_current(observations: Iterable[Observation]) -> list[Observation]:
@@ -89,13 +91,13 @@ def _select_current(observations: Iterable[Observation]) -> list[Observation]:
     Notices count until the next transition. Rules that have resolved are left out: if the log says that one is firing,
     it will be evaluated again.
     """
-    latest: dict[LogKey, Observation] = {}
-    notices_by_cluster: defaultdict[str, set[LogKey]] = defaultdict(set)
+    latest: dict[SubjectKey, Observation] = {}
+    notices_by_cluster: defaultdict[str, set[SubjectKey]] = defaultdict(set)
     for observation in observations:
         if observation.kind is EventKind.APPLICATION:
             continue  # it describes an event, not a state
 
-        key = _to_log_key(observation)
+        key = _to_subject_key(observation)
         if observation.kind is EventKind.NOTICE:
             notices_by_cluster[observation.cluster].add(key)
         elif observation.kind is EventKind.STATE:
@@ -108,13 +110,13 @@ def _select_current(observations: Iterable[Observation]) -> list[Observation]:
     return list(latest.values())
 
 
-def _find_log_entry(log: Mapping[LogKey, LogEntry], observation: Observation) -> LogEntry:
+def _find_last_event(last_events: Mapping[SubjectKey, LastEvent], observation: Observation) -> LastEvent:
     """Return what the log says about the same thing. A rule that never fired counts as resolved."""
     default = Cause.RESOLVED if observation.kind is EventKind.RULE else None
-    return log.get(_to_log_key(observation), LogEntry(default, at=0))
+    return last_events.get(_to_subject_key(observation), LastEvent(default, at=0))
 
 
-def _with_logged_from_state(observation: Observation, logged: LogEntry) -> Observation:
+def _with_logged_from_state(observation: Observation, logged: LastEvent) -> Observation:
     """Return the observation. If it's a transition, its `from_state` becomes the last state in the log."""
     if observation.kind is not EventKind.STATE:
         return observation
@@ -122,7 +124,7 @@ def _with_logged_from_state(observation: Observation, logged: LogEntry) -> Obser
     return replace(observation, from_state=logged_state)
 
 
-def _to_log_key(observation: Observation) -> LogKey:
+def _to_subject_key(observation: Observation) -> SubjectKey:
     match observation.kind:
         case EventKind.STATE:
             return (observation.cluster,)
@@ -132,6 +134,10 @@ def _to_log_key(observation: Observation) -> LogKey:
             return (observation.cluster, observation.rule, observation.subject)
         case EventKind.APPLICATION:
             return (observation.cluster, observation.subject, observation.reason)
+
+
+def _get_cluster(key: SubjectKey) -> str:
+    return key[0]
 
 
 def _to_logged_value(observation: Observation) -> State | Cause | None:

@@ -27,21 +27,25 @@ def describe_event(event: Event) -> str:
     finding = drop_timing(finding, event.reason_phrases)
     if not finding or is_momentary(event.rule):
         return title
-    if event.cause is Cause.FIRING or _is_end_of_outage(event):
+    if event.cause is Cause.FIRING or _tells_of_recovery(event):
         return explain(event.cause, finding)
     # The reason may be that the rule was turned off, so don't claim that all is well.
     return f"{title} {explain(event.cause, finding)}"
 
 
-def _is_end_of_outage(event: Event) -> bool:
+def _tells_of_recovery(resolved_event: Event) -> bool:
     """Return whether the reason of a resolved rule speaks for itself, like "zk1 leads again", and isn't a number."""
-    incident_type = incident_types().get(event.rule)
-    if incident_type is None or incident_type.cause is not CauseGroup.OUTAGE:
-        return False
-    if not event.reason_phrases:
-        return True
-    # A rule that has only been turned off doesn't say how long its condition lasted.
-    return any(phrase.is_timing for phrase in Sentence.from_json(event.reason_phrases).phrases)
+    incident_type = incident_types().get(resolved_event.rule)
+    is_about_outage = incident_type is not None and incident_type.cause is CauseGroup.OUTAGE
+    return is_about_outage and not _was_rule_turned_off(resolved_event)
+
+
+def _was_rule_turned_off(resolved_event: Event) -> bool:
+    """Return whether a rule resolved because it was turned off. Then it doesn't say how long its condition lasted."""
+    if not resolved_event.reason_phrases:
+        return False  # events of earlier versions have no phrases
+    phrases = Sentence.from_json(resolved_event.reason_phrases).phrases
+    return not any(phrase.is_timing for phrase in phrases)
 
 
 def format_event_title(event: Event) -> str:

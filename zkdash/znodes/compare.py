@@ -103,12 +103,12 @@ class Counts:
     unreadable: int = 0
 
 
-Pair = tuple[str, WalkedZnode | None, WalkedZnode | None]
+ZnodePair = tuple[str, WalkedZnode | None, WalkedZnode | None]
 
 
 async def merge_walks(
     left_walk: AsyncIterator[WalkedZnode], right_walk: AsyncIterator[WalkedZnode], left: CompareSide, right: CompareSide
-) -> AsyncIterator[Pair]:
+) -> AsyncIterator[ZnodePair]:
     """Merge two walks by path. Yields (relative path, left znode, right znode), with None for a missing znode."""
     left_znode, right_znode = await asyncio.gather(anext(left_walk, None), anext(right_walk, None))
     while left_znode is not None or right_znode is not None:
@@ -140,7 +140,7 @@ def _describe_type(znode_stat: ZnodeStat) -> str:
     return "ephemeral" if is_ephemeral(znode_stat.ephemeralOwner) else "persistent"
 
 
-def _to_sentences(acls: Iterable[ACL]) -> list[str]:
+def _describe_acls(acls: Iterable[ACL]) -> list[str]:
     return sorted(entry.sentence for entry in stat.describe_acl(acls))
 
 
@@ -172,7 +172,7 @@ class CompareJob(Job):
         self._last_path = ""
         self._one_sided_record: dict[str, Any] | None = None
         self._skipped_subtree = ""
-        self._disconnected = False
+        self._is_disconnected = False
 
     def _reset_sides(self) -> None:
         self.left, self.right = (CompareSide(cluster, root) for cluster, root in self._subtrees)
@@ -184,7 +184,7 @@ class CompareJob(Job):
     @property
     def can_recover(self) -> bool:
         connected = all(side.cluster.status.state is State.CONNECTED for side in self.parts)
-        return self.phase is Phase.FAILED and self._disconnected and connected
+        return self.phase is Phase.FAILED and self._is_disconnected and connected
 
     def reset(self) -> None:
         self.records.close()
@@ -194,20 +194,20 @@ class CompareJob(Job):
         self.records.close()
 
     async def work(self) -> None:
-        began = time.monotonic()
-        earlier_s = self.left.elapsed_s
+        started_s = time.monotonic()
+        earlier_elapsed_s = self.left.elapsed_s
         try:
             left_walk = self._walk_side(self.left)
             right_walk = self._walk_side(self.right)
             async for path, left, right in merge_walks(left_walk, right_walk, self.left, self.right):
                 await self._compare_znodes(path, left, right)
                 self._last_path = path
-                self.left.elapsed_s = self.right.elapsed_s = earlier_s + time.monotonic() - began
+                self.left.elapsed_s = self.right.elapsed_s = earlier_elapsed_s + time.monotonic() - started_s
             self.phase = Phase.DONE
         except Exception as error:
             self.phase = Phase.FAILED
             self.trouble = describe_failure(error)
-            self._disconnected = isinstance(error, ClusterUnavailable)
+            self._is_disconnected = isinstance(error, ClusterUnavailable)
             if not self._last_path:
                 # Nothing has been compared, so the next run starts over. Only the errors are kept.
                 errors = self.left.trouble, self.right.trouble
@@ -218,7 +218,7 @@ class CompareJob(Job):
             for side in self.parts:
                 if not side.phase.ended:
                     side.phase = self.phase if self.phase.ended else Phase.STOPPED
-        self.increase()
+        self.notify_viewers()
 
     async def _walk_side(self, side: CompareSide) -> AsyncIterator[WalkedZnode]:
         reads = side.cluster.bulk()
@@ -226,8 +226,8 @@ class CompareJob(Job):
         earlier = replace(side)
         side.phase = Phase.RUNNING
         side.trouble = ""
-        side.waits = side.cluster.is_crawled
-        self.increase()
+        side.waits = side.cluster.is_being_crawled
+        self.notify_viewers()
         try:
             if side.total is None:
                 side.total = await reads.count_subtree(side.root)
@@ -235,7 +235,7 @@ class CompareJob(Job):
             async for batch in side.walk.read_batches():
                 side.waits = False
                 side.update_counts(earlier)
-                self.increase()
+                self.notify_viewers()
                 for znode in batch:
                     yield znode
                 await asyncio.sleep(0)
@@ -276,8 +276,11 @@ class CompareJob(Job):
         return any(znode_stat is not None and is_ephemeral(znode_stat.ephemeralOwner) for znode_stat in stats)
 
     def _add_one_sided(self, path: str, kind: DifferenceKind) -> None:
-        self.counts.added += kind is DifferenceKind.ADDED
-        self.counts.removed += kind is DifferenceKind.REMOVED
+        if kind is DifferenceKind.ADDED:
+            self.counts.added += 1
+        else:
+            self.counts.removed += 1
+
         record = self._one_sided_record
         if record is not None and record["what"] == kind and is_within(path, record["path"]):
             record["below"] += 1  # only the top of an added or removed subtree is listed
@@ -303,7 +306,7 @@ class CompareJob(Job):
         if self._rules.acl and left.acls is not None and right.acls is not None:
             is_same_acl = sorted(map(repr, left.acls)) == sorted(map(repr, right.acls))
             if not is_same_acl:
-                changes["acl"] = {"left": _to_sentences(left.acls), "right": _to_sentences(right.acls)}
+                changes["acl"] = {"left": _describe_acls(left.acls), "right": _describe_acls(right.acls)}
 
         if left.stat is None or right.stat is None:
             return changes
@@ -311,7 +314,7 @@ class CompareJob(Job):
             changes["type"] = {"left": _describe_type(left.stat), "right": _describe_type(right.stat)}
 
         numbers = {"left": compute_next_sequence_number(left.stat), "right": compute_next_sequence_number(right.stat)}
-        if numbers["left"] != numbers["right"] and await self._sequence_matters(left, right):
+        if numbers["left"] != numbers["right"] and await self._may_use_sequence_numbers(left, right):
             changes["sequence"] = numbers
         return changes
 
@@ -323,7 +326,7 @@ class CompareJob(Job):
         except Failed:
             return Diff("large", note="Too complex to compare line by line.")
 
-    async def _sequence_matters(self, left: WalkedZnode, right: WalkedZnode) -> bool:
+    async def _may_use_sequence_numbers(self, left: WalkedZnode, right: WalkedZnode) -> bool:
         """Return whether clients may rely on a parent's next number. All parents have one, but most don't use it.
 
         A parent without children may use it: ClickHouse takes its block numbers from such znodes.

@@ -26,11 +26,11 @@ from zkdash.zookeeper.frontier import Frontier
 from zkdash.zookeeper.states import State
 
 L = get_logger(__name__)
-GRACE_S = 15.0
+UNVIEWED_GRACE_S = 15.0
 """How long a job continues without viewers, for example during a reload or reconnect."""
 RESULT_TTL_S = 300.0
+"""How long results are kept without viewers."""
 MAX_KEPT_JOBS = 20
-"""How long results are kept without viewers, and how many jobs are kept."""
 NO_PROGRESS = CrawlProgress(znodes=0, failed=0, gone=0, total=None, elapsed_s=0.0)
 MAX_RESULTS_IN_MEMORY_BYTES = 1 << 20
 """Results larger than this move from memory to a file."""
@@ -86,6 +86,10 @@ class Job(Version, ABC):
     def close(self) -> None:
         """Release all resources."""
 
+    def notify_viewers(self) -> None:
+        """Announce that there is something new to show."""
+        self.increase()
+
     def start(self) -> None:
         """Start, or continue after a stop or failure. Does nothing if it's running or done."""
         if self._task is not None:
@@ -125,7 +129,7 @@ class Job(Version, ABC):
             if self._restart_after_stop and self.phase is Phase.STOPPED:
                 self.start()
             self._restart_after_stop = False
-            self.increase()
+            self.notify_viewers()
 
     async def wait_until_ended(self) -> None:
         """Wait until the job has ended."""
@@ -139,7 +143,7 @@ J = TypeVar("J", bound=Job)
 class Jobs:
     """The registry of background jobs, by key."""
 
-    def __init__(self, grace_s: float = GRACE_S, result_ttl_s: float = RESULT_TTL_S) -> None:
+    def __init__(self, grace_s: float = UNVIEWED_GRACE_S, result_ttl_s: float = RESULT_TTL_S) -> None:
         self._grace_s = grace_s
         self._result_ttl_s = result_ttl_s
         self._jobs: dict[Hashable, Job] = {}
@@ -210,7 +214,7 @@ class Jobs:
     def wake_viewers(self) -> None:
         """Wake up all callers that wait for a change of any job."""
         for job in self._jobs.values():
-            job.increase()
+            job.notify_viewers()
 
     async def stop(self) -> None:
         """Stop all jobs."""
@@ -298,7 +302,7 @@ class CompressedCandidate(NamedTuple):
 class ClusterCrawl(ReadSubtree):
     """A crawl of one cluster that can be continued."""
 
-    disconnected: bool = False
+    is_disconnected: bool = False
     at: str = ""
     """The path of the last znode that was read."""
     hits: int = 0
@@ -338,7 +342,7 @@ class CrawlJob(Job):
     def can_recover(self) -> bool:
         if self.phase is not Phase.FAILED:
             return False
-        return any(part.disconnected and part.cluster.status.state is State.CONNECTED for part in self.parts)
+        return any(part.is_disconnected and part.cluster.status.state is State.CONNECTED for part in self.parts)
 
     def reset(self) -> None:
         self.parts = tuple(ClusterCrawl(part.cluster, part.root) for part in self.parts)
@@ -353,7 +357,7 @@ class CrawlJob(Job):
     async def work(self) -> None:
         unfinished_parts = [part for part in self.parts if part.phase is not Phase.DONE]
         try:
-            await asyncio.gather(*(self._crawl_part(part) for part in unfinished_parts))
+            await asyncio.gather(*(self._crawl_cluster(part) for part in unfinished_parts))
         finally:
             for part in unfinished_parts:
                 if not part.phase.ended:
@@ -362,41 +366,44 @@ class CrawlJob(Job):
         self.phase = Phase.FAILED if failed_parts else Phase.DONE
         self.trouble = "; ".join(f"{part.name}: {part.trouble}" for part in failed_parts)
 
-    async def _crawl_part(self, part: ClusterCrawl) -> None:
+    async def _crawl_cluster(self, part: ClusterCrawl) -> None:
         part.earlier_progress = part.progress
         part.current_progress = NO_PROGRESS
         part.trouble = ""
-        part.disconnected = False
-        part.waits = part.cluster.is_crawled
+        part.is_disconnected = False
+        part.waits = part.cluster.is_being_crawled
         part.phase = Phase.WAITING if part.waits else Phase.RUNNING
-        self.increase()
+        self.notify_viewers()
 
         try:
-            await self.finish_batch(part)
-            if part.frontier is None:
-                part.frontier = part.cluster.frontier(self.root, data=self._needs_data)
-            async with contextlib.aclosing(
-                part.cluster.crawl(self.root, data=self._needs_data, resume=part.frontier)
-            ) as batches:
-                async for batch in batches:
-                    await self._on_batch(part, batch)
+            await self._read_remaining_znodes(part)
             part.phase = Phase.DONE
         except CrawlStopped as stop:
             part.current_progress = stop.progress
             part.phase = Phase.FAILED
             part.trouble = f"{stop.reason}."
-            part.disconnected = stop.disconnected
+            part.is_disconnected = stop.disconnected
         except Exception as error:
             part.phase = Phase.FAILED
             part.trouble = describe_failure(error)
-            part.disconnected = isinstance(error, ClusterUnavailable)
+            part.is_disconnected = isinstance(error, ClusterUnavailable)
             if not part.progress.znodes:
                 # Start over next time. The counts would reveal whether the znode is hidden or missing.
                 part.frontier = None
                 part.earlier_progress = NO_PROGRESS
                 part.current_progress = NO_PROGRESS
         part.waits = False
-        self.increase()
+        self.notify_viewers()
+
+    async def _read_remaining_znodes(self, part: ClusterCrawl) -> None:
+        await self.finish_batch(part)
+        if part.frontier is None:
+            part.frontier = part.cluster.frontier(self.root, data=self._needs_data)
+
+        batches = part.cluster.crawl(self.root, data=self._needs_data, resume=part.frontier)
+        async with contextlib.aclosing(batches):
+            async for batch in batches:
+                await self._on_batch(part, batch)
 
     def _raise_if_root_is_unreadable(self, first_batch: Batch) -> None:
         if first_batch.progress.gone:
@@ -420,7 +427,7 @@ class CrawlJob(Job):
         if batch.paths:
             part.at = batch.paths[-1]
             await self.process_batch(part, batch)
-        self.increase()
+        self.notify_viewers()
 
 
 class ResultFile:

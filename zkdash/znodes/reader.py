@@ -113,7 +113,7 @@ class ClusterReader:
         return ",".join(server_name(*server) for server in self.config.servers)
 
     @property
-    def is_crawled(self) -> bool:
+    def is_being_crawled(self) -> bool:
         """Whether a crawl of the cluster is running, so that the next one has to wait."""
         return bool(self._cluster.ZooKeeper.Client.crawls.turn.locked())
 

@@ -260,18 +260,18 @@ class SearchJob(CrawlJob):
     async def process_batch(self, part: ClusterCrawl, batch: Batch) -> None:
         matcher = self._matcher
         for index in matcher.select_by_name(list(batch.paths)):
-            path = batch.paths[index]
-            hit: dict[str, Any] = {"cluster": part.name, "path": path, "children": batch.children[index]}
-            if self.search.needs_data:
-                value = batch.data[index]
-                stat = batch.stats[index]
-                details = matcher.match_stored(value, stat)
-                if details is None:
-                    if value and matcher.may_match_decompressed(value, stat):
-                        part.compressed_candidates.append(CompressedCandidate(hit, value, stat))
-                    continue
-                hit |= details
-            self._add_hit(part, hit)
+            hit: dict[str, Any] = {"cluster": part.name, "path": batch.paths[index], "children": batch.children[index]}
+            if not self.search.needs_data:
+                self._add_hit(part, hit)
+                continue
+
+            value = batch.data[index]
+            stat = batch.stats[index]
+            details = matcher.match_stored(value, stat)
+            if details is not None:
+                self._add_hit(part, hit | details)
+            elif value and matcher.may_match_decompressed(value, stat):
+                part.compressed_candidates.append(CompressedCandidate(hit, value, stat))
         await self.finish_batch(part)
 
     async def finish_batch(self, part: ClusterCrawl) -> None:

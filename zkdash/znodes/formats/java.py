@@ -17,11 +17,15 @@ MAGIC = b"\xac\xed\x00\x05"
 NULL, REFERENCE, CLASS_DESC, OBJECT, STRING, ARRAY, CLASS, BLOCK = range(0x70, 0x78)
 END_BLOCK, RESET, LONG_BLOCK, EXCEPTION, LONG_STRING, PROXY, ENUM = range(0x78, 0x7F)
 FIRST_HANDLE = 0x7E0000
-WRITES_ITSELF = 1
+HAS_WRITE_METHOD = 1
 SERIALIZABLE = 2
 EXTERNALIZABLE = 4
 BLOCK_DATA = 8
 SERIAL_VERSION_BYTES = 8
+# Format characters of `struct`.
+UNSIGNED_SHORT = "H"
+INT = "i"
+LONG = "q"
 
 
 class Primitive(NamedTuple):
@@ -43,13 +47,18 @@ PRIMITIVES = {
 }
 
 
+class JavaField(NamedTuple):
+    type_code: str
+    name: str
+
+
 @dataclass(slots=True)
 class ClassDesc:
-    """A class description in a stream; `fields` are (type code, name)."""
+    """A class description in a stream."""
 
     name: str
     flags: int = 0
-    fields: list[tuple[str, str]] = field(default_factory=list)
+    fields: list[JavaField] = field(default_factory=list)
     superclass: ClassDesc | None = None
 
     def __str__(self) -> str:
@@ -61,7 +70,7 @@ def guess_java(content: Content) -> Guess | None:
     return Guess(Confidence.CERTAIN) if content.data.startswith(MAGIC) else None
 
 
-def show_java(content: Content) -> Body:
+def format_java_objects(content: Content) -> Body:
     """Return an indented line for each object, field and value, up to the point where the stream is unreadable."""
     reader = JavaReader(content.data)
     try:
@@ -122,14 +131,14 @@ class JavaReader:
         if code in (STRING, LONG_STRING):
             return f'"{self._read_string(code)}"'
         if code == ENUM:
-            return f"{self._read_new_class(depth)}.{self._read_string_item()}"
+            return f"{self._read_class_of_new_object(depth)}.{self._read_string_item()}"
         if code == CLASS:
-            return f"class {self._read_new_class(depth)}"
+            return f"class {self._read_class_of_new_object(depth)}"
         if code in (CLASS_DESC, PROXY):
-            self.position -= 1
+            self.position -= 1  # the description begins with this code
             return f"description of class {self._read_class_description(depth)}"
         if code in (BLOCK, LONG_BLOCK):
-            return self._read_block(size=self._read_byte() if code == BLOCK else self._read_number("i"))
+            return self._read_block(size=self._read_byte() if code == BLOCK else self._read_number(INT))
         if code == EXCEPTION:
             raise Unreadable("an exception was written here")
         raise Unreadable(f"0x{code:02x} isn't a type code")
@@ -141,7 +150,7 @@ class JavaReader:
             return ", ".join(f'"{text[: LIMITS.value_chars]}"' for text in texts)
         return f"{count(size, 'byte')}: {self._read_as_hex(size)}"
 
-    def _read_new_class(self, depth: int) -> ClassDesc:
+    def _read_class_of_new_object(self, depth: int) -> ClassDesc:
         """Read the class of a new object, and remember the object by the name of its class."""
         description = self._read_class_description(depth)
         if description is None:
@@ -150,7 +159,7 @@ class JavaReader:
         return description
 
     def _read_object(self, depth: int, label: str) -> None:
-        description = self._read_new_class(depth)
+        description = self._read_class_of_new_object(depth)
         self._add_line(depth, f"{label}{description}")
         hierarchy: list[ClassDesc] = []
         java_class: ClassDesc | None = description
@@ -163,7 +172,7 @@ class JavaReader:
             if java_class.flags & SERIALIZABLE:
                 for code, name in java_class.fields:
                     self._read_value(depth + 1, code, f"{name}: ")
-                if java_class.flags & WRITES_ITSELF:
+                if java_class.flags & HAS_WRITE_METHOD:
                     self._read_annotations(depth + 1)
             elif java_class.flags & EXTERNALIZABLE:
                 if not java_class.flags & BLOCK_DATA:
@@ -182,8 +191,8 @@ class JavaReader:
             pass
 
     def _read_array(self, depth: int, label: str) -> None:
-        class_name = self._read_new_class(depth).name  # "[I" or "[Ljava.lang.String;"
-        length = self._read_number("i")
+        class_name = self._read_class_of_new_object(depth).name  # "[I" or "[Ljava.lang.String;"
+        length = self._read_number(INT)
         element_code = class_name[1:2]
 
         if element_code == "B":
@@ -224,11 +233,11 @@ class JavaReader:
             self._handles.append(description)
             description.name = f"proxy for {', '.join(self._read_interface_names())}"[: LIMITS.value_chars]
         elif code == CLASS_DESC:
-            description = ClassDesc(self._read_utf(self._read_number("H")))
+            description = ClassDesc(self._read_name())
             self._read_bytes(SERIAL_VERSION_BYTES)
             self._handles.append(description)
             description.flags = self._read_byte()
-            description.fields = [self._read_field() for _ in range(self._read_number("H"))]
+            description.fields = [self._read_field() for _ in range(self._read_number(UNSIGNED_SHORT))]
         else:
             raise Unreadable(f"0x{code:02x} was found instead of a class")
         self._read_annotations(depth + 1)
@@ -236,19 +245,19 @@ class JavaReader:
         return description
 
     def _read_interface_names(self) -> Iterator[str]:
-        for _ in range(self._read_number("i")):
-            self._count_item(0)
-            yield self._read_utf(self._read_number("H"))
+        for _ in range(self._read_number(INT)):
+            self._count_item(depth=0)
+            yield self._read_name()
 
-    def _read_field(self) -> tuple[str, str]:
-        self._count_item(0)
+    def _read_field(self) -> JavaField:
+        self._count_item(depth=0)
         code = chr(self._read_byte())
-        name = self._read_utf(self._read_number("H"))
+        name = self._read_name()
         if code in "[L":
             self._read_string_item()
         elif code not in PRIMITIVES:
             raise Unreadable(f"a field has the unknown type 0x{ord(code):02x}")
-        return code, name
+        return JavaField(code, name)
 
     def _read_string_item(self) -> str:
         code = self._read_byte()
@@ -257,12 +266,12 @@ class JavaReader:
     def _read_string(self, code: int) -> str:
         if code not in (STRING, LONG_STRING):
             raise Unreadable(f"0x{code:02x} was found instead of a string")
-        text = self._read_utf(self._read_number("H" if code == STRING else "q"))
+        text = self._read_utf(self._read_number(UNSIGNED_SHORT if code == STRING else LONG))
         self._handles.append(f'"{text}"')
         return text
 
     def _read_reference(self) -> ClassDesc | str:
-        index = self._read_number("i") - FIRST_HANDLE
+        index = self._read_number(INT) - FIRST_HANDLE
         if not 0 <= index < len(self._handles):
             raise Unreadable("a reference leads to an unknown object")
         return self._handles[index]
@@ -272,6 +281,10 @@ class JavaReader:
         self._chars_left -= len(self.lines[-1]) + 1
         if self._chars_left < 0:
             raise Unreadable(f"the result has more than {LIMITS.text_chars:,} characters")
+
+    def _read_name(self) -> str:
+        """Read the name of a class, an interface or a field."""
+        return self._read_utf(size=self._read_number(UNSIGNED_SHORT))
 
     def _read_utf(self, size: int) -> str:
         """Return text in modified UTF-8, shortened if it's long; invalid characters are replaced."""
@@ -315,7 +328,7 @@ class JavaReader:
             raise Unreadable(f"it has more than {LIMITS.depth} levels")
 
 
-JAVA = Format("java", "Java object", "Java-serialised", guess_java, show_java)
+JAVA = Format("java", "Java object", "Java-serialised", guess_java, format_java_objects)
 
 
 class Unreadable(Exception):

@@ -175,7 +175,7 @@ MARK = "••••••"
 
 @dataclass(frozen=True, slots=True)
 class Redaction:
-    """A part of a text to hide, its rule and its replacement. Without a rule, it belongs to the previous cut."""
+    """A part of a text to hide, its rule and its replacement. Without a rule, it belongs to the previous redaction."""
 
     start: int
     end: int
@@ -215,31 +215,33 @@ class MaskedText:
     rules: tuple[str, ...] = ()
 
 
-def apply_redactions(text: str, cuts: Iterable[Redaction]) -> MaskedText:
-    """Replace each cut in a text. The number of lines stays the same.
+def apply_redactions(text: str, redactions: Iterable[Redaction]) -> MaskedText:
+    """Apply redactions to a text. The number of lines stays the same.
 
-    If cuts overlap, the first and longest wins; if they are equal, the one with the shortest replacement. Adjacent cuts
-    share one mark.
+    If redactions overlap, the first and longest wins; if they are equal, the one with the shortest replacement.
+    Adjacent redactions share one mark.
     """
     pieces: list[str] = []
     rules: list[str] = []
     done_until = 0
     ends_with_mark = False
-    for cut in sorted(cuts, key=lambda cut: (cut.start, -cut.end, len(cut.replacement))):
-        overlaps_previous = cut.start < done_until
-        continues_mark = ends_with_mark and cut.start == done_until and cut.replacement == MARK
+    for redaction in sorted(
+        redactions, key=lambda redaction: (redaction.start, -redaction.end, len(redaction.replacement))
+    ):
+        overlaps_previous = redaction.start < done_until
+        continues_mark = ends_with_mark and redaction.start == done_until and redaction.replacement == MARK
         if overlaps_previous or continues_mark:
-            if cut.end > done_until:  # the rest of it is hidden too
-                pieces.append("\n" * text.count("\n", done_until, cut.end))
-                done_until = cut.end
+            if redaction.end > done_until:  # the rest of it is hidden too
+                pieces.append("\n" * text.count("\n", done_until, redaction.end))
+                done_until = redaction.end
             continue
 
-        line_breaks = "\n" * text.count("\n", cut.start, cut.end)
-        pieces += (text[done_until : cut.start], cut.replacement, line_breaks)
-        if cut.rule:
-            rules.append(cut.rule)
-        done_until = cut.end
-        ends_with_mark = cut.replacement == MARK
+        line_breaks = "\n" * text.count("\n", redaction.start, redaction.end)
+        pieces += (text[done_until : redaction.start], redaction.replacement, line_breaks)
+        if redaction.rule:
+            rules.append(redaction.rule)
+        done_until = redaction.end
+        ends_with_mark = redaction.replacement == MARK
 
     pieces.append(text[done_until:])
     return MaskedText("".join(pieces), tuple(rules))
@@ -248,5 +250,6 @@ def apply_redactions(text: str, cuts: Iterable[Redaction]) -> MaskedText:
 def redact_further(masked: MaskedText, find_secrets: Callable[[str], Iterable[Redaction]]) -> MaskedText:
     """Search a masked text for more secrets with `find_secrets`, and mask those too."""
     text = masked.text
-    masked_again = apply_redactions(text, [cut for cut in find_secrets(text) if text[cut.start : cut.end] != MARK])
+    not_yet_masked = [secret for secret in find_secrets(text) if text[secret.start : secret.end] != MARK]
+    masked_again = apply_redactions(text, not_yet_masked)
     return MaskedText(masked_again.text, masked.rules + masked_again.rules)

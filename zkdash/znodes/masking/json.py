@@ -135,15 +135,15 @@ def mask_json(
     def find_secrets_across_tokens(masked_text: str) -> list[Redaction]:
         return [*_find_passwords_in_arrays(masked_text, budget), *rules.find_random_values(masked_text)]
 
-    cuts = _JsonScanner(text, rules, mask_text, rule_for_all).find_redactions()
-    return redact_further(apply_redactions(text, cuts), find_secrets_across_tokens)
+    redactions = _JsonScanner(text, rules, mask_text, rule_for_all).find_redactions()
+    return redact_further(apply_redactions(text, redactions), find_secrets_across_tokens)
 
 
 class _JsonScanner:
     """Reads the tokens of a document once, and keeps a stack of the open objects and arrays.
 
     Most secrets are known when they are reached: by their name, by a container above them or by a JSON path. Those
-    that only a later value reveals are cut at the end.
+    that only a later value reveals are redacted at the end.
     """
 
     def __init__(self, text: str, rules: MaskingRules, mask_text: MaskText, rule_for_all: FieldRule | None) -> None:
@@ -156,18 +156,18 @@ class _JsonScanner:
         self._late_secrets: list[LateSecret] = []
 
     def find_redactions(self) -> list[Redaction]:
-        cuts: list[Redaction] = []
+        redactions: list[Redaction] = []
         for token in JSON_TOKEN.finditer(self._text):
             if token[1] is not None:  # a colon follows
                 self._stack[-1].field = self._fields_by_token.get(token[0]) or self._parse_name(token)
             elif token[0] in "}]":
                 self._close_container(token.end())
             else:
-                self._read_value(token, cuts)
+                self._read_value(token, redactions)
 
         for secret in select_outermost(self._late_secrets):
-            cuts += self._redact_all_literals(secret)
-        return cuts
+            redactions += self._redact_all_literals(secret)
+        return redactions
 
     def _parse_name(self, token: re.Match[str]) -> tuple[str, FieldRule | None]:
         """Return the name in a token with a colon, and its rule."""
@@ -184,8 +184,8 @@ class _JsonScanner:
         name, _ = parent.field or ("", None)
         parent.add_value(name, closed.start, end)
 
-    def _read_value(self, token: re.Match[str], cuts: list[Redaction]) -> None:
-        """Open a container, or add the cuts for a literal."""
+    def _read_value(self, token: re.Match[str], redactions: list[Redaction]) -> None:
+        """Open a container, or add the redactions for a literal."""
         literal = token[0]
         start, end = token.span()
         parent = self._stack[-1]
@@ -207,11 +207,11 @@ class _JsonScanner:
 
         parent.add_value(name, start, end)
         if rule is not None:
-            cuts += _redact_literal(start, end, literal, rule)
+            redactions += _redact_literal(start, end, literal, rule)
         elif literal[0] == '"' and self._may_have_secrets(literal, start, end):
             value = _parse_string(literal)
             parent.check_for_name(name, value, self._rules)
-            cuts += _redact_within_string(start, end, value, self._mask_text)
+            redactions += _redact_within_string(start, end, value, self._mask_text)
 
     def _may_have_secrets(self, literal: str, start: int, end: int) -> bool:
         return self._hints.overlap(start, end) or self._rules.has_custom_expressions or "\\" in literal

@@ -50,30 +50,30 @@ LINE_CONTINUATION = re.compile(r"\\\r?\n[ \t\f]*")
 CHARACTER_ESCAPE = re.compile(r"\\u([0-9A-Fa-f]{4})|\\x([0-9A-Fa-f]{2})|&#|&[a-z]+;")
 
 
-FindRule = Callable[[bytes], str]
+FindRuleInData = Callable[[bytes], str]
 """Returns the rule for a secret in data that was decoded from base64; "" if it has none."""
 
 
-def mask_plain(text: str, rules: MaskingRules, budget: WorkBudget, find_rule: FindRule) -> MaskedText:
+def mask_plain(text: str, rules: MaskingRules, budget: WorkBudget, find_rule_in_base64: FindRuleInData) -> MaskedText:
     """Mask the values of secret fields, tokens, keys and similar secrets in a text. Raises TooMuchWork."""
-    cuts = []
-    for cut in _find_redactions_in_all_readings(text, rules, budget, find_rule):
+    redactions = []
+    for redaction in _find_redactions_raw_and_unescaped(text, rules, budget, find_rule_in_base64):
         budget.spend_check()
-        cuts.append(cut)
-    return apply_redactions(text, cuts)
+        redactions.append(redaction)
+    return apply_redactions(text, redactions)
 
 
-def _find_redactions_in_all_readings(
-    text: str, rules: MaskingRules, budget: WorkBudget, find_rule: FindRule
+def _find_redactions_raw_and_unescaped(
+    text: str, rules: MaskingRules, budget: WorkBudget, find_rule_in_base64: FindRuleInData
 ) -> Iterator[Redaction]:
     """Search the text as it is, as the content of a quoted string, and with its continued lines joined."""
-    yield from _find_redactions(text, rules, budget, find_rule)
+    yield from _find_redactions(text, rules, budget, find_rule_in_base64)
     if ESCAPE_IN_STRING.search(text):
-        yield from _find_redactions(ESCAPE_IN_STRING.sub(_unescape_in_place, text), rules, budget, find_rule)
+        yield from _find_redactions(ESCAPE_IN_STRING.sub(_unescape_in_place, text), rules, budget, find_rule_in_base64)
     if LINE_CONTINUATION.search(text):
         joined = _JoinedLines(text)
-        for cut in _find_redactions(joined.text, rules, budget, find_rule):
-            yield from joined.to_original_redactions(cut)
+        for redaction in _find_redactions(joined.text, rules, budget, find_rule_in_base64):
+            yield from joined.to_original_redactions(redaction)
 
 
 def _unescape_in_place(escape: re.Match[str]) -> str:
@@ -97,30 +97,32 @@ class _JoinedLines:
         self.text = "".join(original[start:end] for start, end in self._pieces)
         self._joined_starts = [0, *itertools.accumulate(end - start for start, end in self._pieces)]
 
-    def to_original_redactions(self, cut: Redaction) -> Iterator[Redaction]:
-        """Convert a cut in the joined text to one for each piece that it touches. Only the first has the rule."""
-        rule = cut.rule
-        first_index = bisect_right(self._joined_starts, cut.start) - 1
-        for index in range(first_index, bisect_left(self._joined_starts, cut.end)):
+    def to_original_redactions(self, redaction: Redaction) -> Iterator[Redaction]:
+        """Split a redaction of the joined text into one for each piece. Only the first has the rule."""
+        rule = redaction.rule
+        first_index = bisect_right(self._joined_starts, redaction.start) - 1
+        for index in range(first_index, bisect_left(self._joined_starts, redaction.end)):
             piece_start, piece_end = self._pieces[index]
             shift = piece_start - self._joined_starts[index]
-            start = max(cut.start + shift, piece_start)
-            end = min(cut.end + shift, piece_end)
+            start = max(redaction.start + shift, piece_start)
+            end = min(redaction.end + shift, piece_end)
             if start >= end:
                 continue
 
-            if cut.end > self._joined_starts[index + 1]:
+            if redaction.end > self._joined_starts[index + 1]:
                 end += 1  # the backslash is a part of the value
-            yield Redaction(start, end, rule, cut.replacement)
+            yield Redaction(start, end, rule, redaction.replacement)
             rule = ""
 
 
-def _find_redactions(text: str, rules: MaskingRules, budget: WorkBudget, find_rule: FindRule) -> Iterator[Redaction]:
+def _find_redactions(
+    text: str, rules: MaskingRules, budget: WorkBudget, find_rule_in_base64: FindRuleInData
+) -> Iterator[Redaction]:
     yield from rules.find_known_shapes(text)
     yield from rules.find_random_values(text)
     for start, end, data in rules.find_base64(text):
         budget.spend_check()
-        if rule := find_rule(data):
+        if rule := find_rule_in_base64(data):
             yield Redaction(start, end, rule)
 
     hidden_until = 0
@@ -232,8 +234,8 @@ def _find_values_named_on_other_lines(text: str, rules: MaskingRules) -> Iterato
     for line in LINE.finditer(text):
         indentation = len(line["indentation"])
         begins_record = "-" in line["indentation"] or text[line.end("indentation")] in "[{}"
-        closed_from = indentation if begins_record else indentation + 1
-        while open_records and open_records[-1].indentation >= closed_from:
+        min_closed_indentation = indentation if begins_record else indentation + 1
+        while open_records and open_records[-1].indentation >= min_closed_indentation:
             yield from open_records.pop().find_secrets(text)
 
         if not open_records or open_records[-1].indentation < indentation:
@@ -280,7 +282,7 @@ def _decode_escape(escape: re.Match[str]) -> str:
 
 
 def _redact_lines(text: str, lines: list[tuple[int, int]], rule: FieldRule) -> Iterator[Redaction]:
-    """Yield the cuts that hide a value's lines, without the white space around them, as a single value."""
+    """Yield the redactions that hide a value's lines, without the white space around them, as a single value."""
     rule_name = rule.pattern
     for index, (start, end) in enumerate(lines):
         content = text[start:end].strip()

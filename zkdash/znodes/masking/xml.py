@@ -39,8 +39,8 @@ def _find_rule_of_element(name: str, parent: Container, rules: MaskingRules) -> 
 
 def mask_xml(text: str, rules: MaskingRules, mask_text: MaskText) -> MaskedText:
     """Mask the secrets in a well-formed XML document."""
-    cuts = _XmlScanner(text, rules, mask_text).find_redactions()
-    return redact_further(apply_redactions(text, cuts), rules.find_random_values)
+    redactions = _XmlScanner(text, rules, mask_text).find_redactions()
+    return redact_further(apply_redactions(text, redactions), rules.find_random_values)
 
 
 class _XmlScanner:

@@ -1,4 +1,7 @@
-"""Read a past moment through the same container as a cluster. Its server is one of zkdash's own processes."""
+"""Read a past moment through the same container as a cluster.
+
+A moment is a tree of znodes that was replayed from ZooKeeper's files. One of zkdash's own processes serves it.
+"""
 
 from __future__ import annotations
 
@@ -31,18 +34,18 @@ class MomentContainer(ClusterContainer):
 
 @contextlib.asynccontextmanager
 async def connect_to_moment(
-    config: ClusterConfig, private_socket: socket.socket, time: int | None
+    config: ClusterConfig, private_socket: socket.socket, as_of_ms: int | None
 ) -> AsyncIterator[MomentContainer]:
     """Connect through the socket, and disconnect on exit. Raises TimeoutError.
 
     The container has a bus of its own, so that no service hears of it.
     """
     state_changed = asyncio.Event()
-    bus = SimpleNamespace(publish=lambda *_: state_changed.set())
-    service: Any = SimpleNamespace(App=SimpleNamespace(PubSub=bus), ProactorService=None)
+    private_bus = SimpleNamespace(publish=lambda *_: state_changed.set())
+    stub_service: Any = SimpleNamespace(App=SimpleNamespace(PubSub=private_bus), ProactorService=None)
 
-    container = MomentContainer(service, config)
-    container.time = time
+    container = MomentContainer(stub_service, config)
+    container.time = as_of_ms
     container.read_timeout_s = READ_TIMEOUT_S
     host, port = SERVER
     container.connection.private_address = Address(host, port, ip="", private_socket=private_socket)

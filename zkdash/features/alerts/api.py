@@ -580,7 +580,7 @@ async def test_alert_route(request: web.Request) -> DeliveryJson:
 
     To see whether the receiver has accepted it, get the returned delivery a moment later.
     """
-    route = route_pages.find_route(request)
+    route = route_pages.require_route(request)
     require_operator_somewhere(require_person(request))
     by = _read_optional_actor(request, await read_json(request, ("by",)))
     queued = await _run_action(request.app[ZKDASH].alerts.send_test(route.name, by), error_field="by")
@@ -595,7 +595,7 @@ async def replay_alert_route(request: web.Request) -> ReplayJson:
     Nothing is sent. The parameters replace settings of the route, so that you can try other values.
     """
     query = Query(request)
-    form = route_pages.RoutePreviewForm(route_pages.find_route(request), query)
+    form = route_pages.RoutePreviewForm(route_pages.require_route(request), query)
     if form.problems:
         raise InvalidFields(form.problems)
     preview = await route_pages.compute_preview(visible_to(request), form, request.app[PREVIEW_LOCK])

@@ -23,10 +23,7 @@ from zkdash.web.core import ZKDASH
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.urls import (
-    url_for,
-    with_query,
-)
+from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.visibility import Visible, VisibleAlerts, VisibleClusters, visible_to
 from zkdash.zookeeper.states import Severity
 
@@ -51,7 +48,7 @@ class IncidentRow:
     clusters: Sequence[str]
     notified: tuple[NotificationLine, ...]
     mutes: tuple[SilencedIncident, ...]
-    known_at: int | None
+    last_data_at: int | None
     """The time (UTC ms) of the last data about the first incident if its cluster isn't connected, else None."""
     lost_at_once_text: str
     """Describes clusters that were lost at once."""
@@ -113,7 +110,7 @@ async def _render_overview(visible: Visible) -> Markup:
 
 def _render_overview_from_memory(visible: Visible) -> Markup:
     """Render the open incidents when the database can't be read."""
-    groups_by_id = {}  # paths of an ensemble share groups
+    groups_by_id = {}  # clusters on the same ensemble share groups
     for cluster in visible.clusters.names():
         for group in visible.unfiltered.alerts.current(cluster).groups:
             incidents = [visible.alerts.to_visible_incident(incident) for incident in group.incidents]
@@ -139,12 +136,17 @@ def _combine_simultaneous_losses(groups: Sequence[IncidentGroup], clusters: Visi
     for rules in ((NEVER_CONNECTED,), (LOST, NO_ANSWER)):
         lost_groups = [group for group in groups if group.first.rule in rules]
         losses = [(group.first.opened_at, clusters.label(group.first.cluster), group) for group in lost_groups]
-        for outage in group_simultaneous_losses(losses, len(clusters.names())):
-            incidents = [group.first for group in outage]
-            for group in outage:
-                incidents += group.incidents[1:]
-            combined.append(IncidentGroup(tuple(incidents)))
+        for simultaneous_groups in group_simultaneous_losses(losses, len(clusters.names())):
+            combined.append(_merge_groups(simultaneous_groups))
     return combined
+
+
+def _merge_groups(groups: Sequence[IncidentGroup]) -> IncidentGroup:
+    """Return one group: the first incident of each group, followed by all others."""
+    incidents = [group.first for group in groups]
+    for group in groups:
+        incidents += group.incidents[1:]
+    return IncidentGroup(tuple(incidents))
 
 
 def _worst_first_sort_key(group: IncidentGroup) -> tuple[int, bool, int, int]:
@@ -233,7 +235,7 @@ def _build_row(alerts: VisibleAlerts, group: IncidentGroup, notification_data: _
             group.incidents, notification_data.notifications, notification_data.progress, expected
         ),
         mutes=tuple(active_mutes_by_silence.values()),
-        known_at=alerts.find_time_of_last_data(group.first),
+        last_data_at=alerts.find_time_of_last_data(group.first),
         lost_at_once_text=_describe_simultaneous_losses(alerts, group),
     )
 

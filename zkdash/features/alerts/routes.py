@@ -26,9 +26,11 @@ from zkdash.web.core.visibility import Visible, visible_to
 
 _MAX_RECENT_DELIVERIES = 10
 """The maximum number of deliveries on a route's page, newest first."""
-_PREVIEW_FIELDS = ("for", "group_wait", "group_interval", "repeat_interval", "send_resolved", "since")
+_PREVIEW_SETTINGS = ("for", "group_wait", "group_interval", "repeat_interval", "send_resolved")
+"""The options of a route that a preview can change."""
+_PREVIEW_FIELDS = (*_PREVIEW_SETTINGS, "since")
 PREVIEW_SPANS_MS = parse_spans_ms("1d", "3d", "7d", "30d")
-_DEFAULT_SPAN = "7d"
+_DEFAULT_PREVIEW_SPAN = "7d"
 MAX_PREVIEW_EVENTS = 20_000
 """How many of the newest events a preview uses. This takes a few seconds; `zkdash alerts replay` uses more."""
 _MAX_PREVIEW_MESSAGES = 200
@@ -41,7 +43,7 @@ _BY_SEVERITY = "by severity"
 
 async def show_route(request: web.Request) -> web.Response:
     """GET /alerts/routes/{route}?for=&group_wait=&group_interval=&repeat_interval=&send_resolved=&since="""
-    route = find_route(request)
+    route = require_route(request)
     form = RoutePreviewForm(route, Query(request, _PREVIEW_FIELDS))
     visible = visible_to(request)
 
@@ -67,7 +69,7 @@ async def show_route(request: web.Request) -> web.Response:
 
 async def send_test(request: web.Request) -> web.Response:
     """POST /alerts/routes/{route}/test (by)"""
-    route = find_route(request)
+    route = require_route(request)
     require_operator_somewhere(require_person(request))
 
     async def queue_test(by: str) -> str:
@@ -78,7 +80,7 @@ async def send_test(request: web.Request) -> web.Response:
     return await submit_action(request, queue_test, "tested")
 
 
-def find_route(request: web.Request) -> AlertConfig:
+def require_route(request: web.Request) -> AlertConfig:
     """Return the route in the URL. Raises 404."""
     route = visible_to(request).alerts.route(request.match_info["route"])
     if route is None:
@@ -95,7 +97,7 @@ class RoutePreviewForm:
         self.configured_route = route
         self.problems: dict[str, str] = {}
 
-        self.typed = _format_settings(route)
+        self.typed = _format_settings(route) | {"since": _DEFAULT_PREVIEW_SPAN}
         for name in _PREVIEW_FIELDS:
             if name in query and query.text(name).strip():
                 self.typed[name] = query.text(name).strip()
@@ -112,21 +114,19 @@ class RoutePreviewForm:
     @property
     def span_ms(self) -> int:
         """How far to look back, in ms."""
-        return PREVIEW_SPANS_MS.get(self.typed["since"], PREVIEW_SPANS_MS[_DEFAULT_SPAN])
+        return PREVIEW_SPANS_MS.get(self.typed["since"], PREVIEW_SPANS_MS[_DEFAULT_PREVIEW_SPAN])
 
     def _apply_typed_settings(self, route: AlertConfig) -> AlertConfig:
         """Return the route with the entered settings, parsed like those in the configuration."""
         configured_texts = _format_settings(route)
         for field in fields(AlertConfig):
             option = field.metadata.get("option")
-            if (
-                option is None
-                or option.key not in _PREVIEW_FIELDS
-                or self.typed[option.key] == configured_texts[option.key]
-            ):
+            if option is None or option.key not in _PREVIEW_SETTINGS:
+                continue
+            text = self.typed[option.key]
+            if text == configured_texts[option.key]:
                 continue
 
-            text = self.typed[option.key]
             is_group_wait = option.key == "group_wait"
             if is_group_wait and text == _BY_SEVERITY:
                 text = ""
@@ -208,7 +208,6 @@ def _format_settings(route: AlertConfig) -> dict[str, str]:
         "group_interval": _format_seconds(route.group_interval_s),
         "repeat_interval": "never" if route.repeat_interval_s is None else _format_seconds(route.repeat_interval_s),
         "send_resolved": "yes" if route.notifies_resolved else "no",
-        "since": _DEFAULT_SPAN,
     }
 
 

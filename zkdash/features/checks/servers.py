@@ -11,11 +11,11 @@ from zkdash.ensemble.samples import can_show_restarts
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.zookeeper.admin import ADMIN_SERVER, Command, FailureReason, find_refusing
 
-STATES_CHECK = CheckResult(check="server-states", title="States of the servers", outcome=Outcome.FINE)
-METRICS_CHECK = CheckResult(check="metrics", title="Metrics and their rules", outcome=Outcome.FINE)
-RESTARTS_CHECK = CheckResult(check="restarts", title="Restarts between two probes", outcome=Outcome.FINE)
-SETTINGS_CHECK = CheckResult(check="settings", title="Settings of the servers", outcome=Outcome.FINE)
-DIGESTS_CHECK = CheckResult(check="digests", title="Digests and the last snapshot", outcome=Outcome.FINE)
+STATES_CHECK = CheckResult(check="server-states", title="States of the servers", outcome=Outcome.NOT_CHECKED)
+METRICS_CHECK = CheckResult(check="metrics", title="Metrics and their rules", outcome=Outcome.NOT_CHECKED)
+RESTARTS_CHECK = CheckResult(check="restarts", title="Restarts between two probes", outcome=Outcome.NOT_CHECKED)
+SETTINGS_CHECK = CheckResult(check="settings", title="Settings of the servers", outcome=Outcome.NOT_CHECKED)
+DIGESTS_CHECK = CheckResult(check="digests", title="Digests and the last snapshot", outcome=Outcome.NOT_CHECKED)
 CHECKS_NEEDING_SERVING_SERVERS = (METRICS_CHECK, RESTARTS_CHECK, SETTINGS_CHECK, DIGESTS_CHECK)
 MNTR_MARKER_METRIC = "watch_count"
 """A metric that all versions report, but not in their answer to `srvr`."""
@@ -39,7 +39,7 @@ def check_servers(status: EnsembleStatus) -> list[CheckResult]:
         name for name, sample in status.full.items() if sample.ok and name not in load_balanced_addresses
     ]
     if not serving_servers:
-        return [_check_states(status), *_explain_missing_servers(load_balanced_addresses)]
+        return [_check_states(status), *_skip_checks_of_serving_servers(load_balanced_addresses)]
 
     return [
         _check_states(status),
@@ -50,7 +50,11 @@ def check_servers(status: EnsembleStatus) -> list[CheckResult]:
     ]
 
 
-def _explain_missing_servers(load_balanced_addresses: Collection[str]) -> list[CheckResult]:
+def _passed(check: CheckResult) -> CheckResult:
+    return replace(check, outcome=Outcome.FINE)
+
+
+def _skip_checks_of_serving_servers(load_balanced_addresses: Collection[str]) -> list[CheckResult]:
     if load_balanced_addresses:
         reason = "several servers answer at one address, as behind a load balancer"
         remedy = "List each server's own address in zkdash's configuration."
@@ -65,20 +69,21 @@ def _check_states(status: EnsembleStatus) -> CheckResult:
         return STATES_CHECK.not_checked("no server has been probed yet")
 
     verdict = status.verdict
-    without_state = [*verdict.unreachable, *verdict.unknown, *(name for name, _reason in status.unnamed)]
+    unprobed_members = [name for name, _reason in status.unnamed]
+    without_state = [*verdict.unreachable, *verdict.unknown, *unprobed_members]
     if without_state:
         return STATES_CHECK.not_checked(f"zkdash gets no state from {listed(without_state)}")
     if verdict.nameless:
         return STATES_CHECK.not_checked("the ensemble has servers whose addresses zkdash doesn't know")
     if verdict.down or verdict.out_of_quorum:
         return replace(STATES_CHECK, outcome=Outcome.FINDING, reason="not all servers are serving")
-    return STATES_CHECK
+    return _passed(STATES_CHECK)
 
 
 def _check_metrics(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
     without_metrics = [name for name in serving_servers if MNTR_MARKER_METRIC not in status.full[name].metrics]
     if not without_metrics:
-        return METRICS_CHECK  # fine
+        return _passed(METRICS_CHECK)
 
     refusing = find_refusing(status.refusals, Command.MNTR, without_metrics)
     if refusing:
@@ -89,7 +94,7 @@ def _check_metrics(status: EnsembleStatus, serving_servers: Collection[str]) -> 
 def _check_restarts(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
     without_uptime = [name for name in serving_servers if not can_show_restarts(status.full[name])]
     if not without_uptime:
-        return RESTARTS_CHECK  # fine
+        return _passed(RESTARTS_CHECK)
 
     if too_old := [name for name in without_uptime if status.full[name].version.startswith(("3.4.", "3.5."))]:
         return RESTARTS_CHECK.not_checked(
@@ -103,7 +108,7 @@ def _check_restarts(status: EnsembleStatus, serving_servers: Collection[str]) ->
 def _check_settings(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
     without_settings = [name for name in serving_servers if name not in status.facts or not status.facts[name].settings]
     if not without_settings:
-        return SETTINGS_CHECK  # fine
+        return _passed(SETTINGS_CHECK)
 
     refusing = [name for name in without_settings if name in status.facts and status.facts[name].refuses_conf]
     if refusing:
@@ -115,7 +120,7 @@ def _check_digests(status: EnsembleStatus, serving_servers: Collection[str]) -> 
     # Digests come with the configuration that zkdash reads from AdminServer.
     without_digests = [name for name in serving_servers if name not in status.facts or not status.facts[name].read_at]
     if not without_digests:
-        return DIGESTS_CHECK  # fine
+        return _passed(DIGESTS_CHECK)
 
     version = status.full[without_digests[0]].version
     if version and not _has_admin_server(version):

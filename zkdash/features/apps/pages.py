@@ -67,7 +67,7 @@ async def show_application(request: web.Request) -> web.Response:
     cluster = require_cluster(request)
     status, path = await find_requested_application(request)
     app_type = status.application.type
-    path_of_part = "" if path == status.application.root else path  # such as a single lock
+    subpath = "" if path == status.application.root else path  # such as a single lock
     connections_by_session = await _fetch_connections(request.app[HOLDERS], cluster) if app_type.names_clients else {}
 
     return render(
@@ -77,7 +77,7 @@ async def show_application(request: web.Request) -> web.Response:
         title=app_type.title,
         application=status,
         model=status.model,
-        path=path_of_part,
+        path=subpath,
         url=build_application_url,
         clients=connections_by_session,
     )
@@ -142,10 +142,14 @@ async def follow_application(request: web.Request) -> AsyncGenerator[None, None]
     service = request.app[ZKDASH].apps
     await service.follow(cluster, app_type.name, root)
     try:
-        yield
-        await asyncio.Event().wait()  # until the page is closed
+        yield  # renders the page again, now that its application is followed
+        await _wait_until_cancelled()  # closing the page cancels this task
     finally:
         service.unfollow(cluster, app_type.name, root)
+
+
+async def _wait_until_cancelled() -> None:
+    await asyncio.Event().wait()
 
 
 async def preview_rule(request: web.Request) -> web.Response:

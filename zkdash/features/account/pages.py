@@ -85,7 +85,7 @@ async def end_session(request: web.Request) -> web.Response:
     await write_audit_entry(request, "session-end", session.who)
     if session.id == person.session:
         return redirect_after_sign_out(request)
-    return forms.redirect(_url_for_page_listing(session.who, person), "session-ended")
+    return forms.redirect(_url_for_account_page(person, owner_name=session.who), "session-ended")
 
 
 async def end_all_own_sessions(request: web.Request) -> web.Response:
@@ -162,11 +162,12 @@ async def revoke_token(request: web.Request) -> web.Response:
 
     await access.revoke(token)
     await write_audit_entry(request, "token-revoke", token.name, owner=token.who)
-    return forms.redirect(_url_for_page_listing(token.who, person), "token-revoked")
+    return forms.redirect(_url_for_account_page(person, owner_name=token.who), "token-revoked")
 
 
-def _url_for_page_listing(owner_name: str, person: Person) -> str:
-    return url_for("/account" if owner_name == person.name else "/account/everybody")
+def _url_for_account_page(viewer: Person, *, owner_name: str) -> str:
+    """Return the URL of the page on which the viewer sees the owner's sessions and tokens."""
+    return url_for("/account" if owner_name == viewer.name else "/account/everybody")
 
 
 def _list_token_lifetimes(access: AccessService) -> dict[str, str]:

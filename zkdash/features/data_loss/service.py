@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
 
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.service import AlertService
@@ -92,7 +93,7 @@ class DataLossService(Service):
             if is_over:
                 self._loss_statuses[cluster] = LossStatus(is_acknowledged=True)
             elif cluster in self._loss_statuses:
-                self._loss_statuses[cluster] = LossStatus(self._loss_statuses[cluster].loss)
+                self._loss_statuses[cluster] = replace(self._loss_statuses[cluster], is_acknowledged=False)
 
     def _on_clusters_changed(self, _message: str) -> None:
         watched = set(self._clusters.names())

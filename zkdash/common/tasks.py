@@ -102,11 +102,11 @@ async def timeout_while(
 class Wakeup:
     """Lets a worker sleep until there is work. If it's woken while working, its next sleep ends immediately.
 
-    `later(seconds, callback)` is the timer.
+    `call_later(seconds, callback)` is the timer.
     """
 
-    def __init__(self, later: Later) -> None:
-        self._call_later = later
+    def __init__(self, call_later: Later = later) -> None:
+        self._call_later = call_later
         self._wake_event = asyncio.Event()
         self._is_asleep = False
 

@@ -156,7 +156,7 @@ class _Worker:
             self._process = self._process or _Process()
             outcome, result = self._process.exchange(call)
         except (EOFError, OSError) as error:
-            raise self._end_process(error) from None
+            raise self._end_process_and_explain(error) from None
 
         if outcome == _Outcome.INTERRUPTED:
             raise _OutOfTime
@@ -171,7 +171,7 @@ class _Worker:
             self._process.end()
             self._process = None
 
-    def _end_process(self, error: Exception) -> Exception:
+    def _end_process_and_explain(self, error: Exception) -> Exception:
         """End a process that hasn't replied, and return the exception that says why."""
         if self._process is None:
             return Unavailable(f"it couldn't be started: {error}")

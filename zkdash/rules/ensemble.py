@@ -38,8 +38,9 @@ def _check_quorum_at_risk(probes: Probes) -> Evaluation:
     if not probes.has_verdict or tolerated_failures is None or voter_count is None:
         return UNKNOWN
 
-    summary = "one more failure would lose the quorum"
-    if tolerated_failures != 0:
+    if tolerated_failures == 0:
+        summary = "one more failure would lose the quorum"
+    else:
         summary = f"{count(tolerated_failures, 'more server')} may fail without losing the quorum"
     is_at_risk = voter_count >= 3 and tolerated_failures <= 0
     return Evaluation(is_at_risk, summary=summary, advice="the servers that don't serve")
@@ -179,7 +180,7 @@ def _check_unstable(probes: Probes) -> Evaluation:
         return Evaluation(True, summary=f"{listed(description_by_server.values())} within 15 minutes", advice=advice)
 
     if interruption_counts or probes.watched_ms < INTERRUPTION_WINDOW_MS:
-        return UNKNOWN  # one incident lasts until it's over
+        return UNKNOWN  # an open incident stays open until a whole window has passed without interruptions
     if probes.status.verdict.servers == 1:
         return Evaluation(False, summary="zkdash has seen no restart for 15 minutes")
     return Evaluation(False, summary="zkdash has seen no restart and no election for 15 minutes")
@@ -267,14 +268,14 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
     sample = status.samples.get(server)
     if sample is None or server in verdict.foreign:
         return UNKNOWN
-    is_idle = server in verdict.looking or server in verdict.out_of_quorum
-    if is_idle and (verdict.contested or not verdict.quorum):
+    is_up_without_serving = server in verdict.looking or server in verdict.out_of_quorum
+    if is_up_without_serving and (verdict.contested or not verdict.quorum):
         return UNKNOWN  # without a quorum, no server can serve
 
     problem = ""
     if server in verdict.closing or server in verdict.down or server in verdict.silent:
         problem = _describe_missing_answer(server, sample)
-    elif is_idle:
+    elif is_up_without_serving:
         problem = f"{server} doesn't serve, although there is a quorum"
 
     no_other_may_fail = is_voter and verdict.may_fail is not None and verdict.may_fail <= 0

@@ -18,7 +18,7 @@ from zkdash.zookeeper.states import Severity
 MAX_UNKNOWN_MS = 60_000
 """If a condition has been unknown for longer than this, its delay starts again."""
 _GROWTH_REPORT_INTERVAL_MS = 30_000
-"""How often a firing rule is recorded again while its number grows."""
+"""How often a firing rule is recorded again while more and more are affected."""
 RuleKey = tuple[str, str]
 """(rule, subject): the subject is a server, or "" for the whole cluster."""
 SettingsLookup = Callable[[RuleKey], RuleConfig | None]
@@ -30,16 +30,16 @@ class RuleState:
     """A rule whose condition is true.
 
     `since` is the time (UTC ms) when it became true. `firing` is the severity with which the rule fires, None during
-    its delay. `severity` is that of the last evaluation. `number` is how many were affected when it was last recorded;
-    None if the rule has no such number.
+    its delay. `severity` is that of the last evaluation. `reported_count` is how many were affected when it was last
+    recorded; None if the rule doesn't count them.
     """
 
     since: int
     last_seen_at: int
     firing: Severity | None = None
     severity: Severity = Severity.WARNING
-    number: int | None = None
-    number_recorded_at: int = 0
+    reported_count: int | None = None
+    count_reported_at: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,18 +109,16 @@ def apply_evaluations(
 def find_pending_rules(
     states: Mapping[RuleKey, RuleState], transitions: Iterable[RuleTransition], find_settings: SettingsLookup, now: int
 ) -> tuple[PendingRule, ...]:
-    """Return the rules that will fire if nothing changes, given the states and transitions at `now`.
-
-    Those that fire now are included, because their incidents aren't open yet.
-    """
+    """Return the rules that will fire if nothing changes, given the states and transitions at `now`."""
+    # A rule that has just fired is still pending: its incident only opens once its event has been recorded.
     just_fired = {(transition.rule, transition.subject) for transition in transitions if transition.firing}
+    fired_earlier = {key for key, state in states.items() if state.firing is not None} - just_fired
 
     pending_rules = []
     for key, state in sorted(states.items()):
         is_true_now = state.last_seen_at == now
-        has_incident = state.firing is not None and key not in just_fired
         config = find_settings(key)
-        if is_true_now and not has_incident and config is not None:
+        if is_true_now and key not in fired_earlier and config is not None:
             rule, subject = key
             fires_at = state.since + round(config.for_s * 1000)
             pending_rules.append(PendingRule(rule, subject, severity=state.severity, at=fires_at))
@@ -135,7 +133,8 @@ def _explain_if_obsolete(
         return "The rule is off."
 
     _rule, subject = key
-    if key not in evaluations and subject and servers and subject not in servers:
+    is_about_removed_server = subject and servers and subject not in servers
+    if is_about_removed_server and key not in evaluations:
         return "The server is not part of the ensemble any more."
     return ""
 
@@ -163,12 +162,12 @@ def _apply_true_evaluation(
 
     severity = _choose_severity_to_report(state, evaluation, delay_s=delay_s, now=now)
     if severity is None:
-        if state.firing is not None and state.number is None:  # it was loaded from the log, which has no number
-            state = replace(state, number=evaluation.number)
+        if state.firing is not None and state.reported_count is None:  # loaded from the log, which has no counts
+            state = replace(state, reported_count=evaluation.number)
         return state, None
 
     if evaluation.number is not None:
-        state = replace(state, number=evaluation.number, number_recorded_at=now)
+        state = replace(state, reported_count=evaluation.number, count_reported_at=now)
     rule, subject = key
     transition = RuleTransition(
         rule=rule,
@@ -189,18 +188,20 @@ def _choose_severity_to_report(
     if state.firing is None:
         has_lasted = now - state.since >= delay_s * 1000
         return evaluation.severity if has_lasted and evaluation.is_confirmed else None
-    if evaluation.severity.rank < state.firing.rank:
+    has_worsened = evaluation.severity.rank < state.firing.rank
+    if has_worsened:
         return evaluation.severity
-    if _has_affected_number_grown(state, evaluation, now):
+    if _should_report_growth(state, evaluation, now):
         return state.firing
     return None
 
 
-def _has_affected_number_grown(state: RuleState, evaluation: Evaluation, now: int) -> bool:
-    if state.number is None or evaluation.number is None:
+def _should_report_growth(state: RuleState, evaluation: Evaluation, now: int) -> bool:
+    affected_count = evaluation.number
+    if state.reported_count is None or affected_count is None:
         return False
-    since_last_report_ms = abs(now - state.number_recorded_at)  # the clock may have been set back
-    return evaluation.number > state.number and since_last_report_ms >= _GROWTH_REPORT_INTERVAL_MS
+    since_last_report_ms = abs(now - state.count_reported_at)  # the clock may have been set back
+    return affected_count > state.reported_count and since_last_report_ms >= _GROWTH_REPORT_INTERVAL_MS
 
 
 def _explain_firing(evaluation: Evaluation, since: int, delay_s: float) -> tuple[Phrase, ...]:

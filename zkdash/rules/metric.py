@@ -12,6 +12,8 @@ from zkdash.rules.rule import UNKNOWN, Evaluation, Evaluations
 from zkdash.zookeeper.states import Severity
 
 _PHYSICAL_UNITS = ("ms", "%", "bytes", "day")
+_MIN_OBSERVED_PERCENT = 80
+"""How much of a window must have been observed for a measurement to be complete."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,9 +33,11 @@ class MetricAbove:
     """The metric as `mntr` names it. With `window_ms`, several counters are added up."""
     observed: str
     """The text after the server's name, with {} for the value."""
-    counts: str
-    """The unit: "ms", "%", "bytes", "day", or the noun for what is counted, with an irregular plural after a slash."""
-    look_at: str
+    unit: str
+    """One of "ms", "%", "bytes" and "day", or the noun for what is counted."""
+    unit_plural: str = ""
+    """Only needed if it isn't the unit with an s."""
+    advice: str
     percent_of: str = ""
     """The metric of which the value is a percentage."""
     window_ms: int = 0
@@ -86,7 +90,7 @@ class MetricAbove:
 
         total = sum(growths.values())
         observed_ms = min(spans_ms)
-        is_complete = observed_ms >= self.window_ms * 4 // 5
+        is_complete = observed_ms >= self.window_ms * _MIN_OBSERVED_PERCENT // 100
         if self.per_second:
             return _Measurement(total * 1000 / observed_ms) if is_complete else None
         grown_counters = tuple(name for name, growth in growths.items() if growth)
@@ -95,9 +99,9 @@ class MetricAbove:
     def _compare_with_limits(self, server: str, measurement: _Measurement, settings: RuleConfig) -> Evaluation:
         severity = self.severity
         limit = settings.warning
-        if settings.critical is not None and (
-            limit is None or self.is_beyond_limit(measurement.number, settings.critical)
-        ):
+        is_critical = settings.critical is not None and self.is_beyond_limit(measurement.number, settings.critical)
+        has_only_critical_limit = settings.critical is not None and settings.warning is None
+        if is_critical or has_only_critical_limit:
             severity = Severity.CRITICAL
             limit = settings.critical
 
@@ -105,19 +109,20 @@ class MetricAbove:
         if not is_violated and not measurement.is_complete:
             is_violated = None
 
-        unit = self.counts if self.counts in _PHYSICAL_UNITS else ""
+        unit_of_limit = self.unit if self.unit in _PHYSICAL_UNITS else ""
         return Evaluation(
             is_violated,
             severity=severity,
             summary=self._describe(server, measurement),
-            limit="" if limit is None else format_amount(limit, unit),
-            advice=self.look_at,
+            limit="" if limit is None else format_amount(limit, unit_of_limit),
+            advice=self.advice,
         )
 
     def _describe(self, server: str, measurement: _Measurement) -> str:
         observed = self.observed_if_negative if measurement.number < 0 and self.observed_if_negative else self.observed
-        text = f"{server} {observed.format(format_amount(abs(measurement.number), self.counts))}"
-        if measurement.grown_counters and self.counts not in _PHYSICAL_UNITS:
+        amount = format_amount(abs(measurement.number), self.unit, plural=self.unit_plural)
+        text = f"{server} {observed.format(amount)}"
+        if measurement.grown_counters and self.unit not in _PHYSICAL_UNITS:
             text += f", according to {' and '.join(measurement.grown_counters)}"
         return text
 
@@ -129,7 +134,7 @@ class MetricBelow(MetricAbove):
         return value < limit
 
 
-def format_amount(value: float, unit: str) -> str:
+def format_amount(value: float, unit: str, *, plural: str = "") -> str:
     """Format a value with its unit: "250 ms", "51 GiB", "2.5 days", "1 znode", "no znodes"; without one, "20"."""
     if unit == "bytes":
         return format_size(value)
@@ -137,10 +142,9 @@ def format_amount(value: float, unit: str) -> str:
     if unit in ("", "ms", "%"):
         return f"{number} {unit}".rstrip()
 
-    singular, _, irregular_plural = unit.partition("/")
-    plural = irregular_plural or f"{singular}s"
+    plural = plural or f"{unit}s"
     if value == 1:
-        return f"{number} {singular}"
+        return f"{number} {unit}"
     if value == 0 and unit not in _PHYSICAL_UNITS:
         return f"no {plural}"
     return f"{number} {plural}"

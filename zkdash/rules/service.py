@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
-from typing import Any, TypeVar, cast
+from typing import Any, NamedTuple, TypeVar, cast
 
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import ClockWatch
@@ -28,6 +28,13 @@ from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 E = TypeVar("E")
 
 
+class _QuietRound(NamedTuple):
+    """What a round of probes showed in which no rule's condition was true."""
+
+    verdict: Verdict
+    are_writes_stuck: bool
+
+
 class ServerRules(Service):
     """Evaluates the rules about each cluster's servers after each round of probes.
 
@@ -41,13 +48,11 @@ class ServerRules(Service):
         self._engine = engine
         self.tracker = engine.track([*ensemble_rules.RULES, *metric_rules.RULES])
         self._cause_finder_by_rule: dict[str, Callable[[str], Explanations | None]] = {}
-        self._counters: dict[str, Counters] = {}
-        self._interruptions: dict[str, Interruptions] = {}
+        self._counters_by_cluster: dict[str, Counters] = {}
+        self._interruptions_by_cluster: dict[str, Interruptions] = {}
         self._clock_watch = ClockWatch(self.shift_times)
-        self._fingerprint_by_quiet_cluster: dict[str, tuple[Verdict, bool]] = {}
-        """The last verdict and whether writes were stuck, for clusters where no rule's condition is true. Only a change
-        of these, a failing server or a full round can make one true.
-        """
+        self._quiet_round_by_cluster: dict[str, _QuietRound] = {}
+        """While cheap probes keep showing the same, no condition can become true, so the rules are skipped."""
 
     def subscribers(self) -> Iterable[Subscriber]:
         yield SERVERS_SAMPLED.subscriber(self._bus, self._on_sampled)
@@ -67,25 +72,25 @@ class ServerRules(Service):
 
     def shift_times(self, jump_ms: int) -> None:
         """Shift the times of counters and interruptions after the wall clock was set."""
-        for interruptions in self._interruptions.values():
+        for interruptions in self._interruptions_by_cluster.values():
             interruptions.shift_times(jump_ms)
-        for counters in self._counters.values():
+        for counters in self._counters_by_cluster.values():
             counters.shift_times(jump_ms)
 
     def forget_quiet_clusters(self) -> None:
         """Evaluate even quiet clusters after their next round, because the settings or firing rules have changed."""
-        self._fingerprint_by_quiet_cluster = {}
+        self._quiet_round_by_cluster = {}
 
     def evaluate(self, status: EnsembleStatus, samples: Collection[Sample], now: int) -> None:
         """Evaluate the rules of a cluster after a round of probes. `samples` are the new samples."""
         self._clock_watch.check_for_jump()
         cluster = status.cluster
-        if cluster not in self._counters:
-            self._counters[cluster] = Counters(self._list_counted_metrics())
-            self._interruptions[cluster] = Interruptions(since=now)
-        self._interruptions[cluster].add(status, now)
+        if cluster not in self._counters_by_cluster:
+            self._counters_by_cluster[cluster] = Counters(self._list_counted_metrics())
+            self._interruptions_by_cluster[cluster] = Interruptions(since=now)
+        self._interruptions_by_cluster[cluster].add(status, now)
 
-        probes = Probes(status, self._counters[cluster], now, self._interruptions[cluster])
+        probes = Probes(status, self._counters_by_cluster[cluster], now, self._interruptions_by_cluster[cluster])
         probes.counters.keep_only(set(probes.servers))
         for sample in samples:
             if sample.full and sample.ok and sample.server in probes.servers:
@@ -127,24 +132,29 @@ class ServerRules(Service):
         if status is None or self._engine.log.offline():  # zkdash can't judge the servers now
             return
 
-        fingerprint = status.verdict, status.writes.stuck_since is not None
+        this_round = _QuietRound(status.verdict, are_writes_stuck=status.writes.stuck_since is not None)
         has_new_evidence = any(sample.full or not sample.ok for sample in samples)
-        if self._fingerprint_by_quiet_cluster.get(cluster) == fingerprint and not has_new_evidence:
+        if self._quiet_round_by_cluster.get(cluster) == this_round and not has_new_evidence:
             return
 
         self.evaluate(status, samples, self._engine.log.now())
-        if self.tracker.states_by_cluster.get(cluster):
-            self._fingerprint_by_quiet_cluster.pop(cluster, None)
+        is_any_condition_true = bool(self.tracker.states_by_cluster.get(cluster))
+        if is_any_condition_true:
+            self._quiet_round_by_cluster.pop(cluster, None)
         else:
-            self._fingerprint_by_quiet_cluster[cluster] = fingerprint
+            self._quiet_round_by_cluster[cluster] = this_round
 
     def _on_clusters_changed(self, _message: str) -> None:
-        """Forget removed clusters, and resolve rules that are now reported elsewhere."""
-        for cluster in self._counters.keys() - set(self._clusters.names()):
-            self._fingerprint_by_quiet_cluster.pop(cluster, None)
-            del self._counters[cluster]
-            del self._interruptions[cluster]
+        self._forget_removed_clusters()
+        self._resolve_rules_reported_elsewhere()
 
+    def _forget_removed_clusters(self) -> None:
+        for cluster in self._counters_by_cluster.keys() - set(self._clusters.names()):
+            self._quiet_round_by_cluster.pop(cluster, None)
+            del self._counters_by_cluster[cluster]
+            del self._interruptions_by_cluster[cluster]
+
+    def _resolve_rules_reported_elsewhere(self) -> None:
         for cluster, states in self.tracker.states_by_cluster.items():
             reporting_cluster = self._find_reporting_cluster(cluster)
             if reporting_cluster == cluster:

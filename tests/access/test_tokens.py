@@ -94,7 +94,7 @@ async def test_expired_revoked_and_orphaned_tokens_are_rejected(site: Site, tmp_
     assert await status_of(site, "/api/v1/clusters", revoked) == 401
     assert await status_of(site, "/api/v1/clusters", orphaned) == 200
     write_users(tmp_path / "users", [user("bob")])
-    await site.platform.access.sweep()
+    await site.platform.access.reload_and_clean_up()
     assert await status_of(site, "/api/v1/clusters", orphaned) == 401
 
 
@@ -108,7 +108,7 @@ async def shared(site: Site) -> str:
 
 async def works(site: Site, secret: str, link: str) -> tuple[int, int]:
     """Return the status of requests with a token and with a share link."""
-    await site.platform.access.sweep()
+    await site.platform.access.reload_and_clean_up()
     return await status_of(site, "/api/v1/clusters", secret), await status_of(site, link, "")
 
 
@@ -154,7 +154,7 @@ async def test_incomplete_users_file_revokes_no_token(
         # A broken file revokes nothing even if it's old. An empty one may still be being written.
         monkeypatch.setattr(passwords, "MIN_UNCHANGED_MS", 0 if half else 3_600_000)
         path.write_text(half)
-        await site.platform.access.sweep()
+        await site.platform.access.reload_and_clean_up()
         path.write_text(whole)
         assert await works(site, secret, link) == (200, 200), repr(half)
 
@@ -183,11 +183,11 @@ async def test_last_use_of_a_token_is_shown_and_saved_once_a_minute(site: Site) 
     secret = await made(site)
     assert "never" in await site.text("/account")
     await status_of(site, "/api/v1/clusters", secret)
-    await site.platform.access.sweep()
+    await site.platform.access.reload_and_clean_up()
     token = site.platform.access.tokens.find(secret)
     first = token.used_at
     token.used_at += 59_000
-    await site.platform.access.sweep()
+    await site.platform.access.reload_and_clean_up()
     again = Tokens(site.platform.store)
     await again.refresh()
     assert again.find(secret) is not None
@@ -246,7 +246,7 @@ async def test_failed_deletion_of_a_token_is_retried_later(site: Site, monkeypat
         async with site.client.post(f"/account/tokens/{token.id}/revoke", headers=OURS) as answer:
             assert answer.status == 503
     assert site.platform.access.tokens.list_entries() == []  # revoked although the database failed
-    await site.platform.access.sweep()
+    await site.platform.access.reload_and_clean_up()
     again = Tokens(site.platform.store)
     await again.refresh()
     assert again.list_entries() == []  # and still revoked after a restart

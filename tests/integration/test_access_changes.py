@@ -70,7 +70,7 @@ class Change:
 
 async def put_into(site: Site, folder: Path, *groups: str) -> None:
     write_users(folder / "users", [user("ada", *groups), user("root")])
-    await site.platform.access.sweep()
+    await site.platform.access.reload_and_clean_up()
 
 
 async def deny(site: Site, **what: tuple[str, ...]) -> None:

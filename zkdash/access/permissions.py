@@ -256,7 +256,9 @@ class Permissions:
 
     def sees_whole(self, cluster: str, path: str = "/") -> bool:
         """Return whether the person may see this znode and its whole subtree."""
-        if not self.sees(cluster, path) or any(is_within(denied_path, path) for denied_path in self.denied(cluster)):
+        if not self.sees(cluster, path) or any(
+            is_within(denied_path, path) for denied_path in self.find_denied_paths(cluster)
+        ):
             return False
         if path != "/" and is_within(QUOTA_ROOT, path):
             return self.sees_whole(cluster)  # any znode may have a quota there
@@ -270,7 +272,7 @@ class Permissions:
         """
         return all(self.sees_whole(cluster, path) for cluster in clusters)
 
-    def denied(self, cluster: str) -> set[str]:
+    def find_denied_paths(self, cluster: str) -> set[str]:
         """Return the paths in a cluster to which access is denied."""
         denying = (grant for grant in self.grants if grant.is_denial and grant.covers_cluster(cluster))
         return {path for grant in denying for path in grant.paths}
@@ -448,10 +450,12 @@ class ZnodePermissions:
 
     def hides_a_child(self, path: str) -> bool:
         """Return whether any children of a znode may be hidden, so that their number must not be revealed."""
-        prefix = path.rstrip("/")
         if is_within(path, QUOTA_ROOT) and not self.sees_whole(path):
             return True
-        return any(denied.rpartition("/")[0] == prefix for denied in self.level.denied(self.cluster))
+
+        denied_paths = self.level.find_denied_paths(self.cluster)
+        parents_of_denied = {denied_path.rpartition("/")[0] for denied_path in denied_paths}
+        return path.rstrip("/") in parents_of_denied
 
     def unmasks(self, path: str) -> bool:
         """Return whether secrets in this znode are shown."""

@@ -46,7 +46,7 @@ MAX_SESSIONS_PER_PERSON = 50
 """The maximum number of sessions per person. Beyond that, the least recently used ones end."""
 MAX_PROXY_NAME_CHARS = 200
 L = get_logger(__name__)
-SWEEP_INTERVAL_S = 2.0
+CLEAN_UP_INTERVAL_S = 2.0
 """How often to check for ended sessions and changes of the users file."""
 EXPIRED_TOKEN_RETENTION_MS = 7 * 86_400_000
 """How long expired tokens are kept in the list."""
@@ -204,7 +204,7 @@ class AccessService(Service):
         self._apply_config(config().access)
 
     def background(self) -> Iterable[Work]:
-        return (self._sweep_forever,)
+        return (self._reload_and_clean_up_regularly,)
 
     async def start(self) -> None:
         """Load the sessions. Raises StartError."""
@@ -215,7 +215,7 @@ class AccessService(Service):
                 self.throttle.trust(session.who, session.address)
         except StoreUnavailable as error:
             raise StartError(f"can't read the sessions: {error}") from error
-        await self.sweep()
+        await self.reload_and_clean_up()
         await super().start()
 
     async def stop(self) -> None:
@@ -395,9 +395,9 @@ class AccessService(Service):
             current_person = None if token is None else self._get_token_owner(token)
         else:
             session = self.sessions.get(person.session)
-            current_person = (
-                self.get_session_owner(session) if session is not None and self._is_session_valid(session) else None
-            )
+            if session is None or not self._is_session_valid(session):
+                return False
+            current_person = self.get_session_owner(session)
         return current_person is not None and current_person.permissions == person.permissions
 
     def get_session_owner(self, session: Session) -> Person:
@@ -479,12 +479,12 @@ class AccessService(Service):
 
     # Periodic work
 
-    async def _sweep_forever(self) -> None:
+    async def _reload_and_clean_up_regularly(self) -> None:
         while True:
-            await asyncio.sleep(SWEEP_INTERVAL_S)
-            await self.sweep()
+            await asyncio.sleep(CLEAN_UP_INTERVAL_S)
+            await self.reload_and_clean_up()
 
-    async def sweep(self) -> None:
+    async def reload_and_clean_up(self) -> None:
         """Reload the users file if it changed, remove ended sessions, and save when the others were last used."""
         previous_error = self.users.trouble
         if await self.users.reload_if_changed():

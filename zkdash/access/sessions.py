@@ -55,6 +55,14 @@ class Session:
     seen_at: int
     ends_at: int
 
+    @property
+    def secret_hash(self) -> str:
+        return self.key
+
+    @property
+    def last_used_at(self) -> int:
+        return self.seen_at
+
 
 @dataclass(slots=True)
 class Token:
@@ -79,6 +87,15 @@ class Token:
     unmask: bool = False
 
     @property
+    def secret_hash(self) -> str:
+        return self.key
+
+    @property
+    def last_used_at(self) -> int:
+        """0 if it has never been used."""
+        return self.used_at or 0
+
+    @property
     def ceiling(self) -> Role:
         return Role[self.role.upper()]
 
@@ -92,14 +109,14 @@ class _Entries(Generic[Entry]):
     TABLE: ClassVar[Any]
     ENTRY_CLASS: ClassVar[type[Any]]
     LAST_USE_COLUMNS: ClassVar[tuple[str, ...]]
-    """The columns that are updated when an entry is used. The first one is the time."""
+    """The columns that are updated when an entry is used."""
     SORT_FIELD: ClassVar[str]
     """The time by which `list_entries` sorts entries."""
 
     def __init__(self, store: Store, clock: Callable[[], int] = now_ms) -> None:
         self._store = store
-        self._normalize: Callable[[str], str] = str
-        self._original_names: dict[str, str] = {}
+        self._normalize_name: Callable[[str], str] = str
+        self._stored_name_by_id: dict[str, str] = {}
         self._clock = clock
         self._by_secret_hash: dict[str, Entry] = {}
         self._saved_last_use_by_id: dict[str, int] = {}
@@ -118,38 +135,38 @@ class _Entries(Generic[Entry]):
         except StoreUnavailable:
             return  # the secret stays unknown for now
         if row is not None and row["id"] not in self._ids_to_delete:
-            self._cache(self._from_row(row))
+            self._normalize_and_cache(self._from_row(row))
 
     def set_normalizer(self, normalize: Callable[[str], str]) -> None:
         """Compare names of users as `normalize` returns them. The store keeps their spelling."""
-        self._normalize = normalize
+        self._normalize_name = normalize
         for entry in self._by_secret_hash.values():
-            entry.who = normalize(self._original_names[entry.id])
+            entry.who = normalize(self._stored_name_by_id[entry.id])
 
     async def refresh(self) -> bool:
         """Load all entries, with the changes of other replicas. Returns whether another replica has ended any."""
-        previous_keys = set(self._by_secret_hash)  # entries that are created while the store is read must stay
+        previous_hashes = set(self._by_secret_hash)  # entries that are created while the store is read must stay
         stored_entries = [self._from_row(row) for row in await self._store.read(access.all_rows, self.TABLE)]
 
         for stored in stored_entries:
-            cached = self._by_secret_hash.get(stored.key)
+            cached = self._by_secret_hash.get(stored.secret_hash)
             if cached is not None:
                 self._update_from_store(cached, stored)
             elif stored.id not in self._ids_to_delete:
-                self._cache(stored)
+                self._normalize_and_cache(stored)
 
-        ended_keys = previous_keys - {stored.key for stored in stored_entries}
-        for key in ended_keys & self._by_secret_hash.keys():
-            ended = self._by_secret_hash.pop(key)
+        ended_hashes = previous_hashes - {stored.secret_hash for stored in stored_entries}
+        for secret_hash in ended_hashes & self._by_secret_hash.keys():
+            ended = self._by_secret_hash.pop(secret_hash)
             self._saved_last_use_by_id.pop(ended.id, None)
-        return bool(ended_keys)
+        return bool(ended_hashes)
 
     def _update_from_store(self, cached: Entry, stored: Entry) -> None:
         cached.groups = stored.groups
-        if self._get_last_use_time(stored) > self._get_last_use_time(cached):
+        if stored.last_used_at > cached.last_used_at:
             for column in self.LAST_USE_COLUMNS:
                 setattr(cached, column, getattr(stored, column))
-            self._saved_last_use_by_id[stored.id] = self._get_last_use_time(stored)
+            self._saved_last_use_by_id[stored.id] = stored.last_used_at
 
     def _from_row(self, row: Row) -> Entry:
         lists = {name: tuple(orjson.loads(row[name])) for name in ("groups", "clusters") if name in row}
@@ -170,9 +187,9 @@ class _Entries(Generic[Entry]):
     async def end(self, entries: Iterable[Entry]) -> None:
         """End or revoke entries, in memory and in the store."""
         for entry in list(entries):
-            self._by_secret_hash.pop(entry.key, None)
+            self._by_secret_hash.pop(entry.secret_hash, None)
             self._saved_last_use_by_id.pop(entry.id, None)
-            self._original_names.pop(entry.id, None)
+            self._stored_name_by_id.pop(entry.id, None)
             self._ids_to_delete.add(entry.id)
         await self._delete_ended()
 
@@ -182,21 +199,21 @@ class _Entries(Generic[Entry]):
         unsaved = [
             entry
             for entry in self._by_secret_hash.values()
-            if self._get_last_use_time(entry) - self._saved_last_use_by_id[entry.id] >= LAST_USE_SAVE_INTERVAL_MS
+            if entry.last_used_at - self._saved_last_use_by_id[entry.id] >= LAST_USE_SAVE_INTERVAL_MS
         ]
         if unsaved:
             async with self._store.begin() as connection:
                 for entry in unsaved:
                     values = {name: getattr(entry, name) for name in self.LAST_USE_COLUMNS}
                     await update_row(connection, self.TABLE, entry.id, **values)
-            self._saved_last_use_by_id.update((entry.id, self._get_last_use_time(entry)) for entry in unsaved)
+            self._saved_last_use_by_id.update((entry.id, entry.last_used_at) for entry in unsaved)
 
     async def _add(self, entry: Entry) -> None:
         json_columns = {
             name: orjson.dumps(value).decode() for name, value in to_row(entry).items() if isinstance(value, tuple)
         }
         await self._store.write(access.add_row, self.TABLE, to_row(entry) | json_columns)
-        self._cache(entry)
+        self._normalize_and_cache(entry)
 
     async def _delete_ended(self) -> None:
         entry_ids = list(self._ids_to_delete)
@@ -204,14 +221,12 @@ class _Entries(Generic[Entry]):
             await self._store.write(access.remove_rows, self.TABLE, entry_ids)
             self._ids_to_delete.difference_update(entry_ids)
 
-    def _cache(self, entry: Entry) -> None:
-        self._by_secret_hash[entry.key] = entry
-        self._original_names[entry.id] = entry.who
-        entry.who = self._normalize(entry.who)
-        self._saved_last_use_by_id[entry.id] = self._get_last_use_time(entry)
+    def _normalize_and_cache(self, entry: Entry) -> None:
+        self._stored_name_by_id[entry.id] = entry.who
+        entry.who = self._normalize_name(entry.who)
 
-    def _get_last_use_time(self, entry: Entry) -> int:
-        return getattr(entry, self.LAST_USE_COLUMNS[0]) or 0
+        self._by_secret_hash[entry.secret_hash] = entry
+        self._saved_last_use_by_id[entry.id] = entry.last_used_at
 
 
 class Sessions(_Entries[Session]):

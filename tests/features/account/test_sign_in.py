@@ -198,7 +198,7 @@ async def test_sessions_survive_a_restart_until_they_expire(site: Site) -> None:
 async def test_expired_sessions_are_removed(site: Site) -> None:
     await sign_in(site, "ada")
     site.platform.access.sessions.find(cookie_of(site)).ends_at = 1
-    await site.platform.access.sweep()
+    await site.platform.access.reload_and_clean_up()
     again = Sessions(site.platform.store)
     await again.refresh()
     assert again.list_entries() == []
@@ -243,12 +243,12 @@ async def test_revoked_role_closes_only_its_websockets(site: Site) -> None:
 async def test_changed_users_file_is_loaded_unless_invalid(site: Site, tmp_path: Path) -> None:
     path = tmp_path / "users"
     path.write_text("broken")
-    await site.platform.access.sweep()
+    await site.platform.access.reload_and_clean_up()
     assert (await sign_in(site, "root")).status == 303
     assert f"{path}: " in await site.text("/")
     write_users(path, [user("eve")])
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
-    await site.platform.access.sweep()
+    await site.platform.access.reload_and_clean_up()
     assert (await sign_in(site, "eve")).status == 303
     assert not site.platform.access.users.trouble
 
@@ -379,7 +379,7 @@ async def test_groups_come_from_the_users_file_at_every_request(site: Site, tmp_
     socket = await site.listen("/")
     for groups, role in (((), "viewer"), (("ops",), "operator")):
         write_users(tmp_path / "users", [user("ada", *groups), user("root")])
-        await site.platform.access.sweep()
+        await site.platform.access.reload_and_clean_up()
         assert f"<dd>{role}</dd>" in await site.text("/account")
     while (message := await socket.receive(timeout=patience_s())).type is WSMsgType.TEXT:
         pass

@@ -191,8 +191,8 @@ async def test_lease_is_renewed_while_all_other_connections_are_in_use(make: Cal
     async with AsyncExitStack() as connections:
         for _ in range(3):
             await connections.enter_async_context(first.store.begin())
-        renewed_at = first.replicas._lease.renewed_at
-        await until(lambda: first.replicas._lease.renewed_at > renewed_at)
+        renewed_at = first.replicas._held_lease.renewed_at
+        await until(lambda: first.replicas._held_lease.renewed_at > renewed_at)
 
 
 async def test_replica_that_stood_still_lets_another_one_record(

@@ -46,7 +46,7 @@ def test_best_state_in_a_zone_counts() -> None:
 def test_lost_from_selects_any_majority_or_all_zones(seen: str, counts: list[str]) -> None:
     of = {"C": State.CONNECTED, "S": State.SUSPENDED, "L": State.LOST}
     states = group_zones_by_state((f"zone {number}", of[one]) for number, one in enumerate(seen))
-    assert [choice for choice in ("any", "majority", "all") if states.count_as_lost(choice)] == counts
+    assert [choice for choice in ("any", "majority", "all") if states.is_lost_in_enough_zones(choice)] == counts
 
 
 async def test_the_rule_fires_while_zones_disagree_and_resolves_once_every_zone_knows() -> None:

@@ -13,7 +13,7 @@ from zkdash.alerts.topics import DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHA
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import get_logger
 from zkdash.common.services import Service
-from zkdash.common.tasks import MinInterval, Wakeup, Work, later
+from zkdash.common.tasks import MinInterval, Wakeup, Work
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.notices import MAX_NOTICE_LENGTH, NoticeChannel
 from zkdash.timeline.topics import EVENT_RECORDED
@@ -59,12 +59,11 @@ class Relay(Service):
         # Changes that are still to be sent or published. Dictionaries serve as sets that keep their order.
         self._outgoing_changes: dict[str, None] = {}
         self._incoming_changes: dict[str, None] = {}
-        self._is_relaying = False
-        """Whether the message that is being published comes from another replica."""
-        self._wakeup = Wakeup(later)
+        self._is_publishing_remote_change = False
+        self._wakeup = Wakeup()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield INCIDENT_CHANGED.subscriber(self._bus, self._on_incident)
+        yield INCIDENT_CHANGED.subscriber(self._bus, self._on_incident_changed)
         yield DELIVERY_CHANGED.subscriber(self._bus, self._on_local_change)
         yield SILENCE_CHANGED.subscriber(self._bus, self._on_local_change)
         yield EVENT_RECORDED.subscriber(self._bus, self._on_local_change)
@@ -83,12 +82,12 @@ class Relay(Service):
         await super().stop()
         await self._channel.close()
 
-    def _on_incident(self, message: str, incident: Incident) -> None:
+    def _on_incident_changed(self, message: str, incident: Incident) -> None:
         self._on_local_change(f"{message}{incident.id}")
 
     def _on_local_change(self, change: str, *_: object) -> None:
         """Queue a notice about a change by this replica."""
-        if self._is_relaying:
+        if self._is_publishing_remote_change:
             return
         self._outgoing_changes[change] = None
         self._wakeup.wake()
@@ -146,7 +145,7 @@ class Relay(Service):
             events = await self._events.find(after=self._events.newest_id, limit=MAX_EVENTS_PER_READ)
             for event in events:
                 self._events.newest_id = max(self._events.newest_id, event.id)
-                with self._relaying():
+                with self._publishing_remote_change():
                     self._bus.publish(EVENT_RECORDED, event)
                 await asyncio.sleep(0)  # subscribers render on this loop, so let other tasks run
             if len(events) < MAX_EVENTS_PER_READ:
@@ -155,9 +154,9 @@ class Relay(Service):
     async def _publish_access_changes(self, changes: Collection[str]) -> None:
         if ACCESS_CHANGED.name not in changes:
             return
-        await self._access.sweep()
-        with self._relaying():
-            self._bus.publish(ACCESS_CHANGED)  # also for links that were revoked
+        await self._access.reload_and_clean_up()
+        with self._publishing_remote_change():
+            self._bus.publish(ACCESS_CHANGED)  # reloading doesn't notice revoked share links
 
     async def _publish_alert_changes(self, changes: Collection[str]) -> None:
         if not any(change.startswith(ALERT_MESSAGES) for change in changes):
@@ -166,17 +165,17 @@ class Relay(Service):
         prefix = INCIDENT_CHANGED.name
         incident_ids = [int(change.removeprefix(prefix)) for change in changes if change.startswith(prefix)]
         incidents = await self._alerts.reload_and_find_incidents(incident_ids)
-        with self._relaying():
+        with self._publishing_remote_change():
             self._alerts.on_changed_by_other_replica(incidents)
 
     @contextmanager
-    def _relaying(self) -> Iterator[None]:
+    def _publishing_remote_change(self) -> Iterator[None]:
         """Send no notices about what is published meanwhile, because it comes from another replica."""
-        self._is_relaying = True
+        self._is_publishing_remote_change = True
         try:
             yield
         finally:
-            self._is_relaying = False
+            self._is_publishing_remote_change = False
 
 
 def _pack_notices(sender: str, changes: Iterable[str]) -> list[str]:

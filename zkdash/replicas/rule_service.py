@@ -44,8 +44,9 @@ class ZoneRules(Service):
 
     def _compare_zones(self, cluster: str) -> ZoneComparison:
         zones = self._replicas.get_zone_states(cluster)
+        required_zones = self._config().alerting.lost_from  # "any", "majority" or "all"
         return ZoneComparison(
             disagreement=self._replicas.zone_disagreements.get(cluster),
             may_disagree=zones.differ or bool(zones.unknown),
-            counts_as_lost=zones.count_as_lost(self._config().alerting.lost_from),
+            counts_as_lost=zones.is_lost_in_enough_zones(required_zones),
         )

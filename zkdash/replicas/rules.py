@@ -13,8 +13,8 @@ from zkdash.zookeeper.states import Severity
 class ZoneComparison:
     """How the zones see a cluster.
 
-    `disagreement` is in words, and None unless it has lasted. They are `may_disagree` if they differ for now, or if a
-    zone doesn't know yet.
+    `disagreement` describes how they differ, and is None until that has lasted. `may_disagree` is whether they differ
+    right now, or a zone doesn't know yet.
     """
 
     disagreement: str | None

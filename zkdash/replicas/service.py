@@ -161,9 +161,8 @@ class ReplicaService(Service):
         self._tasks: list[asyncio.Task[None]] = []
         self._takeover_task: asyncio.Task[None] | None = None
 
-        self._lease = NO_LEASE
-        """The lease, while this replica holds it."""
-        self._claimed_term = 0
+        self._held_lease = NO_LEASE
+        self._unconfirmed_term = 0
         """The term of a lease that this replica has tried to take or release without an answer."""
         self._lease_trusted_until = 0.0
         """Until when (monotonic) no other replica can have taken the lease."""
@@ -260,10 +259,10 @@ class ReplicaService(Service):
 
     def counts_as_lost(self, cluster: str, at: int) -> bool:
         """Return whether enough zones have lost a cluster that this replica lost at `at` (UTC ms)."""
-        lost_from = self._host.config.alerting.lost_from
-        if lost_from == "any" or self.now() - at > MAX_COMPARED_OUTAGE_AGE_MS:
+        required_zones = self._host.config.alerting.lost_from
+        if required_zones == "any" or self.now() - at > MAX_COMPARED_OUTAGE_AGE_MS:
             return True
-        return self.get_zone_states(cluster, own_state=State.LOST).count_as_lost(lost_from)
+        return self.get_zone_states(cluster, own_state=State.LOST).is_lost_in_enough_zones(required_zones)
 
     def _list_comparable_replicas(self) -> list[Replica]:
         """Return the replicas with a zone that have the same configuration and can check the clusters.
@@ -336,8 +335,9 @@ class ReplicaService(Service):
         self._tasks = []
         await cancel(*tasks, at_most_s=GRACE_S)
 
-        if was_running and self._lease is not NO_LEASE and len(self.present) > 1:
-            await self._step_down(flush_pending=True)  # one that can't check the clusters now is better than none
+        if was_running and self._held_lease is not NO_LEASE and len(self.present) > 1:
+            # Even a replica that can't check the clusters now is a better successor than none.
+            await self._step_down(flush_pending=True)
             await self.stop()
 
     async def stop(self) -> None:
@@ -398,7 +398,7 @@ class ReplicaService(Service):
 
             self._awake_since = 0
             self._lease_trusted_until = 0.0
-            if self._lease is not NO_LEASE and self._list_other_online_replicas():
+            if self._held_lease is not NO_LEASE and self._list_other_online_replicas():
                 self._store.lease = NO_LEASE  # the next one compares what it has seen with the log
 
     # The lease
@@ -437,7 +437,7 @@ class ReplicaService(Service):
         """Write this replica's row, renew the lease if it holds it, and compare its clock with PostgreSQL's."""
         started_at = time.monotonic()
         asked_ms = now_ms()
-        own_lease = self._lease
+        own_lease = self._held_lease
         was_paused = not self._awake_since
 
         async with asyncio.timeout(LEASE_TRUST_S), self._store.begin(lease=True) as connection:
@@ -445,7 +445,7 @@ class ReplicaService(Service):
                 # Until its own sessions are back, what this replica sees doesn't tell whether clusters were lost.
                 self._awake_since = await rows.read_clock(connection) + RECONNECT_AFTER_PAUSE_MS
                 asked_ms = now_ms()
-            own_row = self._to_row(offline_reason)
+            own_row = self._build_own_row(offline_reason)
             database_now_ms, replica_rows, current_lease = await rows.record_heartbeat(connection, own_row, own_lease)
             answered_ms = now_ms()
             lease = current_lease or await rows.read_lease(connection)
@@ -466,7 +466,11 @@ class ReplicaService(Service):
         self._signs_of_life = update_signs_of_life(
             self._signs_of_life, timestamps, database_now_ms=heartbeat.database_now_ms, now_s=heartbeat.started_at
         )
-        alive_rows = [row for row in heartbeat.replica_rows if self._get_silence_s(row["id"], heartbeat) < LEASE_S]
+        alive_rows = [
+            row
+            for row in heartbeat.replica_rows
+            if self._get_seconds_since_sign_of_life(row["id"], heartbeat) < LEASE_S
+        ]
         self.present = tuple(replica_from_row(row) for row in alive_rows)
 
         if self.difference:
@@ -475,7 +479,7 @@ class ReplicaService(Service):
         self._cycles_watching_fewer = self._cycles_watching_fewer + 1 if self._watches_fewer_clusters() else 0
         self._update_zone_disagreements()
 
-    def _get_silence_s(self, key: str, heartbeat: _Heartbeat) -> float:
+    def _get_seconds_since_sign_of_life(self, key: str, heartbeat: _Heartbeat) -> float:
         """Return the time since the last sign of life of a replica, or of the lease."""
         return heartbeat.started_at - self._signs_of_life[key].monotonic_s
 
@@ -492,7 +496,7 @@ class ReplicaService(Service):
         return ""
 
     async def _stay_active(self, heartbeat: _Heartbeat, reason_to_resign: str) -> None:
-        self._lease = heartbeat.lease
+        self._held_lease = heartbeat.lease
         self._lease_trusted_until = heartbeat.started_at + LEASE_TRUST_S
         self.clock_offset_ms = slew_clock_offset_ms(self.clock_offset_ms)
 
@@ -506,20 +510,20 @@ class ReplicaService(Service):
 
     async def _stand_by(self, heartbeat: _Heartbeat, *, is_offline: bool) -> None:
         """Stop being active if this replica was, and take the lease if it's its turn."""
-        lease = heartbeat.lease
-        self._adopt_clock(lease.holder)
+        stored_lease = heartbeat.lease
+        self._adopt_clock(stored_lease.holder)
 
-        is_own = self._is_lease_still_own(lease)
-        if self._lease is not NO_LEASE:
-            if is_own:
+        may_reclaim = self._may_reclaim(stored_lease)
+        if self._held_lease is not NO_LEASE:
+            if may_reclaim:
                 L.log(NOTICE, "PostgreSQL was restarted or restored.")
             else:
                 L.log(NOTICE, "Another zkdash records events and sends alerts now.")
             await self._step_down()
 
-        lease_age_s = self._get_silence_s(_LEASE_KEY, heartbeat)
-        if not is_own and lease.holder and lease_age_s < LEASE_S:
-            self.active_id = lease.holder
+        lease_age_s = self._get_seconds_since_sign_of_life(_LEASE_KEY, heartbeat)
+        if not may_reclaim and stored_lease.holder and lease_age_s < LEASE_S:
+            self.active_id = stored_lease.holder
             just_after_expiry_s = LEASE_S - lease_age_s + 0.05
             self._next_cycle_delay_s = min(LEASE_RENEWAL_INTERVAL_S, just_after_expiry_s)
             await self._host.drop_recorded_events()
@@ -527,15 +531,20 @@ class ReplicaService(Service):
 
         self.active_id = ""
         is_abandoned = lease_age_s >= 2 * LEASE_S  # those who come first may be unable to take it
-        if is_own or self._is_first_in_line(is_offline=is_offline) or is_abandoned:
-            await self._take_lease(lease)
+        if may_reclaim or self._is_first_in_line(is_offline=is_offline) or is_abandoned:
+            await self._take_lease(stored_lease)
 
-    def _is_lease_still_own(self, lease: Lease) -> bool:
-        """Return whether a lease that couldn't be renewed belongs to this replica nevertheless."""
-        if self._lease is NO_LEASE:
-            return lease.holder == self.id and lease.term == self._claimed_term
-        # While this replica can be sure that no other one has the lease, an older lease was restored with the database.
-        return lease.holder == self.id or time.monotonic() < self._lease_trusted_until
+    def _may_reclaim(self, stored_lease: Lease) -> bool:
+        """Return whether this replica may take the lease at once, although it hasn't renewed it."""
+        names_this_replica = stored_lease.holder == self.id
+        if self._held_lease is NO_LEASE:
+            # An attempt to take or release it got no answer, and has left it with this replica.
+            return names_this_replica and stored_lease.term == self._unconfirmed_term
+        if names_this_replica:
+            return True
+
+        # Nobody can have taken over this early, so the other holder comes from a restored database.
+        return time.monotonic() < self._lease_trusted_until
 
     def _adopt_clock(self, active_id: str) -> None:
         """Use the active replica's time for the log, if the machines' clocks differ."""
@@ -587,23 +596,24 @@ class ReplicaService(Service):
         return all(positions[self.id] < positions[other.id] for other in others)
 
     async def _take_lease(self, previous: Lease) -> None:
-        self._claimed_term = max(previous.term, 0) + 1
+        self._unconfirmed_term = max(previous.term, 0) + 1
         async with self._store.begin(lease=True) as connection:
             asked_at = time.monotonic()
             lease = await rows.take_lease(connection, self.id, previous)
-        self._claimed_term = 0
+        self._unconfirmed_term = 0
         if lease is None:
             return  # another replica was faster
 
         L.log(NOTICE, "This zkdash records events and sends alerts now.", struct_data={"term": lease.term})
-        self._store.lease = self._lease = lease
+        self._store.lease = self._held_lease = lease
         self.active_id = self.id
         self._lease_trusted_until = asked_at + LEASE_TRUST_S
 
-        was_awake = 0 < self._awake_since <= previous.renewed_at  # 0 if it was paused during this cycle
+        was_just_paused = not self._awake_since
+        was_awake_at_last_renewal = not was_just_paused and self._awake_since <= previous.renewed_at
         is_starting = not self._tasks
-        was_standby = was_awake and not is_starting
-        # The lease is renewed meanwhile, because this takes long if the connection is slow.
+        was_standby = was_awake_at_last_renewal and not is_starting
+        # This can take long, so it runs in a task while the lease keeps being renewed.
         self._takeover_task = asyncio.create_task(self._host.become_active(was_standby), name="zkdash: take over")
 
     async def _step_down(self, *, flush_pending: bool = False) -> None:
@@ -619,16 +629,16 @@ class ReplicaService(Service):
         self._lease_trusted_until = 0.0
         await self._host.become_standby(flush_pending)
         self.active_id = ""
-        self._store.lease = self._lease = NO_LEASE
+        self._store.lease = self._held_lease = NO_LEASE
 
     async def _release_lease(self) -> None:
         """Release the lease so that another replica can take it immediately."""
-        self._claimed_term = self._lease.term  # until it's known that it's released
+        self._unconfirmed_term = self._held_lease.term  # until it's known that it's released
         await self._step_down()
         await self._store.write(rows.release_lease, self.id)
-        self._claimed_term = 0
+        self._unconfirmed_term = 0
 
-    def _to_row(self, offline_reason: str) -> dict[str, object]:
+    def _build_own_row(self, offline_reason: str) -> dict[str, object]:
         config = self._host.config
         states = {cluster.name: self._host.get_cluster_state(cluster.name) for cluster in config.clusters}
         disconnected = {name: state for name, state in states.items() if state != State.CONNECTED}

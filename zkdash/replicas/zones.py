@@ -34,7 +34,7 @@ class ZoneStates:
     def __str__(self) -> str:
         return f"lost from {' and '.join(self.lost)}, connected from {' and '.join(self.connected)}"
 
-    def count_as_lost(self, lost_from: str) -> bool:
+    def is_lost_in_enough_zones(self, required_zones: str) -> bool:
         """Return whether enough zones can't reach the cluster: "any", "majority" or "all" of them."""
         disconnected_count = len(self.lost) + len(self.suspended)
         zone_count = disconnected_count + len(self.connected)
@@ -42,7 +42,7 @@ class ZoneStates:
             return True
 
         required_counts = {"any": 1, "majority": zone_count // 2 + 1, "all": zone_count}
-        return disconnected_count >= required_counts[lost_from]
+        return disconnected_count >= required_counts[required_zones]
 
 
 def group_zones_by_state(replica_states: Iterable[tuple[str, str]]) -> ZoneStates:

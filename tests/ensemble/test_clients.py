@@ -187,7 +187,7 @@ def test_quick_count_of_requests_equals_that_of_the_whole_list() -> None:
         admin(Command.CONS, "zk2", connections=[listed, 1], secure_connections=[listed | {"packets_received": "x"}]),
     ]
     assert count_received_packets(answers) == ServerAnswers(answers, [], []).count_received_packets()
-    assert len(count_received_packets(answers)[1]) == 4
+    assert len(count_received_packets(answers).by_connection) == 4
 
 
 USUAL_LINE = (

@@ -11,9 +11,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import islice
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from types import MappingProxyType
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from zkdash.common.clock import now_ms
 from zkdash.common.paths import to_relative_path
@@ -43,30 +43,35 @@ REQUEST_COUNTING_S = 1.0
 REQUEST_COUNT_MAX_AGE_MS = 10_000
 ConnectionKey = tuple[str, str]
 """(server, "address:port" of the client)."""
-PacketCounts = tuple[int, Mapping[ConnectionKey, int]]
-"""The packets received from each connection so far, at a time (UTC ms)."""
+
+
+class PacketCounts(NamedTuple):
+    """The packets received from each connection so far, `at` a time (UTC ms; 0 if no server has answered)."""
+
+    at: int
+    by_connection: Mapping[ConnectionKey, int]
 
 
 async def fetch_clients(
-    holders: Holders, counts: RequestCounts, container: ClusterReader, *, watches: bool, rates: bool = True
+    holders: Holders, counts: RequestCounts, cluster: ClusterReader, *, watches: bool, rates: bool = True
 ) -> ConnectedClients:
     """Return the clients of a cluster, and add their requests to `counts`.
 
     `watches` also counts the watches of each session, which is more work for the servers. `rates` may take a second
     longer, to count the requests of each client.
     """
-    members = await holders.members(container)
-    if rates and not counts.has_recent_rates(container.name):
+    members = await holders.members(cluster)
+    if rates and not counts.has_recent_rates(cluster.name):
         first_count = await asyncio.to_thread(count_received_packets, await ask_for_connections(members.targets))
-        await asyncio.to_thread(counts.update_rates, container.name, first_count)
+        await asyncio.to_thread(counts.update_rates, cluster.name, first_count)
         await asyncio.sleep(REQUEST_COUNTING_S)
 
     commands = [Command.CONS, Command.CONF]
     if watches:
         commands.append(Command.WCHP)
     dump_answers, other_answers = await asyncio.gather(
-        holders.dump(container, members.targets),
-        asyncio.gather(*(holders.everywhere(container, members, command) for command in commands)),
+        holders.dump(cluster, members.targets),
+        asyncio.gather(*(holders.everywhere(cluster, members, command) for command in commands)),
     )
     answers_by_command = dict(zip(commands, other_answers, strict=True))
     answers = ServerAnswers(
@@ -77,8 +82,8 @@ async def fetch_clients(
     )
 
     def combine() -> ConnectedClients:
-        request_rates = counts.update_rates(container.name, answers.count_received_packets())
-        return build_client_list(answers, find_missing_answers(members, ()), container.config.path, request_rates)
+        request_rates = counts.update_rates(cluster.name, answers.count_received_packets())
+        return build_client_list(answers, find_missing_answers(members, ()), cluster.config.path, request_rates)
 
     return await asyncio.to_thread(combine)
 
@@ -93,15 +98,15 @@ def count_received_packets(answers: Sequence[CommandAnswer | CommandFailure]) ->
     counts: dict[ConnectionKey, int] = {}
     for answer in _drop_failures(answers):
         counts |= {(answer.server, client): packets for client, packets in parse_received_counts(answer)}
-    return max((answer.at for answer in _drop_failures(answers)), default=0), counts
+    return PacketCounts(max((answer.at for answer in _drop_failures(answers)), default=0), counts)
 
 
 def compute_request_rates(before: PacketCounts, after: PacketCounts) -> dict[ConnectionKey, float]:
     """Return the requests per second of each connection between two counts. New connections count from 0."""
-    earlier_at, earlier_counts = before
-    later_at, later_counts = after
-    seconds = (later_at - earlier_at) / 1000
-    return {key: max(0, count - earlier_counts.get(key, 0)) / seconds for key, count in later_counts.items()}
+    seconds = (after.at - before.at) / 1000
+    return {
+        key: max(0, count - before.by_connection.get(key, 0)) / seconds for key, count in after.by_connection.items()
+    }
 
 
 class ClientSort(enum.StrEnum):
@@ -204,7 +209,7 @@ class ServerAnswers:
             for connection in connections:
                 if connection.received is not None:
                     counts[server, connection.client] = connection.received
-        return max((answer.at for answer in _drop_failures(self.connections)), default=0), counts
+        return PacketCounts(max((answer.at for answer in _drop_failures(self.connections)), default=0), counts)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -401,16 +406,16 @@ class RequestCounts:
 
     def has_recent_rates(self, cluster: str) -> bool:
         """Return whether a cluster's requests were counted twice, and lately."""
-        (counted_at, _), rates = self._last_by_cluster.get(cluster, ((0, {}), {}))
-        return bool(rates) and now_ms() - counted_at < REQUEST_COUNT_MAX_AGE_MS
+        if cluster not in self._last_by_cluster:
+            return False
+        count, rates = self._last_by_cluster[cluster]
+        return bool(rates) and now_ms() - count.at < REQUEST_COUNT_MAX_AGE_MS
 
     def update_rates(self, cluster: str, count: PacketCounts) -> dict[ConnectionKey, float]:
         """Add a count of requests. Return each connection's requests per second since the previous count."""
         previous_count, rates = self._last_by_cluster.get(cluster, (count, {}))
-        before, after = sorted((previous_count, count), key=itemgetter(0))  # counts may be added out of order
-        earlier_at, _ = before
-        later_at, _ = after
-        if 0 < earlier_at < later_at:
+        before, after = sorted((previous_count, count), key=attrgetter("at"))  # counts may be added out of order
+        if 0 < before.at < after.at:
             rates = compute_request_rates(before, after)
         self._last_by_cluster[cluster] = after, rates
         return rates

@@ -230,9 +230,8 @@ class ServerSearch:
                 for target in discovered.targets.get(server.name, ()):
                     self._member_id_by_endpoint[to_endpoint(target)] = server.number
 
-        unidentified = {
-            to_endpoint(target) for target in discovered.targets_to_identify
-        } - identities.identified_endpoints
+        endpoints_to_identify = {to_endpoint(target) for target in discovered.targets_to_identify}
+        unidentified = endpoints_to_identify - identities.identified_endpoints
         self._unidentified_since = {endpoint: self._unidentified_since.get(endpoint, now) for endpoint in unidentified}
 
     def _find_gone_endpoints(self) -> set[Endpoint]:
@@ -400,10 +399,10 @@ class _Matching:
             for candidate in self._candidates:
                 self._addresses_to_identify += candidate.addresses
 
-        # Members may be equal without being the same one.
-        matched_ids = {id(candidate.member) for candidate in self._candidates}
+        # Two members may be equal, so they are told apart by identity.
+        matched_object_ids = {id(candidate.member) for candidate in self._candidates}
         self._unmatched_members = [
-            (member, lookup) for member, lookup in self._unmatched_members if id(member) not in matched_ids
+            (member, lookup) for member, lookup in self._unmatched_members if id(member) not in matched_object_ids
         ]
 
     def _locate_members(self, configured_lookups: Sequence[Lookup]) -> None:

@@ -11,7 +11,12 @@ from zkdash.common.spans import DAY_MS
 from zkdash.zookeeper.admin import Command
 
 COMPARED_SETTINGS = (
-    *("tick_time", "init_limit", "sync_limit", "max_client_cnxns", "min_session_timeout", "max_session_timeout"),
+    "tick_time",
+    "init_limit",
+    "sync_limit",
+    "max_client_cnxns",
+    "min_session_timeout",
+    "max_session_timeout",
     "client_port_listen_backlog",
 )
 """The settings that are compared between servers. All are numbers, because other values may be sensitive."""
@@ -140,7 +145,8 @@ def _sum_disk_bytes(sizes: Mapping[str, Any], configuration: Mapping[str, Any]) 
     data_bytes, log_bytes = sizes.get("datadir_size"), sizes.get("logdir_size")
     if not _is_integer(data_bytes) or not _is_integer(log_bytes):
         return None
-    return data_bytes if configuration.get("data_dir") == configuration.get("data_log_dir") else data_bytes + log_bytes
+    is_same_directory = configuration.get("data_dir") == configuration.get("data_log_dir")
+    return data_bytes if is_same_directory else data_bytes + log_bytes
 
 
 def to_config_metrics(config: ServerConfig, at: int) -> dict[str, float]:
@@ -235,6 +241,7 @@ def find_diverged_digests(configs: Mapping[str, ServerConfig]) -> dict[str, tupl
             digests[digest] = (*digests.get(digest, ()), server)
     for _, digests in sorted(by_zxid.items(), reverse=True):
         # Digests of different versions can't be compared.
-        if len(digests) > 1 and len({digest.partition(":")[0] for digest in digests}) == 1:
+        versions = {digest.partition(":")[0] for digest in digests}
+        if len(digests) > 1 and len(versions) == 1:
             return digests
     return {}

@@ -43,7 +43,7 @@ Endpoint = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A report from the server at an address. `packets_received` is its count of received packets, None if unknown."""
+    """What the server at an address has answered. `packets_received` is None if unknown."""
 
     target: CommandTarget
     role: str = ""
@@ -90,7 +90,7 @@ class Identities:
         server_by_endpoint.update(newer.server_by_endpoint)
         compared = self.compared_pairs | {frozenset(pair) for pair in itertools.combinations(answering, 2)}
 
-        def is_unsure(endpoint: Endpoint) -> bool:
+        def is_uncompared(endpoint: Endpoint) -> bool:
             if endpoint not in server_by_endpoint or endpoint in self.uncompared_endpoints:
                 return True
             other_servers = [other for other in answering if server_by_endpoint[other] != server_by_endpoint[endpoint]]
@@ -100,7 +100,7 @@ class Identities:
         return Identities(
             server_by_endpoint=server_by_endpoint,
             load_balancers=(self.load_balancers - answering) | newer.load_balancers,
-            uncompared_endpoints=frozenset(filter(is_unsure, silent)),
+            uncompared_endpoints=frozenset(filter(is_uncompared, silent)),
             compared_pairs=compared,
         )
 
@@ -122,13 +122,12 @@ async def identify_servers(
 
     report_counts = Counter(to_endpoint(report.target) for report in reports)
     reachable = slow_endpoints.union(map(to_endpoint, answering))
-    unsure = {
-        endpoint for endpoint in reachable if report_counts[endpoint] < PASSES_PER_ROUND
-    } - identities.load_balancers
+    with_too_few_reports = {endpoint for endpoint in reachable if report_counts[endpoint] < PASSES_PER_ROUND}
+    uncompared = with_too_few_reports - identities.load_balancers
     server_by_endpoint = {
-        endpoint: key for endpoint, key in identities.server_by_endpoint.items() if endpoint not in unsure
+        endpoint: key for endpoint, key in identities.server_by_endpoint.items() if endpoint not in uncompared
     }
-    return Identities(server_by_endpoint, identities.load_balancers, frozenset(unsure))
+    return Identities(server_by_endpoint, identities.load_balancers, frozenset(uncompared))
 
 
 async def _collect_reports(
@@ -236,9 +235,9 @@ def _look_like_dual_stack_host(
     host = reports_by_endpoint[endpoint][0].target.host
     if reports_by_endpoint[other][0].target.host != host:
         return False
-    if {report.role for report in reports_by_endpoint[endpoint]} != {
-        report.role for report in reports_by_endpoint[other]
-    }:
+    roles = {report.role for report in reports_by_endpoint[endpoint]}
+    other_roles = {report.role for report in reports_by_endpoint[other]}
+    if roles != other_roles:
         return False
 
     host_ips = [ip for (ip, _), reports in reports_by_endpoint.items() if reports[0].target.host == host]
@@ -314,7 +313,7 @@ def find_foreign_servers(
 ) -> dict[str, str]:
     """Return the servers that don't belong to the cluster's own ensemble: name -> evidence. Pure.
 
-    `earlier_samples` samples are at least MAX_MEMBER_LAG_S old; `configs` are the AdminServers' answers. If the servers
+    `earlier_samples` are at least MAX_MEMBER_LAG_S old; `configs` are the AdminServers' answers. If the servers
     form several ensembles, the cluster's own is the one with the most configured servers, then the most servers, then
     the first.
     """
@@ -408,8 +407,11 @@ def _is_out_of_step(
     """
     if lagging_server not in earlier_samples or other_server not in earlier_samples:
         return False
-    zxid, earlier_zxid = samples[lagging_server].zxid, earlier_samples[lagging_server].zxid
-    other_zxid, other_earlier_zxid = samples[other_server].zxid, earlier_samples[other_server].zxid
+
+    zxid = samples[lagging_server].zxid
+    earlier_zxid = earlier_samples[lagging_server].zxid
+    other_zxid = samples[other_server].zxid
+    other_earlier_zxid = earlier_samples[other_server].zxid
     if zxid is None or earlier_zxid is None or other_zxid is None or other_earlier_zxid is None:
         return False
 

@@ -34,7 +34,7 @@ class Reachability:
 
 @dataclass(frozen=True, slots=True)
 class OwnProblem:
-    """Why zkdash can't judge the clusters. If it `is_pause`, the process stood still, and has watched again since."""
+    """Why zkdash can't judge the clusters. `is_pause` means that the process stood still, and is running again."""
 
     reason: str
     is_pause: bool = False
@@ -55,14 +55,12 @@ def find_connectivity_problem(clusters: Collection[Reachability]) -> str:
     """Return why zkdash seems to be offline, or "" if it doesn't."""
     if len(clusters) < MIN_CLUSTERS or not all(cluster.is_silent for cluster in clusters):
         return ""
-    if len(frozenset().union(*(cluster.hosts for cluster in clusters))) < MIN_HOSTS:
+    all_hosts = frozenset().union(*(cluster.hosts for cluster in clusters))
+    if len(all_hosts) < MIN_HOSTS:
         return ""
 
     answer_times = [cluster.answered_at for cluster in clusters if cluster.answered_at is not None]
-    if len(answer_times) < MIN_CLUSTERS and len(answer_times) < len(clusters):
-        # Most clusters have never answered. If any has, zkdash isn't offline.
-        if answer_times:
-            return ""
+    if not answer_times:
         return f"zkdash is offline: none of {len(clusters)} clusters has answered since it was started"
 
     # Clusters that had stopped answering earlier don't count.

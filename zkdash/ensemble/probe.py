@@ -46,8 +46,9 @@ CLIENT_PORT_INTERVAL_S = 15.0
 KNOWN_ADMIN_TIMEOUT_S = 0.3
 """The timeout for an AdminServer that has answered before. Then the client port is probed in the same round."""
 ADMIN_TIMEOUT_S = 0.9
+"""The timeout for AdminServer in a cheap probe."""
 ADMIN_TIMEOUT_SHARE = 0.6
-"""The share of a full probe's timeout that AdminServer may use. ADMIN_TIMEOUT_S is its timeout (s) in a cheap probe."""
+"""The share of a full probe's timeout that AdminServer may use."""
 PROOF_PACKET_COUNT = 3
 """How many packets to a TLS port an AdminServer must count to prove that both belong to the same server."""
 WORD_SRVR: StatsRequest = (Transport.WORD, Command.SRVR)
@@ -62,7 +63,8 @@ DELIBERATE_REFUSALS = frozenset({FailureReason.NOT_ALLOWED, FailureReason.FOREIG
 LASTING_FAILURES = DELIBERATE_REFUSALS | {FailureReason.NO_ADMIN_SERVER, FailureReason.NONSENSE, FailureReason.HUNG_UP}
 StatsRequest = tuple[Transport, Command]
 T = TypeVar("T", bytes, dict[str, Any])
-MAX_PARSED_ON_LOOP_BYTES, MAX_PARSED_ON_LOOP_METRICS = 256 * 1024, 5000
+MAX_PARSED_ON_LOOP_BYTES = 256 * 1024
+MAX_PARSED_ON_LOOP_METRICS = 5000
 PARALLEL_BALANCER_REQUESTS = 5
 """How many requests to send to a load balancer at once: more than the number of servers behind most of them."""
 FAILURES_WITHOUT_ANSWER = {*NO_ANSWER_FAILURES, FailureReason.NEVER_REACHED}
@@ -98,7 +100,8 @@ class Probe:
         self.was_reached = False
         """Whether its host has ever accepted a connection. Frozen and slow servers do that, too."""
         self._was_serving = False
-        self._has_ever_served = self._did_hang_up = False
+        self._has_ever_served = False
+        self._did_hang_up = False
         self._wrong_server_reason = ""
         """Why the port doesn't seem to be ZooKeeper's, if no ZooKeeper server has answered there yet; "" if unknown."""
         self._started_at = 0.0
@@ -178,7 +181,7 @@ class Probe:
         if not future.done():
             future.cancel()
             self.was_reached |= isinstance(future, RawSocketAnswer) and future.connected
-            return self._make_timeout_sample()
+            return self._record_timeout()
 
         try:
             answer = future.result()
@@ -199,7 +202,7 @@ class Probe:
             async with asyncio.timeout(timeout_s):
                 return await self._try_requests(requests, self._first_failure)
         except TimeoutError:
-            return self._make_timeout_sample()
+            return self._record_timeout()
 
     async def ask_other_backends(self, timeout_s: float) -> Sample | None:
         """Send several requests to a load balancer, and return the first answer; None if there is none."""
@@ -223,8 +226,8 @@ class Probe:
         refusal = to_command_failure(self.target, Command.SRVR, [ProbeTimeout(FailureReason.NOT_ASKED, TIMEOUT_REASON)])
         return Sample(self._cluster, self.server.name, now_ms(), ok=False, refusal=refusal)
 
-    def _make_timeout_sample(self) -> Sample:
-        """Return the sample of a server that didn't answer in time."""
+    def _record_timeout(self) -> Sample:
+        """Note that the server didn't answer in time, and return its sample."""
         return self._record_failure(ProbeTimeout(FailureReason.SILENT, TIMEOUT_REASON))
 
     def _list_cheap_requests(self) -> list[StatsRequest]:
@@ -270,7 +273,7 @@ class Probe:
     # The full probe
 
     async def run_full_probe(self, cheap_sample: Sample, timeout_s: float) -> Sample:
-        """Run a full probe, and return its results combined with the `cheap_sample` sample. Raises nothing."""
+        """Run a full probe, and return its results combined with `cheap_sample`. Raises nothing."""
         sample = cheap_sample
         if cheap_sample.ok and not self.lookup_error:
             sample = await self._add_all_metrics(cheap_sample, timeout_s)
@@ -408,14 +411,16 @@ class Probe:
         async def fetch_admin_stats() -> ServerStats | None:
             return parse_server_stats(await self._client.ask_admin_server(self.target, Command.SRVR))
 
-        stats = [await fetch_admin_stats()]
+        admin_count_before = _get_packets_received(await fetch_admin_stats())
+        port_counts = []
         for _ in range(PROOF_PACKET_COUNT):
-            stats.append(
-                parse_srvr(validate_answer("srvr", await self._client.send_four_letter_word(self.target, Command.SRVR)))
-            )
-        stats.append(await fetch_admin_stats())
-        counts = [answer.metrics.get("packets_received", 0.0) if answer is not None else 0.0 for answer in stats]
-        return counts[-2] <= counts[-1] and all(before < after for before, after in itertools.pairwise(counts[:-1]))
+            body = await self._client.send_four_letter_word(self.target, Command.SRVR)
+            port_counts.append(_get_packets_received(parse_srvr(validate_answer("srvr", body))))
+        admin_count_after = _get_packets_received(await fetch_admin_stats())
+
+        count_pairs = itertools.pairwise([admin_count_before, *port_counts])
+        has_each_packet_counted = all(earlier < later for earlier, later in count_pairs)
+        return has_each_packet_counted and port_counts[-1] <= admin_count_after
 
     async def _ask_admin_if_supported(self, command: Command) -> Mapping[str, Any]:
         """Return AdminServer's answer to a command, {} if its version doesn't support it."""
@@ -496,7 +501,7 @@ def discard_request(future: asyncio.Future[Any]) -> None:
 def mark_never_reached(
     probes: Sequence[Probe], samples: Mapping[str, Sample], reached_servers: Collection[str]
 ) -> list[Sample]:
-    """Return a round's samples, with silent servers that were never `reached_servers` marked as NEVER_REACHED. Pure.
+    """Return a round's samples, with silent servers that aren't in `reached_servers` marked as NEVER_REACHED. Pure.
 
     They may be serving, but behind mapped ports, NAT or a firewall, or with names that only resolve inside their
     network. The exception is a configured server that refuses or closes connections while others at its site answer:
@@ -530,6 +535,10 @@ async def _parse_without_blocking(parse: Callable[[T], ServerStats | None], answ
     """Parse an answer, on another thread if there are thousands of top-level znodes with metrics of their own."""
     is_large = len(answer) > (MAX_PARSED_ON_LOOP_BYTES if isinstance(answer, bytes) else MAX_PARSED_ON_LOOP_METRICS)
     return await asyncio.to_thread(parse, answer) if is_large else parse(answer)
+
+
+def _get_packets_received(stats: ServerStats | None) -> float:
+    return 0.0 if stats is None else stats.metrics.get("packets_received", 0.0)
 
 
 def _require_stats(stats: ServerStats | None) -> ServerStats:

@@ -24,7 +24,7 @@ from zkdash.common.log import get_logger
 from zkdash.common.tasks import cancel
 from zkdash.ensemble.discovery import DiscoveredServers, ServerKnowledge, ServerSearch
 from zkdash.ensemble.facts import ServerConfig, find_outdated_voter_lists
-from zkdash.ensemble.identity import ForeignServers, to_endpoint
+from zkdash.ensemble.identity import Endpoint, ForeignServers, to_endpoint
 from zkdash.ensemble.offline import Reachability
 from zkdash.ensemble.outsiders import Outsiders
 from zkdash.ensemble.probe import Probe, discard_request, is_silent, mark_never_reached
@@ -266,7 +266,7 @@ class EnsembleProber:
 
         self.status = replace(self.status, unnamed=discovered.unnamed)
         self._update_visible_servers(hidden_names=discovered.possible_duplicates)
-        self._avoid_outsiders()
+        self._avoid_non_members()
 
     def _reuse_or_create_probe(self, server: Server, discovered: DiscoveredServers) -> Probe:
         targets = discovered.targets.get(server.name, ())
@@ -344,7 +344,7 @@ class EnsembleProber:
             return
 
         self._update_visible_servers(hidden_names=self._find_possible_duplicates(samples))
-        await self._update_confirming_quorum_by_read(mark_never_reached(probes, samples, self._last_answered_at))
+        await self._confirm_quorum_and_update(mark_never_reached(probes, samples, self._last_answered_at))
         self._healthy_status = self.status if self.status.verdict.health is Health.HEALTHY else None
 
     def _is_still_healthy(self, samples: Mapping[str, Sample]) -> bool:
@@ -377,7 +377,7 @@ class EnsembleProber:
             return False
 
         self._move_tests = {}  # zkdash's session may have been connected to one of them
-        self._avoid_outsiders()
+        self._avoid_non_members()
         return True
 
     def _finish_unchanged_round(self, samples: Mapping[str, Sample]) -> None:
@@ -477,14 +477,14 @@ class EnsembleProber:
         samples = await self._collect_full_samples(probes)
         self._is_leader_by_admin = await _ask_admin_servers_who_leads(probes, samples)
         self._note_restarts_and_refusals(samples)
-        await self._update_confirming_quorum_by_read(self._add_write_latency(samples))
+        await self._confirm_quorum_and_update(self._add_write_latency(samples))
 
         await self._read_server_configs(probes)
         members = self._list_members()
         for cluster in self.clusters:
             cluster.members = members
 
-        self._avoid_outsiders()
+        self._avoid_non_members()
         if self._server_search.discovered is not None:
             await self._check_outsiders(self._server_search.discovered)
 
@@ -539,16 +539,25 @@ class EnsembleProber:
             if probe.server.name == server:
                 probe.forget_settings()
 
-    def _avoid_outsiders(self) -> None:
+    def _avoid_non_members(self) -> None:
         """Keep zkdash's sessions away from servers that don't belong to the ensemble."""
-        foreign_servers = [
-            probe for probe in self._probes if probe.server.name in self._foreign_servers.evidence_by_server
-        ]
-        endpoints = frozenset(to_endpoint(target) for probe in foreign_servers for target in probe.targets)
-        if self._server_search.discovered is not None:
-            endpoints = endpoints.union(*self._server_search.discovered.outsider_endpoints.values())
+        endpoints = self._list_endpoints_of_other_ensembles() | self._list_endpoints_of_unlisted_servers()
         for cluster in self.clusters:
             cluster.connection.avoid(endpoints)
+
+    def _list_endpoints_of_other_ensembles(self) -> frozenset[Endpoint]:
+        endpoints: set[Endpoint] = set()
+        for probe in self._probes:
+            if probe.server.name in self._foreign_servers.evidence_by_server:
+                endpoints.update(map(to_endpoint, probe.targets))
+        return frozenset(endpoints)
+
+    def _list_endpoints_of_unlisted_servers(self) -> frozenset[Endpoint]:
+        """Return the endpoints of configured servers that the ensemble doesn't list as members."""
+        discovered = self._server_search.discovered
+        if discovered is None:
+            return frozenset()
+        return frozenset().union(*discovered.outsider_endpoints.values())
 
     def _offer_unconfigured_members(self) -> None:
         """Let zkdash's sessions use members that aren't configured, in case the configured servers fail.
@@ -556,9 +565,8 @@ class EnsembleProber:
         From here, a member's name may resolve to a server of another ensemble. So a member is only used after a test
         has shown that sessions can move to it.
         """
-        serving = {
-            name for name, sample in self.status.samples.items() if sample.ok
-        } - self._foreign_servers.evidence_by_server.keys()
+        serving = {name for name, sample in self.status.samples.items() if sample.ok}
+        serving -= self._foreign_servers.evidence_by_server.keys()
         addresses = [
             Address(probe.target.host, probe.target.port, probe.target.ip)
             for probe in self._probes
@@ -608,7 +616,7 @@ class EnsembleProber:
                 targets.append(probe.verified_target)
         return Members(tuple(targets), tuple(unknown))
 
-    async def _update_confirming_quorum_by_read(self, samples: Sequence[Sample]) -> None:
+    async def _confirm_quorum_and_update(self, samples: Sequence[Sample]) -> None:
         """Process new samples. If they alone don't prove a healthy ensemble, zkdash's session has to read first."""
         status = self._assess_status(self._keep_usable_samples(samples), session_server=None)
         if status.verdict.health is Health.HEALTHY:

@@ -184,7 +184,8 @@ def has_restarted(before: Sample | None, after: Sample, slack_ms: int = 2_000) -
     if before is None or before.uptime_ms is None or after.uptime_ms is None:
         return False
     start_shift_ms = (after.at - after.uptime_ms) - (before.at - before.uptime_ms)
-    if after.uptime_ms >= before.uptime_ms and start_shift_ms <= slack_ms + after.took_ms:
+    has_kept_serving = after.uptime_ms >= before.uptime_ms and start_shift_ms <= slack_ms + after.took_ms
+    if has_kept_serving:
         return False
     if before.role is after.role is ServerRole.STANDALONE:
         return True
@@ -268,11 +269,9 @@ def get_metric(metrics: Mapping[str, float], name: str) -> float | None:
     if name in metrics:
         return metrics[name]
     prefix, _, summary_name = name.partition("_")
-    return (
-        metrics.get(f"{summary_name}_{_PROMETHEUS_SUFFIX_BY_PREFIX[prefix]}")
-        if prefix in _PROMETHEUS_SUFFIX_BY_PREFIX
-        else None
-    )
+    if prefix not in _PROMETHEUS_SUFFIX_BY_PREFIX:
+        return None
+    return metrics.get(f"{summary_name}_{_PROMETHEUS_SUFFIX_BY_PREFIX[prefix]}")
 
 
 _PROMETHEUS_SUFFIX_BY_PREFIX = {"sum": "sum", "cnt": "count"}
@@ -313,26 +312,33 @@ def compute_counter_increase(before: float, after: float) -> float:
     return after - before if after >= before else after
 
 
+class _CounterValues(NamedTuple):
+    at: int
+    by_name: Mapping[str, float]
+
+
 class Counters:
     """Keeps the recent values of some counters, for all servers of one cluster."""
 
     def __init__(self, names: Collection[str]) -> None:
         self._names = tuple(names)
-        self._history_by_server: dict[str, deque[tuple[int, Mapping[str, float]]]] = {}
+        self._history_by_server: dict[str, deque[_CounterValues]] = {}
 
     def add(self, sample: Sample) -> None:
         """Add a full sample. It's ignored unless it's newer than the last one."""
         history = self._history_by_server.setdefault(sample.server, deque())
-        if history and sample.at <= history[-1][0]:
+        if history and sample.at <= history[-1].at:
             return
-        history.append((sample.at, {name: sample.metrics[name] for name in self._names if name in sample.metrics}))
-        while history[0][0] < sample.at - COUNTER_RETENTION_MS:
+
+        values = {name: sample.metrics[name] for name in self._names if name in sample.metrics}
+        history.append(_CounterValues(sample.at, values))
+        while history[0].at < sample.at - COUNTER_RETENTION_MS:
             history.popleft()
 
     def shift_times(self, by_ms: int) -> None:
         """Shift the times of all samples after the wall clock was set."""
         self._history_by_server = {
-            server: deque((at + by_ms, metrics) for at, metrics in history)
+            server: deque(_CounterValues(at + by_ms, metrics) for at, metrics in history)
             for server, history in self._history_by_server.items()
         }
 

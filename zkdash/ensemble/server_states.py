@@ -57,11 +57,11 @@ class ServerState(enum.StrEnum):
 class ServerStatus:
     """The last known state of a server. `epoch` is the upper half of its zxid, None if unknown.
 
-    `counted` is the last sample that later ones can be compared with to detect a restart.
+    `restart_baseline` is the last sample that later ones can be compared with to detect a restart.
     """
 
     state: ServerState
-    counted: Sample | None = None
+    restart_baseline: Sample | None = None
     epoch: int | None = None
     version: str = ""
 
@@ -99,7 +99,7 @@ def advance_server_status(
     current = to_server_status(sample)
     has_restarted = False
     if previous is not None:
-        has_restarted = current.counted is not None and process_restarted(previous.counted, current.counted)
+        has_restarted = current.restart_baseline is not None and process_restarted(previous.restart_baseline, sample)
         current = _fill_in_missing_values(current, previous)
         if not has_restarted and not _has_changed(previous, current):
             return current, None
@@ -121,7 +121,7 @@ def advance_server_status(
 def _fill_in_missing_values(current: ServerStatus, previous: ServerStatus) -> ServerStatus:
     return ServerStatus(
         state=current.state,
-        counted=current.counted or previous.counted,
+        restart_baseline=current.restart_baseline or previous.restart_baseline,
         epoch=previous.epoch if current.epoch is None else current.epoch,
         version=current.version or previous.version,
     )

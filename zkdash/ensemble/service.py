@@ -98,7 +98,8 @@ class EnsembleService(Service):
         await super().stop()
         for prober in self._probers.values():
             add_task(self._stopping_tasks, prober.stop())
-        self._probers, self._prober_by_cluster = {}, {}
+        self._probers = {}
+        self._prober_by_cluster = {}
         await asyncio.gather(*self._stopping_tasks, return_exceptions=True)
         await self._client.close()
 
@@ -169,26 +170,26 @@ class EnsembleService(Service):
             loop_delay_s = time.monotonic() - due_at if has_started else 0.0  # delays during startup don't matter
 
             receiver_answers = False
-            if find_connectivity_problem(self._collect_reachabilities()):
+            if not self._has_any_server_answered() and find_connectivity_problem(self._collect_reachabilities()):
                 ask_receivers = partial(any_receiver_answers, self._config().alerts)
                 receiver_answers = await self._receiver_check_cache.get("", ask_receivers, RECEIVER_CHECK_INTERVAL_S)
             self.check_for_own_problem(loop_delay_s, receiver_answers)
 
     def _collect_reachabilities(self) -> list[Reachability]:
-        """Return the reachability of all ensembles, or nothing if any server answers: then zkdash is online."""
-        if any(prober.has_any_server_answered() for prober in self._probers.values()):
-            return []
-        return [
-            reachability for prober in self._probers.values() if (reachability := prober.get_reachability()) is not None
-        ]
+        reachabilities = (prober.get_reachability() for prober in self._probers.values())
+        return [reachability for reachability in reachabilities if reachability is not None]
 
-    def check_for_own_problem(self, late_s: float, receiver_answers: bool = False) -> None:
-        """Check whether zkdash itself has a problem. `late_s` is the delay of its event loop."""
-        if late_s > MAX_LOOP_DELAY_S:
-            self._last_loop_delay_s = late_s
+    def _has_any_server_answered(self) -> bool:
+        return any(prober.has_any_server_answered() for prober in self._probers.values())
+
+    def check_for_own_problem(self, loop_delay_s: float, receiver_answers: bool = False) -> None:
+        """Check whether zkdash itself has a problem, and hold or release the alerts accordingly."""
+        if loop_delay_s > MAX_LOOP_DELAY_S:
+            self._last_loop_delay_s = loop_delay_s
             self._last_loop_delay_at = time.monotonic()
 
-        reachabilities = [] if receiver_answers else self._collect_reachabilities()
+        is_online = receiver_answers or self._has_any_server_answered()
+        reachabilities = [] if is_online else self._collect_reachabilities()
         late_ago_s = time.monotonic() - self._last_loop_delay_at
         problem = find_own_problem(reachabilities, late_s=self._last_loop_delay_s, late_ago_s=late_ago_s)
         shortage = check_for_file_shortage()
@@ -198,7 +199,8 @@ class EnsembleService(Service):
         reason = "" if problem is None else problem.reason
         if bool(reason) == bool(self.offline) and shortage == self._file_shortage:
             return  # keep the first reason, unless a shortage of open files begins or ends
-        self.offline, self._file_shortage = reason, shortage
+        self.offline = reason
+        self._file_shortage = shortage
         L.log(NOTICE, reason or "zkdash can reach the clusters again.")
         self._bus.publish(OFFLINE_CHANGED, reason)
         self._hold_alerts(problem)

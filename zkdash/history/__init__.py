@@ -70,7 +70,7 @@ class HistoryService(Service):
         self._upkeep = Upkeep(store, config, now)
         self._last_states: dict[tuple[str, str], tuple[bool, str]] = {}
         """Whether each server was serving, and its role, by cluster and server."""
-        self._due = Wakeup(later)
+        self._due = Wakeup()
         self._upkeep_task: asyncio.Task[None] | None = None
         self._is_recording = False
         SERVERS_SAMPLED.subscribe(self._bus, self._on_sampled)

@@ -107,7 +107,7 @@ class ServerStateLog(Service):
         """Forget all times, because later ones can't be compared with them: servers would seem to have restarted."""
         self._watched_since = {}
         self._recorded_at = {}
-        self._statuses = {key: replace(status, counted=None) for key, status in self._statuses.items()}
+        self._statuses = {key: replace(status, restart_baseline=None) for key, status in self._statuses.items()}
 
     def _on_sampled(self, message: str, clusters: Sequence[str], samples: Collection[Sample]) -> None:
         self._clock_watch.check_for_jump()
@@ -177,18 +177,21 @@ class ServerStateLog(Service):
 
     async def _save_entries(self, entries: list[ServerStateChange | ProbedServers]) -> None:
         async with self._store.begin() as connection:
-            changes: list[ServerStateChange] = []
+            pending_changes: list[ServerStateChange] = []
             for entry in entries:
-                if isinstance(entry, ServerStateChange):
-                    changes.append(entry)
-                    continue
+                if isinstance(entry, ProbedServers):
+                    await _insert_changes(connection, pending_changes)  # the next step reads them
+                    pending_changes.clear()
+                    await _record_removed_servers(connection, entry)
+                else:
+                    pending_changes.append(entry)
+            await _insert_changes(connection, pending_changes)
 
-                await _insert_changes(connection, changes)  # the next query must see them
-                rows = await server_history.find_last_state_changes(connection, entry.cluster)
-                changes = list(
-                    _build_changes_for_removed_servers(entry, [from_row(ServerStateChange, row) for row in rows])
-                )
-            await _insert_changes(connection, changes)
+
+async def _record_removed_servers(connection: Connection, probed: ProbedServers) -> None:
+    rows = await server_history.find_last_state_changes(connection, probed.cluster)
+    last_changes = [from_row(ServerStateChange, row) for row in rows]
+    await _insert_changes(connection, list(_build_changes_for_removed_servers(probed, last_changes)))
 
 
 async def _insert_changes(connection: Connection, changes: Sequence[ServerStateChange]) -> None:

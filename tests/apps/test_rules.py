@@ -49,7 +49,7 @@ class Judge:
             if read:
                 statuses = (replace(one, at=self.now) for one in applications.statuses)
                 applications = replace(applications, statuses=tuple(statuses))
-            self.rules.judge("prod", applications)
+            self.rules.evaluate_rules("prod", applications)
             self.now += 5 * SECOND
 
     def configure(self, option: str, text: str) -> None:
@@ -64,7 +64,7 @@ class Judge:
 async def test_departures_and_new_leaders_are_logged_immediately() -> None:
     judge, down, up = Judge(), await known("kafka-broker-down", "kafka"), await known("kafka", "kafka")
     for applications in (up, up, down, replace(down, statuses=()), down, up):
-        judge.rules.compare("prod", applications)
+        judge.rules.record_changes("prod", applications)
     assert {(one.kind, one.subject) for one in judge.log} == {(EventKind.APPLICATION, "kafka /kafka")}
     assert [one.reason for one in judge.log] == [
         "Kafka: broker 2 left; broker 3 is now the controller; "
@@ -72,10 +72,10 @@ async def test_departures_and_new_leaders_are_logged_immediately() -> None:
         "Kafka: broker 2 joined; broker 2 is now the controller",
     ]
     denied = replace(down.statuses[0], unclear=(Unclear("/kafka/brokers/ids", DENIED),))
-    judge.rules.compare("prod", replace(down, statuses=(denied,)))
+    judge.rules.record_changes("prod", replace(down, statuses=(denied,)))
     assert len(judge.log) == 2
     judge.named = False
-    judge.rules.compare("prod", down)
+    judge.rules.record_changes("prod", down)
     assert (judge.log[-1].subject, judge.log[-1].reason) == ("kafka", "Kafka has changed")
 
 
@@ -83,7 +83,7 @@ async def test_changes_during_an_outage_are_logged_without_an_exact_time() -> No
     judge, down, up = Judge(), await known("kafka-broker-down", "kafka"), await known("kafka", "kafka")
     last = replace(up, statuses=(replace(up.statuses[0], at=1_767_225_600_000),))
     for applications in (last, last.as_outdated(), down, up):
-        judge.rules.compare("prod", applications)
+        judge.rules.record_changes("prod", applications)
     during, after = (one.reason for one in judge.log)
     assert during.startswith("Kafka: broker 2 left; ")
     assert during.endswith(", at some time after 2026-01-01T00:00:00.000Z")
@@ -95,8 +95,8 @@ async def test_patroni_failover_is_logged() -> None:
     model = after.statuses[0].model
     assert isinstance(model, Patroni)
     before = replace(after.statuses[0], model=replace(model, primary="pg2"))
-    judge.rules.compare("prod", replace(after, statuses=(before,)))
-    judge.rules.compare("prod", after)
+    judge.rules.record_changes("prod", replace(after, statuses=(before,)))
+    judge.rules.record_changes("prod", after)
     assert [one.reason for one in judge.log] == ["Patroni: pg3 is now the primary"]
 
 
@@ -140,7 +140,7 @@ async def test_a_member_that_was_away_between_two_readings_is_logged() -> None:
     first = up.statuses[0]
     again = replace(first, member_czxids={"/kafka/brokers/ids/2": 200, "/kafka/brokers/ids/3": 5})
     for status in (replace(first, member_czxids={"/kafka/brokers/ids/2": 7, "/kafka/brokers/ids/3": 5}), again, again):
-        judge.rules.compare("prod", replace(up, statuses=(status,)))
+        judge.rules.record_changes("prod", replace(up, statuses=(status,)))
     assert [one.reason for one in judge.log] == ["Kafka: broker 2 left and joined again"]
 
 
@@ -149,7 +149,7 @@ async def test_a_replica_that_is_missing_on_a_live_server_is_logged() -> None:
     path = "/clickhouse/tables/1/events"
     znodes = tuple(one for one in tree("clickhouse") if one.path != f"{path}/replicas/ch2/is_active")
     for applications in (up, ClusterApplications(tuple(await statuses_of(znodes, "clickhouse")), at=1)):
-        judge.rules.compare("prod", applications)
+        judge.rules.record_changes("prod", applications)
     assert [one.reason for one in judge.log] == [
         f"ClickHouse: ch2 of {path} is down, though its server 127.0.0.1:18512 is up"
     ]

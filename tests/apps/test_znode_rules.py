@@ -72,13 +72,13 @@ async def test_znode_rule_ignores_data_from_before_an_outage() -> None:
     bus = Bus()
     rules = ZnodeRules(bus, unused, unused, bus.rule_engine(to_log))
     rules._watched_rules["prod", "beat"] = watched
-    rules.judge("prod")
+    rules.evaluate_rules("prod")
     rules._discard_snapshots("prod")
     now[0] += 20 * MINUTE
-    rules.judge("prod")
+    rules.evaluate_rules("prod")
     assert log == []
     watched.snapshot = Snapshot(now[0], {"/beat": znode(changed=NOW)}, {})
-    rules.judge("prod")
+    rules.evaluate_rules("prod")
     assert [(one.subject, one.cause) for one in log] == [("beat /beat", Cause.FIRING)]
     assert [(one.rule, one.subject) for one in soon] == [("znode", "beat /beat")]
 

@@ -131,8 +131,8 @@ class Planter:
         problems = tuple(Problem(rule, f"zqdata has {HIDDEN}/zqchild", rule, Severity.CRITICAL) for rule in Rule)
         for present in (problems, (), problems):
             status = ApplicationStatus(application, now_ms(), Locks(summary="zqdata", problems=present, queues=()))
-            rules.compare(CLUSTER, ClusterApplications((status,), at=now_ms()))
-            rules.judge(CLUSTER, ClusterApplications((status,), at=now_ms()))
+            rules.record_changes(CLUSTER, ClusterApplications((status,), at=now_ms()))
+            rules.evaluate_rules(CLUSTER, ClusterApplications((status,), at=now_ms()))
 
     async def _fire_rule_about_znodes(self) -> None:
         platform = self._site.platform
@@ -140,10 +140,10 @@ class Planter:
         before = len(self._observations)
 
         def has_fired() -> bool:
-            rules.judge(CLUSTER)
+            rules.evaluate_rules(CLUSTER)
             return len(self._observations) > before
 
-        rules._on_clusters("")
+        rules._on_clusters_changed("")
         try:
             await until(has_fired, what="the rule about znodes to fire")
         finally:

@@ -38,7 +38,7 @@ def _find_recreated_names(previous: ApplicationStatus, current: ApplicationStatu
     names: set[str] = set()
     for path, czxid in current.member_czxids.items():
         if path in previous.member_czxids and previous.member_czxids[path] != czxid:
-            names.update(path.split("/")[-2:])  # the member's id is the znode's name or its parent's
+            names.update(path.split("/")[-2:])
     return names
 
 
@@ -80,4 +80,4 @@ def _find_new_failures(before: Model, after: Model) -> list[Problem]:
 
 def _extract_id(member: str) -> str:
     """Return "2" for "broker 2"."""
-    return member.rpartition(" ")[2]  # "broker 2" has the id "2"
+    return member.rpartition(" ")[2]

@@ -15,7 +15,7 @@ from zkdash.apps.application import Application, Subtree
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
-from zkdash.common.tasks import Wakeup, later, pause_after_work
+from zkdash.common.tasks import Wakeup, pause_after_work
 from zkdash.znodes.stat import SEQUENTIAL
 from zkdash.znodes.walk import DENIED
 from zkdash.zookeeper import ClusterUnavailable, paths
@@ -32,8 +32,8 @@ MAX_ZNODES = 100_000
 """The maximum number of znodes to read from an application."""
 FIRST_BATCH_SIZE = 32
 MAX_BATCH_SIZE = 512
-MIN_REST_S = 0.1
-REST_FACTOR = 5.0
+MIN_PAUSE_BETWEEN_READS_S = 0.1
+PAUSE_FACTOR = 5.0
 """After a slow read, the next one waits this many times as long as it took."""
 POLL_INTERVAL_S = 5.0
 """How often to read again if the server is too old for recursive watches."""
@@ -213,7 +213,7 @@ class ApplicationWatcher:
         self._get_application = get_application
         self._on_snapshot = on_snapshot
         self._pending_changes: list[ZnodeChange] = []
-        self._wakeup = Wakeup(later)
+        self._wakeup = Wakeup()
         self._first_read = asyncio.Event()
         self._task = asyncio.create_task(self._follow_forever())
 
@@ -270,10 +270,11 @@ class ApplicationWatcher:
             self._first_read.set()
             self.is_current = not self._pending_changes and not _may_miss_changes(subscriptions)
         except ClusterUnavailable:
-            if container.is_connected():  # a timeout: retry; otherwise a GAP follows after the reconnect
+            # After a lost connection, a GAP causes the next read. After a timeout, nothing would.
+            if container.is_connected():
                 self._pending_changes = [*changes, *self._pending_changes]
                 self._wakeup.wake()
-        await pause_after_work(began, REST_FACTOR, MIN_REST_S)
+        await pause_after_work(began, PAUSE_FACTOR, MIN_PAUSE_BETWEEN_READS_S)
 
     async def _collect_changes(self, subscription: Subscription) -> None:
         async for change in subscription:

@@ -6,7 +6,7 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from zkdash.apps.application import ApplicationStatus, ClusterApplications
 from zkdash.apps.changes import describe_changes
@@ -44,13 +44,19 @@ NOT_RETURNED_REASON = (
 EVALUATION_INTERVAL_S = 5.0
 
 
-def _carry_over_renamed(
+class _Renaming(NamedTuple):
+    """All states, in which new names have the start time of the old ones, and the evaluations of the old names."""
+
+    states: dict[RuleKey, RuleState]
+    evaluations_of_old_names: dict[RuleKey, Evaluation]
+
+
+def _rename_conditions(
     states: Mapping[RuleKey, RuleState], evaluations: Mapping[RuleKey, Evaluation], *, may_name_paths: bool, now: int
-) -> tuple[dict[RuleKey, RuleState], dict[RuleKey, Evaluation]]:
+) -> _Renaming:
     """Rename conditions after the grants have changed: "kafka /prod/kafka" is now "kafka", or vice versa.
 
-    Return the states, in which renamed conditions keep their start time, and the evaluations of the old names. An old
-    name resolves as soon as it's known whether its condition is still true.
+    An old name resolves as soon as it's known whether its condition is still true.
     """
     new_states = dict(states)
     evaluations_of_old_names = {}
@@ -62,11 +68,15 @@ def _carry_over_renamed(
             continue
 
         worst = pick_worst([evaluations[key] for key in new_keys])
-        evaluations_of_old_names[old_key] = Evaluation(False, summary=RENAMED_REASON) if worst.is_true else worst
+        if worst.is_true:  # the problem continues under a new name, so the old one resolves
+            evaluations_of_old_names[old_key] = Evaluation(is_true=False, summary=RENAMED_REASON)
+        else:
+            evaluations_of_old_names[old_key] = worst
+
         for key in new_keys:
             if evaluations[key].is_true:
                 new_states.setdefault(key, RuleState(since=states[old_key].since, last_seen_at=now))
-    return new_states, evaluations_of_old_names
+    return _Renaming(new_states, evaluations_of_old_names)
 
 
 def _is_renamed(old_key: RuleKey, new_key: RuleKey, *, may_name_paths: bool) -> bool:
@@ -120,7 +130,7 @@ class ContentRules(Service, ABC):
         `explain_absence` returns why a condition without an evaluation has resolved, "" if that's unknown.
         """
         now = self._rule_log.now()
-        states, evaluations_of_old_names = _carry_over_renamed(
+        states, evaluations_of_old_names = _rename_conditions(
             self.tracker.states_by_cluster.get(cluster, {}),
             evaluations,
             may_name_paths=self._may_name_paths(cluster),
@@ -131,7 +141,7 @@ class ContentRules(Service, ABC):
         resolved = {}
         for key in states.keys() - evaluations.keys():
             if reason := explain_absence(key):
-                resolved[key] = Evaluation(False, summary=reason)
+                resolved[key] = Evaluation(is_true=False, summary=reason)
 
         confirmed = self._mark_confirmed(cluster, evaluations, now)
         self.tracker.report(cluster, {**confirmed, **resolved, **evaluations_of_old_names}, now)
@@ -153,7 +163,8 @@ class ContentRules(Service, ABC):
                 began_at = max(evaluation.since or evaluation.at, self._last_false_at.get((cluster, key), 0))
                 new_state = RuleState(since=min(began_at, evaluation.at), last_seen_at=now)
                 state = self.tracker.states_by_cluster[cluster].setdefault(key, new_state)
-                marked[key] = replace(evaluation, is_confirmed=evaluation.at - state.since >= 1000 * settings.for_s)
+                was_read_after_delay = evaluation.at - state.since >= 1000 * settings.for_s
+                marked[key] = replace(evaluation, is_confirmed=was_read_after_delay)
         return marked
 
 
@@ -175,7 +186,7 @@ class ApplicationRules(ContentRules):
         if not container.is_connected():
             return
 
-        self.judge(container.name, self._apps.latest(container.name))
+        self.evaluate_rules(container.name, self._apps.latest(container.name))
         if self._has_pending_rule(container.name):
             self._apps.read_again_soon(container.name)
 
@@ -185,7 +196,7 @@ class ApplicationRules(ContentRules):
         states = self.tracker.states_by_cluster.get(cluster, {}).values()
         return any(state.firing is None and state.last_seen_at >= cutoff for state in states)
 
-    def judge(self, cluster: str, applications: ClusterApplications) -> None:
+    def evaluate_rules(self, cluster: str, applications: ClusterApplications) -> None:
         """Evaluate the rules of a cluster, and log changes."""
         if applications.at is None or applications.trouble or self._rule_log.offline():
             return  # without current data, nothing can be evaluated
@@ -209,8 +220,8 @@ class ApplicationRules(ContentRules):
         """
         present_subjects = set()
         for status in applications.statuses:
-            present_subjects.add(to_incident_subject(status.application, named=True))
-            present_subjects.add(to_incident_subject(status.application, named=False))
+            present_subjects.add(to_incident_subject(status.application, with_path=True))
+            present_subjects.add(to_incident_subject(status.application, with_path=False))
 
         vanished_earlier = self._vanished_at.get(cluster, {})
         vanished_at: dict[str, int] = {}
@@ -234,9 +245,9 @@ class ApplicationRules(ContentRules):
         return NOT_RETURNED_REASON if self._rule_log.now() - vanished_at >= VANISHED_GRACE_PERIOD_MS else ""
 
     def _on_applications_changed(self, _message: str, cluster: str) -> None:
-        self.compare(cluster, self._apps.latest(cluster))
+        self.record_changes(cluster, self._apps.latest(cluster))
 
-    def compare(self, cluster: str, applications: ClusterApplications) -> None:
+    def record_changes(self, cluster: str, applications: ClusterApplications) -> None:
         """Record how a cluster's applications have changed since the last call."""
         last_statuses = self._last_statuses.setdefault(cluster, {})
         for status in applications.statuses:
@@ -257,6 +268,6 @@ class ApplicationRules(ContentRules):
         description = Phrase(f"{title}: {'; '.join(changes)}", instead=f"{title} has changed", path="/")
         time_note = f", at some time after {format_iso_time(previous.at)}" if previous.outdated else ""
 
-        subject = to_incident_subject(current.application, named=self._may_name_paths(cluster))
+        subject = to_incident_subject(current.application, with_path=self._may_name_paths(cluster))
         event = Observation(cluster, self._rule_log.now(), EventKind.APPLICATION, Cause.APPLICATION, subject=subject)
         self._engine.record(event, to_phrases(description, time_note))

@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 AnyEvaluation = TypeVar("AnyEvaluation", bound=Evaluation)
 
 
-def to_incident_subject(application: Application, *, named: bool = True) -> str:
-    """Return an application's name in incidents: "kafka /prod/kafka", or only its type if paths may not be `named`."""
-    return f"{application.type.name} {application.root}" if named else application.type.name
+def to_incident_subject(application: Application, *, with_path: bool = True) -> str:
+    """Return an application's name in incidents: "kafka /prod/kafka", or "kafka" without the path."""
+    return f"{application.type.name} {application.root}" if with_path else application.type.name
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class _Finding:
 def _evaluate_applications(rule: str, evidence: ApplicationEvidence, settings: RuleConfig) -> Evaluations:
     by_subject: dict[str, list[DataEvaluation]] = defaultdict(list)
     for status in evidence.applications.statuses:
-        subject = to_incident_subject(status.application, named=evidence.may_name_paths)
+        subject = to_incident_subject(status.application, with_path=evidence.may_name_paths)
         by_subject[subject].append(_evaluate_application(status, rule=rule, settings=settings, now=evidence.now))
     return {subject: pick_worst(evaluations) for subject, evaluations in by_subject.items()}
 

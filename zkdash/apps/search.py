@@ -91,7 +91,8 @@ class _Search:
         """The znodes in trees that have been listed, or will be next."""
         for app_type, path in configured:
             if app_type.tree is None:
-                self._matches_by_path[path] = _Match(app_type, app_type.forms[0].at(path))
+                default_layout = app_type.forms[0]
+                self._matches_by_path[path] = _Match(app_type, subtree=default_layout.at(path))
             else:
                 self._deep_search_paths.add(path)
 
@@ -135,9 +136,9 @@ class _Search:
 
     def _find_first_match(self, path: str) -> _Match | None:
         for app_type in self._types:
-            for form in app_type.forms:
-                if form.fits(self._child_names, path):
-                    return _Match(app_type, form.at(path))
+            for layout in app_type.forms:
+                if layout.fits(self._child_names, path):
+                    return _Match(app_type, subtree=layout.at(path))
         return None
 
     def _choose_children_for_shallow_search(
@@ -220,11 +221,8 @@ class _Search:
         )
 
     def _has_searched_everything(self) -> bool:
-        if (
-            self._has_skipped_children
-            or not self._is_deep_search_complete
-            or self._shallow_listing_count >= MAX_LISTED_IN_SHALLOW_SEARCH
-        ):
+        has_reached_listing_limit = self._shallow_listing_count >= MAX_LISTED_IN_SHALLOW_SEARCH
+        if self._has_skipped_children or has_reached_listing_limit or not self._is_deep_search_complete:
             return False
         return not any(self._child_names.exists(path) for path in self._too_wide_paths)
 

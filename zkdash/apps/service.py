@@ -48,7 +48,7 @@ FIRST_READ_DELAY_S = 5.0
 POLL_INTERVAL_S = 1.0
 MEMBER_CHANGE_DELAY_S = 1.0
 """How long to wait after a member has left, joined or taken over, because the rest reacts to it, too."""
-REST_FACTOR = 5.0
+PAUSE_FACTOR = 5.0
 """While something is wrong, wait this many times as long as the last read took, and at least FIRST_READ_DELAY_S."""
 MAX_WATCHES_PER_APPLICATION = 200
 INTERVAL_WHILE_VIEWED_S = 10.0
@@ -69,8 +69,8 @@ class _ClusterState:
 
     config: Hashable
     next_read_at: float
-    known: ClusterApplications = field(default_factory=ClusterApplications)
-    looked: float = LONG_AGO
+    applications: ClusterApplications = field(default_factory=ClusterApplications)
+    last_read_at: float = LONG_AGO
     read_duration_s: float = 0.0
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     too_wide_paths: set[str] = field(default_factory=set)
@@ -123,7 +123,7 @@ class ApplicationService(Service):
     def latest(self, cluster: str) -> ClusterApplications:
         """Return the last known applications of a cluster, without sending any requests."""
         container = self._clusters.get(cluster)
-        return ClusterApplications() if container is None else self._get_state(container).known
+        return ClusterApplications() if container is None else self._get_state(container).applications
 
     async def refresh_if_older(self, cluster: str, max_age_s: float = 0.0) -> ClusterApplications:
         """Find and read a cluster's applications, or return data up to `max_age_s` old. `trouble` has any error."""
@@ -133,9 +133,9 @@ class ApplicationService(Service):
 
         state = self._get_state(container)
         async with state.lock:
-            if time.monotonic() - state.looked > max_age_s:
+            if time.monotonic() - state.last_read_at > max_age_s:
                 await self._refresh(container, state)
-        return state.known
+        return state.applications
 
     def _find_status(self, cluster: str, type_name: str, root: str) -> ApplicationStatus | None:
         statuses = self.latest(cluster).statuses
@@ -158,20 +158,20 @@ class ApplicationService(Service):
 
         if container.is_connected():
             state.next_read_at = time.monotonic() + FIRST_READ_DELAY_S
-            state.looked = LONG_AGO
+            state.last_read_at = LONG_AGO
         else:
-            self._store_and_publish(container, state, state.known)
+            self._store_and_publish(container, state, state.applications)
 
     def _store_and_publish(
         self, container: ClusterContainer, state: _ClusterState, applications: ClusterApplications
     ) -> None:
         """Replace the data of a cluster, and publish a message if it has changed."""
-        previous = state.known
-        state.known = applications if container.is_connected() else applications.as_outdated()
+        previous = state.applications
+        state.applications = applications if container.is_connected() else applications.as_outdated()
 
         if is_moment(container.name):
             return  # what was wrong in the past causes no events or alerts
-        if state.known.without_timestamps() != previous.without_timestamps():
+        if state.applications.without_timestamps() != previous.without_timestamps():
             self._bus.publish(APPLICATIONS_CHANGED, container.name)
 
     # Reading
@@ -211,7 +211,7 @@ class ApplicationService(Service):
         try:
             async with slots:
                 await self.refresh_if_older(cluster)
-        except Exception:  # the task must end with a log entry, and the next one read the cluster again
+        except Exception:  # nobody awaits this task, so the error must be logged here
             L.exception("Reading applications failed.", struct_data={"cluster": cluster})
         finally:
             del self._running_reads[cluster]
@@ -220,8 +220,8 @@ class ApplicationService(Service):
         """Read a cluster's applications again in a few seconds, because a rule waits to see whether a problem lasts."""
         state = self._states.get(cluster)
         if state is not None:
-            rest_s = max(FIRST_READ_DELAY_S, REST_FACTOR * state.read_duration_s)
-            state.next_read_at = min(state.next_read_at, state.looked + rest_s)
+            pause_s = max(FIRST_READ_DELAY_S, PAUSE_FACTOR * state.read_duration_s)
+            state.next_read_at = min(state.next_read_at, state.last_read_at + pause_s)
 
     def open_reads(self, container: ClusterContainer) -> BulkReads:
         """Return an object that reads all of a cluster's znodes, with secrets masked."""
@@ -232,10 +232,10 @@ class ApplicationService(Service):
         try:
             applications = await self._find_and_read(container, state)
         except (ClusterUnavailable, InvalidPath) as error:
-            applications = replace(state.known.as_outdated(), trouble=str(error))
+            applications = replace(state.applications.as_outdated(), trouble=str(error))
         finally:
-            state.looked = time.monotonic()
-            state.read_duration_s = state.looked - began
+            state.last_read_at = time.monotonic()
+            state.read_duration_s = state.last_read_at - began
         self._store_and_publish(container, state, applications)
 
     async def _find_and_read(self, container: ClusterContainer, state: _ClusterState) -> ClusterApplications:
@@ -249,7 +249,7 @@ class ApplicationService(Service):
         configured = [(types[name], path) for name, path in container.config.applications]
         search = await find_applications(reads, types.values(), configured, too_wide=state.too_wide_paths)
 
-        earlier = [status.application for status in state.known.statuses]
+        earlier = [status.application for status in state.applications.statuses]
         applications = keep_applications_without_members(search.applications, earlier)
         statuses = [await self._read_unless_followed(container, application, reads) for application in applications]
         state.set_member_watches(container, _choose_paths_to_watch(filter(None, statuses)))
@@ -293,8 +293,9 @@ class ApplicationService(Service):
         if status is None or watcher is None or status.application != application:
             return None
 
-        if watcher.is_current and not status.outdated:  # nothing has changed since it was read
-            return replace(status, at=max(status.at, cluster_answered_at))  # so it was still true then
+        if watcher.is_current and not status.outdated:
+            # No change was reported, so the status was still true when the cluster last answered.
+            return replace(status, at=max(status.at, cluster_answered_at))
         return status
 
     # Following
@@ -349,8 +350,10 @@ class ApplicationService(Service):
         if new_status is None or state is None or self._clusters.get(key.cluster) is not container:
             return
 
-        statuses = [new_status if old.application.key == application.key else old for old in state.known.statuses]
-        self._store_and_publish(container, state, replace(state.known, statuses=sort_worst_first(statuses)))
+        statuses = [
+            new_status if old.application.key == application.key else old for old in state.applications.statuses
+        ]
+        self._store_and_publish(container, state, replace(state.applications, statuses=sort_worst_first(statuses)))
 
 
 async def _build_past_status(application: Application, snapshot: Snapshot, at: int | None) -> ApplicationStatus | None:
@@ -362,10 +365,9 @@ async def _build_past_status(application: Application, snapshot: Snapshot, at: i
 
 
 def _choose_paths_to_watch(statuses: Iterable[ApplicationStatus]) -> set[str]:
-    """Return the znodes that show the members, or an even sample of them: a few tables of ClickHouse are enough."""
+    """Return the znodes that show the members, or an even sample if there are too many."""
     member_paths: set[str] = set()
     for status in statuses:
-        # With too many members, an even sample is watched.
         step = len(status.member_paths) // MAX_WATCHES_PER_APPLICATION + 1
         member_paths.update(status.member_paths[::step])
     return member_paths

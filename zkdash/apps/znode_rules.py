@@ -141,7 +141,7 @@ class _WatchedRule:
 
 def to_subject(rule_name: str, path: str) -> str:
     """Return the subject of a section's incidents: its name, and the znode unless that must not be named."""
-    return f"{rule_name} {path}".rstrip()  # the subject of an incident; the path may be empty
+    return f"{rule_name} {path}".rstrip()
 
 
 def _extract_rule_name(key: RuleKey) -> str:
@@ -176,7 +176,7 @@ class _ZnodeTracker(RuleTracker[None]):
         super().record_change(cluster, change, now)
 
     def _find_root(self, cluster: str, rule: str) -> str:
-        """Return the znode at or below which all are that a rule can match."""
+        """Return the deepest znode whose subtree contains all that a rule can match."""
         watched = self._watched_rules.get((cluster, rule))
         if watched is None:
             return "/"
@@ -194,14 +194,14 @@ class ZnodeRules(ContentRules):
         engine.add(self.tracker)
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
 
     async def stop(self) -> None:
         await super().stop()
         for watched in self._watched_rules.values():
             watched.watcher.stop()
 
-    def _on_clusters(self, _message: str) -> None:
+    def _on_clusters_changed(self, _message: str) -> None:
         """Update the watches after the rules or the clusters have changed."""
         configured = {}
         for cluster in self._clusters.names():
@@ -239,7 +239,7 @@ class ZnodeRules(ContentRules):
         if not container.is_connected():
             self._discard_snapshots(container.name)
         elif not self._rule_log.offline():
-            self.judge(container.name)
+            self.evaluate_rules(container.name)
 
     def _discard_snapshots(self, cluster: str) -> None:
         """The data may have changed by the end of an outage."""
@@ -249,7 +249,7 @@ class ZnodeRules(ContentRules):
     def _list_watched_rules(self, cluster: str) -> list[_WatchedRule]:
         return [watched for (name, _rule), watched in self._watched_rules.items() if name == cluster]
 
-    def judge(self, cluster: str) -> None:
+    def evaluate_rules(self, cluster: str) -> None:
         """Evaluate the rules of a cluster, and log changes."""
         now = self._rule_log.now()
         evaluations: dict[RuleKey, Evaluation] = {}

@@ -480,7 +480,7 @@ async def test_an_incident_names_all_clusters_that_are_paths_of_the_ensemble(sit
 
 async def test_an_incident_of_an_application_says_what_fails_and_links_to_its_page(site: Site) -> None:
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["a"]).applications = ClusterApplications((kafka,), at=1)
     subject = to_incident_subject(kafka.application)
     site.platform.events.record(replace(fired(site, "a", subject), rule="app-unavailable"))
     text = await site.text(f"/alerts/incidents/{(await opened(site, subject)).id}")
@@ -491,7 +491,7 @@ async def test_an_incident_of_an_application_says_what_fails_and_links_to_its_pa
 
 async def test_an_incident_of_an_application_names_the_outage_before_it(site: Site) -> None:
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["a"]).applications = ClusterApplications((kafka,), at=1)
     subject = to_incident_subject(kafka.application)
     site["a"].drop()
     site["a"].time_out()
@@ -520,14 +520,14 @@ async def test_applications_in_the_log_are_named_if_zkdash_was_restarted_during_
     affected = (await site.text("/clusters/a")).partition("Who is affected")[2]
     assert "Events of the last 30 days name Kafka, SolrCloud." in affected
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["a"]).applications = ClusterApplications((kafka,), at=1)
     assert "Events of the last 30 days" not in await site.text("/clusters/a")
 
 
 async def test_an_outage_of_several_clusters_names_the_applications_of_all(site: Site) -> None:
     site.platform.clusters.paths = ["a", "b"]
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["b"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["b"]).applications = ClusterApplications((kafka,), at=1)
     for name in ("a", "b"):
         site[name].drop()
     for name in ("a", "b"):

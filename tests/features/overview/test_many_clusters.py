@@ -201,7 +201,7 @@ async def test_alerts_of_several_clusters_can_be_acknowledged_together(site: Sit
 
 async def test_applications_are_found_and_their_problems_shown(site: Site) -> None:
     statuses = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["maps-qa"]).known = ClusterApplications(tuple(statuses), at=1)
+    site.platform.apps._get_state(site["maps-qa"]).applications = ClusterApplications(tuple(statuses), at=1)
     site.bus.PubSub.publish("Applications.changed!", "maps-qa")
     board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
     at = site["maps-qa"].status.since + 1

@@ -220,7 +220,7 @@ async def test_a_calm_overview_counts_the_outages_since_yesterday_evening(site: 
 async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem(site: Site) -> None:
     assert 'class="fleet__row"' in card(await site.text("/"), "a")
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["a"]).applications = ClusterApplications((kafka,), at=1)
     site.bus.PubSub.publish("Applications.changed!", "a")
     row = card(await site.text("/"), "a")
     assert 'class="fleet__row"' in row, "its rules are turned off"
@@ -258,7 +258,7 @@ async def test_open_overview_shows_a_new_verdict(site: Site) -> None:
 async def test_what_is_known_of_an_application_is_outdated_once_its_cluster_is_suspended(site: Site) -> None:
     apps = site.platform.apps
     (kafka,) = await statuses_of(tree("kafka"), "kafka")
-    apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
+    apps._get_state(site["a"]).applications = ClusterApplications((kafka,), at=1)
     assert "as of" not in (await site.text("/clusters/a")).partition(kafka.summary)[2][:40]
 
     site["a"].drop()
@@ -267,7 +267,7 @@ async def test_what_is_known_of_an_application_is_outdated_once_its_cluster_is_s
 
 async def test_trouble_of_an_application_lasts_since_its_incident_and_not_since_the_last_reconnect(site: Site) -> None:
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["a"]).known = ClusterApplications((kafka,), at=1)
+    site.platform.apps._get_state(site["a"]).applications = ClusterApplications((kafka,), at=1)
     site.bus.PubSub.publish("Applications.changed!", "a")
     assert "verdict__for" not in await site.text("/clusters/a")
     earlier = now_ms() - 3_600_000

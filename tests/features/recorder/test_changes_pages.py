@@ -72,7 +72,7 @@ async def test_the_clients_that_write_most_are_named(site: Site) -> None:
 
 async def test_clients_are_named_by_their_role_in_applications(site: Site) -> None:
     kafka = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["prod"]).known = ClusterApplications(tuple(kafka), at=1)
+    site.platform.apps._get_state(site["prod"]).applications = ClusterApplications(tuple(kafka), at=1)
     site.find(RECORDER)._running["prod"].recorders[0]._known_znodes = {"/kafka/brokers/ids/3": KnownZnode(owner=7)}
     await record(site, change("/a", Operation.SET, b"1"), change("/b", Operation.SET, b"1", session=8))
     await record(site, change("/kafka/controller", Operation.DELETE, session=9, owner=9))

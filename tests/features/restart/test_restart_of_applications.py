@@ -13,7 +13,7 @@ from zkdash.apps.application import ClusterApplications
 async def test_topics_that_only_one_broker_has_are_named_before_it_is_restarted(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a") as site:
         assert "Before you restart applications" not in await site.text("/clusters/a/restart")
-        site.platform.apps._get_state(site["a"]).known = ClusterApplications(
+        site.platform.apps._get_state(site["a"]).applications = ClusterApplications(
             tuple(await statuses_of(tree("kafka"))), at=1
         )
         text = await site.text("/clusters/a/restart")

@@ -72,8 +72,9 @@ async def site(tmp_path: Path, tree: Tree) -> AsyncIterator[Site]:
 async def fill(site: Site) -> None:
     znodes = (replace(one, path=one.path.replace("/kafka", "/zqkafka", 1)) for one in captured("kafka-broker-down"))
     kafka = await statuses_of(tuple(znodes), "kafka")
-    applications = site.platform.apps._get_state(site["prod"])
-    applications.known, applications.looked = ClusterApplications(tuple(kafka), at=1), math.inf  # it isn't read again
+    state = site.platform.apps._get_state(site["prod"])
+    state.applications = ClusterApplications(tuple(kafka), at=1)
+    state.last_read_at = math.inf  # it isn't read again
     for rule, subject in (("znode", "lease /zqvault/deep"), ("app-unavailable", "kafka /zqkafka")):
         reason = f"{subject} doesn't serve"
         found = Observation("prod", now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, subject=subject, reason=reason)

@@ -90,7 +90,7 @@ def _read_model(reading: Reading) -> Dubbo | None:
                     name=unquote(name),
                     providers=providers,
                     consumers=consumers,
-                    applications=_read_applications(znodes, name, providers),
+                    applications=_count_mapped_instances(znodes, name, providers),
                 )
             )
     interfaces.sort(key=lambda interface: (interface.serves_all_consumers, interface.name))
@@ -104,15 +104,19 @@ def _read_model(reading: Reading) -> Dubbo | None:
     return Dubbo(summary=summary, problems=problems, interfaces=tuple(interfaces))
 
 
-def _read_applications(znodes: Znodes, interface: str, providers: tuple[Endpoint, ...]) -> dict[str, int]:
-    """Return how many instances each application has that provides an interface without registering `providers`."""
+def _count_mapped_instances(znodes: Znodes, interface: str, providers: tuple[Endpoint, ...]) -> dict[str, int]:
+    """Return the number of instances of each application that only the interface's mapping names as a provider."""
     if znodes.root == "/":
-        return {}
-    mapped_applications = {name.strip() for name in znodes.text(f"mapping/{unquote(interface)}").split(",")}
-    names = sorted(mapped_applications - {provider.application for provider in providers} - {""})
-    instance_counts = {name: len(znodes.names(f"{INSTANCES_PATH}/{name}")) for name in names}
-    if providers:  # the mapping keeps applications that provided it long ago
-        return {name: number for name, number in instance_counts.items() if number}
+        return {}  # INSTANCES_PATH is beside Dubbo's root, so it's outside of this cluster
+
+    mapping = znodes.text(f"mapping/{unquote(interface)}")
+    mapped_applications = {name.strip() for name in mapping.split(",")} - {""}
+    registered_applications = {provider.application for provider in providers}
+    only_mapped = sorted(mapped_applications - registered_applications)
+
+    instance_counts = {name: len(znodes.names(f"{INSTANCES_PATH}/{name}")) for name in only_mapped}
+    if providers:  # leave out former providers, which stay in the mapping
+        return {name: instances for name, instances in instance_counts.items() if instances}
     return instance_counts
 
 

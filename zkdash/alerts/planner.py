@@ -332,7 +332,8 @@ def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: Pl
             return candidate.skip("it resolved before the notification was due")
 
         is_long_over = context.now - incident.resolved_at > _MAX_FIRING_DELAY_MS
-        if is_long_over and incident.resolved_at <= (context.recovered_at or 0) + _MIN_DELAY_AFTER_OUTAGE_MS:
+        resolved_during_own_problem = incident.resolved_at <= (context.recovered_at or 0) + _MIN_DELAY_AFTER_OUTAGE_MS
+        if is_long_over and resolved_during_own_problem:
             return candidate.skip("it resolved while zkdash itself had a problem")
         if is_long_over and not keeps_incidents(route):  # a pager would ignore the end of an unknown incident
             late_incident = _mark_as_notified_late(incident)
@@ -387,7 +388,7 @@ def _decide_follow_up(
 
     has_worsened = notification.severity and incident.severity.rank < Severity(notification.severity).rank
     if has_worsened:
-        if escalate_at <= now:  # somebody had acknowledged what it was before, so the time to escalation starts over
+        if escalate_at <= now:  # the time to escalation starts over for the worse problem
             candidate = candidate.with_notification(told_at=now)
         candidate = candidate.with_notification(escalated_at=None, next_at=now)
         return replace(candidate, kind_to_send=DeliveryKind.FIRING)
@@ -469,7 +470,8 @@ def _wait_for_related(candidates: Sequence[_Candidate], now: int) -> list[_Candi
             return candidate
         if candidate.kind_to_send is not DeliveryKind.RESOLVED:
             return candidate.postpone_until(due_at, "waiting for related incidents")
-        if candidate.batch_key in open_groups and candidate.incident.key not in open_keys:
+        has_come_back = candidate.incident.key in open_keys
+        if candidate.batch_key in open_groups and not has_come_back:
             return candidate.postpone_until(due_at, "waiting for related incidents to resolve")
         return candidate
 
@@ -583,8 +585,9 @@ def _assign_pager_threads(
         get_group_key(candidate.incident, cluster_lookup) for candidate in ready if not candidate.notification.thread
     ]
     new_groups = dict.fromkeys(group for group in groups if group not in thread_by_group)
+    share_one_thread = len(new_groups) > _MAX_NEW_PAGER_THREADS
     for number, group in enumerate(new_groups):
-        thread_by_group[group] = message_id if len(new_groups) > _MAX_NEW_PAGER_THREADS else f"{message_id}.{number}"
+        thread_by_group[group] = message_id if share_one_thread else f"{message_id}.{number}"
 
     thread_by_incident_id = {}
     for candidate in ready:
@@ -622,9 +625,8 @@ def _mark_as_sent(candidate: _Candidate, kind: DeliveryKind, *, message: Planned
 
 def route_matches_incident(route: AlertConfig, incident: Incident, cluster_lookup: ClusterLookup) -> bool:
     """Return whether an incident matches a route's filters for any of the affected clusters."""
-    if not any(
-        route_matches_cluster(route, cluster_lookup, cluster) for cluster in cluster_lookup.affected_clusters(incident)
-    ):
+    affected_clusters = cluster_lookup.affected_clusters(incident)
+    if not any(route_matches_cluster(route, cluster_lookup, cluster) for cluster in affected_clusters):
         return False
     if not _matches_severity(route, incident):
         return False

@@ -63,6 +63,10 @@ class Condition:
     reason_phrases: str = ""
 
     @property
+    def is_true(self) -> bool:
+        return self.present
+
+    @property
     def key(self) -> IncidentKey:
         return IncidentKey(self.cluster, self.rule, self.subject)
 
@@ -170,7 +174,7 @@ class IncidentTracker:
             if result.is_true:
                 self._on_condition_true(event, result)
             else:
-                self._on_condition_not_true(event, result)
+                self._on_condition_false_or_unknown(event, result)
 
     def check_due_conditions(self, now: int) -> None:
         """Open incidents for conditions that have lasted long enough, and end flapping for those that are stable."""
@@ -181,7 +185,7 @@ class IncidentTracker:
             due_at = min(condition.look_at, now)
             condition = replace(condition, look_at=None)
             incident = self._find_incident(condition.key)
-            if condition.present and not _is_firing(incident):
+            if condition.is_true and not _is_firing(incident):
                 if self._is_lost_in_too_few_zones(condition.cluster, condition.rule, now):
                     self._set_condition(replace(condition, look_at=now + _ZONE_CHECK_INTERVAL_MS))
                 else:
@@ -195,7 +199,7 @@ class IncidentTracker:
         """Reset conditions that are waiting to last long enough: they may have ended while zkdash wasn't watching."""
         for condition in list(self.conditions.values()):
             incident = self._find_incident(condition.key)
-            if condition.present and condition.look_at is not None and not _is_firing(incident):
+            if condition.is_true and condition.look_at is not None and not _is_firing(incident):
                 self._cancel_waiting(condition, incident)
 
     # A condition is true
@@ -203,13 +207,14 @@ class IncidentTracker:
     def _on_condition_true(self, event: Event, result: RuleResult) -> None:
         key = self._choose_condition_key(event.cluster, result)
         previous = self.conditions.get(key)
-        if previous is not None and previous.present:
+        if previous is not None and previous.is_true:
             self._on_condition_still_true(previous, event, result)
             return
 
+        # The changes of a less severe problem don't count: its flapping must not mute this one.
         earlier_changes: tuple[int, ...] = ()
         if previous is not None and not _is_worse(result.severity, than=previous.severity):
-            earlier_changes = previous.changes  # but a less severe problem that flapped doesn't mute this one
+            earlier_changes = previous.changes
 
         condition = Condition(
             cluster=key.cluster,
@@ -256,7 +261,7 @@ class IncidentTracker:
     def _find_start_time(self, event: Event, result: RuleResult) -> int:
         """A cluster that is lost after a session timeout has been unavailable since it was suspended."""
         suspension = self.conditions.get(IncidentKey(event.cluster, SUSPENDED, subject=""))
-        if result.rule in (LOST, NO_ANSWER) and suspension is not None and suspension.present:
+        if result.rule in (LOST, NO_ANSWER) and suspension is not None and suspension.is_true:
             return min(suspension.since, event.at)
         return event.at
 
@@ -282,9 +287,7 @@ class IncidentTracker:
 
         if incident.is_flapping or self._changes_too_often(condition):
             incident = replace(incident, flapping_since=incident.flapping_since or at)
-            condition = replace(
-                condition, look_at=at + self._compute_ms_until_flapping_counts_as_firing(condition.changes)
-            )
+            condition = replace(condition, look_at=at + self._compute_lasting_threshold_ms(condition.changes))
 
         self._set_condition(condition)
         self._set_incident(replace(incident, last_seen_at=at))
@@ -325,15 +328,18 @@ class IncidentTracker:
 
     # A condition is false or unknown
 
-    def _on_condition_not_true(self, event: Event, result: RuleResult) -> None:
+    def _on_condition_false_or_unknown(self, event: Event, result: RuleResult) -> None:
         condition = self.conditions.get(IncidentKey(event.cluster, result.rule, result.subject))
-        if condition is None or not condition.present:
+        if condition is None or not condition.is_true:
             return
 
         incident = self._find_incident(condition.key)
         if incident is None or not incident.firing:
             self._cancel_waiting(condition, incident)
-        elif result.is_true is False:
+            return
+
+        is_unknown = result.is_true is None
+        if not is_unknown:  # only a condition that is known to be false ends an incident
             self._stop_firing(condition, incident, event, result)
 
     def _cancel_waiting(self, condition: Condition, incident: Incident | None) -> None:
@@ -345,8 +351,9 @@ class IncidentTracker:
 
     def _stop_firing(self, condition: Condition, incident: Incident, event: Event, result: RuleResult) -> None:
         is_flapping = incident.is_flapping
-        if condition.rule == LOST and event.at - condition.since < _MIN_FLAPPING_LOSS_MS:
-            condition = replace(condition, changes=condition.changes[:-1])  # its start doesn't count either
+        is_brief_loss = condition.rule == LOST and event.at - condition.since < _MIN_FLAPPING_LOSS_MS
+        if is_brief_loss:  # neither its start nor its end counts towards flapping
+            condition = replace(condition, changes=condition.changes[:-1])
         else:
             condition = self._add_change_time(condition, event.at)
             is_flapping = is_flapping or self._changes_too_often(condition)
@@ -354,7 +361,7 @@ class IncidentTracker:
         stable_at = event.at + self._stable_after_ms if is_flapping else None
         self._set_condition(replace(condition, present=False, since=event.at, event_id=event.id, look_at=stable_at))
 
-        fires_elsewhere = any(other.present for other in self._find_other_conditions(condition, incident))
+        fires_elsewhere = any(other.is_true for other in self._find_other_conditions(condition, incident))
         incident = replace(incident, firing=fires_elsewhere, last_seen_at=event.at)
         if is_flapping:
             self._set_incident(replace(incident, flapping_since=incident.flapping_since or event.at))
@@ -381,7 +388,7 @@ class IncidentTracker:
     def _changes_too_often(self, condition: Condition) -> bool:
         return len(condition.changes) >= self._config.flap_changes
 
-    def _compute_ms_until_flapping_counts_as_firing(self, change_times: Sequence[int]) -> int:
+    def _compute_lasting_threshold_ms(self, change_times: Sequence[int]) -> int:
         """Return how long a flapping incident must fire until it's a lasting problem: twice as long as ever before.
 
         `change_times` end with the one that made it fire. Before that, every second one ended a period of firing.
@@ -399,7 +406,7 @@ class IncidentTracker:
             return  # they are still flapping
 
         incident = replace(incident, flapping_since=None)
-        if condition.present or any(other.present for other in others):
+        if condition.is_true or any(other.is_true for other in others):
             self._set_incident(replace(incident, last_seen_at=at))
         else:
             reason = "it was flapping and has been stable since"
@@ -455,7 +462,7 @@ class IncidentTracker:
     # Bookkeeping
 
     def _is_condition_true(self, key: IncidentKey) -> bool:
-        return key in self.conditions and self.conditions[key].present
+        return key in self.conditions and self.conditions[key].is_true
 
     def _set_condition(self, condition: Condition) -> None:
         self.conditions[condition.key] = condition

@@ -157,15 +157,7 @@ def _combine_results(results_by_url: Mapping[str, SendResult]) -> SendResult:
 
 
 def build_alerts(incident: Mapping[str, Any], now_ms: int, settings: AlertmanagerSettings) -> Iterator[dict[str, Any]]:
-    """Yield an alert for each cluster that an incident affects.
-
-    Labels identify an alert. If the incident has become more severe, its previous alert therefore has to end.
-    """
-    lower_severities = []
-    if incident.get("rule") not in STATE_RULES:
-        severities = list(Severity)
-        lower_severities = severities[severities.index(incident["severity"]) + 1 :]
-
+    """Yield an alert for each cluster that an incident affects."""
     for cluster in incident.get("clusters") or [incident["cluster"]]:
         if cluster == incident["cluster"]:
             alert = build_alert(incident, now_ms, settings)
@@ -173,9 +165,23 @@ def build_alerts(incident: Mapping[str, Any], now_ms: int, settings: Alertmanage
             alert = build_alert({**incident, "cluster": cluster, "label": cluster}, now_ms, settings)
         yield alert
 
-        ended_at = max(incident["opened_at"], min(alert["endsAt"], format_iso_time(now_ms)))
-        for severity in lower_severities:
-            yield {**alert, "labels": {**alert["labels"], "severity": severity.value}, "endsAt": ended_at}
+        can_become_more_severe = incident.get("rule") not in STATE_RULES
+        if can_become_more_severe:
+            yield from _resolve_less_severe_alerts(alert, now_ms)
+
+
+def _resolve_less_severe_alerts(alert: Mapping[str, Any], now_ms: int) -> Iterator[dict[str, Any]]:
+    """Yield an ended copy of the alert for each lower severity.
+
+    Labels identify an alert, and the severity is a label. So a worse incident would leave its old alert open.
+    """
+    ended_at = min(alert["endsAt"], format_iso_time(now_ms))
+    ended_at = max(ended_at, alert["startsAt"])  # it can't end before it starts
+
+    worst_first = list(Severity)
+    lower_severities = worst_first[worst_first.index(alert["labels"]["severity"]) + 1 :]
+    for severity in lower_severities:
+        yield {**alert, "labels": {**alert["labels"], "severity": severity.value}, "endsAt": ended_at}
 
 
 def build_alert(incident: Mapping[str, Any], now_ms: int, settings: AlertmanagerSettings) -> dict[str, Any]:

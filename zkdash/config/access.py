@@ -21,7 +21,7 @@ from zkdash.config import released, values
 from zkdash.config.cleaning import Form
 from zkdash.config.grammar import Item
 from zkdash.config.ini import Document, file_text
-from zkdash.config.lists import LegacyItems, find_legacy_items, read_restriction, warn_of_unclear_grant
+from zkdash.config.lists import LegacyItems, find_legacy_items, read_deny_or_mask_list, warn_of_unclear_grant
 from zkdash.config.options import SectionReader, combined, option, options_of, path
 from zkdash.config.readings import ListType, NameList, PathList, begins_path, parse_granting_list
 from zkdash.config.values import matching, yes_no
@@ -306,7 +306,7 @@ def _read_grant(document: Document, section: str) -> GrantConfig:
 def _read_denial(reader: SectionReader, grant: GrantConfig) -> GrantConfig:
     """Return a grant that denies whatever its lines can mean."""
     denied_by_key = {
-        key: read_restriction(reader, key, list_type, "denied") for key, list_type in GRANT_LIST_TYPES.items()
+        key: read_deny_or_mask_list(reader, key, list_type, "denied") for key, list_type in GRANT_LIST_TYPES.items()
     }
     legacy_items = find_legacy_items(
         reader, GRANT_LIST_TYPES | {"clusters": NameList(_parse_name)}, denied_by_key | {"clusters": grant.clusters}

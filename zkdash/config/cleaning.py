@@ -179,11 +179,14 @@ def _advise_on_doubtful_comment(text: str) -> str:
 
 
 def _advise_on_number(text: str) -> str:
-    number = _DOT_BEFORE_THOUSANDS.search(text)
-    if number is None:
+    match = _DOT_BEFORE_THOUSANDS.search(text)
+    if match is None:
         return ""
-    as_thousands = number[0].replace(".", "")
-    as_decimal = f"{float(number[0]):g}" if number[0].endswith("0") else f"{number[0]}0"
+
+    number = match.group()
+    as_thousands = number.replace(".", "")
+    # Only three decimals are ambiguous, so 1.500 becomes 1.5, and 1.234 becomes 1.2340.
+    as_decimal = f"{float(number):g}" if number.endswith("0") else f"{number}0"
     return f"the dot is read as a decimal point: write {as_thousands} if it separates thousands, or else {as_decimal}"
 
 

@@ -311,7 +311,10 @@ async def _list_objects(session: aiohttp.ClientSession, config: KubernetesConfig
     """Return the objects of one kind that match any of the selectors in any of the namespaces."""
     base_url = f"{config.url.rstrip('/')}/{api}"
     urls = [f"{base_url}/namespaces/{namespace}/{kind}" for namespace in config.namespaces] or [f"{base_url}/{kind}"]
-    requests = [_get_json(session, url, selector) for url, selector in product(urls, config.labels)]
+    missing_ok = kind != "services"  # an operator's kinds only exist if it's installed
+    requests = [
+        _get_json(session, url, selector, missing_ok=missing_ok) for url, selector in product(urls, config.labels)
+    ]
 
     objects = []
     for answer in await asyncio.gather(*requests):
@@ -330,12 +333,12 @@ async def _fetch_service_of_resource(
         return None  # a resource's name may be invalid as the name of a Service
 
     url = f"{config.url.rstrip('/')}/{CORE_API}/namespaces/{namespace}/services/{service_name}"
-    item = await _get_json(session, url)
+    item = await _get_json(session, url, missing_ok=True)
     return _parse_service(item, config, resource_name) if item else None
 
 
-async def _get_json(session: aiohttp.ClientSession, url: str, selector: str = "") -> Any:
-    """Return the response of the API; None if the object or API doesn't exist. Raises ValueError for other errors."""
+async def _get_json(session: aiohttp.ClientSession, url: str, selector: str = "", *, missing_ok: bool) -> Any:
+    """Return the response of the API; None for a 404 if `missing_ok`. Raises ValueError for other errors."""
     async with session.get(url, params={"labelSelector": selector}, allow_redirects=False) as response:
         try:
             body = await read_body(response, MAX_RESPONSE_BYTES)
@@ -345,7 +348,7 @@ async def _get_json(session: aiohttp.ClientSession, url: str, selector: str = ""
 
     if response.status == 200:
         return orjson.loads(body)
-    if response.status == 404 and not url.endswith("/services"):
+    if response.status == 404 and missing_ok:
         return None
     try:
         reason = orjson.loads(body)["message"]

@@ -22,29 +22,21 @@ Settings = TypeVar("Settings")
 def warn_of_unclear_grant(reader: SectionReader, key: str, list_type: ListType) -> None:
     """Warn of each line that gives less than its writer may have meant."""
     for line in _read_lines(reader, key, list_type):
-        if line.is_doubtful:
-            _warn_of_unclear_line(
-                reader, key, list_type, line, f"it's read as {list_type.format_items(line.granted_items) or 'nothing'}"
-            )
+        if line.looks_mistyped:
+            items = list_type.format_items(line.granted_items) or "nothing"
+            _warn_of_unclear_line(reader, key, list_type, line, how_it_is_read=f"it's read as {items}")
 
 
-def read_restriction(reader: SectionReader, key: str, list_type: ListType, effect: str) -> Items:
+def read_deny_or_mask_list(reader: SectionReader, key: str, list_type: ListType, effect: str) -> Items:
     """Return all that a denial or a mask may mean, and warn of each unclear line. `effect` is "denied" or "masked"."""
     lines = _read_lines(reader, key, list_type)
     for line in lines:
+        items = list_type.format_items(line.items_of_all_readings)
         if len(line.possible_readings) > 1:
-            _warn_of_unclear_line(
-                reader,
-                key,
-                list_type,
-                line,
-                f"all of these are {effect}: {list_type.format_items(line.restricted_items)}",
-            )
-        elif line.is_doubtful:
-            _warn_of_unclear_line(
-                reader, key, list_type, line, f"it's read as {list_type.format_items(line.restricted_items)}"
-            )
-    return unique(item for line in lines for item in line.restricted_items)
+            _warn_of_unclear_line(reader, key, list_type, line, how_it_is_read=f"all of these are {effect}: {items}")
+        elif line.looks_mistyped:
+            _warn_of_unclear_line(reader, key, list_type, line, how_it_is_read=f"it's read as {items}")
+    return unique(item for line in lines for item in line.items_of_all_readings)
 
 
 def find_legacy_items(
@@ -82,12 +74,20 @@ def _warn_of_unclear_line(
         remedy = "write " + " or ".join(f"{key} = {spelling}" for spelling in spellings)
     advice = f"this can be read in two ways, and {how_it_is_read}. To be clear, {remedy}"
 
-    if line.text.startswith(OPENING_QUOTES) and line.text.count(line.text[0]) == 1 and line.text[0].isascii():
+    has_empty_reading = len(spellings) < len(line.possible_readings)
+    if _lacks_closing_quote(line.text):
         advice += f". The closing {line.text[0]} seems to be missing"
-    elif len(spellings) < len(line.possible_readings):
+    elif has_empty_reading:
         advice += ", or put a space after the sign that begins a comment"
     elif len(spellings) == 1:
         advice += " if it's one path, or begin each path with /"
 
     location = reader.document.location(reader.section, key)
     reader.document.warnings.append(ConfigProblem(reader.section, key, redact(line.text), advice, location))
+
+
+def _lacks_closing_quote(text: str) -> bool:
+    if not text.startswith(OPENING_QUOTES):
+        return False
+    quote = text[0]
+    return quote.isascii() and text.count(quote) == 1  # other quotes are closed by a different character

@@ -15,7 +15,7 @@ from zkdash.config import released
 from zkdash.config.cleaning import Form
 from zkdash.config.grammar import Item
 from zkdash.config.ini import Document
-from zkdash.config.lists import LegacyItems, find_legacy_items, read_restriction
+from zkdash.config.lists import LegacyItems, find_legacy_items, read_deny_or_mask_list
 from zkdash.config.options import SectionReader, option, options_of
 from zkdash.config.readings import ListType, NameList, PathList, parse_restricting_list, read_lines, unique
 from zkdash.config.values import lines, matching, yes_no
@@ -69,7 +69,7 @@ def _parse_fields(text: str) -> tuple[str, ...]:
     """Parse patterns of fields. One that keeps fields readable only counts if every reading has it."""
     fields = []
     for line in read_lines(MASKING_LIST_TYPES["fields"], text):
-        for pattern in line.restricted_items:
+        for pattern in line.items_of_all_readings:
             is_exception = pattern.startswith("!")
             if not is_exception or all(pattern in reading for reading in line.possible_readings):
                 fields.append(pattern)
@@ -144,7 +144,7 @@ def read_masking(document: Document) -> MaskingConfig:
     reader = SectionReader(document, "masking", options_of(MaskingConfig))
     config = MaskingConfig(**reader.fields(MaskingConfig))
     masked_items_by_key = {
-        key: read_restriction(reader, key, list_type, "masked") for key, list_type in MASKING_LIST_TYPES.items()
+        key: read_deny_or_mask_list(reader, key, list_type, "masked") for key, list_type in MASKING_LIST_TYPES.items()
     }
 
     legacy_items_by_key = dict(find_legacy_items(reader, MASKING_LIST_TYPES, masked_items_by_key))

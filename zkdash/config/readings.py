@@ -30,16 +30,16 @@ _MAY_BE_SEVERAL_PATHS = re.compile(
 class Readings:
     """What a line can mean. `granted_items` is for whatever gives access. `possible_readings` has each way to read it.
 
-    `is_doubtful` is whether the grammar itself leaves a doubt. Otherwise, further readings are those of version 1.1.
+    `looks_mistyped` is whether the grammar itself leaves a doubt. Otherwise, any further readings are version 1.1's.
     """
 
     text: str
     granted_items: Items
     possible_readings: tuple[Items, ...]
-    is_doubtful: bool
+    looks_mistyped: bool
 
     @property
-    def restricted_items(self) -> Items:
+    def items_of_all_readings(self) -> Items:
         """What a denial or a mask covers."""
         return unique(item for reading in self.possible_readings for item in reading)
 
@@ -70,13 +70,13 @@ class PathList:
             line.text,
             granted_items=possible_readings[0],
             possible_readings=possible_readings,
-            is_doubtful=self._is_doubtful(line, whole_line),
+            looks_mistyped=self._looks_mistyped(line, whole_line),
         )
 
     def _split(self, text: str) -> list[Item]:
         return list(grammar.split_paths(text, self.begins_item))
 
-    def _is_doubtful(self, line: Line, whole_line: list[Item]) -> bool:
+    def _looks_mistyped(self, line: Line, whole_line: list[Item]) -> bool:
         """Return whether the whole line is valid, although a part of it may be a comment or another path."""
         if not _are_valid(self.parse, whole_line):
             return False
@@ -110,7 +110,7 @@ class NameList:
         readings = [whole_line, without_comment]
         if self._may_have_long_names(line.certain_part):
             readings.append(_join_long_names(line.certain_part))
-        is_doubtful = len(_parse_readings(self.parse, readings)) > 1
+        looks_mistyped = len(_parse_readings(self.parse, readings)) > 1
 
         readings += _read_like_v1_1(self.split_like_v1_1, line)
         possible_readings = _parse_readings(self.parse, readings)
@@ -118,7 +118,9 @@ class NameList:
         # What may be a comment gives nobody access, except for a word such as #extern, which names nobody else.
         names_with_hash = [item for item in grammar.split_names(line.possible_comment) if re.match(r"#\w", item.text)]
         granted = unique(self.parse(item) for item in without_comment + names_with_hash)
-        return Readings(line.text, granted_items=granted, possible_readings=possible_readings, is_doubtful=is_doubtful)
+        return Readings(
+            line.text, granted_items=granted, possible_readings=possible_readings, looks_mistyped=looks_mistyped
+        )
 
     def _may_have_long_names(self, text: str) -> bool:
         """Without a comma, "ada bob" is an ordinary list. Whoever uses quotes knows what they are for."""
@@ -152,7 +154,7 @@ def parse_granting_list(list_type: ListType, text: str) -> Items:
 
 def parse_restricting_list(list_type: ListType, text: str) -> Items:
     """Parse a list for something that denies or masks."""
-    return unique(item for line in read_lines(list_type, text) for item in line.restricted_items)
+    return unique(item for line in read_lines(list_type, text) for item in line.items_of_all_readings)
 
 
 def begins_path(_before: str, separator: str, part: str) -> bool:

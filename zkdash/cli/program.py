@@ -84,11 +84,12 @@ class Parser(argparse.ArgumentParser):
     ) -> tuple[argparse.Namespace, list[str]]:
         options, unknown = super().parse_known_args(args, namespace)
         if unknown:
-            self._reject(unknown[0])
+            self._reject_unknown_argument(unknown[0])
         return options, unknown
 
-    def _reject(self, argument: str) -> NoReturn:
-        if not argument.startswith("-"):  # only the demo accepts no clusters
+    def _reject_unknown_argument(self, argument: str) -> NoReturn:
+        is_positional = not argument.startswith("-")
+        if is_positional:  # other commands take these as clusters
             self.error(f"the demo starts its own clusters: leave out {argument}")
 
         option = argument.partition("=")[0]

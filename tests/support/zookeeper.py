@@ -73,9 +73,9 @@ class ZooKeeperServer(servers.ZooKeeperServer):
         """The server's type in the ensemble: participant or observer."""
         return "observer" if self.observer else "participant"
 
-    def java(self) -> list[str]:
+    def build_java_command(self) -> list[str]:
         properties = (f"-D{key}={value}" for key, value in self.properties.items())
-        return [*self.shell, *super().java(), *self.java_options, *properties]
+        return [*self.shell, *super().build_java_command(), *self.java_options, *properties]
 
     def mode(self) -> str:
         """Return the server's mode, such as leader, follower or standalone; empty if it isn't serving requests."""

@@ -220,7 +220,7 @@ class ZooKeeperServer(_Servers):
             raise PortTaken(self.address)
 
         zoo_cfg = self._write_configuration()
-        command = [*self.java(), "-cp", self.installation.classpath, MAIN_CLASS, str(zoo_cfg)]
+        command = [*self.build_java_command(), "-cp", self.installation.classpath, MAIN_CLASS, str(zoo_cfg)]
 
         with self.log_file.open("ab") as log:
             # The server only logs milliseconds since its start, because formatting times would slow the start by 10%.
@@ -260,7 +260,7 @@ class ZooKeeperServer(_Servers):
             **ensemble,
         }
 
-    def java(self) -> list[str]:
+    def build_java_command(self) -> list[str]:
         """Return the command that runs Java, with its options."""
         properties = (
             f"java.io.tmpdir={self.folder}",

@@ -45,18 +45,25 @@ function getDayHeading(row) {
   return day === formatTime(now() - DAY_MS, "day") ? "Yesterday" : day;
 }
 
-/** Write what updates leave alone: the headings of days, and which row is the current one. */
-function markRows() {
-  let previous = "";
+/** Put a heading on the first row of each day. */
+function setDayHeadings() {
+  let previousHeading = "";
   for (const row of document.querySelectorAll(".episode")) {
-    const day = getDayHeading(row);
-    row.dataset.local = day === previous ? "" : day;
-    previous = day;
+    const heading = getDayHeading(row);
+    // The stylesheet shows data-local as the heading. Live updates keep that attribute.
+    row.dataset.local = heading === previousHeading ? "" : heading;
+    previousHeading = heading;
+  }
+}
+
+/** Live updates don't change aria-current, so it's derived from the row's class. */
+function markSelectedRow() {
+  for (const row of document.querySelectorAll(".episode")) {
     row.firstElementChild.ariaCurrent = row.matches(".episode--selected") ? "true" : null;
   }
 }
 
-/** Returns whether there is one. */
+/** Select the outage before or after the focused one. Returns whether there is one. */
 function selectAdjacentOutage(focused, step) {
   const isNothingFocused = focused.matches("body, main");
   const row = isNothingFocused ? document.querySelector(".episode--selected") : focused.closest(".episode");
@@ -89,5 +96,9 @@ document.addEventListener("input", ({ target }) => {
   clearTimeout(typingTimer);
   typingTimer = setTimeout(applyFilter, TYPING_DEBOUNCE_MS);
 });
-for (const name of ["htmx:after:swap", "zkdash:zone", "zkdash:clock"]) document.addEventListener(name, markRows);
-markRows();
+for (const name of ["htmx:after:swap", "zkdash:zone", "zkdash:clock"]) {
+  document.addEventListener(name, setDayHeadings);
+  document.addEventListener(name, markSelectedRow);
+}
+setDayHeadings();
+markSelectedRow();

@@ -11,7 +11,7 @@ HELP = "from zkdash.cli import run; run.parser().print_help()"
 FIELDS = """
 from zkdash.features.alerts import api
 from zkdash.web.api import SCHEMAS
-print(SCHEMAS[api.NotificationJson.named_schema()])
+print(SCHEMAS[api.NotificationJson.register_schema()])
 """
 
 

@@ -167,7 +167,7 @@ FAULTS = (kill, freeze, stop)
 
 def knows_both(dash: ZkDashProcess) -> bool:
     """Return whether a replica knows of the other one. Until then, it doesn't hand over when it's stopped."""
-    return dash.get("/metrics").text.count("\nzkdash_replica_info{") == 2
+    return dash.get("/about").text.count('<td data-label="Role">') == 2
 
 
 def records(dash: ZkDashProcess) -> bool:

@@ -72,7 +72,7 @@ async def open_page(bodies: Bodies) -> Figures:
         tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder,
         mock.patch("zkdash.ensemble.clients.ask", ask),
         mock.patch("zkdash.znodes.holders.ask", ask),
-        mock.patch("zkdash.znodes.holders.Holders.members", mock.AsyncMock(return_value=members)),
+        mock.patch("zkdash.znodes.holders.ServerQueries.members", mock.AsyncMock(return_value=members)),
     ):
         async with running_site(Path(folder), "empty", "prod") as site:
             await site.text("/clusters/empty/clients")  # a process compiles its templates only once

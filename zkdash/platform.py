@@ -260,7 +260,7 @@ class Platform:
     async def _load_rules(self) -> None:
         """Load the firing rules from the event log. Raises StartError."""
         try:
-            rows = await self.store.read(incidents.find_firing_conditions)
+            rows = await self.store.read(incidents.find_active_conditions)
         except StoreUnavailable as error:
             raise StartError(f"can't read which rules fire: {error}") from error
 

@@ -104,14 +104,14 @@ def test_critical_route_is_notified_when_an_incident_becomes_critical() -> None:
 async def test_a_path_that_remains_keeps_an_incident_when_the_other_one_is_removed(store: Store) -> None:
     clock = Clock(T0)
     async with receiver() as there, alerting(store, clock, route(there)) as services:
-        services.bus.clusters.together = TOGETHER.clusters_on_same_ensemble
+        services.bus.clusters.on_same_ensemble = TOGETHER.clusters_on_same_ensemble
         await services.record(lost("kafka"), lost("solr"))
         await services.tried(1)
         (delivery,) = await services.alerts.deliveries()
         for seen, entire, visible in ((["kafka"], [], False), (PATHS, PATHS, True)):
             bounds = VisibleTo(tuple(seen), (), tuple(entire))
             assert (await services.alerts.delivery(delivery.id, bounds) is not None) is visible
-        services.bus.clusters.together = lambda name: (name,)
+        services.bus.clusters.on_same_ensemble = lambda name: (name,)
         clock.at += 60_000
         services.alerts.watch_only(["solr"])
         await services.tried(2)
@@ -132,7 +132,7 @@ async def test_each_route_hears_of_the_clusters_that_it_selects(store: Store) ->
     async with receiver() as there:
         routes = [route(there, name, clusters=(name,)) for name in PATHS]
         async with alerting(store, clock, *routes, route(there, "all")) as services:
-            services.bus.clusters.together = TOGETHER.clusters_on_same_ensemble
+            services.bus.clusters.on_same_ensemble = TOGETHER.clusters_on_same_ensemble
             await services.record(lost("kafka"), lost("solr"))
             await services.tried(3)
             clock.at += 60_000

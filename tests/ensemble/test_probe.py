@@ -79,7 +79,7 @@ async def test_faulty_server_delays_a_probe_until_its_deadline_only(talk: Conver
         of_bad = next(sample for sample in probing.samples if sample.server.endswith(f":{bad.port}"))
         assert not of_bad.ok
         assert of_bad.refusal is not None
-        assert of_bad.refusal.trouble is trouble
+        assert of_bad.refusal.kind is trouble
         of_good = [sample for sample in probing.samples if sample.server.endswith(f":{good.port}")]
         waited_ms = 1000 * watch.waited_s
         assert all(sample.ok and sample.took_ms - waited_ms < 4000 * PROBE_S for sample in of_good)
@@ -341,7 +341,7 @@ async def test_a_restart_before_zkdash_started_is_still_known_after_the_next_ele
     async with scripted_server(talk) as server, watched(cluster(server.port)) as probing:
 
         def looked() -> list[float | None]:
-            return [full.metrics.get("looking_count") for full in probing.view().full.values()]
+            return [full.metrics.get("looking_count") for full in probing.view().full_samples.values()]
 
         await until(lambda: looked() == [1])
         elections = 2
@@ -357,8 +357,8 @@ async def test_answer_of_another_servers_admin_server_is_ignored() -> None:
         url = f"http://{{host}}:{admin.port}/commands"
         async with watched(cluster(server.port, admin=(url,))) as probing:
             await until(lambda: probing.view().refusals)
-            assert "watch_count" not in probing.view().full[f"127.0.0.1:{server.port}"].metrics
-            troubles = {refusal.trouble for refusal in probing.view().refusals[f"127.0.0.1:{server.port}"]}
+            assert "watch_count" not in probing.view().full_samples[f"127.0.0.1:{server.port}"].metrics
+            troubles = {refusal.kind for refusal in probing.view().refusals[f"127.0.0.1:{server.port}"]}
             assert FailureReason.FOREIGN_ADMIN_SERVER in troubles
 
 
@@ -462,7 +462,7 @@ async def test_changes_of_a_healthy_ensemble_are_noticed_between_full_probes(mon
         pair.config = replace(pair.config, probe_full_every_s=3600.0)
         async with watched(pair) as probing:
             await probing.verdict(lambda verdict: verdict.health is Health.HEALTHY)
-            await until(lambda: probing.view().full, what="the full probe")
+            await until(lambda: probing.view().full_samples, what="the full probe")
 
             async def rounds(number: int) -> None:
                 seen = len(probing.samples)

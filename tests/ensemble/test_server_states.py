@@ -93,7 +93,7 @@ def test_a_server_that_was_never_reached_is_not_down() -> None:
         "zk1:2181", Command.SRVR, FailureReason.UNREACHABLE, "connection refused", is_port_closed=True
     )
     refused = sample(1, ok=False, role=ServerRole.UNKNOWN, refusal=refusal)
-    never = replace(refused, refusal=replace(refusal, trouble=FailureReason.NEVER_REACHED))
+    never = replace(refused, refusal=replace(refusal, kind=FailureReason.NEVER_REACHED))
     assert [advance_server_status(None, one)[0].state for one in (refused, never)] == [
         ServerState.DOWN,
         ServerState.NOT_REACHABLE,

@@ -78,7 +78,7 @@ async def test_the_admin_server_of_another_port_for_tls_is_refused(
         async with watched(over_tls(folder, other, secure[1])) as probing:
 
             def reasons() -> set[FailureReason]:
-                return {refusal.trouble for refused in probing.view().refusals.values() for refusal in refused}
+                return {refusal.kind for refused in probing.view().refusals.values() for refusal in refused}
 
             await until(lambda: FailureReason.FOREIGN_ADMIN_SERVER in reasons())
             assert not any(sample.way is Transport.ADMIN for sample in probing.samples)
@@ -93,7 +93,7 @@ async def test_counter_of_expired_sessions_is_found_in_both_forms(
         CommandTarget("zk1", "127.0.0.1", server.client_port, "127.0.0.1", admin, guessed=False), Command.MNTR
     )
     assert isinstance(answer, CommandAnswer)
-    assert answer.way is way
+    assert answer.transport is way
     with mock.patch.object(SessionTracker, "note_expiry_counter") as counted:
         SessionTracker().add_answers([answer], answer.at)
     counted.assert_called_once_with("zk1", 0, answer.at)

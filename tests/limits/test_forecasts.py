@@ -76,7 +76,7 @@ class Days:
 
     async def end_day(self) -> None:
         """Add the day to the history. The first call only says where it begins."""
-        for server, sample in (await self.probe()).full.items():
+        for server, sample in (await self.probe()).full_samples.items():
             for metric in METRICS:
                 value, key = {**sample.metrics, "zxid": sample.zxid}.get(metric), (server, metric)
                 if value is not None and key in self._before:
@@ -94,8 +94,12 @@ class Days:
     def left(self, check: str, disk_limit: int | None = None, **metrics: float) -> float:
         """Return in how many days zkdash expects a failure. `metrics` are added to those of the servers."""
         view, now = self._probes.view(), now_ms()
-        full = {name: replace(sample, metrics={**sample.metrics, **metrics}) for name, sample in view.full.items()}
-        made = compute_forecasts(replace(view, full=full), History(self._hours), load_releases(), disk_limit, now)
+        full = {
+            name: replace(sample, metrics={**sample.metrics, **metrics}) for name, sample in view.full_samples.items()
+        }
+        made = compute_forecasts(
+            replace(view, full_samples=full), History(self._hours), load_releases(), disk_limit, now
+        )
         (forecast,) = (forecast for forecast in made if forecast.check == check)
         assert forecast.dated
         assert forecast.at is not None
@@ -104,7 +108,7 @@ class Days:
 
 
 def _is_probed(view: EnsembleStatus, since: int) -> bool:
-    return bool(view.full) and all(sample.ok and sample.at > since for sample in view.full.values())
+    return bool(view.full_samples) and all(sample.ok and sample.at > since for sample in view.full_samples.values())
 
 
 def create(client: KazooClient, paths: list[str], data: bytes = b"") -> None:
@@ -155,7 +159,7 @@ async def test_disk_reaches_its_limit_on_the_foretold_day(tmp_path: Path, monkey
 
         def has_size(view: EnsembleStatus) -> bool:
             """A busy server may be too late with it, and then the whole day would be missing in the week."""
-            return all(sample.metrics.get("disk_bytes") == size() for sample in view.full.values())
+            return all(sample.metrics.get("disk_bytes") == size() for sample in view.full_samples.values())
 
         async with watched(Container(config_of(server))) as probes:
             days = Days(probes, has_size)

@@ -249,8 +249,10 @@ def test_an_installed_wheel_finds_its_templates_and_its_assets(released: tuple[P
     shutil.unpack_archive(released[0], tmp_path, "zip")
     code = (
         "from zkdash.cli.run import version; assert version().endswith(')'), version()\n"
-        "from zkdash.web.core.assets import find_assets_root, get_assets; from zkdash.web.core.rendering import environment\n"
-        "environment().get_template('base.html'); get_assets().url('vendor/htmx/htmx.min.js'); print(find_assets_root())"
+        "from zkdash.web.core.assets import find_assets_root, get_assets\n"
+        "from zkdash.web.core.rendering import environment\n"
+        "environment().get_template('base.html'); get_assets().url('vendor/htmx/htmx.min.js')\n"
+        "print(find_assets_root())"
     )
     done = subprocess.run(
         [sys.executable, "-c", code],

@@ -502,7 +502,7 @@ def test_every_rule_has_a_valid_default() -> None:
 async def test_paths_of_one_ensemble_are_judged_once_as_the_first_of_them() -> None:
     desk = await Desk(None, ("solr", "server-down", NAMES[0], Severity.WARNING, 1)).start()
     desk.bus.clusters.names = lambda: ["kafka", "solr"]
-    desk.bus.clusters.together = lambda name: ["kafka", "solr"]
+    desk.bus.clusters.on_same_ensemble = lambda name: ["kafka", "solr"]
     desk.bus.ensemble.latest = lambda name: replace(view({}), cluster=name)
     judged: list[str] = []
     desk.service.evaluate = lambda view, *_: judged.append(view.cluster)  # type: ignore[method-assign,assignment]  # a spy

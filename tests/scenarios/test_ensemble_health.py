@@ -57,7 +57,7 @@ def read_often(server: ZooKeeperServer) -> None:
 
 def count_full_samples(probing: Watched, way: Transport) -> int:
     """Return how many servers have answered their last full probe in this way. On a busy machine, some time out."""
-    return sum(full.ok and full.way is way for full in probing.view().full.values())
+    return sum(full.ok and full.way is way for full in probing.view().full_samples.values())
 
 
 def restarts_logged(samples: Iterable[Sample]) -> list[str]:
@@ -84,13 +84,13 @@ async def test_verdict_follows_an_ensemble_through_failures(
         assert (whole.voters, whole.quorum_size, whole.may_fail) == (3, 2, 1)
         assert (whole.skew, whole.drift, whole.diverged) == ({}, {}, {})
         await until(lambda: count_full_samples(probing, Transport.ADMIN) == 3, 20, "AdminServer's answers")
-        assert [full.metrics["quorum_size"] for full in probing.view().full.values()] == [3, 3, 3]
+        assert [full.metrics["quorum_size"] for full in probing.view().full_samples.values()] == [3, 3, 3]
 
         # After enough requests, the leader's counters distinguish a restart from an election.
         leader = servers.server_at(whole.leader or "")
         await asyncio.to_thread(read_often, leader)
         await until(
-            lambda: probing.view().full[leader.address].metrics.get("bytes_received_count", 0) > 100 * READS,
+            lambda: probing.view().full_samples[leader.address].metrics.get("bytes_received_count", 0) > 100 * READS,
             20,
             "what it counted",
         )
@@ -180,12 +180,12 @@ async def test_joined_server_is_discovered_without_configuration(dynamic: Ensemb
 
                 # All of them answer only srvr, and say which setting would allow more.
                 await until(lambda: len(probing.view().refusals) == count_full_samples(probing, Transport.WORD) == 3)
-                full = probing.view().full.values()
+                full = probing.view().full_samples.values()
                 assert all(one.full and "znode_count" in one.metrics for one in full)
                 refusals = probing.view().refusals
                 assert len(refusals) == 3
                 for refusal in (only for (only,) in refusals.values()):
-                    assert refusal.trouble is FailureReason.NOT_ALLOWED
+                    assert refusal.kind is FailureReason.NOT_ALLOWED
                     assert refusal.settings == (advise_on_whitelist(),)
 
                 # An observer joins.

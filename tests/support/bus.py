@@ -32,7 +32,7 @@ class NoClusters:
     def get(self, name: str) -> None:
         return None
 
-    def together(self, name: str) -> tuple[str]:
+    def on_same_ensemble(self, name: str) -> tuple[str]:
         return (name,)
 
 

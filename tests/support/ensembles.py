@@ -45,8 +45,8 @@ class Ensembles(Service):
         hosts = [(name, *name.rsplit(":", 1)) for name in new]
         servers = (*view.servers, *(Server(name, host, int(port), admin="") for name, host, port in hosts))
         latest = {**view.samples, **{sample.server: sample for sample in samples}}
-        full = {**view.full, **{sample.server: sample for sample in samples if sample.full}}
-        self._views[view.cluster] = replace(view, servers=servers, samples=latest, full=full)
+        full = {**view.full_samples, **{sample.server: sample for sample in samples if sample.full}}
+        self._views[view.cluster] = replace(view, servers=servers, samples=latest, full_samples=full)
         self._bus.PubSub.publish("Ensemble.sampled!", [view.cluster], samples)
 
     def judged(self, cluster: str, verdict: Verdict, **more: Any) -> None:

@@ -74,7 +74,7 @@ async def following(
         status=SimpleNamespace(session_id=99),
     )
     bus.clusters = SimpleNamespace(
-        names=lambda: ["prod"], get=lambda _: container, together=lambda _: ("prod",), __iter__=lambda: iter(())
+        names=lambda: ["prod"], get=lambda _: container, on_same_ensemble=lambda _: ("prod",), __iter__=lambda: iter(())
     )
     bus.config = replace(bus.config, **config)
 

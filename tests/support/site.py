@@ -139,7 +139,7 @@ class Clusters:
     def get(self, name: str) -> Cluster | None:
         return self.all.get(name) or self.moments.get(name)
 
-    def together(self, name: str) -> list[str]:
+    def on_same_ensemble(self, name: str) -> list[str]:
         return self.paths if name in self.paths else [name]
 
 

@@ -31,13 +31,13 @@ def test_outage_lasts_from_the_suspension_to_the_recovery() -> None:
 
 def test_unknown_time_counts_neither_as_up_nor_as_down() -> None:
     told = compute_availability(lane((None, 600), (UP, 300), (LOST, 100)), 0, 1000)
-    assert (told.ratio, told.known) == (0.75, 0.4)
+    assert (told.ratio, told.known_fraction) == (0.75, 0.4)
     assert told.unknown_ms == 600
 
 
 def test_availability_without_data_is_unknown() -> None:
     told = compute_availability([], 0, 1000)
-    assert (told.ratio, told.known, told.unknown_ms, told.outages) == (None, 0.0, 1000, ())
+    assert (told.ratio, told.known_fraction, told.unknown_ms, told.outages) == (None, 0.0, 1000, ())
     assert compute_availability(lane((None, 1000)), 0, 1000).ratio is None
 
 

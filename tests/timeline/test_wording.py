@@ -15,7 +15,7 @@ from zkdash.timeline.events import Event
 from zkdash.timeline.wording import describe_event, format_event_title, is_worth_listing
 from zkdash.zookeeper.states import Cause, EventKind, Severity
 
-FIRING = RuleState(since=0, last_seen_at=0, firing=Severity.WARNING)
+FIRING = RuleState(since=0, last_seen_at=0, firing_severity=Severity.WARNING)
 
 
 def event_of(rule: str, reading: Evaluation, config: RuleConfig | None) -> Event:

@@ -1,4 +1,4 @@
-"""Holders of a znode, combined from all servers' responses. Simultaneous viewers share one request."""
+"""ServerQueries of a znode, combined from all servers' responses. Simultaneous viewers share one request."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from zkdash.znodes import holders
 from zkdash.znodes.holders import (
     MAX_OTHER_EPHEMERALS,
     GapGroup,
-    Holders,
     MissingAnswer,
+    ServerQueries,
     ServersReport,
     build_holder_report,
     build_watcher_report,
@@ -150,8 +150,8 @@ def reader_of_three() -> ClusterReader:
 
 async def test_concurrent_viewers_share_one_query(monkeypatch: pytest.MonkeyPatch) -> None:
     servers, reader = Servers(monkeypatch), reader_of_three()
-    asking = Holders(ttl_s=0.05)
-    viewers = [asyncio.create_task(asking.holding(reader, "/a")) for _ in range(10)]
+    asking = ServerQueries(ttl_s=0.05)
+    viewers = [asyncio.create_task(asking.find_owner(reader, "/a")) for _ in range(10)]
     await until(lambda: len(servers.asked) == 4)
     viewers[0].cancel()
     servers.gate.set()
@@ -159,7 +159,7 @@ async def test_concurrent_viewers_share_one_query(monkeypatch: pytest.MonkeyPatc
     assert len({one.seats for one in told}) == 1
     assert sorted(command.name for _, command in servers.asked) == ["CONS", "CONS", "CONS", "DUMP"]
     await until(lambda: not asking._cache)
-    await asking.holding(reader, "/a")
+    await asking.find_owner(reader, "/a")
     assert len(servers.asked) == 8
     await asking.stop()
 
@@ -167,22 +167,22 @@ async def test_concurrent_viewers_share_one_query(monkeypatch: pytest.MonkeyPatc
 async def test_dump_is_sent_to_other_servers_only_if_ours_is_silent(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    servers, asking = Servers(monkeypatch), Holders()
+    servers, asking = Servers(monkeypatch), ServerQueries()
     servers.gate.set()
-    await asking.holding(reader_of_three(), "/a")
+    await asking.find_owner(reader_of_three(), "/a")
     assert [name for name, command in servers.asked if command is Command.DUMP] == ["127.0.0.3:3"]
     await asking.stop()
-    asking = Holders()
+    asking = ServerQueries()
     servers.refusing = {"127.0.0.3:3"}
-    holding = await asking.holding(reader_of_three(), "/a")
+    holding = await asking.find_owner(reader_of_three(), "/a")
     assert holding.others_total == 0
     assert holding.missing == (GapGroup("127.0.0.3:3", ("cons",), "connection refused"),)
     await asking.stop()
 
 
 async def test_stopping_cancels_open_requests(monkeypatch: pytest.MonkeyPatch) -> None:
-    servers, asking = Servers(monkeypatch), Holders()
-    viewer = asyncio.create_task(asking.holding(reader_of_three(), "/a"))
+    servers, asking = Servers(monkeypatch), ServerQueries()
+    viewer = asyncio.create_task(asking.find_owner(reader_of_three(), "/a"))
     await until(lambda: servers.asked)
     await asking.stop()
     with pytest.raises(asyncio.CancelledError):

@@ -94,7 +94,7 @@ async def test_adminserver_is_queried_first_and_suffices() -> None:
     body = json.dumps({"command": "dump", "error": None}).encode()
     async with scripted_server(word(DUMP)) as server, scripted_server(http(body)) as admin:
         said = answer_of(await ask(target(server.port, admin.port), Command.DUMP))
-        assert (said.way, said.body, server.connections) == (Transport.ADMIN, body, 0)
+        assert (said.transport, said.body, server.connections) == (Transport.ADMIN, body, 0)
 
 
 @pytest.mark.slow
@@ -133,13 +133,13 @@ async def test_four_letter_word_is_used_if_adminserver_fails(
     monkeypatch.setattr(commands, "ADMIN_SHARE_S", 1.0)  # for headers that never end
     async with scripted_server(word(DUMP)) as server, scripted_server(talk) as admin:
         said = answer_of(await ask(target(server.port, admin.port), Command.DUMP))
-        assert (said.way, said.body) == (Transport.WORD, DUMP)
+        assert (said.transport, said.body) == (Transport.WORD, DUMP)
 
 
 async def test_silent_admin_server_leaves_time_for_the_four_letter_word(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(commands, "ADMIN_SHARE_S", 0.1)
     async with scripted_server(word(DUMP)) as server, scripted_server(silence) as admin:
-        assert answer_of(await ask(target(server.port, admin.port), Command.DUMP)).way is Transport.WORD
+        assert answer_of(await ask(target(server.port, admin.port), Command.DUMP)).transport is Transport.WORD
 
 
 async def test_a_guessed_admin_server_must_be_that_of_the_client_port() -> None:
@@ -155,7 +155,7 @@ async def test_a_guessed_admin_server_must_be_that_of_the_client_port() -> None:
 async def test_a_refusal_names_the_settings_that_would_allow_it() -> None:
     async with scripted_server(word(REFUSED_WORD)) as server:
         refusal = refusal_of(await ask(target(server.port, free_port()), Command.DUMP))
-    assert refusal.trouble is FailureReason.NOT_ALLOWED
+    assert refusal.kind is FailureReason.NOT_ALLOWED
     assert refusal.settings == (ADD_WORDS, "admin.enableServer=true")
     assert "not allowed as a four-letter word" in refusal.reason
     assert "connection refused" in refusal.reason
@@ -163,7 +163,7 @@ async def test_a_refusal_names_the_settings_that_would_allow_it() -> None:
 
 async def test_no_setting_is_suggested_for_a_server_that_is_down() -> None:
     said = refusal_of(await ask(target(free_port(), free_port()), Command.CONS))
-    assert (said.trouble, said.reason, said.settings) == (FailureReason.UNREACHABLE, "connection refused", ())
+    assert (said.kind, said.reason, said.settings) == (FailureReason.UNREACHABLE, "connection refused", ())
 
 
 async def test_a_server_that_does_not_serve_says_so() -> None:
@@ -173,7 +173,7 @@ async def test_a_server_that_does_not_serve_says_so() -> None:
     no_word = word(b"This ZooKeeper instance is not currently serving requests\n")
     async with scripted_server(no_word) as server, scripted_server(http(body, "503 Service Unavailable")) as admin:
         said = refusal_of(await ask(target(server.port, admin.port), Command.DUMP))
-        assert (said.trouble, said.reason) == (FailureReason.NOT_SERVING, "it is not serving now")
+        assert (said.kind, said.reason) == (FailureReason.NOT_SERVING, "it is not serving now")
 
 
 async def test_commands_of_adminserver_only_have_no_fallback() -> None:
@@ -202,7 +202,7 @@ async def test_faulty_server_delays_the_answer_until_the_deadline_only(
     async with scripted_server(talk) as server:
         watch = Stopwatch()
         said = refusal_of(await ask(target(server.port), Command.DUMP))
-        assert said.trouble is trouble
+        assert said.kind is trouble
         assert watch.seconds < 5
 
 

@@ -424,7 +424,7 @@ NO_PERMISSIONS = Permissions()
 class ZnodePermissions:
     """Somebody's permissions within one cluster. With `unmask`, secrets are shown where they're allowed to see them."""
 
-    level: Permissions
+    permissions: Permissions
     cluster: str
     unmask: bool = False
     together: tuple[str, ...] = ()
@@ -434,36 +434,36 @@ class ZnodePermissions:
         """Return whether clients and sessions are visible, which requires access to all clusters that they may use."""
         if is_moment(self.cluster):
             return False  # it has no servers that could be asked for them
-        return self.level.sees_in_all((self.cluster, *self.together))
+        return self.permissions.sees_in_all((self.cluster, *self.together))
 
     def sees(self, path: str) -> bool:
         """Return whether the content of this znode is visible."""
-        return self.level.sees(self.cluster, path)
+        return self.permissions.sees(self.cluster, path)
 
     def sees_name(self, path: str) -> bool:
         """Return whether this znode's name is visible, because the znode or one below it is visible."""
-        return self.level.sees_name(self.cluster, path)
+        return self.permissions.sees_name(self.cluster, path)
 
     def sees_whole(self, path: str) -> bool:
         """Return whether this znode and its subtree are visible."""
-        return self.level.sees_whole(self.cluster, path)
+        return self.permissions.sees_whole(self.cluster, path)
 
     def hides_a_child(self, path: str) -> bool:
         """Return whether any children of a znode may be hidden, so that their number must not be revealed."""
         if is_within(path, QUOTA_ROOT) and not self.sees_whole(path):
             return True
 
-        denied_paths = self.level.find_denied_paths(self.cluster)
+        denied_paths = self.permissions.find_denied_paths(self.cluster)
         parents_of_denied = {denied_path.rpartition("/")[0] for denied_path in denied_paths}
         return path.rstrip("/") in parents_of_denied
 
     def unmasks(self, path: str) -> bool:
         """Return whether secrets in this znode are shown."""
-        return self.unmask and self.level.unmasks(self.cluster, path)
+        return self.unmask and self.permissions.unmasks(self.cluster, path)
 
     def could_unmask(self, path: str) -> bool:
         """Return whether secrets in this znode can be shown on request."""
-        return self.level.unmasks(self.cluster, path)
+        return self.permissions.unmasks(self.cluster, path)
 
 
 def find_reason_against_silencing(permissions: Permissions, clusters: Collection[str]) -> str:

@@ -35,7 +35,7 @@ from zkdash.common.services import Service
 from zkdash.common.tasks import Work
 from zkdash.config import Config
 from zkdash.config.access import AccessConfig, GrantConfig, Network
-from zkdash.config.lists import add_unlikely
+from zkdash.config.lists import add_legacy_items
 from zkdash.config.values import is_loopback
 from zkdash.store import Store
 from zkdash.store.access import change_groups, find_valid_shares, revoke_share
@@ -240,7 +240,7 @@ class AccessService(Service):
 
     def _build_grant(self, config: GrantConfig) -> Grant:
         role = Role[config.role.upper()] if config.role != "none" else None
-        with_all_readings = add_unlikely(config, config.unlikely)
+        with_all_readings = add_legacy_items(config, config.unlikely)
         return Grant(
             name=config.name,
             role=role,

@@ -103,7 +103,7 @@ async def process_due_conditions(
 
 async def reset_waiting_conditions(connection: Connection, settings: AlertSettings, now: int) -> None:
     """Let conditions that must last for a while start over, because zkdash wasn't watching in the meantime."""
-    clusters = {row["cluster"] for row in await incident_rows.find_firing_conditions(connection)}
+    clusters = {row["cluster"] for row in await incident_rows.find_active_conditions(connection)}
     if not clusters:
         return
 

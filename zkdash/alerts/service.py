@@ -200,7 +200,7 @@ class AlertService(AlertQueries, Service):
         config = self._config()
         cluster_lookup = ClusterLookup(
             label=self._get_label,
-            clusters_on_same_ensemble=self._clusters.together,
+            clusters_on_same_ensemble=self._clusters.on_same_ensemble,
             is_connected=self._is_connected,
             has_single_server=self._has_single_server,
             counts_as_lost=self._replicas.counts_as_lost,

@@ -194,7 +194,7 @@ class ApplicationRules(ContentRules):
         """Return whether a condition was true just now, but its rule isn't firing yet."""
         cutoff = self._rule_log.now() - 1000 * EVALUATION_INTERVAL_S
         states = self.tracker.states_by_cluster.get(cluster, {}).values()
-        return any(state.firing is None and state.last_seen_at >= cutoff for state in states)
+        return any(state.firing_severity is None and state.last_seen_at >= cutoff for state in states)
 
     def evaluate_rules(self, cluster: str, applications: ClusterApplications) -> None:
         """Evaluate the rules of a cluster, and log changes."""
@@ -228,7 +228,7 @@ class ApplicationRules(ContentRules):
         self._vanished_at[cluster] = vanished_at
         now = self._rule_log.now()
         for (rule, subject), state in self.tracker.states_by_cluster.get(cluster, {}).items():
-            is_unavailable = rule == Rule.UNAVAILABLE and state.firing is not None
+            is_unavailable = rule == Rule.UNAVAILABLE and state.firing_severity is not None
             if not is_unavailable or subject in present_subjects:
                 continue
             vanished_at[subject] = vanished_earlier.get(subject, now)

@@ -278,7 +278,7 @@ class ApplicationService(Service):
         features = await fetch_features(container)
         snapshot = replace(snapshot, pzxid_counts_deletions=features.is_apache)
         if isinstance(container, MomentContainer):
-            return await _build_past_status(application, snapshot, container.time)
+            return await _build_past_status(application, snapshot, container.as_of_ms)
 
         previous = self._find_status(container.name, *application.key)
         return await build_status(application, snapshot, previous)

@@ -23,7 +23,7 @@ from zkdash.config import Config
 from zkdash.config.alerts import parse_time
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.masking import MaskingConfig
-from zkdash.features.recorder.restore import only_counted, past_znodes
+from zkdash.features.recorder.restore import describe_unrecorded_children, past_znodes
 from zkdash.features.recorder.service import RecordedChanges
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
@@ -128,7 +128,7 @@ async def _export_recorded_tree(config: Config, export_options: ExportOptions, a
         if reason := await recorded.unknown_at(export_options.cluster, export_options.path, at):
             raise StartError(reason.rstrip("."))
         changes = await recorded.read_subtree_at(export_options.cluster, export_options.path, at)
-        parents_with_unrecorded_children = await recorded.find_counted_parents(
+        parents_with_unrecorded_children = await recorded.find_parents_with_unrecorded_children(
             export_options.cluster, export_options.path, at, changes
         )
         znodes = past_znodes(changes)
@@ -143,7 +143,7 @@ async def _export_recorded_tree(config: Config, export_options: ExportOptions, a
         deletion_hint = f"; for what was deleted shortly before, use --at {format_iso_time(deletion.before)}"
     if not znodes:
         reason = (
-            only_counted(parents_with_unrecorded_children).rstrip(".")
+            describe_unrecorded_children(parents_with_unrecorded_children).rstrip(".")
             if parents_with_unrecorded_children
             else f"{export_options.path} didn't exist then"
         )
@@ -152,7 +152,7 @@ async def _export_recorded_tree(config: Config, export_options: ExportOptions, a
     await _write_chunks(export_known(znodes, export_options, parents_with_unrecorded_children), output)
     sys.stderr.write(f"zkdash: {len(znodes):,} znodes of {export_options.cluster}{deletion_hint}\n")
     if parents_with_unrecorded_children:
-        sys.stderr.write(f"zkdash: INCOMPLETE: {only_counted(parents_with_unrecorded_children)}\n")
+        sys.stderr.write(f"zkdash: INCOMPLETE: {describe_unrecorded_children(parents_with_unrecorded_children)}\n")
 
 
 async def _write_chunks(chunks: AsyncGenerator[bytes], output: str) -> None:

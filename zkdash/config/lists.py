@@ -52,7 +52,7 @@ def find_legacy_items(
     return tuple(legacy_items)
 
 
-def add_unlikely(settings: Settings, legacy_items: LegacyItems) -> Settings:
+def add_legacy_items(settings: Settings, legacy_items: LegacyItems) -> Settings:
     """Return a denial or a mask with all that it covers."""
     widened_lists = {key: (*getattr(settings, key), *items) for key, items in legacy_items}
     return replace(settings, **widened_lists)  # type: ignore[type-var]  # both kinds of settings are dataclasses

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from zkdash.common.clock import now_ms
 from zkdash.common.paths import to_relative_path
-from zkdash.znodes.holders import Holders, MissingAnswer, ServersReport, find_missing_answers
+from zkdash.znodes.holders import MissingAnswer, ServerQueries, ServersReport, find_missing_answers
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, CommandTarget, Transport
 from zkdash.zookeeper.admin.answers import (
     ClientConnection,
@@ -53,14 +53,14 @@ class PacketCounts(NamedTuple):
 
 
 async def fetch_clients(
-    holders: Holders, counts: RequestCounts, cluster: ClusterReader, *, watches: bool, rates: bool = True
+    server_queries: ServerQueries, counts: RequestCounts, cluster: ClusterReader, *, watches: bool, rates: bool = True
 ) -> ConnectedClients:
     """Return the clients of a cluster, and add their requests to `counts`.
 
     `watches` also counts the watches of each session, which is more work for the servers. `rates` may take a second
     longer, to count the requests of each client.
     """
-    members = await holders.members(cluster)
+    members = await server_queries.members(cluster)
     if rates and not counts.has_recent_rates(cluster.name):
         first_count = await asyncio.to_thread(count_received_packets, await ask_for_connections(members.targets))
         await asyncio.to_thread(counts.update_rates, cluster.name, first_count)
@@ -70,8 +70,8 @@ async def fetch_clients(
     if watches:
         commands.append(Command.WCHP)
     dump_answers, other_answers = await asyncio.gather(
-        holders.dump(cluster, members.targets),
-        asyncio.gather(*(holders.everywhere(cluster, members, command) for command in commands)),
+        server_queries.dump(cluster, members.targets),
+        asyncio.gather(*(server_queries.ask_all(cluster, members, command) for command in commands)),
     )
     answers_by_command = dict(zip(commands, other_answers, strict=True))
     answers = ServerAnswers(
@@ -288,7 +288,7 @@ def build_client_list(
         ephemeral_paths_by_session=owned_paths,
         chroot=chroot,
         away={session: len(paths) for session, paths in unconnected_owners.items()},
-        one_port=any(answer.way is Transport.WORD for answer in connection_lists),
+        one_port=any(answer.transport is Transport.WORD for answer in connection_lists),
         with_watches=watch_counts is not None,
         at=min((answer.at for answer in connection_lists), default=None),
     )

@@ -180,7 +180,7 @@ async def _fetch_report(
         try:
             stats = parse_stats(validate_answer(command.word, body))
         except CommandError as failure:
-            if failure.trouble is FailureReason.NOT_SERVING:
+            if failure.kind is FailureReason.NOT_SERVING:
                 return None
             continue
         if stats is not None:

@@ -172,7 +172,7 @@ class Probe:
                 self.was_reached |= isinstance(future, RawSocketAnswer) and future.connected and not future.done()
                 discard_request(future)
         # A failure after the connection was accepted says more about the server than a refused connection.
-        raise next((failure for failure in failures if failure.trouble is not FailureReason.UNREACHABLE), failures[0])
+        raise next((failure for failure in failures if failure.kind is not FailureReason.UNREACHABLE), failures[0])
 
     def finish_cheap_probe(self, future: asyncio.Future[Any] | None) -> Sample | None:
         """Return the result, or None if `probe_with_fallbacks` should be tried. A pending task counts as timed out."""
@@ -236,11 +236,11 @@ class Probe:
         return [request for request in requests if self._may_ask(request)] or [WORD_SRVR]
 
     def _has_fallback(self, failure: CommandError) -> bool:
-        if failure.trouble is FailureReason.NOT_SERVING:
+        if failure.kind is FailureReason.NOT_SERVING:
             # A leader with leaderServes=no isn't serving on its client port, but its AdminServer reports its role.
             return self._may_ask(ADMIN_STATS) and self._is_admin_url_verified
         # AdminServer still answers when the server accepts no more clients.
-        may_answer_otherwise = failure.trouble in (
+        may_answer_otherwise = failure.kind in (
             FailureReason.NOT_ALLOWED,
             FailureReason.NONSENSE,
             FailureReason.HUNG_UP,
@@ -251,7 +251,7 @@ class Probe:
         """Return the sample from the first answer. `failure` is that of an earlier attempt."""
         for request in requests:
             transport, _ = request
-            is_not_serving = failure is not None and failure.trouble is FailureReason.NOT_SERVING
+            is_not_serving = failure is not None and failure.kind is FailureReason.NOT_SERVING
             if is_not_serving and transport is Transport.WORD:
                 break
 
@@ -262,7 +262,7 @@ class Probe:
                 self._refused_commands.add(request, error)
                 if transport is Transport.ADMIN:
                     self._does_admin_answer = False
-                if error.trouble is FailureReason.NOT_SERVING:
+                if error.kind is FailureReason.NOT_SERVING:
                     return self._record_failure(error)
                 # Why the client port failed is more informative than why AdminServer did.
                 if failure is None or transport is Transport.WORD:
@@ -348,7 +348,7 @@ class Probe:
         try:
             answer = validate_answer("conf", await self._client.send_four_letter_word(self.target, Command.CONF))
         except CommandError as failure:
-            self.server_config = replace(self.server_config, refuses_conf=failure.trouble is FailureReason.NOT_ALLOWED)
+            self.server_config = replace(self.server_config, refuses_conf=failure.kind is FailureReason.NOT_ALLOWED)
         else:
             self.server_config = add_conf_answer(self.server_config, answer)
 
@@ -361,7 +361,7 @@ class Probe:
             async with asyncio.timeout(timeout_s):
                 is_leader = (await self._client.ask_admin_server(self.target, Command.LEADER)).get("is_leader")
         except CommandError as failure:
-            return False if failure.trouble is FailureReason.NOT_SERVING else None
+            return False if failure.kind is FailureReason.NOT_SERVING else None
         except TimeoutError:
             return None
         return is_leader if isinstance(is_leader, bool) else None
@@ -474,11 +474,11 @@ class Probe:
 
     def _record_failure(self, failure: CommandError) -> Sample:
         self._was_serving = self._does_admin_answer = False
-        self._did_hang_up = failure.trouble is FailureReason.HUNG_UP
+        self._did_hang_up = failure.kind is FailureReason.HUNG_UP
         if self._wrong_server_reason and not self._has_ever_served:
             failure = CommandError(FailureReason.NONSENSE, self._wrong_server_reason)
-        self.was_reached |= failure.trouble not in FAILURES_WITHOUT_ANSWER
-        is_looking = failure.trouble is FailureReason.NOT_SERVING
+        self.was_reached |= failure.kind not in FAILURES_WITHOUT_ANSWER
+        is_looking = failure.kind is FailureReason.NOT_SERVING
 
         return Sample(
             cluster=self._cluster,
@@ -521,14 +521,14 @@ def mark_never_reached(
             is_at_answering_site = guess_network(probe.target.ip, *SITE_PREFIX_BITS) in answering_sites
             has_failed = rejects_connections and probe.server.configured and is_at_answering_site
             if not has_failed:
-                sample = replace(sample, refusal=replace(refusal, trouble=FailureReason.NEVER_REACHED))
+                sample = replace(sample, refusal=replace(refusal, kind=FailureReason.NEVER_REACHED))
         marked.append(sample)
     return marked
 
 
 def is_silent(sample: Sample) -> bool:
     """Return whether the server sent no answer at all."""
-    return not sample.ok and sample.refusal is not None and sample.refusal.trouble in FAILURES_WITHOUT_ANSWER
+    return not sample.ok and sample.refusal is not None and sample.refusal.kind in FAILURES_WITHOUT_ANSWER
 
 
 async def _parse_without_blocking(parse: Callable[[T], ServerStats | None], answer: T) -> ServerStats | None:
@@ -587,14 +587,12 @@ class RefusedCommands:
 
     def add(self, request: StatsRequest, failure: CommandError) -> None:
         """Remember a failed command if it would probably fail again."""
-        if failure.trouble not in LASTING_FAILURES or (
-            request == WORD_SRVR and failure.trouble is FailureReason.HUNG_UP
-        ):
+        if failure.kind not in LASTING_FAILURES or (request == WORD_SRVR and failure.kind is FailureReason.HUNG_UP):
             return  # a server that hangs up on srvr may answer again at any time
         previous_refusal = self._refusal_by_request.get(request)
         retry_count = previous_refusal.retry_count + 1 if previous_refusal else 0
         last_index = len(RETRY_DELAYS_S) - 1
-        delay_s = RETRY_DELAYS_S[last_index if failure.trouble in DELIBERATE_REFUSALS else min(retry_count, last_index)]
+        delay_s = RETRY_DELAYS_S[last_index if failure.kind in DELIBERATE_REFUSALS else min(retry_count, last_index)]
         retry_at = self._monotonic() + delay_s * random.uniform(0.9, 1.1)  # noqa: S311 - jitter, no secret
         self._refusal_by_request[request] = _Refusal(failure, retry_count, retry_at)
 

@@ -181,10 +181,10 @@ class EnsembleProber:
         self.status = replace(
             self.status,
             samples=shift_samples(self.status.samples),
-            full=shift_samples(self.status.full),
-            first=shift_samples(self.status.first),
+            full_samples=shift_samples(self.status.full_samples),
+            first_full_samples=shift_samples(self.status.first_full_samples),
             restarts=shift_timestamps(self.status.restarts),
-            away=shift_timestamps(self.status.away),
+            last_unavailable_at=shift_timestamps(self.status.last_unavailable_at),
         )
         self._last_answered_at = shift_timestamps(self._last_answered_at)
         self._last_uptime_samples = shift_samples(self._last_uptime_samples)
@@ -197,7 +197,7 @@ class EnsembleProber:
         self._clock.check_for_jump()
         now = now_ms()
         not_from_future = (sample if sample.at <= now else replace(sample, at=now) for sample in samples)
-        return [add_recent_latency(sample, self.status.full.get(sample.server)) for sample in not_from_future]
+        return [add_recent_latency(sample, self.status.full_samples.get(sample.server)) for sample in not_from_future]
 
     @property
     def _connected_cluster(self) -> ClusterContainer:
@@ -264,7 +264,7 @@ class EnsembleProber:
         self._last_answered_at = {name: at for name, at in self._last_answered_at.items() if name in names}
         self._last_roles = {name: role for name, role in self._last_roles.items() if name in names}
 
-        self.status = replace(self.status, unnamed=discovered.unnamed)
+        self.status = replace(self.status, unprobed_members=discovered.unnamed)
         self._update_visible_servers(hidden_names=discovered.possible_duplicates)
         self._avoid_non_members()
 
@@ -292,7 +292,7 @@ class EnsembleProber:
             self.status,
             servers=servers,
             samples={name: sample for name, sample in self.status.samples.items() if name in names},
-            full={name: sample for name, sample in self.status.full.items() if name in names},
+            full_samples={name: sample for name, sample in self.status.full_samples.items() if name in names},
         )
 
     def _merge_voter_lists(self) -> bytes:
@@ -362,7 +362,7 @@ class EnsembleProber:
             return
 
         # A server that accepts connections but has never answered a probe may just be slow, so a timeout doesn't count.
-        has_failed = sample.refusal is not None and sample.refusal.trouble in CONNECTION_FAILURES
+        has_failed = sample.refusal is not None and sample.refusal.kind in CONNECTION_FAILURES
         is_first_failure = has_failed and probe.server.name not in self._last_answered_at
         if is_first_failure or not is_silent(sample):
             self._last_answered_at[probe.server.name] = sample.at
@@ -503,7 +503,7 @@ class EnsembleProber:
         await asyncio.gather(
             *(probe.read_config(FULL_PROBE_TIMEOUT_S, force=True) for probe in probes if probe.server.name in outdated)
         )
-        self.status = replace(self.status, facts=self._get_server_configs(probes))
+        self.status = replace(self.status, server_configs=self._get_server_configs(probes))
 
     async def _check_outsiders(self, discovered: DiscoveredServers) -> None:
         foreign_before = set(self._outsiders.foreign)
@@ -514,7 +514,7 @@ class EnsembleProber:
     def _note_restarts_and_refusals(self, samples: Iterable[Sample]) -> None:
         """Update what `status` says about the servers' processes: their restarts, and the commands that they refuse."""
         restarts = dict(self.status.restarts)
-        first_samples = dict(self.status.first)
+        first_samples = dict(self.status.first_full_samples)
         for sample in samples:
             if sample.uptime_ms is None:
                 continue
@@ -528,10 +528,16 @@ class EnsembleProber:
             self._last_uptime_samples[sample.server] = sample
 
         uptime_reported_at = {name: sample.at for name, sample in self._last_uptime_samples.items()}
-        maybe_restarted = {name: at for name, at in self.status.away.items() if uptime_reported_at.get(name, 0) <= at}
+        maybe_restarted = {
+            name: at for name, at in self.status.last_unavailable_at.items() if uptime_reported_at.get(name, 0) <= at
+        }
         refusals = {probe.server.name: probe.refusals for probe in self._probes if probe.refusals}
         self.status = replace(
-            self.status, restarts=restarts, first=first_samples, away=maybe_restarted, refusals=refusals
+            self.status,
+            restarts=restarts,
+            first_full_samples=first_samples,
+            last_unavailable_at=maybe_restarted,
+            refusals=refusals,
         )
 
     def _forget_server_settings(self, server: str) -> None:
@@ -606,12 +612,12 @@ class EnsembleProber:
     def _list_members(self) -> Members:
         """Return the servers to query for users' requests, each with one address at which it answers."""
         samples = self.status.samples
-        unknown = list(self.status.unnamed)
+        unknown = list(self.status.unprobed_members)
         targets = []
         for probe in self._probes:
             sample = samples.get(probe.server.name)
             if sample is not None and sample.never_reached and sample.refusal is not None:
-                unknown.append((probe.server.name, f"{sample.refusal.trouble} ({sample.refusal.reason})"))
+                unknown.append((probe.server.name, f"{sample.refusal.kind} ({sample.refusal.reason})"))
             elif probe.targets and probe.server.name not in self._foreign_servers.evidence_by_server:
                 targets.append(probe.verified_target)
         return Members(tuple(targets), tuple(unknown))
@@ -635,7 +641,7 @@ class EnsembleProber:
             self.answered_at = now_ms()
 
         previous = self.status
-        last_unavailable_at = dict(previous.away)
+        last_unavailable_at = dict(previous.last_unavailable_at)
         for sample in samples:
             if not sample.full and may_have_restarted(previous.samples.get(sample.server), sample):
                 last_unavailable_at[sample.server] = sample.at
@@ -645,7 +651,7 @@ class EnsembleProber:
         verdict = account_for_stuck_writes(status.verdict, writes)
         if verdict.serving:
             self._was_standalone = bool(verdict.standalone) and verdict.servers == 1
-        self.status = replace(status, verdict=verdict, away=last_unavailable_at, writes=writes)
+        self.status = replace(status, verdict=verdict, last_unavailable_at=last_unavailable_at, writes=writes)
 
         has_changed = replace(previous.verdict, lag=verdict.lag) != verdict  # the lag changes all the time
         self._on_sampled(self, samples, has_changed)
@@ -662,7 +668,9 @@ class EnsembleProber:
         cheap_samples = {sample.server: sample for sample in samples if not sample.full}
         full_samples = {sample.server: sample for sample in samples if sample.full}
         status = replace(
-            self.status, samples={**self.status.samples, **cheap_samples}, full={**self.status.full, **full_samples}
+            self.status,
+            samples={**self.status.samples, **cheap_samples},
+            full_samples={**self.status.full_samples, **full_samples},
         )
 
         discovered = self._server_search.discovered or NOTHING_DISCOVERED
@@ -671,8 +679,8 @@ class EnsembleProber:
             status.servers,
             status.samples,
             now_ms(),
-            full=status.full,
-            facts={name: status.facts[name] for name in names if name in status.facts},
+            full=status.full_samples,
+            facts={name: status.server_configs[name] for name in names if name in status.server_configs},
             leads=self._is_leader_by_admin,
             voters=1 if discovered.voter_count is None and self._was_standalone else discovered.voter_count,
             majority=discovered.has_majority_quorum,
@@ -738,7 +746,7 @@ def has_address(probe: Probe, address: Address) -> bool:
 
 def was_asked(sample: Sample) -> bool:
     """Return whether the server was really probed. If not, its previous status is kept."""
-    return sample.refusal is None or sample.refusal.trouble is not FailureReason.NOT_ASKED
+    return sample.refusal is None or sample.refusal.kind is not FailureReason.NOT_ASKED
 
 
 def _is_finished(task: asyncio.Task[None] | None) -> bool:

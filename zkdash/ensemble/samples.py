@@ -101,7 +101,7 @@ class Sample:
     @property
     def never_reached(self) -> bool:
         """Whether the server has never answered zkdash. It may still be serving (mapped ports, NAT, a firewall)."""
-        return self.refusal is not None and self.refusal.trouble is FailureReason.NEVER_REACHED
+        return self.refusal is not None and self.refusal.kind is FailureReason.NEVER_REACHED
 
     @property
     def epoch(self) -> int | None:

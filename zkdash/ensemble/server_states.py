@@ -184,7 +184,7 @@ def to_server_state(sample: Sample) -> ServerState:
         return ServerState.NOT_SERVING
     if sample.refusal is None:
         return ServerState.SILENT
-    match sample.refusal.trouble:
+    match sample.refusal.kind:
         case FailureReason.NEVER_REACHED:
             return ServerState.NOT_REACHABLE
         case FailureReason.NOT_SERVING:

@@ -100,7 +100,7 @@ async def _probe_until_complete(container: ClusterContainer) -> EnsembleStatus:
 def is_probing_complete(status: EnsembleStatus) -> bool:
     """Return whether each server has answered or failed in a full round. A silent one may only be slow for a moment."""
     for server in status.servers:
-        for sample in (status.samples.get(server.name), status.full.get(server.name)):
+        for sample in (status.samples.get(server.name), status.full_samples.get(server.name)):
             if sample is None or (sample.refusal is not None and sample.refusal.is_probe_timeout):
                 return False
     return bool(status.servers)

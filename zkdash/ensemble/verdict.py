@@ -123,28 +123,27 @@ NOT_PROBED = Verdict(Health.NOT_PROBED, "its servers are not probed (probe = no)
 
 @dataclass(frozen=True, slots=True)
 class EnsembleStatus:
-    """The current status of a cluster's servers, by Server.name.
-
-    `samples` are the latest ones, `full` the latest of full probes, which may be some seconds older or missing.
-    `refusals` are refused commands of the full probe, with settings that would allow them. `restarts` are the
-    times (UTC ms) of observed restarts in the last hours. `away` contains servers that may have restarted: the time
-    (UTC ms) when each was last unavailable, until it reports its uptime again. `unnamed` are (name, reason) of servers
-    that can't be probed. `writes` is whether the cluster accepts writes. `first` are the first full samples of the
-    servers' current processes: an election resets the uptime, but not these. `facts` are the servers' configurations.
-    """
+    """The current status of a cluster's servers, by Server.name."""
 
     cluster: str
     servers: tuple[Server, ...] = ()
     samples: Mapping[str, Sample] = field(default_factory=dict)
-    full: Mapping[str, Sample] = field(default_factory=dict)
+    """The latest sample of each server."""
+    full_samples: Mapping[str, Sample] = field(default_factory=dict)
+    """The latest sample of a full probe, which may be some seconds older or missing."""
     verdict: Verdict = NOT_ASKED
     refusals: Mapping[str, tuple[CommandFailure, ...]] = field(default_factory=dict)
+    """Refused commands of the full probe, with settings that would allow them."""
     restarts: Mapping[str, int] = field(default_factory=dict)
-    away: Mapping[str, int] = field(default_factory=dict)
-    first: Mapping[str, Sample] = field(default_factory=dict)
-    unnamed: tuple[tuple[str, str], ...] = ()
+    """The times (UTC ms) of observed restarts in the last hours."""
+    last_unavailable_at: Mapping[str, int] = field(default_factory=dict)
+    """For servers that may have restarted (UTC ms), until they report their uptime again."""
+    first_full_samples: Mapping[str, Sample] = field(default_factory=dict)
+    """The first ones of the servers' current processes. An election resets the uptime, but not these."""
+    unprobed_members: tuple[tuple[str, str], ...] = ()
+    """The name of each server that can't be probed, and the reason."""
     writes: WriteStatus = NOT_CHECKED
-    facts: Mapping[str, ServerConfig] = field(default_factory=dict, repr=False)
+    server_configs: Mapping[str, ServerConfig] = field(default_factory=dict, repr=False)
 
 
 def account_for_stuck_writes(verdict: Verdict, writes: WriteStatus) -> Verdict:

@@ -31,7 +31,7 @@ class ZoneRules(Service):
     def _on_tick(self, _message: str) -> None:
         # Rules belong to the first cluster on an ensemble, but zones may only disagree about another one.
         disputed_by_first_cluster = {
-            self._clusters.together(cluster)[0]: cluster for cluster in self._replicas.zone_disagreements
+            self._clusters.on_same_ensemble(cluster)[0]: cluster for cluster in self._replicas.zone_disagreements
         }
         clusters_with_rule_states = [
             cluster for cluster, states in self._rule_tracker.states_by_cluster.items() if states

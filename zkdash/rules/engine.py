@@ -81,7 +81,9 @@ class RuleEngine(Service):
     def load(self, firing_rules: Iterable[FiringRule]) -> None:
         """Take over the rules that fire according to the log. They aren't recorded again, and may have to resolve."""
         for firing_rule in firing_rules:
-            state = RuleState(since=firing_rule.since, last_seen_at=firing_rule.since, firing=firing_rule.severity)
+            state = RuleState(
+                since=firing_rule.since, last_seen_at=firing_rule.since, firing_severity=firing_rule.severity
+            )
             for tracker in self._trackers:
                 if tracker.tracks(firing_rule.rule):
                     states = tracker.states_by_cluster.setdefault(firing_rule.cluster, {})
@@ -98,14 +100,14 @@ class RuleEngine(Service):
             key = (event.rule, event.subject)
             for tracker in self._trackers:
                 states = tracker.states_by_cluster.get(event.cluster, {})
-                if key in states and states[key].firing is not None:
+                if key in states and states[key].firing_severity is not None:
                     del states[key]
 
     def record(self, observation: Observation, reason: Text, *, since: int | None = None, advice: str = "") -> None:
         """Record an observation with its reason: worded for notifications, and as phrases for people who read it."""
         sentence = Sentence(to_phrases(reason), observation.cluster, since=since, advice=advice)
         if any(phrase.is_shared for phrase in sentence.phrases):
-            sentence = replace(sentence, together=tuple(self._clusters.together(observation.cluster)))
+            sentence = replace(sentence, together=tuple(self._clusters.on_same_ensemble(observation.cluster)))
 
         text = sentence.to_text(lambda clusters, _path: may_send_names(self.config().access, clusters))
         self.log.record(replace(observation, reason=text, reason_phrases=sentence.to_json()))

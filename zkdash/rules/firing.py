@@ -29,14 +29,14 @@ SettingsLookup = Callable[[RuleKey], RuleConfig | None]
 class RuleState:
     """A rule whose condition is true.
 
-    `since` is the time (UTC ms) when it became true. `firing` is the severity with which the rule fires, None during
-    its delay. `severity` is that of the last evaluation. `reported_count` is how many were affected when it was last
-    recorded; None if the rule doesn't count them.
+    `since` is the time (UTC ms) when it became true. `firing_severity` is the severity with which the rule fires, None
+    during its delay. `severity` is that of the last evaluation. `reported_count` is how many were affected when it was
+    last recorded; None if the rule doesn't count them.
     """
 
     since: int
     last_seen_at: int
-    firing: Severity | None = None
+    firing_severity: Severity | None = None
     severity: Severity = Severity.WARNING
     reported_count: int | None = None
     count_reported_at: int = 0
@@ -85,8 +85,8 @@ def apply_evaluations(
         )
         if reason:
             del new_states[key]
-            if state.firing is not None:
-                transitions.append(_build_resolution(key, state.firing, reason))
+            if state.firing_severity is not None:
+                transitions.append(_build_resolution(key, state.firing_severity, reason))
 
     for key, evaluation in evaluations.items():
         config = find_settings(key)
@@ -112,7 +112,7 @@ def find_pending_rules(
     """Return the rules that will fire if nothing changes, given the states and transitions at `now`."""
     # A rule that has just fired is still pending: its incident only opens once its event has been recorded.
     just_fired = {(transition.rule, transition.subject) for transition in transitions if transition.firing}
-    fired_earlier = {key for key, state in states.items() if state.firing is not None} - just_fired
+    fired_earlier = {key for key, state in states.items() if state.firing_severity is not None} - just_fired
 
     pending_rules = []
     for key, state in sorted(states.items()):
@@ -142,10 +142,10 @@ def _explain_if_obsolete(
 def _apply_false_evaluation(
     key: RuleKey, state: RuleState | None, evaluation: Evaluation, *, now: int
 ) -> RuleTransition | None:
-    if state is None or state.firing is None:
+    if state is None or state.firing_severity is None:
         return None
     timing = Phrase(f" (resolved after {format_duration(now - state.since)})", is_timing=True)
-    return _build_resolution(key, state.firing, to_phrases(evaluation.summary, timing, "."))
+    return _build_resolution(key, state.firing_severity, to_phrases(evaluation.summary, timing, "."))
 
 
 def _build_resolution(key: RuleKey, severity: Severity, reason: Text) -> RuleTransition:
@@ -156,18 +156,20 @@ def _build_resolution(key: RuleKey, severity: Severity, reason: Text) -> RuleTra
 def _apply_true_evaluation(
     key: RuleKey, state: RuleState | None, evaluation: Evaluation, *, delay_s: float, now: int
 ) -> tuple[RuleState, RuleTransition | None]:
-    if state is None or (state.firing is None and now - state.last_seen_at > MAX_UNKNOWN_MS):
+    if state is None or (state.firing_severity is None and now - state.last_seen_at > MAX_UNKNOWN_MS):
         state = RuleState(since=now, last_seen_at=now)
     state = replace(state, last_seen_at=now, severity=evaluation.severity)
 
     severity = _choose_severity_to_report(state, evaluation, delay_s=delay_s, now=now)
     if severity is None:
-        if state.firing is not None and state.reported_count is None:  # loaded from the log, which has no counts
-            state = replace(state, reported_count=evaluation.number)
+        if (
+            state.firing_severity is not None and state.reported_count is None
+        ):  # loaded from the log, which has no counts
+            state = replace(state, reported_count=evaluation.affected_count)
         return state, None
 
-    if evaluation.number is not None:
-        state = replace(state, reported_count=evaluation.number, count_reported_at=now)
+    if evaluation.affected_count is not None:
+        state = replace(state, reported_count=evaluation.affected_count, count_reported_at=now)
     rule, subject = key
     transition = RuleTransition(
         rule=rule,
@@ -178,26 +180,26 @@ def _apply_true_evaluation(
         since=state.since,
         advice=evaluation.advice,
     )
-    return replace(state, firing=severity), transition
+    return replace(state, firing_severity=severity), transition
 
 
 def _choose_severity_to_report(
     state: RuleState, evaluation: Evaluation, *, delay_s: float, now: int
 ) -> Severity | None:
     """Return the severity with which a rule fires now, for the first time or again; None if there is no news."""
-    if state.firing is None:
+    if state.firing_severity is None:
         has_lasted = now - state.since >= delay_s * 1000
         return evaluation.severity if has_lasted and evaluation.is_confirmed else None
-    has_worsened = evaluation.severity.rank < state.firing.rank
+    has_worsened = evaluation.severity.rank < state.firing_severity.rank
     if has_worsened:
         return evaluation.severity
     if _should_report_growth(state, evaluation, now):
-        return state.firing
+        return state.firing_severity
     return None
 
 
 def _should_report_growth(state: RuleState, evaluation: Evaluation, now: int) -> bool:
-    affected_count = evaluation.number
+    affected_count = evaluation.affected_count
     if state.reported_count is None or affected_count is None:
         return False
     since_last_report_ms = abs(now - state.count_reported_at)  # the clock may have been set back

@@ -58,7 +58,7 @@ class Probes:
     def fresh_samples(self) -> Mapping[str, Sample]:
         """The last full sample of each server that is still answering."""
         samples = {}
-        for server, full_sample in self.status.full.items():
+        for server, full_sample in self.status.full_samples.items():
             latest = self.status.samples.get(server)
             if latest is not None and latest.ok and full_sample.ok and self.now - full_sample.at <= _MAX_SAMPLE_AGE_MS:
                 samples[server] = full_sample

@@ -20,8 +20,8 @@ class Evaluation:
 
     `summary` describes what was observed, or the normal state if the condition is false. `advice` says what to check
     next. Any true evaluation starts the rule's delay, but only one that `is_confirmed` makes it fire. `cause` is why
-    it's true, if that's known. In `summary` and `cause`, whatever names znodes or clients is a `Phrase`. `number` is
-    how many are affected, if `summary` says so: an open incident is updated when it grows.
+    it's true, if that's known. In `summary` and `cause`, whatever names znodes or clients is a `Phrase`.
+    `affected_count` is how many are affected, if `summary` says so: an open incident is updated when it grows.
     """
 
     is_true: bool | None
@@ -31,7 +31,7 @@ class Evaluation:
     advice: str = ""
     is_confirmed: bool = True
     cause: Text = ""
-    number: int | None = None
+    affected_count: int | None = None
 
 
 UNKNOWN = Evaluation(None)

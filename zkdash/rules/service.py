@@ -118,7 +118,9 @@ class ServerRules(Service):
         """Return the cluster under which this one's incidents are reported: itself, or one with the same ensemble."""
         rules = self._engine.config().rules
         with_same_rules = (
-            name for name in self._clusters.together(cluster) if rules.for_cluster(name) == rules.for_cluster(cluster)
+            name
+            for name in self._clusters.on_same_ensemble(cluster)
+            if rules.for_cluster(name) == rules.for_cluster(cluster)
         )
         return next(with_same_rules, cluster)
 
@@ -160,8 +162,10 @@ class ServerRules(Service):
             if reporting_cluster == cluster:
                 continue
             for (rule, subject), state in states.items():
-                if state.firing is not None:
+                if state.firing_severity is not None:
                     reason = f"It is now reported for {reporting_cluster}, which is the same ensemble."
-                    transition = RuleTransition(rule, subject, firing=False, severity=state.firing, reason=reason)
+                    transition = RuleTransition(
+                        rule, subject, firing=False, severity=state.firing_severity, reason=reason
+                    )
                     self.tracker.record_change(cluster, transition, self._engine.log.now())
             states.clear()

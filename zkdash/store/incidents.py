@@ -89,7 +89,7 @@ async def find_conditions_and_open(connection: Connection, clusters: Collection[
     return condition_rows, open_rows
 
 
-async def find_firing_conditions(connection: Connection) -> list[Row]:
+async def find_active_conditions(connection: Connection) -> list[Row]:
     """Return the conditions that are firing according to the event log."""
     return await fetch(connection, select(conditions).where(conditions.c.present))
 

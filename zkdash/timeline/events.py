@@ -222,7 +222,7 @@ class Availability:
         return self.up_ms / self.known_ms if self.known_ms else None
 
     @property
-    def known(self) -> float:
+    def known_fraction(self) -> float:
         """The share of the window that zkdash watched, 0 to 1."""
         window_ms = self.until - self.since
         return self.known_ms / window_ms if window_ms > 0 else 0.0

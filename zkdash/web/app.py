@@ -7,7 +7,7 @@ from aiohttp import web
 from zkdash.access.permissions import RequiredRole
 from zkdash.common.services import Services
 from zkdash.ensemble.clients import RequestCounts
-from zkdash.web.core import CHILDREN, HOLDERS, LIVE, REQUEST_COUNTS, Dashboard, actions, assets
+from zkdash.web.core import CHILDREN, LIVE, REQUEST_COUNTS, SERVER_QUERIES, Dashboard, actions, assets
 from zkdash.web.core.audit import RECENT_UNMASKING, RecentUnmasking
 from zkdash.web.core.forms import MAX_BODY_BYTES
 from zkdash.web.core.middleware import MIDDLEWARES, add_security_headers
@@ -17,7 +17,7 @@ from zkdash.web.live.service import LIVE_PAGES, LivePages
 from zkdash.web.live.sessions import SESSIONS, WebsocketSessions, remember_websockets
 from zkdash.web.site import Site
 from zkdash.znodes.children import ChildrenReader
-from zkdash.znodes.holders import Holders
+from zkdash.znodes.holders import ServerQueries
 
 
 def create_site(dashboard: Dashboard, services: Services) -> Site:
@@ -27,7 +27,7 @@ def create_site(dashboard: Dashboard, services: Services) -> Site:
     site.provide(CHILDREN, ChildrenReader())
     site.provide(REQUEST_COUNTS, RequestCounts())
     site.provide(RECENT_UNMASKING, RecentUnmasking())
-    site.provide(HOLDERS, services.add(Holders()))
+    site.provide(SERVER_QUERIES, services.add(ServerQueries()))
 
     site.provide(SESSIONS, services.add(WebsocketSessions(dashboard)))
     site.provide(LIVE_PAGES, services.add(LivePages(dashboard, site.app[LIVE])))

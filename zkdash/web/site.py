@@ -119,7 +119,7 @@ class Site:
         """Let handlers find a service or another object as `request.app[key]`."""
         self.app[key] = value
 
-    def find(self, key: web.AppKey[T], feature: str) -> T:
+    def require(self, key: web.AppKey[T], *, feature: str) -> T:
         """Return what another `feature` has provided. Raises StartError if it hasn't been set up."""
         if key not in self.app:
             raise StartError(f"a feature needs the feature {feature}: list that before it in FEATURES, or remove both")

@@ -41,7 +41,7 @@ MAX_OTHER_EPHEMERALS = 200
 MAX_WATCHERS = 500
 
 
-class Holders(Service):
+class ServerQueries(Service):
     """Queries the servers, and caches their answers for ANSWER_TTL_S."""
 
     def __init__(self, ttl_s: float = ANSWER_TTL_S) -> None:
@@ -55,7 +55,7 @@ class Holders(Service):
         """Cancel all requests."""
         await self._cache.stop()
 
-    async def holding(self, cluster: ClusterReader, path: str) -> HolderReport:
+    async def find_owner(self, cluster: ClusterReader, path: str) -> HolderReport:
         """Return the session that owns a znode. Raises NoNodeError, InvalidPath and ClusterUnavailable."""
         stat = await cluster.stat(path)
         if stat is None:
@@ -67,7 +67,7 @@ class Holders(Service):
         session = stat.ephemeralOwner & UNSIGNED_64
         members = await self.members(cluster)
         connections, dumps = await asyncio.gather(
-            self.everywhere(cluster, members, Command.CONS), self.dump(cluster, members.targets)
+            self.ask_all(cluster, members, Command.CONS), self.dump(cluster, members.targets)
         )
         missing_answers = find_missing_answers(members, [*connections, *dumps])
         return await asyncio.to_thread(
@@ -81,12 +81,12 @@ class Holders(Service):
             missing_answers=missing_answers,
         )
 
-    async def watching(self, cluster: ClusterReader, path: str) -> WatcherReport:
+    async def find_watchers(self, cluster: ClusterReader, path: str) -> WatcherReport:
         """Return the sessions that watch a path, even a missing one. Raises InvalidPath and ClusterUnavailable."""
         exists = await cluster.stat(path) is not None
         members = await self.members(cluster)
         watches, connections = await asyncio.gather(
-            self.everywhere(cluster, members, Command.WCHP), self.everywhere(cluster, members, Command.CONS)
+            self.ask_all(cluster, members, Command.WCHP), self.ask_all(cluster, members, Command.CONS)
         )
         missing_answers = find_missing_answers(members, [*watches, *connections])
         server_path = paths.server_path(cluster.config.path, path)
@@ -104,7 +104,7 @@ class Holders(Service):
         """Return the servers to query."""
         return cast(Members, await self._cache.get(cluster.config, cluster.members, self._ttl_s))
 
-    async def everywhere(
+    async def ask_all(
         self, cluster: ClusterReader, members: Members, command: Command
     ) -> list[CommandAnswer | CommandFailure]:
         """Query all servers at once. If a server answers at any address, failures at its IPv6 addresses are ignored."""
@@ -302,7 +302,7 @@ def build_holder_report(
         others_total=len(other_paths) if dumps else None,
         outside=len(server_paths) - len(paths_in_chroot) if dumps else None,
         heard=tuple(answer.server for answer in connections),
-        one_port=any(answer.way is Transport.WORD for answer in connections),
+        one_port=any(answer.transport is Transport.WORD for answer in connections),
         gaps=missing_answers,
         at=_find_oldest_time([*connections, *dumps]),
     )

@@ -440,7 +440,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             async with asyncio.timeout(MIN_ATTEMPT_TIMEOUT_S):
                 answer = await four_letter.ask(address.ip, address.port, "srvr", tls=tls, host=address.host)
         except CommandError as failure:
-            return failure.trouble
+            return failure.kind
         except TimeoutError:
             return FailureReason.SILENT
         return parse_srvr(answer)

@@ -42,5 +42,5 @@ class Clusters(Protocol):
 
     def get(self, name: str) -> ClusterFacts | None: ...
 
-    def together(self, name: str) -> Sequence[str]:
+    def on_same_ensemble(self, name: str) -> Sequence[str]:
         """Return the names of all clusters on the same ensemble as this one."""

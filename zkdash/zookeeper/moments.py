@@ -25,7 +25,7 @@ READ_TIMEOUT_S = 20.0
 
 
 class MomentContainer(ClusterContainer):
-    time: int | None = None
+    as_of_ms: int | None = None
     """When the moment was (UTC ms); None if the files don't say."""
 
     def _log_observation(self, observation: Observation) -> None:
@@ -45,7 +45,7 @@ async def connect_to_moment(
     stub_service: Any = SimpleNamespace(App=SimpleNamespace(PubSub=private_bus), ProactorService=None)
 
     container = MomentContainer(stub_service, config)
-    container.time = as_of_ms
+    container.as_of_ms = as_of_ms
     container.read_timeout_s = READ_TIMEOUT_S
     host, port = SERVER
     container.connection.private_address = Address(host, port, ip="", private_socket=private_socket)

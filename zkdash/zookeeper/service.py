@@ -48,7 +48,7 @@ class ClusterService(ZooKeeperService):
     def get(self, name: str) -> ClusterContainer | None:
         return self._clusters.get(name) or self.moments.get(name)
 
-    def together(self, name: str) -> Sequence[str]:
+    def on_same_ensemble(self, name: str) -> Sequence[str]:
         """Return the names of all clusters on the same ensemble as this one, in the order of the configuration."""
         return self._names_on_same_ensemble.get(name) or (name,)
 

@@ -300,7 +300,7 @@ class CheckSession:
             return False
         # A refused command is an answer.
         no_answer = (FailureReason.UNREACHABLE, FailureReason.HUNG_UP)
-        return not any(isinstance(answer, CommandError) and answer.trouble in no_answer for answer in answers)
+        return not any(isinstance(answer, CommandError) and answer.kind in no_answer for answer in answers)
 
     def close_without_waiting(self) -> None:
         """Close the session without waiting for the answer. If it's still being opened, the server closes it then."""

@@ -52,7 +52,9 @@ def test_advice_names_all_missing_words_at_once_and_is_no_line_to_paste() -> Non
 @pytest.mark.parametrize(("trouble", "words"), [(FailureReason.NOT_ALLOWED, ("mntr",)), (FailureReason.NONSENSE, ())])
 def test_only_a_refusal_is_taken_for_a_setting(trouble: FailureReason, words: tuple[str, ...]) -> None:
     samples = {SERVER: ONLY_SRVR}
-    status = EnsembleStatus("a", samples=samples, full=samples, verdict=HEALTHY, refusals={SERVER: (refusal(trouble),)})
+    status = EnsembleStatus(
+        "a", samples=samples, full_samples=samples, verdict=HEALTHY, refusals={SERVER: (refusal(trouble),)}
+    )
     metrics = next(result for result in check_servers(status) if result.check == "metrics")
     assert (metrics.outcome, metrics.missing_words) == (Outcome.NOT_CHECKED, words)
 
@@ -113,4 +115,4 @@ def test_late_admin_server_is_no_setting_though_the_word_is_refused() -> None:
     refused = CommandError(FailureReason.NOT_ALLOWED, "not allowed")
     for late in (CommandError(FailureReason.SILENT, "late"), LateAnswer(FailureReason.NO_ADMIN_SERVER, "late")):
         failure = to_command_failure(target, Command.DUMP, [late, refused])
-        assert (failure.trouble, failure.settings) == (FailureReason.SILENT, ())
+        assert (failure.kind, failure.settings) == (FailureReason.SILENT, ())

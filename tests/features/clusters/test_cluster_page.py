@@ -269,7 +269,7 @@ def test_an_address_of_another_ensemble_is_named_and_not_counted() -> None:
     view = view_of("leader, 2 × follower, other ensemble", "")
     found = describe_situation(status, view)
     assert found.sentence == "All 3 servers are serving. The cluster can lose one."
-    assert "zk4:2181 belongs to another ensemble." in found.clients
+    assert "zk4:2181 belongs to another ensemble." in found.effect_on_clients
     assert len(list_server_marks(view)) == 3
 
 

@@ -43,7 +43,7 @@ NO_RELEASES = Releases(date(2026, 1, 1), {"3.9": Branch("3.9", "3.9.9", None)}, 
 def view(facts: ServerConfig | None = None, **more: Any) -> EnsembleStatus:
     samples = {name: sample(NOW, name, version="3.9.9", **more) for name in NAMES}
     known = {name: replace(facts, number=number) for number, name in enumerate(NAMES, 1)} if facts else {}
-    return EnsembleStatus("prod", SERVERS, samples, samples, WELL, facts=known)
+    return EnsembleStatus("prod", SERVERS, samples, samples, WELL, server_configs=known)
 
 
 def history(weeks: float = 2, **metrics: float | list[float]) -> History:
@@ -124,8 +124,8 @@ def test_busy_nights_count_as_part_of_the_usual_rate() -> None:
 
 def test_clickhouse_keeper_has_no_such_counter() -> None:
     keeper = view(zxid=0xFFFF_FFFF - 100)
-    samples = {name: replace(one, version="23.8.2.7") for name, one in keeper.full.items()}
-    assert found(replace(keeper, full=samples), history(zxid=50.0)) == ()
+    samples = {name: replace(one, version="23.8.2.7") for name, one in keeper.full_samples.items()}
+    assert found(replace(keeper, full_samples=samples), history(zxid=50.0)) == ()
 
 
 def test_standalone_server_has_no_elections() -> None:
@@ -252,7 +252,7 @@ def test_servers_that_zkdash_cannot_see_may_have_room() -> None:
     """Only one server is configured, and the others are behind a NAT."""
     files = {"open_file_descriptor_count": 900.0, "max_file_descriptor_count": 1000.0}
     status = view(num_alive_connections=350.0, **files)
-    only = replace(status, servers=SERVERS[:1], full={NAMES[0]: status.full[NAMES[0]]})
+    only = replace(status, servers=SERVERS[:1], full_samples={NAMES[0]: status.full_samples[NAMES[0]]})
     clients = ConnectedClients(clients=(client("10.0.0.7", NAMES[0]),), heard=NAMES[:1], limits={NAMES[0]: 60})
     for verdict in (replace(WELL, followers=(), nameless=2), replace(WELL, followers=(), voters=None, servers=1)):
         alone = replace(only, verdict=verdict)
@@ -300,13 +300,13 @@ def test_usage_finds_parents_with_many_children() -> None:
 
 def test_versions_that_lose_data_are_named() -> None:
     status = view()
-    old = {name: replace(one, version="3.9.3") for name, one in status.full.items()}
+    old = {name: replace(one, version="3.9.3") for name, one in status.full_samples.items()}
     releases = load_releases()
-    (version,) = compute_forecasts(replace(status, full=old), History(), releases, None, NOW)
+    (version,) = compute_forecasts(replace(status, full_samples=old), History(), releases, None, NOW)
     assert (version.check, version.evidence) == ("version", "ZOOKEEPER-4925")
     assert releases.branches["3.9"].latest == version.setting
     alone = dict([next(iter(old.items()))])
-    assert compute_forecasts(replace(status, full=alone), History(), releases, None, NOW) == ()
+    assert compute_forecasts(replace(status, full_samples=alone), History(), releases, None, NOW) == ()
 
 
 def client(address: str, *servers: str) -> Client:
@@ -343,8 +343,8 @@ def test_what_happens_if_servers_fail() -> None:
 
 def test_server_that_is_down_already_has_no_clients_to_lose() -> None:
     status = view(num_alive_connections=3.0)
-    full = {name: sample for name, sample in status.full.items() if name != NAMES[2]}
-    down = replace(status, full=full, verdict=replace(WELL, followers=NAMES[1:2], down=NAMES[2:], may_fail=0))
+    full = {name: sample for name, sample in status.full_samples.items() if name != NAMES[2]}
+    down = replace(status, full_samples=full, verdict=replace(WELL, followers=NAMES[1:2], down=NAMES[2:], may_fail=0))
     assert [predict_failure(down, names).lost_connections for names in (NAMES[2:], NAMES[1:], NAMES[:1])] == [0, 3, 3]
     clients = ConnectedClients(clients=(client("10.0.0.7", *NAMES[:2]),), heard=NAMES[:2])
     assert predict_failure(down, NAMES[1:], clients).lost_connections == 1

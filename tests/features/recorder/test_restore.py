@@ -53,7 +53,7 @@ def test_a_parent_whose_data_is_lost_is_created_for_its_children() -> None:
     masked = "password=••••••".encode()
     then = [change(1, "/a", masked), change(2, "/a/b"), change(3, "/a/b/c", masked), change(4, "/kept", masked)]
     differences = compare([*then, change(5, "/kept/d")], [change(6, "/kept", b"new")])
-    assert {one.path: (one.obstacle, one.no_data_reason) for one in differences} == {
+    assert {one.path: (one.skip_reason, one.no_data_reason) for one in differences} == {
         "/a": ("", "parts of its data are masked"),
         "/a/b": ("", ""),
         "/a/b/c": ("parts of its data are masked", ""),
@@ -71,7 +71,7 @@ def test_a_parent_whose_data_is_lost_is_created_for_its_children() -> None:
 def test_a_parent_that_was_only_counted_is_created_for_its_children() -> None:
     then = [change(1, "/top/a"), change(2, "/top/a/counted/b/c"), gone(3, "/top/a/gone")]
     differences = compare(then, [gone(4, "/top/a"), gone(5, "/top/a/counted/b/c")])
-    assert [(one.path, one.obstacle, one.no_data_reason) for one in differences] == [
+    assert [(one.path, one.skip_reason, one.no_data_reason) for one in differences] == [
         ("/top/a", "", ""),
         ("/top/a/counted", "", "its data isn't known"),
         ("/top/a/counted/b", "", "its data isn't known"),

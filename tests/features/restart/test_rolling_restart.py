@@ -59,14 +59,14 @@ def status_of(
         samples,
         verdict=assess_ensemble(servers, samples, NOW, full=samples, voters=len(roles)),
         restarts={f"zk{number}": at for number, at in restarted.items()},
-        away={f"zk{number}": at for number, at in away.items()},
+        last_unavailable_at={f"zk{number}": at for number, at in away.items()},
     )
 
 
 def test_a_restart_is_only_called_safe_if_the_quorum_is_known_to_survive_it() -> None:
     status = status_of(L, F, F)
     assert advise(status, BEGAN).sentence == "It's safe to restart zk2 next."
-    weighted = assess_ensemble(status.servers, status.samples, NOW, full=status.full, voters=3, majority=False)
+    weighted = assess_ensemble(status.servers, status.samples, NOW, full=status.full_samples, voters=3, majority=False)
     assert "zkdash can't tell" in advise(replace(status, verdict=weighted), BEGAN).sentence
     assert advice(L, F, ServerRole.OBSERVER, restarted={2: NOW - 9}).sentence == "It's safe to restart zk3 next."
 
@@ -125,12 +125,14 @@ def test_rolling_restart_waits_until_a_restart_is_confirmed() -> None:
 def test_a_restart_while_zkdash_was_not_running_is_known_by_the_first_election_since() -> None:
     status = status_of(L, F, F, uptime_ms=60_000)
     counts = {"zk1": 2, "zk2": 1, "zk3": 3}
-    full = {name: replace(status.full[name], metrics={"looking_count": count}) for name, count in counts.items()}
-    unsure = advise(replace(status, full=full), BEGAN)
+    full = {
+        name: replace(status.full_samples[name], metrics={"looking_count": count}) for name, count in counts.items()
+    }
+    unsure = advise(replace(status, full_samples=full), BEGAN)
     assert unsure.next == "zk3"  # the others may only have had an election
     assert unsure.sentence.endswith(" zk3 may have restarted already: zkdash can't tell that from an election.")
     assert [(step.server, step.is_certain) for step in unsure.steps] == [("zk2", True), ("zk3", False), ("zk1", False)]
-    assert advise(replace(status, full=full), NOW - 59_000).next == "zk2"
+    assert advise(replace(status, full_samples=full), NOW - 59_000).next == "zk2"
 
 
 def test_a_restart_of_a_server_that_had_just_started_is_not_taken_for_an_election() -> None:
@@ -144,9 +146,9 @@ def test_a_restart_of_a_server_that_had_just_started_is_not_taken_for_an_electio
         (NOW + 10_000, 500, 2, 300),  # another leader after a reconfiguration, without an election
     ):
         counted = {"looking_count": looking_count, "cnt_election_time": looking_count, "sum_election_time": election_ms}
-        after = replace(status.full["zk2"], at=at, uptime_ms=uptime_ms, metrics=counted)
+        after = replace(status.full_samples["zk2"], at=at, uptime_ms=uptime_ms, metrics=counted)
         first, before = choose_first_sample_of_process(first, before, after), after
-        now = replace(status, full={**status.full, "zk2": after}, first={"zk2": first})
+        now = replace(status, full_samples={**status.full_samples, "zk2": after}, first_full_samples={"zk2": first})
         advices.append([advise(now, since).steps[0] for since in (NOW, NOW + 3_000)])
     assert [[step.restarted_at for step in steps] for steps in advices] == [[None, None], *[[NOW + 1_500, None]] * 3]
     assert all(step.is_certain for steps in advices for step in steps)
@@ -154,10 +156,12 @@ def test_a_restart_of_a_server_that_had_just_started_is_not_taken_for_an_electio
 
 def test_servers_without_counters_may_have_restarted_or_had_an_election() -> None:
     status = status_of(L, F, F)
-    before = replace(status.full["zk2"], at=NOW, uptime_ms=60_000, metrics={})
+    before = replace(status.full_samples["zk2"], at=NOW, uptime_ms=60_000, metrics={})
     after = replace(before, at=NOW + 9_000, uptime_ms=1_000)
     first = choose_first_sample_of_process(choose_first_sample_of_process(None, None, before), before, after)
-    step = advise(replace(status, full={**status.full, "zk2": after}, first={"zk2": first}), NOW).steps[0]
+    step = advise(
+        replace(status, full_samples={**status.full_samples, "zk2": after}, first_full_samples={"zk2": first}), NOW
+    ).steps[0]
     assert (step.server, step.restarted_at, step.is_certain) == ("zk2", None, False)
 
 

@@ -694,10 +694,10 @@ async def test_longest_timeout_and_the_start_of_each_server_are_among_the_facts(
     async with following(store) as ensemble:
         followed = ensemble.service._followed["prod"]
         settings = parse_conf_settings(b"tickTime=500\nmaxSessionTimeout=10000\n")
-        followed.learn_settings(EnsembleStatus("prod", facts={"zk1": ServerConfig(settings=settings)}))
+        followed.learn_settings(EnsembleStatus("prod", server_configs={"zk1": ServerConfig(settings=settings)}))
         for at in (T0, T0 + 100):
             full = {"zk1": Sample("prod", "zk1", at, ok=True, uptime_ms=9000)}
-            ensemble.bus.ensemble.latest = lambda _, full=full: EnsembleStatus("prod", full=full)
+            ensemble.bus.ensemble.latest = lambda _, full=full: EnsembleStatus("prod", full_samples=full)
             await ensemble.tick()
         facts = await ensemble.service._gather_facts(followed, T0)
         assert facts.start_times_by_server == {"zk1": [T0 - 9000]}

@@ -212,7 +212,7 @@ def test_flood_of_today_does_not_count_beside_earlier_days() -> None:
 
 
 def outcomes(*, servers_without_history: tuple[str, ...] = (), **metrics: float) -> dict[str, Outcome]:
-    status = EnsembleStatus("prod", full={"zk1": sample(0, "zk1", metrics=metrics)})
+    status = EnsembleStatus("prod", full_samples={"zk1": sample(0, "zk1", metrics=metrics)})
     results = check_slowness(status, (), compared_servers=["zk1"], servers_without_history=servers_without_history)
     return {result.check: result.outcome for result in results}
 

@@ -72,7 +72,7 @@ def test_outages_at_once_and_repeated_ones_are_one_row_each() -> None:
 def test_folded_lane_has_the_worst_state_and_is_unknown_only_where_all_are() -> None:
     one = [LaneSpan("unknown", 0, 2), LaneSpan("connected", 2, 9)]
     other = [LaneSpan("unknown", 0, 4), LaneSpan("lost", 4, 5), LaneSpan("connected", 5, 9)]
-    spans = [(span.word, span.start) for span in merge_lanes([one, other])]
+    spans = [(span.state, span.start) for span in merge_lanes([one, other])]
     assert spans == [("unknown", 0), ("connected", 2), ("lost", 4), ("connected", 5)]
 
 

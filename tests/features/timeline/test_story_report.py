@@ -138,7 +138,7 @@ def sources(paths: tuple[str, ...] = (), later: Sequence[Event] = (LOST, BACK)) 
         events=SimpleNamespace(find=find, lanes=lanes, about=nothing),
         server_states=SimpleNamespace(between=nothing),
         history=SimpleNamespace(series=series),
-        clusters=SimpleNamespace(get=lambda _: None, together=lambda name: paths if name in paths else (name,)),
+        clusters=SimpleNamespace(get=lambda _: None, on_same_ensemble=lambda name: paths if name in paths else (name,)),
     )
 
 

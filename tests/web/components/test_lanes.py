@@ -43,7 +43,7 @@ def lane_of(*words: str, length: int = 1) -> tuple[LaneSpan, ...]:
 
 def test_bars_are_positioned_by_time_with_problems_on_top() -> None:
     lane = (LaneSpan("lost", 0, 25), LaneSpan("connected", 25, 75), LaneSpan("suspended", 75, 100))
-    assert [(bar.span.word, bar.x, bar.width) for bar in lay_out_bars(lane, 0, 100)] == [
+    assert [(bar.span.state, bar.x, bar.width) for bar in lay_out_bars(lane, 0, 100)] == [
         ("connected", 25.0, 50.0),
         ("suspended", 75.0, 25.0),
         ("lost", 0.0, 25.0),
@@ -60,7 +60,7 @@ def test_the_present_does_not_cover_the_last_outage(ago_ms: int) -> None:
     end = 24 * HOUR - ago_ms
     lane = (LaneSpan("connected", 0, end - 1), LaneSpan("lost", end - 1, end), LaneSpan("connected", end, 24 * HOUR))
     _, outage, present = lay_out_bars(lane, 0, 24 * HOUR, runs_on=True)
-    assert outage.span.word == "lost"
+    assert outage.span.state == "lost"
     assert present.x - outage.x == pytest.approx(0.3)
 
 
@@ -68,7 +68,7 @@ def test_live_lane_continues_in_its_present_state() -> None:
     for lasted in (0, 1, 1000):  # from the first millisecond
         lane = (LaneSpan("connected", 0, HOUR), LaneSpan("lost", HOUR, HOUR + lasted))
         last = lay_out_bars(lane, 0, HOUR + lasted, runs_on=True)[-1]
-        assert last.span.word == "lost"
+        assert last.span.state == "lost"
         assert last.x < 100 < last.x + last.width
 
 
@@ -90,8 +90,8 @@ def test_first_connection_of_zkdash_is_not_a_loss() -> None:
         LaneSegment(State.CONNECTED, 20, 30),
         LaneSegment(State.LOST, 30, 35, 7),
     )
-    assert [each.word for each in to_spans(lane, 10)] == ["unknown", "connecting", "connected", "lost"]
-    assert [each.word for each in to_spans(lane, 9)] == ["unknown", "lost", "connected", "lost"]
+    assert [each.state for each in to_spans(lane, 10)] == ["unknown", "connecting", "connected", "lost"]
+    assert [each.state for each in to_spans(lane, 9)] == ["unknown", "lost", "connected", "lost"]
     assert to_spans(lane, 9)[-1] == LaneSpan("lost", 30, 35, 7)
 
 
@@ -126,9 +126,9 @@ def test_a_flapping_cluster_is_drawn_in_few_bars_that_hide_no_loss(
     with patch("zkdash.web.components.lanes.MAX_BARS", 40):
         made = lay_out_bars(lane, 0, lane[-1].end, runs_on)
     assert len(made) <= 42
-    lost = [bar.span for bar in made if bar.span.word == "lost"]
-    assert all(any(bar.start <= each.start < bar.end for bar in lost) for each in lane if each.word == "lost")
-    assert not runs_on or made[-1].span.word == words[-1]
+    lost = [bar.span for bar in made if bar.span.state == "lost"]
+    assert all(any(bar.start <= each.start < bar.end for bar in lost) for each in lane if each.state == "lost")
+    assert not runs_on or made[-1].span.state == words[-1]
 
 
 def test_axis_has_a_few_round_times() -> None:

@@ -35,11 +35,11 @@ CRITICAL, WARNING, INFO = (incident(number, 0, severity) for number, severity in
 
 def test_a_cluster_that_serves_is_marked_by_its_worst_incident() -> None:
     suspended = replace(WARNING, rule=SUSPENDED)
-    assert AlertSummary((IncidentGroup((suspended, INFO)),)).alert is None
-    assert AlertSummary((IncidentGroup((suspended, INFO)), IncidentGroup((WARNING,)))).alert is WARNING
+    assert AlertSummary((IncidentGroup((suspended, INFO)),)).worst_alert is None
+    assert AlertSummary((IncidentGroup((suspended, INFO)), IncidentGroup((WARNING,)))).worst_alert is WARNING
     flapping = replace(CRITICAL, firing=False)
-    assert AlertSummary((IncidentGroup((flapping, WARNING)),)).alert is WARNING
-    assert AlertSummary((IncidentGroup((replace(CRITICAL, rule=LOST), flapping)),)).alert is flapping
+    assert AlertSummary((IncidentGroup((flapping, WARNING)),)).worst_alert is WARNING
+    assert AlertSummary((IncidentGroup((replace(CRITICAL, rule=LOST), flapping)),)).worst_alert is flapping
 
 
 def test_acknowledge_button_covers_the_remaining_incidents() -> None:

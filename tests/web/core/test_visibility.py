@@ -539,7 +539,7 @@ def test_pages_query_only_through_the_visibility_filter() -> None:
     past = re.compile(r"app\[ZKDASH\]\.(clusters|events|alerts\.(attempts|deliver|incident|notifications|silences))\b")
     lines = {line.strip() for file in files for line in file.read_text().splitlines()}
     # sharing/pages.py shows a page's clusters to the creator of a link, with the creator's own permissions
-    shared = "return Scope(tuple(request.app[ZKDASH].clusters.together(cluster)))"
+    shared = "return Scope(tuple(request.app[ZKDASH].clusters.on_same_ensemble(cluster)))"
     assert {line for line in lines if past.search(line)} == {shared}
 
 

@@ -20,12 +20,12 @@ from zkdash.config.grammar import write_item
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
 from zkdash.rules.rule import Evaluation
 from zkdash.web.components.applications import build_application_url, visible_applications
-from zkdash.web.core import HOLDERS, ZKDASH
+from zkdash.web.core import SERVER_QUERIES, ZKDASH
 from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import require_cluster
-from zkdash.znodes.holders import Holders
+from zkdash.znodes.holders import ServerQueries
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper import paths
@@ -68,7 +68,9 @@ async def show_application(request: web.Request) -> web.Response:
     status, path = await find_requested_application(request)
     app_type = status.application.type
     subpath = "" if path == status.application.root else path  # such as a single lock
-    connections_by_session = await _fetch_connections(request.app[HOLDERS], cluster) if app_type.names_clients else {}
+    connections_by_session = (
+        await _fetch_connections(request.app[SERVER_QUERIES], cluster) if app_type.names_clients else {}
+    )
 
     return render(
         request,
@@ -115,13 +117,13 @@ async def _read_applications(request: web.Request, cluster: ClusterReader) -> Cl
     return await request.app[ZKDASH].apps.refresh_if_older(cluster.name, max_age_s)
 
 
-async def _fetch_connections(server_queries: Holders, cluster: ClusterReader) -> Mapping[str, ClientConnection]:
+async def _fetch_connections(server_queries: ServerQueries, cluster: ClusterReader) -> Mapping[str, ClientConnection]:
     """Return the client connections that a cluster's servers report, by session. Responses are cached for 5 s."""
     if not cluster.may_see_clients():
         return {}
 
     servers = await server_queries.members(cluster)
-    answers = await server_queries.everywhere(cluster, servers, Command.CONS)
+    answers = await server_queries.ask_all(cluster, servers, Command.CONS)
 
     connections: list[ClientConnection] = []
     for answer in answers:

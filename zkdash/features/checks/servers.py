@@ -36,7 +36,7 @@ def check_servers(status: EnsembleStatus) -> list[CheckResult]:
 
     load_balanced_addresses = {server.name for server in status.servers if server.balanced}
     serving_servers = [
-        name for name, sample in status.full.items() if sample.ok and name not in load_balanced_addresses
+        name for name, sample in status.full_samples.items() if sample.ok and name not in load_balanced_addresses
     ]
     if not serving_servers:
         return [_check_states(status), *_skip_checks_of_serving_servers(load_balanced_addresses)]
@@ -69,7 +69,7 @@ def _check_states(status: EnsembleStatus) -> CheckResult:
         return STATES_CHECK.not_checked("no server has been probed yet")
 
     verdict = status.verdict
-    unprobed_members = [name for name, _reason in status.unnamed]
+    unprobed_members = [name for name, _reason in status.unprobed_members]
     without_state = [*verdict.unreachable, *verdict.unknown, *unprobed_members]
     if without_state:
         return STATES_CHECK.not_checked(f"zkdash gets no state from {listed(without_state)}")
@@ -81,7 +81,7 @@ def _check_states(status: EnsembleStatus) -> CheckResult:
 
 
 def _check_metrics(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
-    without_metrics = [name for name in serving_servers if MNTR_MARKER_METRIC not in status.full[name].metrics]
+    without_metrics = [name for name in serving_servers if MNTR_MARKER_METRIC not in status.full_samples[name].metrics]
     if not without_metrics:
         return _passed(METRICS_CHECK)
 
@@ -92,11 +92,11 @@ def _check_metrics(status: EnsembleStatus, serving_servers: Collection[str]) -> 
 
 
 def _check_restarts(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
-    without_uptime = [name for name in serving_servers if not can_show_restarts(status.full[name])]
+    without_uptime = [name for name in serving_servers if not can_show_restarts(status.full_samples[name])]
     if not without_uptime:
         return _passed(RESTARTS_CHECK)
 
-    if too_old := [name for name in without_uptime if status.full[name].version.startswith(("3.4.", "3.5."))]:
+    if too_old := [name for name in without_uptime if status.full_samples[name].version.startswith(("3.4.", "3.5."))]:
         return RESTARTS_CHECK.not_checked(
             f"zkdash gets no uptime from {listed(too_old)}: only version 3.6 and later report it"
         )
@@ -106,11 +106,17 @@ def _check_restarts(status: EnsembleStatus, serving_servers: Collection[str]) ->
 
 
 def _check_settings(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
-    without_settings = [name for name in serving_servers if name not in status.facts or not status.facts[name].settings]
+    without_settings = [
+        name
+        for name in serving_servers
+        if name not in status.server_configs or not status.server_configs[name].settings
+    ]
     if not without_settings:
         return _passed(SETTINGS_CHECK)
 
-    refusing = [name for name in without_settings if name in status.facts and status.facts[name].refuses_conf]
+    refusing = [
+        name for name in without_settings if name in status.server_configs and status.server_configs[name].refuses_conf
+    ]
     if refusing:
         return SETTINGS_CHECK.needs_word("conf", refusing)
     return SETTINGS_CHECK.not_checked(f"zkdash has no settings from {listed(without_settings)}")
@@ -118,11 +124,13 @@ def _check_settings(status: EnsembleStatus, serving_servers: Collection[str]) ->
 
 def _check_digests(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
     # Digests come with the configuration that zkdash reads from AdminServer.
-    without_digests = [name for name in serving_servers if name not in status.facts or not status.facts[name].read_at]
+    without_digests = [
+        name for name in serving_servers if name not in status.server_configs or not status.server_configs[name].read_at
+    ]
     if not without_digests:
         return _passed(DIGESTS_CHECK)
 
-    version = status.full[without_digests[0]].version
+    version = status.full_samples[without_digests[0]].version
     if version and not _has_admin_server(version):
         return DIGESTS_CHECK.not_checked(f"only AdminServer has them, and version {version} has none")
 
@@ -141,4 +149,4 @@ def _has_admin_server(version: str) -> bool:
 
 def _describe_admin_failures(status: EnsembleStatus, server: str) -> str:
     admin_failures = (FailureReason.NO_ADMIN_SERVER, FailureReason.FOREIGN_ADMIN_SERVER)
-    return "; ".join(refusal.reason for refusal in status.refusals.get(server, ()) if refusal.trouble in admin_failures)
+    return "; ".join(refusal.reason for refusal in status.refusals.get(server, ()) if refusal.kind in admin_failures)

@@ -318,7 +318,7 @@ async def get_ensemble(request: web.Request) -> EnsembleJson:
 async def get_server(request: web.Request) -> ServerDetails:
     """Get a server's state and metrics."""
     ensemble, server = require_server(request)
-    full_sample = ensemble.full.get(server.name)
+    full_sample = ensemble.full_samples.get(server.name)
     metrics = server_rows.merge_metrics(ensemble, server.name)
     refusals = ensemble.refusals.get(server.name, ())
     return ServerDetails(

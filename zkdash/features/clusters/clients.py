@@ -20,7 +20,7 @@ from zkdash.ensemble.clients import (
     to_zookeeper_notation,
 )
 from zkdash.web.components.applications import list_owner_roles
-from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
+from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_cluster, with_query
@@ -76,7 +76,7 @@ async def show_clients(request: web.Request) -> web.Response:
     cluster = require_whole_cluster(request)
     query = read_clients_query(request)
     connected = await fetch_clients(
-        request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=query.counts_watches
+        request.app[SERVER_QUERIES], request.app[REQUEST_COUNTS], cluster, watches=query.counts_watches
     )
     applications = request.app[ZKDASH].apps.latest(cluster.name)
     view = await asyncio.to_thread(_build_view, connected, query, applications)

@@ -18,7 +18,7 @@ from zkdash.ensemble.clients import (
 )
 from zkdash.features.clusters.clients import read_clients_query
 from zkdash.web.api import Fields, Flag, Keywords, PathParameters, SessionId, Time, get
-from zkdash.web.core import HOLDERS, REQUEST_COUNTS
+from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES
 from zkdash.web.core.visibility import require_whole_cluster, require_znode
 from zkdash.znodes.holders import HolderReport, MissingAnswer, Watcher, WatcherReport
 from zkdash.znodes.stat import hex_id
@@ -206,7 +206,7 @@ async def get_holder(request: web.Request) -> Holder:
     AdminServer, or else four-letter words, and caches the answers for 5 s.
     """
     cluster, path = require_znode(request)
-    report = await request.app[HOLDERS].holding(cluster, path)
+    report = await request.app[SERVER_QUERIES].find_owner(cluster, path)
     return Holder.from_object(
         report,
         kind=report.kind.partition(":")[0],
@@ -226,7 +226,7 @@ async def get_watchers(request: web.Request) -> Watchers:
     don't call this regularly. ZooKeeper doesn't report watches on lists of children. Answers are cached for 5 s.
     """
     cluster, path = require_znode(request)
-    report = await request.app[HOLDERS].watching(cluster, path)
+    report = await request.app[SERVER_QUERIES].find_watchers(cluster, path)
     watchers = [_to_watcher_json(watcher) for watcher in report.watchers]
     return Watchers.from_object(
         report, exists=report.there, watchers=watchers, servers=report.heard, not_told=report.gaps
@@ -254,7 +254,7 @@ async def get_clients(request: web.Request) -> Clients:
     cluster = require_whole_cluster(request)
     query = read_clients_query(request)
     connected = await fetch_clients(
-        request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=query.counts_watches
+        request.app[SERVER_QUERIES], request.app[REQUEST_COUNTS], cluster, watches=query.counts_watches
     )
     away = [{"session_id": hex_id(session), "ephemerals": count} for session, count in sorted(connected.away.items())]
     return Clients.from_object(

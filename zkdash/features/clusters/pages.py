@@ -209,7 +209,7 @@ async def show_server(request: web.Request) -> web.Response:
     charts = ChartQuery(cluster.name, TimelineQuery(range=SERVER_RANGE), (server.name,), SERVER_CHART_METRICS)
     since = charts.time.since(now)
 
-    full_sample = ensemble.full.get(server.name)
+    full_sample = ensemble.full_samples.get(server.name)
     metrics = merge_metrics(ensemble, server.name)
     if not metrics and full_sample is not None:
         metrics = full_sample.metrics  # it's silent now, so show its last data with their time

@@ -82,7 +82,7 @@ def determine_state(name: str, sample: Sample | None, verdict: Verdict) -> str:
     if sample.ok:
         return "behind" if (verdict.lag or {}).get(name, 0) >= MIN_NOTABLE_LAG else "serving"
 
-    failure = sample.refusal.trouble if sample.refusal is not None else FailureReason.SILENT
+    failure = sample.refusal.kind if sample.refusal is not None else FailureReason.SILENT
     return STATE_BY_FAILURE.get(failure, "not told")
 
 
@@ -91,7 +91,7 @@ def merge_metrics(ensemble: EnsembleStatus, name: str) -> Mapping[str, float]:
     latest = ensemble.samples.get(name)
     if latest is None or not latest.ok:
         return {}
-    full = ensemble.full.get(name, latest)
+    full = ensemble.full_samples.get(name, latest)
     return {**full.metrics, **latest.metrics}
 
 

@@ -237,7 +237,7 @@ class ClusterViews(SitePart):
         if not applications_come_first:
             return Headline(since=self._find_start_of_situation(cluster, alerts))
 
-        alert = alerts.alert
+        alert = alerts.worst_alert
         if alert is None or not alert.rule.startswith("app-"):
             return Headline(since=None, is_about_applications=True)
         # The time starts again when the servers' health changes, but not when zkdash reconnects.
@@ -248,15 +248,15 @@ class ClusterViews(SitePart):
         if alerts.group is None:
             return "Whether the servers run, and the network to them."
         return find_advice(
-            alerts.group.first, ClusterLookup(clusters_on_same_ensemble=self._dashboard.clusters.together)
+            alerts.group.first, ClusterLookup(clusters_on_same_ensemble=self._dashboard.clusters.on_same_ensemble)
         )
 
     def _find_start_time(self, ensemble: EnsembleStatus, server: str) -> int | None:
         """Return the time (UTC ms) when a server started serving. It only changes after a restart."""
         sample = ensemble.samples.get(server)
         has_uptime = sample is not None and sample.uptime_ms is not None
-        if not has_uptime and server not in ensemble.away:  # a server that was away may have restarted
-            sample = ensemble.full.get(server)
+        if not has_uptime and server not in ensemble.last_unavailable_at:  # a server that was away may have restarted
+            sample = ensemble.full_samples.get(server)
         if sample is None or sample.uptime_ms is None:
             return None
 

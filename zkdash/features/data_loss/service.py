@@ -89,7 +89,7 @@ class DataLossService(Service):
             return
 
         is_over = incident.acknowledged_at is not None or not incident.is_open
-        for cluster in self._clusters.together(incident.cluster):
+        for cluster in self._clusters.on_same_ensemble(incident.cluster):
             if is_over:
                 self._loss_statuses[cluster] = LossStatus(is_acknowledged=True)
             elif cluster in self._loss_statuses:

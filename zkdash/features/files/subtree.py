@@ -91,7 +91,7 @@ def _to_change(tree: Tree, path: str) -> Change:
 
 
 def _describe_work(differences: list[Restorable]) -> str:
-    counts = Counter(znode.since for znode in differences if not znode.obstacle)
+    counts = Counter(znode.since for znode in differences if not znode.skip_reason)
     sentence = f"They create {count(counts[Since.DELETED], 'znode')}, and set the data of {counts[Since.CHANGED]:,}."
     if skipped_count := len(differences) - counts.total():
         sentence += f" They skip {skipped_count:,}, such as ephemeral or later ones, and say why."
@@ -99,7 +99,7 @@ def _describe_work(differences: list[Restorable]) -> str:
 
 
 def _describe_acls(moment: Moment, differences: list[Restorable]) -> list[str]:
-    created = [znode.path for znode in differences if znode.since is Since.DELETED and not znode.obstacle]
+    created = [znode.path for znode in differences if znode.since is Since.DELETED and not znode.skip_reason]
     if not created:
         return []
 

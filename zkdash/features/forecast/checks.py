@@ -242,10 +242,10 @@ def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) ->
 
     Since 3.5, a new leader writes one before it accepts followers. A server that has lost its data does so to join.
     """
-    if len(status.facts) < 2:
+    if len(status.server_configs) < 2:
         return
 
-    for server, config in status.facts.items():
+    for server, config in status.server_configs.items():
         settings = config.settings or {}
         tick_ms = float(settings.get("tick_time", 0))
         limit_ms = tick_ms * float(settings.get("init_limit", 0))

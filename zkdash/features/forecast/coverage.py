@@ -124,7 +124,7 @@ def without_hidden_znodes(results: Iterable[CheckResult]) -> list[CheckResult]:
 
 
 def _get_config(status: EnsembleStatus, server: str) -> ServerConfig:
-    return status.facts.get(server, ServerConfig())
+    return status.server_configs.get(server, ServerConfig())
 
 
 def _report_absent_servers(status: EnsembleStatus) -> Iterator[CheckResult]:

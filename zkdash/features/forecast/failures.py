@@ -125,7 +125,7 @@ def _count_connections_over_limit(
 def get_serving_samples(status: EnsembleStatus) -> dict[str, Sample]:
     """Return the last full samples of the ensemble's own servers that serve."""
     members = {server.name for server in status.servers if not server.balanced and not server.other_ensemble}
-    return {server: sample for server, sample in status.full.items() if server in members and sample.ok}
+    return {server: sample for server, sample in status.full_samples.items() if server in members and sample.ok}
 
 
 def group_servers_by_host(status: EnsembleStatus) -> dict[str, list[str]]:
@@ -134,7 +134,7 @@ def group_servers_by_host(status: EnsembleStatus) -> dict[str, list[str]]:
     Addresses such as 127.0.0.1 say nothing about the machine.
     """
     by_host: dict[str, list[str]] = {}
-    for server, config in status.facts.items():
+    for server, config in status.server_configs.items():
         host = _parse_host(config.voters.get(config.number or 0, ""))
         if host not in WILDCARD_HOSTS and not is_loopback(host):
             by_host.setdefault(host, []).append(server)

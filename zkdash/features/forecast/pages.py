@@ -21,7 +21,7 @@ from zkdash.features.forecast.failures import FailureImpact, group_servers_by_ho
 from zkdash.features.forecast.service import MAX_FORECAST_AGE_MS, ForecastService, merge_by_ensemble
 from zkdash.features.versions.pages import find_old_versions, find_vulnerable_releases
 from zkdash.web.components.checks import find_oldest_count, group_by_reason, list_checked
-from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
+from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
@@ -191,9 +191,9 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
 
     clients: ConnectedClients | None = None
     if cluster.may_see_clients():
-        holders = request.app[HOLDERS]
+        server_queries = request.app[SERVER_QUERIES]
         request_counts = request.app[REQUEST_COUNTS]
-        clients = await fetch_clients(holders, request_counts, cluster, watches=False, rates=False)
+        clients = await fetch_clients(server_queries, request_counts, cluster, watches=False, rates=False)
     failures = [
         FailureRow(scenario.title, scenario.failed_servers, predict_failure(status, scenario.failed_servers, clients))
         for scenario in _list_scenarios(status, servers, chosen_servers)

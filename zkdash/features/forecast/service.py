@@ -273,7 +273,7 @@ class ForecastService(Service):
 
         requests_by_server = {}
         for server in container.members.targets:
-            config = status.facts.get(server.name)
+            config = status.server_configs.get(server.name)
             if config is not None and config.election_port is not None:
                 restarted_at = status.restarts.get(server.name)
                 requests_by_server[server.name] = self._ask_election_port(server.ip, config.election_port, restarted_at)
@@ -297,7 +297,7 @@ class ForecastService(Service):
         return await self._history_cache.get(cluster, partial(self._read_history, cluster), MAX_FORECAST_AGE_MS / 1000)
 
     async def _read_history(self, cluster: str) -> History:
-        stored_under = next(iter(self._clusters.together(cluster)), cluster)  # an ensemble has one history
+        stored_under = next(iter(self._clusters.on_same_ensemble(cluster)), cluster)  # an ensemble has one history
         now = now_ms()
         since = now - HISTORY_HOURS * HOUR_MS
         stored = await self._history.series(stored_under, None, METRICS, since, now, HISTORY_HOURS + 1)
@@ -306,7 +306,7 @@ class ForecastService(Service):
     async def _compute_forecasts(self, cluster: str) -> None:
         status = self._get_status(cluster)
         state = self._states[cluster]
-        if not any(sample.ok for sample in status.full.values()):
+        if not any(sample.ok for sample in status.full_samples.values()):
             state.set_results(
                 status, forecasts=None, checks=[ALL_FORECASTS_CHECK.not_checked("no server reports its data")]
             )

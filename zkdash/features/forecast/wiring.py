@@ -15,7 +15,7 @@ from zkdash.web.core.menus import Menu, MenuItem
 
 def setup(app: App) -> None:
     site = app.site
-    releases = site.find(RELEASES, "versions")
+    releases = site.require(RELEASES, feature="versions")
     service = ForecastService(app.bus, app.config, app.clusters, app.ensemble, app.history, releases)
     app.services.add(service)
     app.services.add(WeeklyMessages(app.config, app.clusters, app.alerts, service), only_in_active_replica=True)

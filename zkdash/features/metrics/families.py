@@ -145,7 +145,7 @@ def _find_fresh_full_samples(
     ensembles_by_cluster = {ensemble.cluster: ensemble for ensemble in ensembles}
     full_samples = {}
     for (cluster, server), latest in latest_samples.items():
-        full_sample = ensembles_by_cluster[cluster].full.get(server)
+        full_sample = ensembles_by_cluster[cluster].full_samples.get(server)
         if latest.ok and full_sample is not None and full_sample.ok and now - full_sample.at <= MAX_SAMPLE_AGE_MS:
             full_samples[cluster, server] = full_sample
     return full_samples

@@ -11,8 +11,8 @@ from zkdash.web.live.service import LIVE_PAGES
 
 def setup(app: App) -> None:
     site = app.site
-    streams = site.find(STREAMS, "timeline")
-    recorder = site.find(RECORDER, "recorder")
+    streams = site.require(STREAMS, feature="timeline")
+    recorder = site.require(RECORDER, feature="recorder")
 
     service = Metrics(site.dashboard, site.app[LIVE_PAGES], streams, recorder)
     site.provide(METRICS, app.services.add(service))

@@ -173,7 +173,7 @@ class Board(SitePart):
         """Return the names of visible clusters, in the order of the configuration."""
         return self._cards.get_visible_names(viewer)
 
-    def is_large(self, viewer: Permissions) -> bool:
+    def has_many_clusters(self, viewer: Permissions) -> bool:
         """Return whether the user sees so many clusters that they are grouped and can be filtered."""
         return len(self._cards.get_visible_names(viewer)) > MAX_UNGROUPED_CLUSTERS
 
@@ -206,7 +206,7 @@ class Board(SitePart):
         if not self._cards.get_visible_names(viewer):
             return fragment("overview/_nothing.html", sees_every_cluster=viewer.sees_every_cluster)
 
-        has_many_clusters = self.is_large(viewer)
+        has_many_clusters = self.has_many_clusters(viewer)
         if has_many_clusters and order == DEFAULT_ORDER:
             grouping = grouping or self.guess_default_grouping(viewer)
             offered_groupings = self.list_offered_groupings(viewer)
@@ -255,7 +255,7 @@ class Board(SitePart):
         if not cluster_count:
             return fragment("overview/_nothing.html", sees_every_cluster=viewer.sees_every_cluster)
 
-        has_many_clusters = self.is_large(viewer)
+        has_many_clusters = self.has_many_clusters(viewer)
         groups = []
         if has_many_clusters:
             grouping = self.guess_default_grouping(viewer)
@@ -279,7 +279,7 @@ class Board(SitePart):
         """Return one of the visible clusters on each ensemble, because their outages are the same."""
         cluster_by_ensemble = {}
         for name in self._cards.get_visible_names(viewer):
-            names_on_ensemble = self._dashboard.clusters.together(name)
+            names_on_ensemble = self._dashboard.clusters.on_same_ensemble(name)
             cluster_by_ensemble[names_on_ensemble[0]] = name
         return cluster_by_ensemble.values()
 
@@ -316,7 +316,7 @@ class Board(SitePart):
     def render_cluster_summaries(self, viewer: Permissions) -> Markup:
         """Summarise each cluster, with the server settings that would let zkdash show more."""
         summaries = []
-        if not self.is_large(viewer):
+        if not self.has_many_clusters(viewer):
             for card in self._cards.list_visible(viewer):
                 name = card.cluster.name
                 ensemble_status = self._dashboard.ensemble.latest(name)
@@ -336,7 +336,7 @@ class Board(SitePart):
         If there are many clusters, it has only those that need attention.
         """
         names = self.get_visible_names(viewer)
-        if self.is_large(viewer):
+        if self.has_many_clusters(viewer):
             names = self._list_needing_attention(viewer)[:MAX_CLUSTERS_IN_RAIL]
         return self._render_rail_entries(names, current_cluster, list_id=MAIN_RAIL_LIST)
 

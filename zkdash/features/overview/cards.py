@@ -303,7 +303,7 @@ class Cards(dict[str, Card]):
 
     def _simplify_permissions(self, name: str, viewer: Permissions) -> Permissions:
         """Return permissions with which a cluster's row looks the same, so that most people share one rendering."""
-        names_on_ensemble = {name, *self._dashboard.clusters.together(name)}
+        names_on_ensemble = {name, *self._dashboard.clusters.on_same_ensemble(name)}
         full_access_by_cluster = self._get_full_access_by_cluster(viewer)
         fully_visible_names = frozenset(filter(full_access_by_cluster.get, names_on_ensemble))
 
@@ -454,7 +454,7 @@ class Cards(dict[str, Card]):
         alerts = self._get_redacted_alerts(name, viewer)
         are_incidents_outdated = _has_reconnected_since_last_probe(cluster, ensemble_status)
         situation = describe_situation(cluster.status, ensemble_status or EnsembleStatus(name))
-        effect_on_clients = with_data_loss(situation, alerts).clients
+        effect_on_clients = with_data_loss(situation, alerts).effect_on_clients
 
         readable_applications = [status for status in self._list_applications(card, sees_all_paths) if status.model]
         latency_and_connections = "" if card.state.needs_attention else _format_latency_and_connections(ensemble_status)
@@ -488,8 +488,8 @@ class Cards(dict[str, Card]):
             build_application_url=build_application_url,
             # Their alerts
             alerts=alerts,
-            alert=None if are_incidents_outdated else alerts.alert,
-            alert_observation=describe_observation(alerts.alert) if alerts.alert else "",
+            alert=None if are_incidents_outdated else alerts.worst_alert,
+            alert_observation=describe_observation(alerts.worst_alert) if alerts.worst_alert else "",
             is_urgent=card.is_urgent,
             names_to_acknowledge=self._list_names_to_acknowledge(cards_in_row),
         )
@@ -497,7 +497,7 @@ class Cards(dict[str, Card]):
     def _render_lane(self, cluster: ClusterFacts, now: int) -> Markup:
         """Return a cluster's lane. Without a change, it stays the same for a while, because browsers move it."""
         lane = build_lane(cluster, self._lane_segments.get(cluster.name, ()), now)
-        state_changes = [(span.word, span.start) for span in lane]
+        state_changes = [(span.state, span.start) for span in lane]
         fingerprint = (state_changes, now // LANE_RENDER_INTERVAL_MS)
         cached = self._lane_html_cache.get(cluster.name)
         if cached is not None and cached.fingerprint == fingerprint:
@@ -592,14 +592,14 @@ class Cards(dict[str, Card]):
         cause: Hashable = None
         if card.state.needs_attention:
             cause = (self._get_ensemble_name(card), card.cluster.status.missing_path)
-        elif alerts.alert:
-            cause = (alerts.alert.rule, describe_observation(alerts.alert))
+        elif alerts.worst_alert:
+            cause = (alerts.worst_alert.rule, describe_observation(alerts.worst_alert))
         is_zookeeper_affected = card.state.needs_attention
         return card.section, state.word, state.look, acknowledged_by, application_problems, is_zookeeper_affected, cause
 
     def _get_ensemble_name(self, card: Card) -> str:
         """Return the name of the first cluster on the same servers."""
-        return self._dashboard.clusters.together(card.cluster.name)[0]
+        return self._dashboard.clusters.on_same_ensemble(card.cluster.name)[0]
 
     def _count_ensembles(self, cards: Iterable[Card]) -> int:
         return len({self._get_ensemble_name(card) for card in cards})
@@ -709,7 +709,7 @@ def _find_problem_start(card: Card, alerts: AlertSummary) -> int:
 
     is_worsened_by_alerts = card.displayed_state.word != card.state.word
     if is_worsened_by_alerts:
-        return alerts.alert.began_at if alerts.alert else started_at
+        return alerts.worst_alert.began_at if alerts.worst_alert else started_at
     if card.state.word == DisplayState.SUSPENDED:  # the session's state; the servers may have been at risk before
         return card.cluster.status.since
     return _find_outage_start(started_at, alerts)
@@ -761,7 +761,7 @@ def _list_successful_samples(
 
     samples = list(ensemble_status.samples.values())
     if include_full_probes:
-        samples.extend(ensemble_status.full.values())
+        samples.extend(ensemble_status.full_samples.values())
     return [sample for sample in samples if sample.ok and sample.server not in ensemble_status.verdict.foreign]
 
 

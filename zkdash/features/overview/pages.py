@@ -240,7 +240,7 @@ def _build_template_variables(
         "night_outages": board.render_night_outages(viewer),
         "sort": order.query_value,
         "live_page": with_query("/", live_query),
-        "has_many_clusters": board.is_large(viewer),
+        "has_many_clusters": board.has_many_clusters(viewer),
         "cluster_counts": board.count_by_state(viewer),
         "state_labels": STATE_LABELS,
         "rare_states": RARE_STATES,

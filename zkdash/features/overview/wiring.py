@@ -10,14 +10,14 @@ from zkdash.features.overview.pages import PAGE_CACHE, PageCache
 from zkdash.features.versions.releases import load_releases
 from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
-from zkdash.web.core.rendering import FRAMES
+from zkdash.web.core.rendering import FRAME_RENDERER
 
 
 def setup(app: App) -> None:
     site = app.site
     board = app.services.add(Board(site.dashboard, load_releases(app.config().web.releases)))
     site.provide(BOARD, board)
-    site.provide(FRAMES, board)
+    site.provide(FRAME_RENDERER, board)
     site.provide(PAGE_CACHE, PageCache())
 
     site.add_page(

@@ -48,7 +48,7 @@ class Since(enum.StrEnum):
 class Restorable:
     """A znode that has changed since a past time.
 
-    `then` and `now` are its last changes up to that time and up to now, None if it didn't exist. `obstacle` says why
+    `then` and `now` are its last changes up to that time and up to now, None if it didn't exist. `skip_reason` says why
     a script can't restore it, empty if it can. `has_children` is whether scripts create znodes below it, so that it
     must exist.
     """
@@ -60,7 +60,7 @@ class Restorable:
     has_children: bool = False
 
     @property
-    def obstacle(self) -> str:
+    def skip_reason(self) -> str:
         then = self.then
         if then is None:
             return "it didn't exist then, and scripts never delete znodes"
@@ -112,7 +112,7 @@ def past_znodes(changes: Iterable[Change]) -> list[WalkedZnode]:
     return znodes
 
 
-def only_counted(parents: Sequence[str]) -> str:
+def describe_unrecorded_children(parents: Sequence[str]) -> str:
     """Return a warning that some children of these znodes are unknown."""
     names = ", ".join(escape_invisible(path) for path in parents[:MAX_NAMED_ZNODES])
     if len(parents) > MAX_NAMED_ZNODES:
@@ -159,7 +159,7 @@ def _mark_needed_parents(differences: Sequence[Restorable]) -> list[Restorable]:
     for znode in reversed(differences):
         if znode.path in needed_parents:
             znode = replace(znode, has_children=True)
-        if znode.since is Since.DELETED and not znode.obstacle:
+        if znode.since is Since.DELETED and not znode.skip_reason:
             needed_parents.add(paths.parent(znode.path))
         marked.append(znode)
     return marked[::-1]
@@ -251,7 +251,7 @@ def _undo_deletion(znode: Restorable, servers: str, path: str) -> list[ShellComm
 
 def _fits_in_command(znode: Restorable) -> bool:
     """Return whether a command can restore a znode: longer data needs a script."""
-    return not znode.obstacle and len(znode.value or b"") <= MAX_COMMAND_DATA_BYTES
+    return not znode.skip_reason and len(znode.value or b"") <= MAX_COMMAND_DATA_BYTES
 
 
 def _append_data(commands: Iterable[ShellCommand], value: bytes) -> Iterator[ShellCommand]:
@@ -280,11 +280,11 @@ def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str
     reminders = []
     for znode in znodes:
         plan = _plan_shell_command(znode)
-        if plan.obstacle:
-            lines.append(_comment_on_skipped(znode, plan.obstacle))
+        if plan.skip_reason:
+            lines.append(_comment_on_skipped(znode, plan.skip_reason))
         else:
             lines.append(_format_shell_command(znode, plan.argument, servers, chroot))
-        if reminder := _describe_remaining_work(znode, plan.obstacle, plan.no_data_reason):
+        if reminder := _describe_remaining_work(znode, plan.skip_reason, plan.no_data_reason):
             reminders.append(f"echo {shlex.quote(reminder)} >&2")
     return "\n".join([*lines, *reminders]) + "\n"
 
@@ -294,16 +294,16 @@ class _ShellPlan:
     """How zkCli.sh restores a znode. It can do less than kazoo, so it skips more znodes and more data."""
 
     argument: str = ""
-    obstacle: str = ""
+    skip_reason: str = ""
     no_data_reason: str = ""
 
 
 def _plan_shell_command(znode: Restorable) -> _ShellPlan:
-    if znode.obstacle:
-        return _ShellPlan(obstacle=znode.obstacle, no_data_reason=znode.no_data_reason)
+    if znode.skip_reason:
+        return _ShellPlan(skip_reason=znode.skip_reason, no_data_reason=znode.no_data_reason)
     if CONTROL_CHARACTERS.search(znode.path):
         skip_reason = "its name has control characters: use the Python script"
-        return _ShellPlan(obstacle=skip_reason, no_data_reason=znode.no_data_reason)
+        return _ShellPlan(skip_reason=skip_reason, no_data_reason=znode.no_data_reason)
 
     argument = _to_shell_argument(znode.value)
     if argument is not None:
@@ -312,7 +312,7 @@ def _plan_shell_command(znode: Restorable) -> _ShellPlan:
     reason = "zkCli.sh can't write this data: use the Python script"
     if znode.has_children and znode.now is None:
         return _ShellPlan(no_data_reason=reason)  # its children need it
-    return _ShellPlan(obstacle=reason)
+    return _ShellPlan(skip_reason=reason)
 
 
 def _format_shell_command(znode: Restorable, argument: str, servers: str, chroot: str) -> str:
@@ -371,7 +371,7 @@ def python_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> st
     lines += _format_transactions(znodes, chroot)
 
     for znode in znodes:
-        if reminder := _describe_remaining_work(znode, znode.obstacle, znode.no_data_reason):
+        if reminder := _describe_remaining_work(znode, znode.skip_reason, znode.no_data_reason):
             lines.append(f"print({reminder!r}, file=sys.stderr)")
     return "\n".join(lines) + "\n"
 
@@ -380,8 +380,8 @@ def _format_transactions(znodes: Iterable[Restorable], chroot: str) -> Iterator[
     """Yield the lines of Python that restore the znodes, with a new transaction whenever one is full."""
     transaction_bytes = 0  # 0 while no transaction is open
     for znode in znodes:
-        if znode.obstacle:
-            yield _comment_on_skipped(znode, znode.obstacle)
+        if znode.skip_reason:
+            yield _comment_on_skipped(znode, znode.skip_reason)
             continue
 
         path = paths.server_path(chroot, znode.path)
@@ -404,7 +404,7 @@ def _format_transactions(znodes: Iterable[Restorable], chroot: str) -> Iterator[
 
 
 def _creates_znodes(znodes: Iterable[Restorable]) -> bool:
-    return any(znode.now is None and not znode.obstacle for znode in znodes)
+    return any(znode.now is None and not znode.skip_reason for znode in znodes)
 
 
 def _escape_path(path: str) -> str:

@@ -11,7 +11,14 @@ from aiohttp import web
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.features.recorder.pages import RECORDER, ChangeRow, explain_change, may_be_masked
-from zkdash.features.recorder.restore import Restorable, Since, compare, only_counted, python_script, shell_script
+from zkdash.features.recorder.restore import (
+    Restorable,
+    Since,
+    compare,
+    describe_unrecorded_children,
+    python_script,
+    shell_script,
+)
 from zkdash.features.recorder.service import RecorderService
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
@@ -50,7 +57,7 @@ async def show_restore(request: web.Request) -> web.Response:
         comparison = await _compare_with_now(recorder, cluster, path, at)
 
     to_restore = [znode for znode in comparison.differences if znode.since is not Since.CREATED]
-    restorable_count = sum(not znode.obstacle for znode in to_restore)
+    restorable_count = sum(not znode.skip_reason for znode in to_restore)
     rows = await asyncio.to_thread(_explain_differences, comparison.differences[:MAX_LISTED_DIFFERENCES])
     return render(
         request,
@@ -61,7 +68,7 @@ async def show_restore(request: web.Request) -> web.Response:
         typed="" if at is None else format_iso_time(at).removesuffix("Z"),
         why_unknown=comparison.why_unknown,
         deletion=deletion,
-        incomplete=only_counted(comparison.incomplete_parents) if comparison.incomplete_parents else "",
+        incomplete=describe_unrecorded_children(comparison.incomplete_parents) if comparison.incomplete_parents else "",
         rows=rows,
         total=len(comparison.differences),
         masked=comparison.masked_paths,
@@ -143,7 +150,7 @@ async def read_parents_with_unrecorded_children(
     recorder: RecorderService, cluster: ClusterReader, path: str, at: int, changes: Collection[Change]
 ) -> list[str]:
     """Return the paths of visible znodes whose children were counted but not recorded. Raises StoreUnavailable."""
-    parents = await recorder.find_counted_parents(cluster.name, path, at, changes)
+    parents = await recorder.find_parents_with_unrecorded_children(cluster.name, path, at, changes)
     return [parent for parent in parents if cluster.may_see(parent)]
 
 

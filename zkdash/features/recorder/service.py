@@ -104,7 +104,7 @@ class RecordedChanges:
         rows = await self._store.read(queries.find_last_changes, cluster, below=path, at=at)
         return [change_from_row(row) for row in rows]
 
-    async def find_counted_parents(
+    async def find_parents_with_unrecorded_children(
         self, cluster: str, path: str, at: int, recorded_znodes: Collection[Change]
     ) -> list[str]:
         """Return the znodes whose children weren't all recorded at a time (UTC ms).

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from zkdash.features.recorder.changes import Operation
 from zkdash.features.recorder.queries import WriteCount
-from zkdash.znodes.holders import Holders, MissingAnswer, find_missing_answers
+from zkdash.znodes.holders import MissingAnswer, ServerQueries, find_missing_answers
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper import paths
@@ -40,7 +40,7 @@ class Writers:
 
     def __init__(self, container: ClusterContainer) -> None:
         self._reader = ClusterReader(container, EVERYTHING, None)
-        self._holders = Holders(ttl_s=0.0)  # answers from before the change are useless
+        self._server_queries = ServerQueries(ttl_s=0.0)  # answers from before the change are useless
         self._paused_until = 0.0
         self._earlier_writers: list[ClientConnection] = []
         """Connections whose last request was a write."""
@@ -76,8 +76,8 @@ class Writers:
         began = time.monotonic()
         if began < self._paused_until:
             return []
-        members = await self._holders.members(self._reader)
-        answers = await self._holders.everywhere(self._reader, members, Command.CONS)
+        members = await self._server_queries.members(self._reader)
+        answers = await self._server_queries.ask_all(self._reader, members, Command.CONS)
         self.missing_answers = find_missing_answers(members, answers)
         took_s = time.monotonic() - began
         self._paused_until = began + took_s + min(PAUSE_FACTOR * took_s, MAX_PAUSE_S)
@@ -93,7 +93,7 @@ class Writers:
         return connections
 
     async def stop(self) -> None:
-        await self._holders.stop()
+        await self._server_queries.stop()
 
 
 def match_writers(connections: Iterable[ClientConnection], zxids: Collection[int]) -> dict[int, ClientConnection]:

@@ -92,7 +92,7 @@ def _list_steps(status: EnsembleStatus, began_at: int) -> tuple[RestartStep, ...
 
 
 def _to_step(status: EnsembleStatus, server: str, began_at: int) -> RestartStep:
-    oldest_sample = status.first.get(server, status.full.get(server))
+    oldest_sample = status.first_full_samples.get(server, status.full_samples.get(server))
     last_started_at = status.restarts.get(server, 0)
 
     # The uptime also begins anew after an election, so it doesn't always show a restart.
@@ -202,15 +202,15 @@ def _are_all_serving(status: EnsembleStatus) -> bool:
 
 def _was_probed_since_outage(status: EnsembleStatus, server: str) -> bool:
     """Return whether a full probe has succeeded since the server was last unavailable."""
-    sample = status.full.get(server)
-    last_unavailable_at = status.away.get(server, 0)
+    sample = status.full_samples.get(server)
+    last_unavailable_at = status.last_unavailable_at.get(server, 0)
     return sample is not None and sample.ok and sample.at > last_unavailable_at
 
 
 def _has_reported_uptime(status: EnsembleStatus, server: str) -> bool:
     """Return whether the server has reported its uptime since it was last unavailable."""
-    sample = status.full.get(server)
-    may_have_restarted_since = server in status.away
+    sample = status.full_samples.get(server)
+    may_have_restarted_since = server in status.last_unavailable_at
     if sample is None or may_have_restarted_since:
         return False
     return sample.uptime_ms is not None or server in status.restarts

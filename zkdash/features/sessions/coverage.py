@@ -197,7 +197,7 @@ class Coverage:
 
 
 def _is_refused_by_whitelist(failure: CommandFailure) -> bool:
-    return failure.trouble is FailureReason.NOT_ALLOWED and bool(failure.settings)
+    return failure.kind is FailureReason.NOT_ALLOWED and bool(failure.settings)
 
 
 def _carry_over_since(result: CheckResult, previous: CheckResult, now: int) -> CheckResult:

@@ -57,4 +57,4 @@ async def _find_clusters_with_losses(dashboard: Dashboard, clusters: Sequence[st
         return []
 
     # A loss is stored for only one of the clusters that share their servers.
-    return [cluster for cluster in clusters if with_losses.intersection(dashboard.clusters.together(cluster))]
+    return [cluster for cluster in clusters if with_losses.intersection(dashboard.clusters.on_same_ensemble(cluster))]

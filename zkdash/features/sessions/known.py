@@ -430,7 +430,7 @@ class SessionTracker:
             session.renewed_at = expiry.unchanged_since
 
             # If sessions that expire earlier are still open, it wasn't due.
-            due_at = expiry.due_at if dump.way is previous_dump.way else 0
+            due_at = expiry.due_at if dump.transport is previous_dump.transport else 0
             was_due = _is_earlier_time_of_day(due_at, than=earliest_due_at + CLOCK_PRECISION_MS)
             tolerated_ms = self._compute_tolerated_silence_ms(session.timeout_ms or assumed_timeout_ms)
             was_silent = previous_dump.at - expiry.unchanged_since > tolerated_ms
@@ -501,7 +501,7 @@ class SessionTracker:
                 self._leader_resumed_at = dump.at
                 self.counter_needed_after = dump.at
                 previous_expiries = self._adopt_times_of_new_leader(previous_dump, due_at_by_id)
-            elif dump.way is not previous_dump.way:  # AdminServer and four-letter words show other clocks
+            elif dump.transport is not previous_dump.transport:  # AdminServer and four-letter words show other clocks
                 previous_expiries = self._adopt_times_of_other_clock(due_at_by_id)
 
         previous_at = 0 if previous_dump is None else previous_dump.at

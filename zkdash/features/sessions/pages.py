@@ -14,7 +14,7 @@ from zkdash.ensemble.clients import fetch_clients, to_zookeeper_notation
 from zkdash.features.sessions.losses import Loss
 from zkdash.features.sessions.views import advise_on_loss, get_visibility, read_harmless_sessions, read_losses
 from zkdash.web.components.applications import list_owner_roles
-from zkdash.web.core import HOLDERS, REQUEST_COUNTS, ZKDASH
+from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
 from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import require_whole_cluster, visible_to
@@ -52,7 +52,7 @@ async def show_client(request: web.Request) -> web.Response:
         for session in sessions:
             ephemeral_paths += session.paths
 
-    all_clients = await fetch_clients(request.app[HOLDERS], request.app[REQUEST_COUNTS], cluster, watches=False)
+    all_clients = await fetch_clients(request.app[SERVER_QUERIES], request.app[REQUEST_COUNTS], cluster, watches=False)
     connected = next((client for client in all_clients.clients if client.address == address), None)
     if connected is not None:
         ephemeral_paths += all_clients.list_ephemeral_paths(connected.sessions)

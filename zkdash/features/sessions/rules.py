@@ -44,7 +44,7 @@ def _compare_with_limits(clients: ClientCount, settings: RuleConfig) -> Evaluati
                 summary=clients.description,
                 limit=f"{limit:,.0f}",
                 advice="its lost sessions",
-                number=clients.number,
+                affected_count=clients.number,
             )
     is_true = False if clients.complete else None  # an incomplete count proves nothing
     return Evaluation(is_true, summary=clients.description)

@@ -156,7 +156,7 @@ class FollowedEnsemble:
             self.listings[reply.server] = _Listing(at, connection_count)
 
     def learn_settings(self, status: EnsembleStatus) -> None:
-        for server, config in status.facts.items():
+        for server, config in status.server_configs.items():
             self.server_settings = config.settings or self.server_settings
             if max_timeout := (config.settings or {}).get("max_session_timeout"):
                 self.max_timeout_ms_by_server[server] = int(max_timeout)
@@ -356,13 +356,15 @@ class SessionService(Service):
         return None if followed is None else followed.coverage.visibility
 
     def _find_followed_ensemble(self, cluster: str) -> FollowedEnsemble | None:
-        first_cluster_of_ensemble = self._clusters.together(cluster)[0]
+        first_cluster_of_ensemble = self._clusters.on_same_ensemble(cluster)[0]
         return self._followed.get(first_cluster_of_ensemble)
 
     def _on_clusters_changed(self, _message: str) -> None:
         """Follow each ensemble once, even if several clusters are paths of it."""
         clusters = self._clusters
-        containers = {name: clusters.get(name) for name in clusters.names() if clusters.together(name)[0] == name}
+        containers = {
+            name: clusters.get(name) for name in clusters.names() if clusters.on_same_ensemble(name)[0] == name
+        }
         for name, followed in list(self._followed.items()):
             if containers.get(name) is not followed.container:
                 for task in self._followed.pop(name).tasks:
@@ -462,7 +464,7 @@ class SessionService(Service):
         )
         if not leader and not only_servers:
             followed.tracker.note_no_leader(are_others_serving=True, at=asked_at)
-        if leader and (full_sample := status.full.get(leader)) is not None:
+        if leader and (full_sample := status.full_samples.get(leader)) is not None:
             await self._read_expiry_counter(followed, answering_targets[leader], full_sample, asked_at)
         return received_bytes
 
@@ -521,7 +523,7 @@ class SessionService(Service):
         followed.coverage.note_reply(failure, asked_at)
         if followed.coverage.needs_expiry_counter(asked_at):
             followed.tracker.forget_expiry_times()  # or the next answer would show the same losses again
-        if failure.refuses_word or failure.trouble is FailureReason.NONSENSE:
+        if failure.refuses_word or failure.kind is FailureReason.NONSENSE:
             return  # a server that answers isn't frozen
 
         # A leader with many sessions may need too long for this answer, or a busy zkdash misses it.
@@ -566,7 +568,7 @@ class SessionService(Service):
             followed.tracker.note_answer_times(
                 {server: sample.at for server, sample in status.samples.items() if sample.ok}
             )
-            full_samples = status.full.values()
+            full_samples = status.full_samples.values()
         for sample in full_samples:
             if sample.ok and sample.uptime_ms is not None:
                 followed.tracker.note_start(sample.server, sample.at - sample.uptime_ms)

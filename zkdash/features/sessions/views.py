@@ -109,7 +109,7 @@ async def read_harmless_sessions(
 ) -> HarmlessSessions | None:
     """Sum up the latest sessions that did no harm, optionally only those of a client. Raises StoreUnavailable."""
     dashboard = request.app[ZKDASH]
-    clusters = dashboard.clusters.together(cluster.name)
+    clusters = dashboard.clusters.on_same_ensemble(cluster.name)
     stored_losses = await losses.read_stored_losses(
         dashboard.store, clusters, MAX_HARMLESS_ROWS, client=client, kinds=[LossKind.NOT_CLOSED.value]
     )
@@ -141,6 +141,6 @@ async def read_losses(request: web.Request, cluster: ClusterReader, limit: int, 
         roles = list_owner_roles(applications, paths)
         return replace(session, paths=paths, name=", ".join(roles) or None)
 
-    clusters = dashboard.clusters.together(cluster.name)
+    clusters = dashboard.clusters.on_same_ensemble(cluster.name)
     stored_losses = await losses.read_stored_losses(dashboard.store, clusters, limit, kinds=HARMFUL_KINDS, **filters)
     return [replace(loss, sessions=tuple(map(add_client_name, loss.sessions))) for loss in stored_losses]

@@ -77,7 +77,7 @@ def find_scope(request: web.Request, sharing_mode: ShareMode) -> Scope:
     if cluster is None:
         return Scope(_find_clusters_in_query(request))
     if sharing_mode is ShareMode.SNAPSHOT_WITH_CLIENTS:  # clients belong to the whole ensemble
-        return Scope(tuple(request.app[ZKDASH].clusters.together(cluster)))
+        return Scope(tuple(request.app[ZKDASH].clusters.on_same_ensemble(cluster)))
 
     path = "/" + request.match_info.get("path", "").strip("/")
     return Scope((cluster,), path)

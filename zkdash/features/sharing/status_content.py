@@ -144,7 +144,7 @@ async def _build_row(dashboard: Dashboard, cluster: ClusterFacts, now: int) -> S
         availability = availabilities[window]
         cells_by_window[window] = AvailabilityCell(
             percent=format_percent(compute_usable_time_fraction(availability, app_incidents)),
-            remark=_describe_monitored_fraction(availability.known),
+            remark=_describe_monitored_fraction(availability.known_fraction),
         )
 
     return StatusRow(
@@ -253,7 +253,7 @@ def _copy_for_affected_clusters(
     dashboard: Dashboard, incidents: Iterable[Incident], clusters: Collection[str]
 ) -> list[Incident]:
     """Clusters on the same servers share incidents, but each service has its own entries."""
-    lookup = ClusterLookup(clusters_on_same_ensemble=dashboard.clusters.together)
+    lookup = ClusterLookup(clusters_on_same_ensemble=dashboard.clusters.on_same_ensemble)
     incidents_per_service: list[Incident] = []
     for incident in incidents:
         incidents_per_service.extend(

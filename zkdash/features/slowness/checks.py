@@ -81,11 +81,11 @@ def _find_servers_without(status: EnsembleStatus, metric_name: str) -> list[str]
     """Return the serving servers that don't report a metric."""
     return [
         server
-        for server, sample in status.full.items()
+        for server, sample in status.full_samples.items()
         if sample.ok and get_metric(sample.metrics, metric_name) is None
     ]
 
 
 def _refuses_mntr(status: EnsembleStatus, server: str) -> bool:
     refusals = status.refusals.get(server, ())
-    return any(refusal.command is Command.MNTR and refusal.trouble is FailureReason.NOT_ALLOWED for refusal in refusals)
+    return any(refusal.command is Command.MNTR and refusal.kind is FailureReason.NOT_ALLOWED for refusal in refusals)

@@ -214,7 +214,7 @@ class SlownessService(Service):
 
     def _get_first_cluster_of_ensemble(self, cluster: str) -> str:
         """Return the first of the clusters that are paths of the same ensemble."""
-        return next(iter(self._clusters.together(cluster)), cluster)
+        return next(iter(self._clusters.on_same_ensemble(cluster)), cluster)
 
     def _on_clusters_changed(self, _message: str) -> None:
         self._observations = {
@@ -273,7 +273,7 @@ class SlownessService(Service):
         observations.checks = carry_over_since(results, observations.checks, now_ms())
 
     def _choose_main_explanations(self, cluster: str, observations: _Observations) -> Explanations:
-        containers = map(self._clusters.get, self._clusters.together(cluster))
+        containers = map(self._clusters.get, self._clusters.on_same_ensemble(cluster))
         has_no_chroot = all(container is not None and container.config.path == "/" for container in containers)
 
         all_servers = list(observations.full_samples)

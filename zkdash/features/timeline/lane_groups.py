@@ -39,7 +39,7 @@ class ClusterLane:
 
     @property
     def down_spans(self) -> list[LaneSpan]:
-        return [span for span in self.spans if span.word in TROUBLE_STATES]
+        return [span for span in self.spans if span.state in TROUBLE_STATES]
 
     @property
     def is_uneventful(self) -> bool:
@@ -53,7 +53,7 @@ class ClusterLane:
 
     @property
     def watched_ms(self) -> int:
-        return sum(span.end - span.start for span in self.spans if span.word != "unknown")
+        return sum(span.end - span.start for span in self.spans if span.state != "unknown")
 
     @property
     def note(self) -> str:

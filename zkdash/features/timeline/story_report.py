@@ -157,7 +157,7 @@ async def read_report(sources: Sources, event: Event, clusters: Collection[str],
 
     ensemble_by_cluster = {}
     for name in clusters:
-        on_same_ensemble = sources.clusters.together(name)
+        on_same_ensemble = sources.clusters.on_same_ensemble(name)
         if event.cluster not in on_same_ensemble:
             ensemble_by_cluster[name] = on_same_ensemble[0]
     evidence = await _add_other_clusters(sources.events, evidence, ensemble_by_cluster)

@@ -269,7 +269,7 @@ class TimelineViews(SitePart):
             current_state = ""
             failure = ""
             if extends_to_now and cluster is not None:
-                current_state = spans[-1].word
+                current_state = spans[-1].state
                 failure = "" if current_state == "lost" else self._find_failure(cluster)
 
             lanes_by_cluster[name] = ClusterLane(
@@ -299,7 +299,7 @@ class TimelineViews(SitePart):
         now: int,
     ) -> Markup:
         """Render a lane from `since` on. An unchanged one stays the same for a minute, since browsers move it."""
-        states = [span.word for span in spans]
+        states = [span.state for span in spans]
         transition_times = [span.start for span in spans[1:]]
         fingerprint = (title, states, transition_times, incidents, now // MINUTE_MS, since // MINUTE_MS)
 

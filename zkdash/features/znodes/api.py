@@ -12,7 +12,7 @@ from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.clock import format_iso_time
 from zkdash.features.recorder.pages import RECORDER
-from zkdash.features.recorder.restore import only_counted, past_znodes
+from zkdash.features.recorder.restore import describe_unrecorded_children, past_znodes
 from zkdash.features.recorder.restore_page import (
     read_parents_with_unrecorded_children,
     read_requested_time,
@@ -351,7 +351,9 @@ async def _stream_recorded_export(
     znodes = past_znodes(changes)
     if not znodes:
         raise web.HTTPNotFound(
-            text=only_counted(incomplete_parents) if incomplete_parents else f"{options.path} didn't exist then."
+            text=describe_unrecorded_children(incomplete_parents)
+            if incomplete_parents
+            else f"{options.path} didn't exist then."
         )
 
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))

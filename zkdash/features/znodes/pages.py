@@ -29,7 +29,7 @@ from zkdash.features.znodes.view import (
 )
 from zkdash.features.znodes.watched import ZNODES, ZnodeNotice, ZnodeSnapshot, build_news_context
 from zkdash.web.components.applications import render_znode_purpose
-from zkdash.web.core import CHILDREN, HOLDERS, ZKDASH, urls
+from zkdash.web.core import CHILDREN, SERVER_QUERIES, ZKDASH, urls
 from zkdash.web.core.audit import authorize_unmasking
 from zkdash.web.core.elements import is_live_update, mark_outdated, render_again
 from zkdash.web.core.failures import Failure, to_failure
@@ -353,7 +353,7 @@ def parse_path(request: web.Request) -> str:
 async def show_holder(request: web.Request) -> web.Response:
     """GET /clusters/{name}/holder?path=: the session that owns an ephemeral znode."""
     cluster, path = require_znode(request)
-    report = await request.app[HOLDERS].holding(cluster, path)
+    report = await request.app[SERVER_QUERIES].find_owner(cluster, path)
     template = "znodes/_holder.html" if is_partial(request) else "znodes/holder_page.html"
     return render(request, template, cluster=cluster, path=path, report=report, operations=OPERATIONS)
 
@@ -361,6 +361,6 @@ async def show_holder(request: web.Request) -> web.Response:
 async def show_watchers(request: web.Request) -> web.Response:
     """GET /clusters/{name}/watchers?path=: the sessions that watch a znode."""
     cluster, path = require_znode(request)
-    report = await request.app[HOLDERS].watching(cluster, path)
+    report = await request.app[SERVER_QUERIES].find_watchers(cluster, path)
     template = "znodes/_watchers.html" if is_partial(request) else "znodes/watchers_page.html"
     return render(request, template, cluster=cluster, path=path, report=report)

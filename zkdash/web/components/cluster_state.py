@@ -125,7 +125,7 @@ def with_alerts(state: ClusterState, alerts: AlertSummary, app_severity: Severit
         return state
 
     is_silenced = alerts.silence is not None
-    alert = None if is_silenced else alerts.alert
+    alert = None if is_silenced else alerts.worst_alert
     alert_severity = alert.severity if alert else None
     is_critical = not is_silenced and Severity.CRITICAL in (app_severity, alert_severity)
     if state.needs_attention:
@@ -256,7 +256,7 @@ class Situation:
 
     display_state: str
     sentence: str
-    clients: str
+    effect_on_clients: str
 
 
 def describe_situation(status: ClusterStatus, ensemble: EnsembleStatus) -> Situation:
@@ -329,7 +329,9 @@ def with_data_loss(situation: Situation, alerts: AlertSummary) -> Situation:
     if data_loss is None:
         return situation
     return replace(
-        situation, sentence="The cluster has lost data.", clients=describe_known_impact(data_loss, ClusterLookup())
+        situation,
+        sentence="The cluster has lost data.",
+        effect_on_clients=describe_known_impact(data_loss, ClusterLookup()),
     )
 
 

@@ -47,9 +47,9 @@ _SEVERITY_ORDER = {"info": 0, "warning": 1, "critical": 2}
 
 @dataclass(frozen=True, slots=True)
 class LaneSpan:
-    """A time span (UTC ms) in one state, which `word` names."""
+    """A time span (UTC ms) in one state, which `state` names."""
 
-    word: str
+    state: str
     start: int
     end: int
     event_id: int | None = None
@@ -129,7 +129,7 @@ def lay_out_bars(
         start = max(span.start, since)
         x = (start - since) * 100 / length_ms
         width = (min(span.end, until) - start) * 100 / length_ms
-        if span.word in trouble:
+        if span.state in trouble:
             width = max(width, MIN_TROUBLE_PERCENT)
         if runs_on and span is spans[-1]:
             x = min(x, 100 - MIN_PRESENT_PERCENT)
@@ -137,13 +137,13 @@ def lay_out_bars(
         lane_bars.append(Bar(span, round(x, 3), round(width, 3)))
 
     if not runs_on or not lane_bars:
-        return sorted(lane_bars, key=lambda bar: drawing_order.index(bar.span.word))
+        return sorted(lane_bars, key=lambda bar: drawing_order.index(bar.span.state))
 
     # The present is drawn last, because it may overlap earlier states. Trouble moves out from under it.
     *past, present = lane_bars
     max_trouble_x = round(max(present.x - MIN_TROUBLE_PERCENT, 0), 3)
-    past = [replace(bar, x=min(bar.x, max_trouble_x)) if bar.span.word in trouble else bar for bar in past]
-    past.sort(key=lambda bar: drawing_order.index(bar.span.word))
+    past = [replace(bar, x=min(bar.x, max_trouble_x)) if bar.span.state in trouble else bar for bar in past]
+    past.sort(key=lambda bar: drawing_order.index(bar.span.state))
     return [*past, present]
 
 
@@ -158,12 +158,12 @@ def _merge_into_slots(lane: Sequence[LaneSpan], since: int, until: int, drawing_
         first_slot = max(span.start - since, 0) // slot_ms
         last_slot = max(min(span.end, until) - 1 - since, 0) // slot_ms
         for slot in range(first_slot, last_slot + 1):
-            worst_by_slot[slot] = max(worst_by_slot.get(slot, span.word), span.word, key=drawing_order.index)
+            worst_by_slot[slot] = max(worst_by_slot.get(slot, span.state), span.state, key=drawing_order.index)
 
     merged: list[LaneSpan] = []
     for slot, word in sorted(worst_by_slot.items()):
         start = since + slot * slot_ms
-        if merged and merged[-1].word == word and merged[-1].end == start:
+        if merged and merged[-1].state == word and merged[-1].end == start:
             merged[-1] = replace(merged[-1], end=start + slot_ms)
         else:
             merged.append(LaneSpan(word, start, start + slot_ms))
@@ -175,15 +175,15 @@ def merge_lanes(lanes: Iterable[Sequence[LaneSpan]]) -> tuple[LaneSpan, ...]:
     count_changes_by_time: dict[int, Counter[str]] = {}
     for lane in lanes:
         for span in lane:
-            count_changes_by_time.setdefault(span.start, Counter())[span.word] += 1
-            count_changes_by_time.setdefault(span.end, Counter())[span.word] -= 1
+            count_changes_by_time.setdefault(span.start, Counter())[span.state] += 1
+            count_changes_by_time.setdefault(span.end, Counter())[span.state] -= 1
 
     spans: list[LaneSpan] = []
     lane_count_by_state = Counter[str]()
     for start, end in pairwise(sorted(count_changes_by_time)):
         lane_count_by_state.update(count_changes_by_time[start])
         state = next((state for state in WORST_FIRST if lane_count_by_state[state] > 0), "unknown")
-        if spans and spans[-1].word == state:
+        if spans and spans[-1].state == state:
             spans[-1] = replace(spans[-1], end=end)
         else:
             spans.append(LaneSpan(state, start, end))
@@ -196,7 +196,7 @@ def describe_lane(lane: Sequence[LaneSpan], since: int, until: int) -> str:
     for span in lane:
         duration_ms = min(span.end, until) - max(span.start, since)
         if duration_ms > 0:
-            durations_by_state.setdefault(span.word, []).append(duration_ms)
+            durations_by_state.setdefault(span.state, []).append(duration_ms)
 
     phrases = []
     for state in reversed(DRAWING_ORDER):

@@ -174,7 +174,7 @@ class AlertSummary:
         return self.groups[0] if self.groups else None
 
     @property
-    def alert(self) -> Incident | None:
+    def worst_alert(self) -> Incident | None:
         """The incident to show for a connected cluster: the worst firing one, else a flapping one.
 
         Firing incidents about a lost session don't count, because they resolve as soon as there is a session.
@@ -333,7 +333,7 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
     if not covered:
         return "No cluster matches."
 
-    lookup = ClusterLookup(lambda name: labels.get(name, name), dashboard.clusters.together)
+    lookup = ClusterLookup(lambda name: labels.get(name, name), dashboard.clusters.on_same_ensemble)
     incident_ids: set[int] = set()
     for name in covered:
         for group in dashboard.alerts.current(name).groups:

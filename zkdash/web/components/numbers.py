@@ -55,7 +55,7 @@ def compute_numbers(ensemble: EnsembleStatus | None, earlier: Sequence[Sample] =
     def read_metric(metric: str) -> list[float]:
         values = []
         for sample in samples:
-            full_sample = ensemble.full.get(sample.server, sample)
+            full_sample = ensemble.full_samples.get(sample.server, sample)
             value = sample.metrics.get(metric, full_sample.metrics.get(metric))
             if value is not None and value >= 0:
                 values.append(value)

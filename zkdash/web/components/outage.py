@@ -63,8 +63,8 @@ async def read_impact(
 
     is_recorded = any(itertools.chain.from_iterable(connections))
     if not is_recorded and ensemble is not None:
-        connections = [[sample.metrics.get(CONNECTIONS, 0)] for sample in ensemble.full.values()]
-        ephemerals = [[sample.metrics.get(EPHEMERALS, 0)] for sample in ensemble.full.values()]
+        connections = [[sample.metrics.get(CONNECTIONS, 0)] for sample in ensemble.full_samples.values()]
+        ephemerals = [[sample.metrics.get(EPHEMERALS, 0)] for sample in ensemble.full_samples.values()]
 
     # Each server has its own connections, but all ephemeral znodes.
     connection_totals = [sum(at_one_time) for at_one_time in zip(*connections, strict=True)]

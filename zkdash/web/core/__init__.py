@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from zkdash.store import Store
     from zkdash.timeline.service import EventService
     from zkdash.znodes.children import ChildrenReader
-    from zkdash.znodes.holders import Holders
+    from zkdash.znodes.holders import ServerQueries
     from zkdash.zookeeper.facts import Clusters
 
 
@@ -70,7 +70,7 @@ class SitePart(Service):
 STATE_MESSAGES = tuple(topic.name for topic in STATE_TOPICS)
 """For pages that were written for 1.1. Use STATE_TOPICS."""
 ZKDASH: web.AppKey[Dashboard] = web.AppKey("zkdash")
-HOLDERS: web.AppKey[Holders] = web.AppKey("holders")
+SERVER_QUERIES: web.AppKey[ServerQueries] = web.AppKey("server queries")
 REQUIRED_ROLES: web.AppKey[Mapping[tuple[str, str], RequiredRole]] = web.AppKey("required roles")
 CHILDREN: web.AppKey[ChildrenReader] = web.AppKey("children")
 REQUEST_COUNTS: web.AppKey[RequestCounts] = web.AppKey("request counts")

@@ -69,7 +69,7 @@ class Reader:
 
     def sees_clients(self, cluster: str) -> bool:
         """Return whether they can see the clients and sessions of a cluster."""
-        return self._permissions.sees_in_all((cluster, *self._clusters.together(cluster)))
+        return self._permissions.sees_in_all((cluster, *self._clusters.on_same_ensemble(cluster)))
 
     # What zkdash wrote
 
@@ -112,7 +112,7 @@ class Reader:
 
     def _to_readable(self, sentence: Sentence) -> Sentence:
         # A cluster that has been added since then may have been on these servers all along.
-        together = (*sentence.together, *self._clusters.together(sentence.cluster))
+        together = (*sentence.together, *self._clusters.on_same_ensemble(sentence.cluster))
         return replace(sentence, together=together).for_reader(self._permissions.sees_in_all)
 
     def _keep_readable(self, stored: str) -> str:
@@ -161,7 +161,7 @@ class Reader:
     def may_read_note(self, incident: Incident, note: str) -> bool:
         """Return whether they may read what somebody wrote about an incident."""
         return self.may_read_text(
-            note, ClusterLookup(clusters_on_same_ensemble=self._clusters.together).affected_clusters(incident)
+            note, ClusterLookup(clusters_on_same_ensemble=self._clusters.on_same_ensemble).affected_clusters(incident)
         )
 
     def may_read_text(self, text: str, patterns: Collection[str] = ()) -> bool:

@@ -90,7 +90,7 @@ def _fingerprint_source_code() -> str:
     return digest.hexdigest()[:16]
 
 
-FRAMES: web.AppKey[Any] = web.AppKey("frames")
+FRAME_RENDERER: web.AppKey[Any] = web.AppKey("frames")
 """The app key of the board, which renders the frame around every page."""
 ICON = Markup('<svg class="icon" viewBox="0 0 24 24" aria-hidden="true" focusable="false">{}</svg>')
 
@@ -212,7 +212,7 @@ def is_partial(request: web.Request) -> bool:
 
 def read_pinned_and_recent_clusters(request: web.Request) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the pinned and the recently visited clusters from this browser's cookies (see static/js/side.js)."""
-    sees_many_clusters = request.app[FRAMES].is_large(get_permissions_key(request))
+    sees_many_clusters = request.app[FRAME_RENDERER].has_many_clusters(get_permissions_key(request))
     if not sees_many_clusters:
         return (), ()  # the sidebar lists all of them
 
@@ -255,7 +255,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "acts_in_part": operates_some_clusters(person),
         "acts_on": partial(can_operate, person),
         "label": visible_to(request).clusters.label,
-        "board": request.app[FRAMES],
+        "board": request.app[FRAME_RENDERER],
         "viewer": get_permissions_key(request),
         "own": read_pinned_and_recent_clusters(request),
         "rail_views": request.get(RAIL_VIEWS, ()),

@@ -81,10 +81,10 @@ class VisibleClusters:
 
     def clusters_on_same_ensemble(self, name: str) -> tuple[str, ...]:
         """Return the names of the visible clusters that are paths of the same ensemble as this one."""
-        return tuple(filter(self.sees, self._all.together(name)))
+        return tuple(filter(self.sees, self._all.on_same_ensemble(name)))
 
     def _to_reader(self, cluster: ClusterFacts) -> ClusterReader:
-        neighbours = tuple(self._all.together(cluster.name))
+        neighbours = tuple(self._all.on_same_ensemble(cluster.name))
         permissions = ZnodePermissions(self._permissions, cluster.name, self._unmask, neighbours)
         return ClusterReader(cluster, permissions, self._masking)
 

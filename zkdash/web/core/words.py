@@ -155,7 +155,7 @@ def list_warnings(ensemble: EnsembleStatus) -> Iterable[str]:
 
 def list_unreachable_servers(ensemble: EnsembleStatus) -> Iterable[str]:
     """Yield a sentence for each server that zkdash can't reach, with the reason."""
-    for server, reason in ensemble.unnamed:
+    for server, reason in ensemble.unprobed_members:
         yield f"{server} can't be reached from zkdash: {reason}."
 
 

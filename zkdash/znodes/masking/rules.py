@@ -11,7 +11,7 @@ from typing import Any
 import re2
 
 from zkdash.common.globs import glob_to_regex
-from zkdash.config.lists import add_unlikely
+from zkdash.config.lists import add_legacy_items
 from zkdash.config.masking import MaskingConfig
 from zkdash.znodes.formats.binary_json import BINARY_JSON_FIRST_BYTES
 from zkdash.znodes.formats.registry import may_be_packed
@@ -75,7 +75,7 @@ class MaskingRules:
     def __init__(self, config: MaskingConfig) -> None:
         self.config = config
         self._hash = hash(config)
-        config = add_unlikely(config, config.unlikely)
+        config = add_legacy_items(config, config.unlikely)
 
         # Secrets that are recognised by their form
         custom_shapes = [SecretShape(name=regex, marks=("",), expression=regex) for regex in config.expressions]

@@ -97,7 +97,7 @@ class CommandAnswer:
 
     server: str
     command: Command
-    way: Transport
+    transport: Transport
     body: bytes = field(repr=False)
     at: int
 
@@ -111,7 +111,7 @@ class CommandFailure:
 
     server: str
     command: Command
-    trouble: FailureReason
+    kind: FailureReason
     reason: str
     settings: tuple[str, ...] = ()
     is_port_closed: bool = False
@@ -134,8 +134,8 @@ class PathLoad(NamedTuple):
 
 def to_command_failure(target: CommandTarget, command: Command, failures: Sequence[CommandError]) -> CommandFailure:
     """Combine the errors of all transports into one failure, which has the type of the last error or a timeout."""
-    kinds = {failure.trouble for failure in failures}
-    kind = failures[-1].trouble if failures else FailureReason.NO_ADMIN_SERVER
+    kinds = {failure.kind for failure in failures}
+    kind = failures[-1].kind if failures else FailureReason.NO_ADMIN_SERVER
     reasons = [failure.reason for failure in reversed(failures)] or ["no AdminServer is configured to ask"]
     has_timed_out = FailureReason.SILENT in kinds or any(isinstance(failure, LateAnswer) for failure in failures)
 
@@ -154,7 +154,7 @@ def to_command_failure(target: CommandTarget, command: Command, failures: Sequen
     return CommandFailure(
         server=target.name,
         command=command,
-        trouble=kind,
+        kind=kind,
         reason="; ".join(dict.fromkeys(reasons)),
         settings=tuple(helpful_settings),
         is_port_closed=isinstance(last_failure, ConnectionRefused),
@@ -177,7 +177,7 @@ def find_refusing(
     """Return those of the servers whose whitelist lacks a command. Other failures may pass, so they don't count."""
     refusing_servers = []
     for server in servers:
-        kinds = [refusal.trouble for refusal in refusals.get(server, ()) if refusal.command is command]
+        kinds = [refusal.kind for refusal in refusals.get(server, ()) if refusal.command is command]
         if FailureReason.NOT_ALLOWED in kinds:
             refusing_servers.append(server)
     return refusing_servers
@@ -213,7 +213,7 @@ class CommandError(Exception):
 
     def __init__(self, kind: FailureReason, reason: str) -> None:
         super().__init__(reason)
-        self.trouble = kind
+        self.kind = kind
         self.reason = reason
 
 

@@ -59,7 +59,7 @@ def parse_connections(answer: CommandAnswer, session: int | None = None) -> tupl
 
     Session ids are unsigned.
     """
-    if answer.way is Transport.ADMIN:
+    if answer.transport is Transport.ADMIN:
         connections = _parse_json_connections(parse_json_object(answer))
     else:
         connections = _parse_text_connections(
@@ -75,7 +75,7 @@ def parse_session_ephemerals(answer: CommandAnswer, session: int) -> tuple[str, 
 
 def parse_all_ephemerals(answer: CommandAnswer) -> Iterator[tuple[int, str]]:
     """Parse an answer to `dump`. Yield the unsigned session id and the path of each ephemeral znode."""
-    if answer.way is Transport.WORD:
+    if answer.transport is Transport.WORD:
         session = None
         for line in io.BytesIO(answer.body.partition(EPHEMERALS_HEADING)[2]):
             if not line.startswith(b"\t"):
@@ -101,7 +101,7 @@ def count_watches(answer: CommandAnswer) -> Counter[int]:
 
 def _parse_watches(answer: CommandAnswer) -> Iterator[tuple[str, int]]:
     """Parse an answer to `wchp`. Yield the path and session of each watch."""
-    if answer.way is Transport.WORD:
+    if answer.transport is Transport.WORD:
         for heading, lines in _split_into_paragraphs(answer.body):
             path = heading.decode(errors="replace")
             for line in lines:
@@ -244,7 +244,7 @@ def parse_hex(text: bytes) -> int | None:
 
 def parse_connection_limit(answer: CommandAnswer) -> int | None:
     """Return a server's limit of connections per client address: 0 means no limit, None means unknown."""
-    if answer.way is Transport.ADMIN:
+    if answer.transport is Transport.ADMIN:
         return _parse_number(parse_json_object(answer).get("max_client_cnxns"))
 
     for line in io.BytesIO(answer.body):

@@ -56,7 +56,7 @@ class ConnectedSession:
 
 def parse_connected_sessions(answer: CommandAnswer) -> Iterator[ConnectedSession]:
     """Parse an answer to `cons`, several times as fast as `parse_connections`. Invalid entries are skipped."""
-    if answer.way is Transport.WORD:
+    if answer.transport is Transport.WORD:
         yield from filter(None, map(_parse_connection_line, io.BytesIO(answer.body)))
         return
 
@@ -93,7 +93,7 @@ def _parse_connection_line(line: bytes) -> ConnectedSession | None:
 
 def parse_listed_connections(answer: CommandAnswer) -> list[ClientConnection]:
     """Parse `cons` for a list of clients: like `parse_connections`, but unordered and without `last_zxid`."""
-    if answer.way is Transport.ADMIN:
+    if answer.transport is Transport.ADMIN:
         return list(parse_connections(answer))
 
     connections = []
@@ -137,7 +137,7 @@ def _parse_standard_cons_line(line: bytes) -> ClientConnection:
 
 def parse_received_counts(answer: CommandAnswer) -> Iterator[tuple[str, int]]:
     """Parse an answer to `cons`. Yield each connection's `client` and its number of packets."""
-    if answer.way is Transport.ADMIN:
+    if answer.transport is Transport.ADMIN:
         answer_json = parse_json_object(answer)
         for connection in (
             *list_or_empty(answer_json.get("connections")),
@@ -157,7 +157,7 @@ def parse_received_counts(answer: CommandAnswer) -> Iterator[tuple[str, int]]:
 
 def is_complete_list(answer: CommandAnswer) -> bool:
     """Return whether an answer to `cons` is whole. A server that stops while it answers a word lists only some."""
-    return answer.way is Transport.ADMIN or answer.body.endswith(b"\n\n")
+    return answer.transport is Transport.ADMIN or answer.body.endswith(b"\n\n")
 
 
 def parse_expiry_times(answer: CommandAnswer) -> dict[int, int]:
@@ -167,7 +167,7 @@ def parse_expiry_times(answer: CommandAnswer) -> dict[int, int]:
     part would seem to have ended.
     """
     try:
-        if answer.way is Transport.ADMIN:
+        if answer.transport is Transport.ADMIN:
             return _parse_expiry_json(answer)
         return _parse_expiry_text(answer.body)
     except ValueError:
@@ -219,7 +219,7 @@ def _parse_time_of_day(heading: bytes) -> int | None:
 
 def parse_expired_count(answer: CommandAnswer) -> int | None:
     """Parse an answer to `mntr`, which may have megabytes, for the counter EXPIRED alone; None if it's missing."""
-    label = f'"{EXPIRED}"' if answer.way is Transport.ADMIN else f"\nzk_{EXPIRED}\t"
+    label = f'"{EXPIRED}"' if answer.transport is Transport.ADMIN else f"\nzk_{EXPIRED}\t"
     start = answer.body.find(label.encode())
     if start < 0:
         return None

@@ -84,7 +84,7 @@ async def test_summary_and_api_say_why_and_give_one_advice(tmp_path: Path) -> No
     async with running_site(tmp_path, "a") as site:
         site.platform.ensemble.told(ONLY_SRVR)
         facts = {SERVER: ServerConfig(refuses_conf=True)}
-        site.platform.ensemble.judged("a", HEALTHY, refusals={SERVER: refusals}, facts=facts)
+        site.platform.ensemble.judged("a", HEALTHY, refusals={SERVER: refusals}, server_configs=facts)
         text = Page(await site.text("/clusters/a")).text
         answer = json.loads(await site.text("/api/v1/clusters/a/checks"))
 
@@ -103,7 +103,7 @@ async def test_advice_warns_that_restarting_the_only_server_is_an_outage(tmp_pat
     async with running_site(tmp_path, "a") as site:
         site.platform.ensemble.told(ONLY_SRVR)
         facts = {SERVER: ServerConfig(refuses_conf=True)}
-        site.platform.ensemble.judged("a", replace(HEALTHY, standalone=(SERVER,)), facts=facts)
+        site.platform.ensemble.judged("a", replace(HEALTHY, standalone=(SERVER,)), server_configs=facts)
         text = Page(await site.text("/clusters/a")).text
 
     assert "its clients have an outage" in text

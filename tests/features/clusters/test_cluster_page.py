@@ -439,7 +439,7 @@ async def test_a_warning_of_an_application_does_not_take_the_headline_from_a_dea
 async def test_the_impact_stays_with_the_outage_and_after_the_recovery(site: Site) -> None:
     """The servers' later answers have no numbers, so they must come from the history."""
     await until(lambda: site.platform.history.waiting == 0)
-    site.platform.ensemble.judged("a", NO_QUORUM, full={})
+    site.platform.ensemble.judged("a", NO_QUORUM, full_samples={})
     assert "there were 36 connections" in await site.text("/clusters/a")
     row = await becomes(site, lambda text: " It had <" in text, "/")
     assert row.index("cluster__cause") < row.index("cluster__affected") < row.index(" It had <")

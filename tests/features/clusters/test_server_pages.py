@@ -32,7 +32,9 @@ LEADER, SECOND, THIRD = "zk1:2181", "zk2:2181", "zk3:2181"
 
 def with_servers(running: Site) -> Site:
     """Replace what is known of the ensemble by three healthy servers."""
-    running.platform.ensemble.judged("a", HEALTHY, servers=(), samples={}, full={}, refusals={}, unnamed=())
+    running.platform.ensemble.judged(
+        "a", HEALTHY, servers=(), samples={}, full_samples={}, refusals={}, unprobed_members=()
+    )
     running.platform.ensemble.told(serving(LEADER, ServerRole.LEADER), serving(SECOND), serving(THIRD))
     return running
 
@@ -101,7 +103,7 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
         lag={SECOND: 4321},
         diverged={"1a": (LEADER,), "2b": (SECOND,)},
     )
-    site.platform.ensemble.judged("a", odd, unnamed=(("2 more", "their ports are not known"),))
+    site.platform.ensemble.judged("a", odd, unprobed_members=(("2 more", "their ports are not known"),))
     page = Page(await site.text("/clusters/a"))
     for words in (
         "Not part of the quorum: zk3:2181.",
@@ -205,7 +207,7 @@ async def test_unprobed_and_never_connected_clusters_are_labelled(site: Site) ->
 
 
 async def _page_of(site: Site, verdict: Verdict) -> str:
-    site.platform.ensemble.judged("a", verdict, servers=(), samples={}, full={})
+    site.platform.ensemble.judged("a", verdict, servers=(), samples={}, full_samples={})
     return await site.text("/clusters/a")
 
 

@@ -157,7 +157,7 @@ async def test_election_port_that_did_not_answer_is_asked_again_soon(
         server = CommandTarget(SERVER, "zk1", 2181, "192.0.2.1")
         site["a"].members = Members((server,))  # type: ignore[attr-defined]  # the fake cluster has no members
         site.platform.ensemble.told(serving(SERVER))
-        site.platform.ensemble.judged("a", HEALTHY, facts={SERVER: ServerConfig(election_port=3888)})
+        site.platform.ensemble.judged("a", HEALTHY, server_configs={SERVER: ServerConfig(election_port=3888)})
         forecaster = site.service(ForecastService)
 
         assert [await forecaster.read_certificate_expiries("a") for _ in range(2)] == [{}, {}]

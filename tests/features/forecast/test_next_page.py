@@ -192,7 +192,7 @@ async def test_renewed_certificate_between_the_servers_is_noticed(
     async with running_site(tmp_path, "a") as site:
         watch(site, "a", 300.0)
         site["a"].members = Members((CommandTarget(SERVERS[0], "zk1", 2181, "192.0.2.1"),))
-        site.platform.ensemble.judged("a", WELL, facts={SERVERS[0]: ServerConfig(election_port=3888)})
+        site.platform.ensemble.judged("a", WELL, server_configs={SERVERS[0]: ServerConfig(election_port=3888)})
         assert site.client.server is not None
         forecasts = site.client.server.app[FORECASTS]  # type: ignore[attr-defined]  # aiohttp's TestServer has it
         assert [await forecasts.read_certificate_expiries("a") for _ in range(2)] == [{SERVERS[0]: 1}] * 2

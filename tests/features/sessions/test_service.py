@@ -248,7 +248,9 @@ async def test_leader_is_asked_at_once_whether_a_session_has_expired(
         followed = ensemble.service._followed["prod"]
         followed.container.members = Members((CommandTarget("zk1:2181", "127.0.0.1", 2181, "127.0.0.1"),))
         samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=True, role=ServerRole.LEADER, metrics=metrics)}
-        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full=samples, facts={})
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
+            samples=samples, full_samples=samples, server_configs={}
+        )
         followed.tracker.tick_ms = 500
         followed.tracker.note_expiry_counter("zk1:2181", 7, T0)
         end_unclearly(followed.tracker, ID, 0)
@@ -264,7 +266,7 @@ async def test_session_that_ends_while_no_server_is_serving_may_have_been_closed
         followed.tracker.tick_ms = 500
         followed.tracker.add_answers([cons(4), dump(0, 6)], T0)
         samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=False, role=ServerRole.LOOKING)}
-        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full={}, facts={})
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full_samples={}, server_configs={})
         await ensemble.service._poll(followed, ())
         followed.tracker.add_answers([dump(9, None), dump(10, None)], T0)
         assert followed.tracker.by_id[ID].ended_at is not None
@@ -288,7 +290,7 @@ async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkey
             name: Sample("prod", name, T0, ok=True, role=ServerRole.LEADER, zxid=epoch << 32)
             for name, epoch in (("zk2", 6), ("zk1", 5))  # zk1 was frozen, and doesn't know about the election yet
         }
-        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full={}, facts={})
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full_samples={}, server_configs={})
         await ensemble.service._poll(followed, ())
         assert asked == ["zk2"]
 
@@ -314,7 +316,9 @@ async def test_leader_behind_a_load_balancer_is_found(store: Store, monkeypatch:
         followed = ensemble.service._followed["prod"]
         followed.container.members = Members((CommandTarget("lb", "127.0.0.1", 2181, "127.0.0.1"),))
         sample = Sample("prod", "lb", T0, ok=True, role=ServerRole.LOAD_BALANCER)
-        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples={"lb": sample}, full={}, facts={})
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
+            samples={"lb": sample}, full_samples={}, server_configs={}
+        )
         for _ in range(6):
             await ensemble.service._poll(followed, ())
         assert followed.tracker.by_id[ID].has_expired
@@ -440,7 +444,7 @@ async def test_servers_list_their_connections_only_if_these_may_have_changed(
                 "prod", "zk1", T0, ok=True, role=ServerRole.LEADER, metrics={"num_alive_connections": number}
             )
             ensemble.bus.ensemble.latest = lambda _, sample=sample: SimpleNamespace(
-                samples={"zk1": sample}, full={}, facts={}
+                samples={"zk1": sample}, full_samples={}, server_configs={}
             )
             asked.clear()
             await service._poll(followed, ())
@@ -471,7 +475,9 @@ async def test_clients_can_close_sessions_while_the_leader_is_only_slow_to_list_
         service, followed = ensemble.service, ensemble.service._followed["prod"]
         followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", 2181, "127.0.0.1"),))
         sample = Sample("prod", "zk1", T0 + answers_probes, ok=True, role=ServerRole.LEADER)
-        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples={"zk1": sample}, full={}, facts={})
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
+            samples={"zk1": sample}, full_samples={}, server_configs={}
+        )
         for _ in range(4):
             await service._poll(followed, ())
         assert followed.tracker.by_id[ID].ended_at is not None
@@ -508,7 +514,9 @@ class Leader:
         metrics = {"stale_sessions_expired": expired, "ephemerals_count": ephemerals}
         sample = Sample("prod", "zk1:2181", ensemble.clock.now(), ok, None, ServerRole.STANDALONE, self._version)
         samples = {"zk1:2181": replace(sample, metrics=metrics)}
-        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full=samples, facts={})
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
+            samples=samples, full_samples=samples, server_configs={}
+        )
         await ensemble.service._poll(self.followed, ())
         await ensemble.tick()
 
@@ -530,7 +538,7 @@ async def test_only_servers_that_refuse_to_list_connections_are_asked_less_often
     async with following(store) as ensemble, scripted_server(refusal) as server:
         followed = ensemble.service._followed["prod"]
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
-            samples={"zk1": Sample("prod", "zk1", T0, ok=True)}, full={}, facts={}
+            samples={"zk1": Sample("prod", "zk1", T0, ok=True)}, full_samples={}, server_configs={}
         )
         for port, may_send in ((server.port, False), (free_port(), True)):  # nobody listens at the second one
             followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", port, "127.0.0.1"),))

@@ -40,10 +40,10 @@ from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.checks import (
-    LAST_COUNTER,
-    LAST_SEQUENCE,
     MAX_BUFFER,
-    REPLY_BYTES,
+    MAX_SEQUENCE_NUMBER,
+    MAX_ZXID_COUNTER,
+    REPLY_OVERHEAD_BYTES,
     compute_forecasts,
 )
 from zkdash.features.forecast.failures import predict_failure
@@ -130,7 +130,7 @@ def first_number(text: str) -> int:
 
 
 async def test_leader_steps_down_on_the_foretold_day(tmp_path: Path) -> None:
-    daily, start = 50, {"zookeeper.testingonly.initialZxid": f"{LAST_COUNTER - 1000}"}
+    daily, start = 50, {"zookeeper.testingonly.initialZxid": f"{MAX_ZXID_COUNTER - 1000}"}
     with Ensemble(3, tmp_path / "zookeeper", admin=True, properties=start) as ensemble:
         with kazoo_client(ensemble.leader().address) as client:
             async with watched(Container(config_of(*ensemble.servers))) as probes:
@@ -291,7 +291,7 @@ def test_lock_has_as_many_numbers_left_as_foretold(tmp_path: Path, zkdash: Calla
     with ZooKeeperServer(tmp_path / "zookeeper", properties={"zookeeper.digest.enabled": "false"}) as server:
         with kazoo_client(server.address) as client:
             client.create("/lock")
-        count_creations(server, "/lock", LAST_SEQUENCE - 20)
+        count_creations(server, "/lock", MAX_SEQUENCE_NUMBER - 20)
         with kazoo_client(server.address) as client:
             client.create("/lock/n-", sequence=True)
             dash = zkdash(f"prod={server.address}").start()
@@ -299,7 +299,7 @@ def test_lock_has_as_many_numbers_left_as_foretold(tmp_path: Path, zkdash: Calla
             dash.api("/clusters/prod/usage")
             forecast = foretold(dash, "sequence")
             assert forecast["path"] == "/lock"
-            for _ in range(first_number(forecast["evidence"]), LAST_SEQUENCE + 1):
+            for _ in range(first_number(forecast["evidence"]), MAX_SEQUENCE_NUMBER + 1):
                 client.create("/lock/n-", sequence=True)
             with pytest.raises(NodeExistsError):
                 client.create("/lock/n-", sequence=True)
@@ -361,7 +361,7 @@ def test_java_client_refuses_a_list_from_the_foretold_size_on(
 def test_java_client_reads_a_large_znode_only_with_the_offered_option(
     own_server: ZooKeeperServer, zkdash: Callable[..., ZkDashProcess]
 ) -> None:
-    largest = MAX_BUFFER - REPLY_BYTES
+    largest = MAX_BUFFER - REPLY_OVERHEAD_BYTES
     with kazoo_client(own_server.address) as client:
         client.create("/fits", b"x" * largest)
         client.create("/large", b"x" * (largest + 1))

@@ -21,8 +21,14 @@ from zkdash.ensemble.facts import ServerConfig
 from zkdash.ensemble.samples import Sample, Server
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast import coverage, service
-from zkdash.features.forecast.checks import GIB, LAST_SEQUENCE, MAX_BUFFER, REPLY_BYTES, compute_forecasts
-from zkdash.features.forecast.coverage import Evidence, ZnodeCount, check_coverage, without_hidden_znodes
+from zkdash.features.forecast.checks import (
+    GIB,
+    MAX_BUFFER,
+    MAX_SEQUENCE_NUMBER,
+    REPLY_OVERHEAD_BYTES,
+    compute_forecasts,
+)
+from zkdash.features.forecast.coverage import Evidence, ZnodeCount, check_coverage, hide_znode_checks
 from zkdash.features.forecast.history import History
 from zkdash.features.forecast.rules import BREAKS_SOON, Outlook
 from zkdash.features.forecast.service import ForecastService
@@ -66,12 +72,12 @@ def test_lists_are_only_checked_by_a_recent_count_of_all_znodes(whole_count: Zno
 def test_checks_of_znodes_are_as_old_as_their_count() -> None:
     results = check_coverage(replace(EVIDENCE, last_znode_count=ZnodeCount(NOW - DAY_MS, unread=0)))
     assert find_oldest_count(results) == NOW - DAY_MS
-    assert find_oldest_count(without_hidden_znodes(results)) is None
+    assert find_oldest_count(hide_znode_checks(results)) is None
 
 
 def test_limited_visitor_learns_nothing_about_hidden_znodes() -> None:
     results = [coverage.LONG_LISTS_CHECK, replace(coverage.LONG_LISTS_CHECK, outcome=Outcome.FINDING, since=1)]
-    fine, finding = without_hidden_znodes(results)
+    fine, finding = hide_znode_checks(results)
     assert fine == finding
     assert fine.outcome is Outcome.NOT_CHECKED
 
@@ -89,13 +95,13 @@ def test_disk_above_its_limit_is_a_finding_without_any_history() -> None:
 
 
 def test_znode_that_java_clients_refuse_is_named_with_an_option_of_the_jvm() -> None:
-    sizes = {"/fits": MAX_BUFFER - REPLY_BYTES, "/large": MAX_BUFFER - REPLY_BYTES + 1}
-    (large,) = compute_forecasts(EVIDENCE.status, History(), NO_RELEASES, None, NOW, large_znode_sizes=sizes)
+    sizes = {"/fits": MAX_BUFFER - REPLY_OVERHEAD_BYTES, "/large": MAX_BUFFER - REPLY_OVERHEAD_BYTES + 1}
+    (large,) = compute_forecasts(EVIDENCE.status, History(), NO_RELEASES, None, NOW, large_znode_bytes_by_path=sizes)
     assert (large.path, large.setting) == ("/large", "-Djute.maxbuffer=4194304")
 
 
 def test_used_up_numbers_let_everybody_hold_the_lock() -> None:
-    lock = CrowdedParent("/lock", LAST_SEQUENCE, NOW - 300 * DAY_MS, numbered=True, newest_at=NOW)
+    lock = CrowdedParent("/lock", MAX_SEQUENCE_NUMBER, NOW - 300 * DAY_MS, numbered=True, newest_at=NOW)
     (sequence,) = compute_forecasts(EVIDENCE.status, History(), NO_RELEASES, None, NOW, crowded_parents=[lock])
     assert "are used up: all clients of a lock here can hold it at once" in sequence.text
 

@@ -16,9 +16,9 @@ from zkdash.ensemble.facts import ServerConfig
 from zkdash.ensemble.samples import Sample, Server
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.forecast.checks import (
-    FIXES,
+    FIX_BY_CHECK,
     GIB,
-    LAST_SEQUENCE,
+    MAX_SEQUENCE_NUMBER,
     Forecast,
     compute_forecasts,
     find_restart_blocker,
@@ -263,7 +263,7 @@ def test_servers_that_zkdash_cannot_see_may_have_room() -> None:
 
 def test_lock_that_runs_out_of_numbers_has_a_date() -> None:
     begun = NOW - 300 * DAY_MS
-    used = round(LAST_SEQUENCE * 0.9)
+    used = round(MAX_SEQUENCE_NUMBER * 0.9)
     lock = CrowdedParent("/locks/orders", used, begun, numbered=True, newest_at=NOW - 1000)
     (sequence,) = compute_forecasts(view(), History(), NO_RELEASES, None, NOW, crowded_parents=[lock])
     assert (sequence.check, sequence.path) == ("sequence", "/locks/orders")
@@ -271,7 +271,7 @@ def test_lock_that_runs_out_of_numbers_has_a_date() -> None:
     assert (sequence.at - NOW) / DAY_MS == pytest.approx(300 / 9, rel=0.01)
     (later,) = compute_forecasts(view(), History(), NO_RELEASES, None, NOW + 20 * DAY_MS, crowded_parents=[lock])
     assert later.at == sequence.at, "the usage was counted 20 days ago"
-    used_up = replace(lock, next_number=LAST_SEQUENCE)
+    used_up = replace(lock, next_number=MAX_SEQUENCE_NUMBER)
     (sequence,) = compute_forecasts(view(), History(), NO_RELEASES, None, NOW, crowded_parents=[used_up])
     assert (sequence.at, sequence.dated) == (lock.newest_at, False), "it isn't known since when"
     for other in (
@@ -316,7 +316,7 @@ def client(address: str, *servers: str) -> Client:
 
 
 def test_advice_leads_to_the_setting_that_follows_it() -> None:
-    assert all(FIXES[check].endswith(":") for check in ("disk", "files", "heap", "list", "rejoin"))
+    assert all(FIX_BY_CHECK[check].endswith(":") for check in ("disk", "files", "heap", "list", "rejoin"))
 
 
 def test_what_happens_if_servers_fail() -> None:

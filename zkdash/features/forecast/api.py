@@ -71,24 +71,24 @@ class ForecastsParameters(Fields):
 @get("/api/v1/forecasts", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=ForecastsParameters)
 async def list_forecasts(request: web.Request) -> Forecasts:
     """List what breaks next in all clusters, when, and what prevents it."""
-    names = visible_to(request).clusters.names()
-    if requested := Query(request).texts("cluster"):
-        names = [name for name in names if name in requested]
-    forecasts_by_cluster = await read_visible_forecasts(request, names)
+    cluster_names = visible_to(request).clusters.names()
+    if requested_names := Query(request).texts("cluster"):
+        cluster_names = [name for name in cluster_names if name in requested_names]
+    forecasts_by_cluster = await read_visible_forecasts(request, cluster_names)
 
-    forecasts: list[tuple[str, Forecast]] = []
+    forecasts_with_cluster: list[tuple[str, Forecast]] = []
     checks = []
     for cluster in visible_to(request).clusters:
         cluster_forecasts = forecasts_by_cluster.get(cluster.name)
         if cluster_forecasts is None:
             continue
-        forecasts += [(cluster.name, forecast) for forecast in cluster_forecasts]
+        forecasts_with_cluster += [(cluster.name, forecast) for forecast in cluster_forecasts]
         results = get_visible_checks(request, cluster, cluster_forecasts)
         checks += [ForecastCheck.from_object(result, cluster=cluster.name) for result in results]
-    forecasts.sort(key=lambda cluster_and_forecast: cluster_and_forecast[1].rank)
+    forecasts_with_cluster.sort(key=lambda cluster_and_forecast: cluster_and_forecast[1].rank)
 
     return Forecasts(
-        forecasts=[ForecastJson.from_object(forecast, cluster=name) for name, forecast in forecasts],
-        unknown=[name for name in names if name not in forecasts_by_cluster],
+        forecasts=[ForecastJson.from_object(forecast, cluster=name) for name, forecast in forecasts_with_cluster],
+        unknown=[name for name in cluster_names if name not in forecasts_by_cluster],
         checks=checks,
     )

@@ -17,20 +17,25 @@ from zkdash.common.clock import format_duration
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.common.words import count, format_size, listed
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.features.forecast.failures import get_serving_samples, group_servers_by_host, predict_failure
+from zkdash.features.forecast.failures import (
+    get_serving_samples,
+    group_servers_by_host,
+    is_apache_zookeeper,
+    predict_failure,
+)
 from zkdash.features.forecast.history import DATA_SIZE_METRIC, History, estimate_daily_growth, split_into_days
 from zkdash.features.versions.releases import Releases
 from zkdash.znodes.usage import CrowdedParent
 
-LAST_COUNTER = 0xFFFF_FFFF
+MAX_ZXID_COUNTER = 0xFFFF_FFFF
 """The last value of the lower half of a zxid. Then the leader steps down."""
-LAST_SEQUENCE = 0x7FFF_FFFF
+MAX_SEQUENCE_NUMBER = 0x7FFF_FFFF
 """The last number of a sequential znode. Since 3.6, all further ones get it, too; before, they get negative ones."""
 MAX_BUFFER = 0xF_FFFF
 """The default of jute.maxbuffer: the largest answer that Java clients accept, in bytes."""
 OLD_MAX_BUFFER_BYTES = 4 << 20
 """The default of jute.maxbuffer in clients before 3.6. Advice must not lower it."""
-REPLY_BYTES = 88
+REPLY_OVERHEAD_BYTES = 88
 """What an answer has besides a znode's data."""
 HORIZON_MS = 30 * DAY_MS
 """What happens later isn't reported."""
@@ -44,8 +49,14 @@ HEAP_BYTES_PER_ZNODE = 325
 """What a znode needs besides its path and data. Measured on Java 17."""
 EMPTY_SERVER_HEAP_BYTES = 8 << 20
 NEARLY_FULL_HEAP_FRACTION = 0.6
+NEARLY_TOO_LONG_LIST_FRACTION = 0.8
+MAX_IDLE_PERCENT_OF_AGE = 10
+"""A parent is still in use if its newest child is younger than this share of the time in which it got children."""
+INIT_LIMIT_HEADROOM_FACTOR = 3
+MAX_BUFFER_HEADROOM_FACTOR = 4
+"""Suggested settings allow this many times as much as is needed today."""
 
-FIXES = {
+FIX_BY_CHECK = {
     "election": "Restart the leader at a quiet time before: each new leader's counter begins at 0.",
     "sequence": (
         "Stop its clients, and let them use another path. Or, once it has no children that are needed, delete it and "
@@ -92,7 +103,7 @@ class Forecast:
     @property
     def fix(self) -> str:
         """What prevents it."""
-        return FIXES[self.check]
+        return FIX_BY_CHECK[self.check]
 
     @property
     def rank(self) -> tuple[bool, int]:
@@ -108,7 +119,7 @@ def compute_forecasts(
     now: int,
     certificate_expiries: Mapping[str, int] = MappingProxyType({}),
     crowded_parents: Iterable[CrowdedParent] = (),
-    large_znode_sizes: Mapping[str, int] = MappingProxyType({}),
+    large_znode_bytes_by_path: Mapping[str, int] = MappingProxyType({}),
 ) -> tuple[Forecast, ...]:
     """Return what will break, the nearest first.
 
@@ -127,10 +138,10 @@ def compute_forecasts(
         _check_open_files(status),
         _check_versions(status, releases),
         _check_crowded_parents(crowded_parents, now),
-        _check_large_znodes(large_znode_sizes),
+        _check_large_znodes(large_znode_bytes_by_path),
     )
-    soon = [forecast for forecast in forecasts if _is_within_horizon(forecast, now)]
-    return tuple(sorted(soon, key=lambda forecast: forecast.rank))
+    forecasts_within_horizon = [forecast for forecast in forecasts if _is_within_horizon(forecast, now)]
+    return tuple(sorted(forecasts_within_horizon, key=lambda forecast: forecast.rank))
 
 
 def _is_within_horizon(forecast: Forecast, now: int) -> bool:
@@ -143,11 +154,11 @@ def find_restart_blocker(
     status: EnsembleStatus, history: History, certificate_expiries: Mapping[str, int], now: int
 ) -> str:
     """Return why a server that is restarted now may not get back in, "" if nothing speaks against it."""
-    expired = [server for server, expires_at in certificate_expiries.items() if expires_at <= now + HOUR_MS]
-    if expired:
+    expiring_servers = [server for server, expires_at in certificate_expiries.items() if expires_at <= now + HOUR_MS]
+    if expiring_servers:
         return (
-            f"the TLS certificate of {listed(expired)} for the other servers has expired, or will within an hour, "
-            "so a restarted server may not get back in. "
+            f"the TLS certificate of {listed(expiring_servers)} for the other servers has expired, "
+            "or will within an hour, so a restarted server may not get back in. "
             "Renew it on all servers, then restart most of them at once: together, they can form a quorum."
         )
 
@@ -160,54 +171,56 @@ def find_restart_blocker(
 
 
 def _check_transaction_counter(status: EnsembleStatus, history: History) -> Iterator[Forecast]:
-    # Standalone servers elect nobody. ClickHouse Keeper, whose versions begin with the year, has no such limit.
-    serving = get_serving_samples(status).values()
-    samples = [sample for sample in serving if sample.zxid and sample.version.startswith("3.")]
+    # Standalone servers elect nobody. ClickHouse Keeper has no such limit.
+    serving_samples = get_serving_samples(status).values()
+    samples = [sample for sample in serving_samples if sample.zxid and is_apache_zookeeper(sample)]
     if status.verdict.standalone or not samples:
         return
 
-    latest = max(samples, key=lambda sample: (sample.zxid, sample.at))
-    transactions_left = LAST_COUNTER - ((latest.zxid or 0) & LAST_COUNTER)
+    latest_sample = max(samples, key=lambda sample: (sample.zxid, sample.at))
+    transactions_left = MAX_ZXID_COUNTER - ((latest_sample.zxid or 0) & MAX_ZXID_COUNTER)
 
     # The history of zxid has transactions per second. The server with the longest one knows best.
     servers = [sample.server for sample in samples]
-    server = max(servers, key=lambda server: len(history.get_averages(server, "zxid")))
-    hourly_rates = history.get_averages(server, "zxid")
-    is_dated = history.has_week_of_data(server, "zxid")
-    if is_dated:
-        per_second = estimate_daily_growth([fmean(day) for day in split_into_days(hourly_rates)])
+    server = max(servers, key=lambda server: len(history.get_hourly_averages(server, "zxid")))
+    hourly_rates = history.get_hourly_averages(server, "zxid")
+    has_week_of_data = history.has_week_of_data(server, "zxid")
+    if has_week_of_data:
+        transactions_per_s = estimate_daily_growth([fmean(day) for day in split_into_days(hourly_rates)])
     else:
-        per_second = fmean(hourly_rates or [0.0])
-    if not per_second:
+        transactions_per_s = fmean(hourly_rates or [0.0])
+    if not transactions_per_s:
         return
 
-    left_ms = transactions_left / per_second * 1000
+    left_ms = transactions_left / transactions_per_s * 1000
     history_ms = len(hourly_rates) * HOUR_MS
-    if not is_dated and left_ms >= MAX_EXTRAPOLATION_FACTOR * history_ms:
+    is_too_far_ahead = left_ms >= MAX_EXTRAPOLATION_FACTOR * history_ms
+    if is_too_far_ahead and not has_week_of_data:
         return
 
+    transactions_per_day = transactions_per_s * DAY_MS / 1000
     yield Forecast(
         check="election",
         text="The leader steps down, because its transaction counter is used up. Clients wait for some seconds.",
-        evidence=f"{transactions_left:,} transactions are left, and there are {per_second * DAY_MS / 1000:,.0f} a day",
-        at=latest.at + round(left_ms),
-        dated=is_dated,
+        evidence=f"{transactions_left:,} transactions are left, and there are {transactions_per_day:,.0f} a day",
+        at=latest_sample.at + round(left_ms),
+        dated=has_week_of_data,
     )
 
 
 def _check_client_certificates(status: EnsembleStatus, now: int) -> Iterator[Forecast]:
-    expiries = {}
+    expires_at_by_server = {}
     for server, sample in get_serving_samples(status).items():
         days_left = sample.metrics.get("certificate_days")
         if days_left is not None:
-            expiries[server] = sample.at + round(days_left * DAY_MS)
+            expires_at_by_server[server] = sample.at + round(days_left * DAY_MS)
 
-    for expires_at, servers in _group_servers_by_expiry(expiries).items():
-        expires = "expires" if expires_at > now else "has expired"
+    for expires_at, servers in _group_servers_by_expiry(expires_at_by_server).items():
+        expiry_phrase = "expires" if expires_at > now else "has expired"
         yield Forecast(
             check="certificate",
             text=(
-                f"The TLS certificate of {listed(servers)} for clients {expires}. "
+                f"The TLS certificate of {listed(servers)} for clients {expiry_phrase}. "
                 "Those that check its date can't connect any more."
             ),
             evidence="That's the date in it",
@@ -215,13 +228,13 @@ def _check_client_certificates(status: EnsembleStatus, now: int) -> Iterator[For
         )
 
 
-def _check_peer_certificates(expiries: Mapping[str, int], now: int) -> Iterator[Forecast]:
-    for expires_at, servers in _group_servers_by_expiry(expiries).items():
-        expires = "expires" if expires_at > now else "has expired"
+def _check_peer_certificates(expires_at_by_server: Mapping[str, int], now: int) -> Iterator[Forecast]:
+    for expires_at, servers in _group_servers_by_expiry(expires_at_by_server).items():
+        expiry_phrase = "expires" if expires_at > now else "has expired"
         yield Forecast(
             check="certificate between servers",
             text=(
-                f"The TLS certificate of {listed(servers)} for the other servers {expires}. "
+                f"The TLS certificate of {listed(servers)} for the other servers {expiry_phrase}. "
                 "If a server restarts, it may not get back in."
             ),
             evidence="That's the date in it",
@@ -229,12 +242,12 @@ def _check_peer_certificates(expiries: Mapping[str, int], now: int) -> Iterator[
         )
 
 
-def _group_servers_by_expiry(expiries: Mapping[str, int]) -> dict[int, list[str]]:
+def _group_servers_by_expiry(expires_at_by_server: Mapping[str, int]) -> dict[int, list[str]]:
     """Return the servers whose certificates expire in the same minute, by the first of these times."""
-    by_minute: dict[int, list[str]] = {}
-    for server, expires_at in expiries.items():
-        by_minute.setdefault(round(expires_at / MINUTE_MS), []).append(server)
-    return {min(expiries[server] for server in servers): servers for servers in by_minute.values()}
+    servers_by_minute: dict[int, list[str]] = {}
+    for server, expires_at in expires_at_by_server.items():
+        servers_by_minute.setdefault(round(expires_at / MINUTE_MS), []).append(server)
+    return {min(expires_at_by_server[server] for server in servers): servers for servers in servers_by_minute.values()}
 
 
 def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) -> Iterator[Forecast]:
@@ -248,22 +261,25 @@ def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) ->
     for server, config in status.server_configs.items():
         settings = config.settings or {}
         tick_ms = float(settings.get("tick_time", 0))
-        limit_ms = tick_ms * float(settings.get("init_limit", 0))
+        init_limit_ms = tick_ms * float(settings.get("init_limit", 0))
         snapshot_ms = history.estimate_snapshot_ms(server)
-        bytes_per_ms = history.estimate_growth_per_ms(server, DATA_SIZE_METRIC)
+        growth_bytes_per_ms = history.estimate_growth_per_ms(server, DATA_SIZE_METRIC)
 
-        is_too_slow = 0 < limit_ms <= snapshot_ms
-        is_getting_too_slow = bytes_per_ms > 0 and 0 < limit_ms <= 2 * snapshot_ms
+        is_too_slow = 0 < init_limit_ms <= snapshot_ms
+        needs_half_of_limit = 0 < init_limit_ms <= 2 * snapshot_ms
+        is_getting_too_slow = growth_bytes_per_ms > 0 and needs_half_of_limit
         if not is_too_slow and not is_getting_too_slow:
             continue
 
         too_slow_at = None
-        if bytes_per_ms:
-            sizes = [size for size in history.hourly_averages[server, DATA_SIZE_METRIC] if size]
-            snapshot_ms *= sizes[-1] / median(sizes)  # the usual time is that for the usual size, not for today's
-            bytes_left = (limit_ms / snapshot_ms - 1) * sizes[-1]
+        if growth_bytes_per_ms:
+            hourly_data_bytes = [size for size in history.hourly_averages[server, DATA_SIZE_METRIC] if size]
+            current_bytes = hourly_data_bytes[-1]
+            # The usual time is that for the usual size, not for today's.
+            snapshot_ms *= current_bytes / median(hourly_data_bytes)
+            bytes_left = (init_limit_ms / snapshot_ms - 1) * current_bytes
             if bytes_left > 0:
-                too_slow_at = round(now + bytes_left / bytes_per_ms)
+                too_slow_at = round(now + bytes_left / growth_bytes_per_ms)
 
         text = f"{server} needs several attempts to join again if it has lost its data."
         if server not in status.verdict.observers:
@@ -273,10 +289,10 @@ def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) ->
             text=text,
             evidence=(
                 f"It writes a snapshot in {format_duration(snapshot_ms)}; "
-                f"the others wait for {format_duration(limit_ms)}"
+                f"the others wait for {format_duration(init_limit_ms)}"
             ),
             at=too_slow_at,
-            setting=f"initLimit={math.ceil(3 * snapshot_ms / tick_ms)}",
+            setting=f"initLimit={math.ceil(INIT_LIMIT_HEADROOM_FACTOR * snapshot_ms / tick_ms)}",
         )
 
 
@@ -302,12 +318,12 @@ def _check_disk_growth(
         return
 
     for server, sample in get_serving_samples(status).items():
-        bytes_per_ms = history.estimate_growth_per_ms(server, "disk_bytes")
+        growth_bytes_per_ms = history.estimate_growth_per_ms(server, "disk_bytes")
         current_bytes = sample.metrics.get("disk_bytes", 0.0)
-        if not bytes_per_ms or current_bytes > limit_bytes:
+        if not growth_bytes_per_ms or current_bytes > limit_bytes:
             continue
 
-        hourly_bytes = history.get_averages(server, "disk_bytes")
+        hourly_bytes = history.get_hourly_averages(server, "disk_bytes")
         last_hour_bytes = hourly_bytes[-1]
         has_ever_purged = any(later < earlier for earlier, later in pairwise(hourly_bytes))
         if has_ever_purged or last_hour_bytes >= limit_bytes:
@@ -317,9 +333,10 @@ def _check_disk_growth(
             check="disk",
             text=f"{server}'s snapshots and logs reach {format_size(limit_bytes)}, unless old ones are deleted.",
             evidence=(
-                f"They have {format_size(last_hour_bytes)}, and grow by {format_size(bytes_per_ms * DAY_MS)} a day"
+                f"They have {format_size(last_hour_bytes)}, "
+                f"and grow by {format_size(growth_bytes_per_ms * DAY_MS)} a day"
             ),
-            at=round(now + (limit_bytes - last_hour_bytes) / bytes_per_ms),
+            at=round(now + (limit_bytes - last_hour_bytes) / growth_bytes_per_ms),
             setting=AUTOPURGE_SETTING,
         )
 
@@ -327,38 +344,42 @@ def _check_disk_growth(
 def _check_heaps(status: EnsembleStatus, history: History, now: int) -> Iterator[Forecast]:
     """Yield servers whose data outgrows their heap. Only with Prometheus as metrics provider, they say its size."""
     for server, sample in get_serving_samples(status).items():
-        heap_bytes = sample.metrics.get("heap_max", 0.0)
+        max_heap_bytes = sample.metrics.get("heap_max", 0.0)
         data_bytes = sample.metrics.get(DATA_SIZE_METRIC, 0.0)
-        znodes = sample.metrics.get("znode_count", 0.0)
-        needed_bytes = EMPTY_SERVER_HEAP_BYTES + data_bytes + HEAP_BYTES_PER_ZNODE * znodes
+        znode_count = sample.metrics.get("znode_count", 0.0)
+        needed_bytes = EMPTY_SERVER_HEAP_BYTES + data_bytes + HEAP_BYTES_PER_ZNODE * znode_count
 
         znodes_per_ms = history.estimate_growth_per_ms(server, "znode_count")
-        bytes_per_ms = history.estimate_growth_per_ms(server, DATA_SIZE_METRIC) + HEAP_BYTES_PER_ZNODE * znodes_per_ms
+        growth_bytes_per_ms = (
+            history.estimate_growth_per_ms(server, DATA_SIZE_METRIC) + HEAP_BYTES_PER_ZNODE * znodes_per_ms
+        )
 
-        if bytes_per_ms and NEARLY_FULL_HEAP_FRACTION * heap_bytes < needed_bytes < heap_bytes:
+        is_nearly_full = NEARLY_FULL_HEAP_FRACTION * max_heap_bytes < needed_bytes < max_heap_bytes
+        if growth_bytes_per_ms and is_nearly_full:
             yield Forecast(
                 check="heap",
                 text=f"{server}'s data fills its heap.",
                 evidence=(
-                    f"It needs about {format_size(needed_bytes)} of {format_size(heap_bytes)}, "
-                    f"and {format_size(bytes_per_ms * DAY_MS)} more each day"
+                    f"It needs about {format_size(needed_bytes)} of {format_size(max_heap_bytes)}, "
+                    f"and {format_size(growth_bytes_per_ms * DAY_MS)} more each day"
                 ),
-                at=round(now + (heap_bytes - needed_bytes) / bytes_per_ms),
+                at=round(now + (max_heap_bytes - needed_bytes) / growth_bytes_per_ms),
                 setting=f"-Xmx{math.ceil(2 * needed_bytes / GIB)}g",
             )
 
 
 def _check_shared_hosts(status: EnsembleStatus) -> Iterator[Forecast]:
     # All voters count, because another server that is only restarting now doesn't matter.
-    voters = status.verdict.voters or 0
+    voter_count = status.verdict.voters or 0
     quorum_size = status.verdict.quorum_size or 0
 
     for host, servers in group_servers_by_host(status).items():
-        if len(servers) > 1 and voters - len(servers) < quorum_size:
+        is_host_needed_for_quorum = voter_count - len(servers) < quorum_size
+        if len(servers) > 1 and is_host_needed_for_quorum:
             yield Forecast(
                 check="quorum",
                 text=f"If the host {host} fails, nothing can be written.",
-                evidence=f"{len(servers)} of {voters} voting servers run there",
+                evidence=f"{len(servers)} of {voter_count} voting servers run there",
             )
 
 
@@ -408,15 +429,17 @@ def _check_sequence_numbers(parent: CrowdedParent, now: int) -> Iterator[Forecas
     used_numbers = parent.next_number
     # The numbers were used between the parent's creation and that of its newest child.
     age_ms = parent.newest_at - parent.created_at
-    is_in_use = now - parent.newest_at < age_ms / 10
-    if not parent.numbered or not is_in_use or used_numbers <= LAST_SEQUENCE / 2:
+    is_in_use = now - parent.newest_at < age_ms * MAX_IDLE_PERCENT_OF_AGE / 100
+    is_half_used_up = used_numbers > MAX_SEQUENCE_NUMBER / 2
+    if not (parent.numbered and is_in_use and is_half_used_up):
         return
 
-    left_ms = (LAST_SEQUENCE - used_numbers) * age_ms / used_numbers
+    left_ms = (MAX_SEQUENCE_NUMBER - used_numbers) * age_ms / used_numbers
     if left_ms >= SEQUENCE_HORIZON_MS:
         return
 
-    if used_numbers >= LAST_SEQUENCE:
+    has_week_of_data = age_ms > 7 * DAY_MS
+    if used_numbers >= MAX_SEQUENCE_NUMBER:
         text = "The numbers for sequential znodes are used up: all clients of a lock here can hold it at once."
     else:
         text = "The numbers for sequential znodes run out: then all clients of a lock here can hold it at once."
@@ -424,17 +447,17 @@ def _check_sequence_numbers(parent: CrowdedParent, now: int) -> Iterator[Forecas
         check="sequence",
         text=f"{text} A queue refuses new entries, or loses their order.",
         evidence=(
-            f"{used_numbers:,} of {LAST_SEQUENCE:,} numbers are used, "
+            f"{used_numbers:,} of {MAX_SEQUENCE_NUMBER:,} numbers are used, "
             f"{used_numbers * DAY_MS / max(age_ms, 1):,.0f} a day"
         ),
         at=round(parent.newest_at + left_ms),
-        dated=left_ms > 0 and age_ms > 7 * DAY_MS,  # nobody knows since when there are none left
+        dated=left_ms > 0 and has_week_of_data,  # nobody knows since when there are none left
         path=parent.path,
     )
 
 
 def _check_list_size(parent: CrowdedParent) -> Iterator[Forecast]:
-    if parent.list_bytes <= 0.8 * MAX_BUFFER:
+    if parent.list_bytes <= NEARLY_TOO_LONG_LIST_FRACTION * MAX_BUFFER:
         return
 
     if parent.list_bytes > MAX_BUFFER:
@@ -453,7 +476,7 @@ def _check_list_size(parent: CrowdedParent) -> Iterator[Forecast]:
 def _check_large_znodes(bytes_by_path: Mapping[str, int]) -> Iterator[Forecast]:
     for path, data_bytes in bytes_by_path.items():
         if is_too_large_for_clients(data_bytes):
-            answer_bytes = data_bytes + REPLY_BYTES
+            answer_bytes = data_bytes + REPLY_OVERHEAD_BYTES
             yield Forecast(
                 check="znode",
                 text="Java clients since 3.6 can't read its data by default.",
@@ -465,9 +488,9 @@ def _check_large_znodes(bytes_by_path: Mapping[str, int]) -> Iterator[Forecast]:
 
 def is_too_large_for_clients(data_bytes: int) -> bool:
     """Return whether Java clients refuse a znode's data. Even by default, servers accept slightly more than that."""
-    return data_bytes + REPLY_BYTES > MAX_BUFFER
+    return data_bytes + REPLY_OVERHEAD_BYTES > MAX_BUFFER
 
 
 def _suggest_max_buffer(answer_bytes: int) -> str:
     """Return the option for the JVM. As a line in zoo.cfg, it has no effect."""
-    return f"-Djute.maxbuffer={max(4 * answer_bytes, OLD_MAX_BUFFER_BYTES)}"
+    return f"-Djute.maxbuffer={max(MAX_BUFFER_HEADROOM_FACTOR * answer_bytes, OLD_MAX_BUFFER_BYTES)}"

@@ -12,13 +12,15 @@ from zkdash.common.words import count, listed
 from zkdash.ensemble.facts import ServerConfig
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.checks import Forecast
-from zkdash.features.forecast.failures import get_serving_samples, group_servers_by_host
+from zkdash.features.forecast.failures import get_serving_samples, group_servers_by_host, is_apache_zookeeper
 from zkdash.features.forecast.history import DATA_SIZE_METRIC, HOURS_PER_DAY, History
-from zkdash.features.forecast.rules import ABSENT_SERVERS, WITHOUT_DATA
+from zkdash.features.forecast.rules import ABSENT_SERVERS_CHECK_NAME, ALL_FORECASTS_CHECK_NAME
 from zkdash.zookeeper.admin import Command, find_refusing
 
-ALL_FORECASTS_CHECK = CheckResult(check=WITHOUT_DATA, title="What breaks next", outcome=Outcome.FINE)
-ABSENT_SERVERS_CHECK = CheckResult(check=ABSENT_SERVERS, title="Servers that aren't serving", outcome=Outcome.FINE)
+ALL_FORECASTS_CHECK = CheckResult(check=ALL_FORECASTS_CHECK_NAME, title="What breaks next", outcome=Outcome.FINE)
+ABSENT_SERVERS_CHECK = CheckResult(
+    check=ABSENT_SERVERS_CHECK_NAME, title="Servers that aren't serving", outcome=Outcome.FINE
+)
 UNREACHABLE_SERVERS_CHECK = CheckResult(check="unreachable-servers", title="Servers out of reach", outcome=Outcome.FINE)
 ELECTION_CHECK = CheckResult(check="election", title="Transaction counter", outcome=Outcome.FINE)
 CLIENT_CERTIFICATES_CHECK = CheckResult(check="certificate", title="Certificates for clients", outcome=Outcome.FINE)
@@ -38,9 +40,9 @@ LARGE_ZNODES_CHECK = CheckResult(check="znode", title="Large znodes", outcome=Ou
 ZNODE_CHECKS = (SEQUENCE_CHECK, LONG_LISTS_CHECK, LARGE_ZNODES_CHECK)
 
 NEEDED_METRICS = (DATA_SIZE_METRIC, "certificate_days", "disk_bytes", "heap_max", "max_file_descriptor_count")
-MAX_COUNT_AGE_MS = 7 * DAY_MS
+MAX_ZNODE_COUNT_AGE_MS = 7 * DAY_MS
 """An older count of the znodes says too little about today."""
-NEEDS_A_WEEK = "zkdash needs a week of history"
+NEEDS_A_WEEK_REASON = "zkdash needs a week of history"
 COUNT_ZNODES_REMEDY = "Open Sizes, on the tab Znodes, for the root."
 
 
@@ -75,16 +77,17 @@ class Evidence:
 
 def fingerprint_sources(status: EnsembleStatus) -> Hashable:
     """Return a value that changes when a server begins or ceases to report something that the checks need."""
-    sources = []
+    server_fingerprints = []
     for server, sample in get_serving_samples(status).items():
         config = _get_config(status, server)
-        metrics = tuple(name for name in NEEDED_METRICS if name in sample.metrics)
-        sources.append((server, metrics, tuple(config.settings or ()), config.election_port, config.refuses_conf))
-    return len(status.servers), tuple(sources)
+        metric_names = tuple(name for name in NEEDED_METRICS if name in sample.metrics)
+        setting_names = tuple(config.settings or ())
+        server_fingerprints.append((server, metric_names, setting_names, config.election_port, config.refuses_conf))
+    return len(status.servers), tuple(server_fingerprints)
 
 
 def check_coverage(evidence: Evidence) -> list[CheckResult]:
-    """Return each check that applies to a cluster: fine if it could be made. `with_findings` adds what it found."""
+    """Return each check that applies to a cluster: fine if it could be made. `mark_findings` adds what it found."""
     results = [
         *_report_absent_servers(evidence.status),
         *_assess_disk_coverage(evidence),
@@ -104,23 +107,25 @@ def check_coverage(evidence: Evidence) -> list[CheckResult]:
     return results + [_assess_znode_coverage(check, evidence) for check in ZNODE_CHECKS]
 
 
-def with_findings(results: Iterable[CheckResult], forecasts: Iterable[Forecast]) -> list[CheckResult]:
+def mark_findings(results: Iterable[CheckResult], forecasts: Iterable[Forecast]) -> list[CheckResult]:
     """Mark the checks that have found something. They keep what would let them see more."""
     checks_with_findings = {forecast.check for forecast in forecasts}
 
-    marked = []
+    marked_results = []
     for result in results:
         if result.check in checks_with_findings:
-            marked.append(replace(result, outcome=Outcome.FINDING, reason=""))
+            marked_results.append(replace(result, outcome=Outcome.FINDING, reason=""))
         else:
-            marked.append(result)
-    return marked
+            marked_results.append(result)
+    return marked_results
 
 
-def without_hidden_znodes(results: Iterable[CheckResult]) -> list[CheckResult]:
+def hide_znode_checks(results: Iterable[CheckResult]) -> list[CheckResult]:
     """Return the results for somebody who may not see all znodes, and so must not learn anything about the others."""
-    hidden = {check.check: check.not_checked("you may see only some of the znodes") for check in ZNODE_CHECKS}
-    return [hidden.get(result.check, result) for result in results]
+    replacement_by_check = {
+        check.check: check.not_checked("you may see only some of the znodes") for check in ZNODE_CHECKS
+    }
+    return [replacement_by_check.get(result.check, result) for result in results]
 
 
 def _get_config(status: EnsembleStatus, server: str) -> ServerConfig:
@@ -129,35 +134,37 @@ def _get_config(status: EnsembleStatus, server: str) -> ServerConfig:
 
 def _report_absent_servers(status: EnsembleStatus) -> Iterator[CheckResult]:
     """Yield a result for servers without data. The other checks cover only the rest."""
-    serving = get_serving_samples(status)
-    without_data = [server for server in status.servers if server.name not in serving and not server.other_ensemble]
-    unreachable = [
-        server.name for server in without_data if server.balanced or server.name in status.verdict.unreachable
+    serving_samples = get_serving_samples(status)
+    servers_without_data = [
+        server for server in status.servers if server.name not in serving_samples and not server.other_ensemble
     ]
-    absent = [server.name for server in without_data if server.name not in unreachable]
-    if absent:
-        yield ABSENT_SERVERS_CHECK.not_checked(f"there is no data from {listed(absent)}")
-    if unreachable:
-        yield UNREACHABLE_SERVERS_CHECK.not_checked(f"there is no data from {listed(unreachable)}")
+    unreachable_servers = [
+        server.name for server in servers_without_data if server.balanced or server.name in status.verdict.unreachable
+    ]
+    absent_servers = [server.name for server in servers_without_data if server.name not in unreachable_servers]
+    if absent_servers:
+        yield ABSENT_SERVERS_CHECK.not_checked(f"there is no data from {listed(absent_servers)}")
+    if unreachable_servers:
+        yield UNREACHABLE_SERVERS_CHECK.not_checked(f"there is no data from {listed(unreachable_servers)}")
 
 
 def _assess_metric_coverage(check: CheckResult, status: EnsembleStatus, metric: str) -> CheckResult:
     """Return whether all servers report a metric of `mntr`."""
-    missing = [server for server, sample in get_serving_samples(status).items() if metric not in sample.metrics]
-    if not missing:
+    lacking_servers = [server for server, sample in get_serving_samples(status).items() if metric not in sample.metrics]
+    if not lacking_servers:
         return check
-    if refusing := find_refusing(status.refusals, Command.MNTR, missing):
-        return check.needs_word("mntr", refusing)
-    return check.not_checked(f"zkdash has no {metric} from {listed(missing)}")
+    if refusing_servers := find_refusing(status.refusals, Command.MNTR, lacking_servers):
+        return check.needs_word("mntr", refusing_servers)
+    return check.not_checked(f"zkdash has no {metric} from {listed(lacking_servers)}")
 
 
 def _explain_missing_conf(
-    check: CheckResult, status: EnsembleStatus, servers: Collection[str], missing_value: str
+    check: CheckResult, status: EnsembleStatus, servers: Collection[str], what_is_missing: str
 ) -> CheckResult:
     """Return why zkdash lacks something that is in the answer to `conf`."""
-    if refusing := [server for server in servers if _get_config(status, server).refuses_conf]:
-        return check.needs_word("conf", refusing)
-    return check.not_checked(f"zkdash has no {missing_value} from {listed(servers)}")
+    if refusing_servers := [server for server in servers if _get_config(status, server).refuses_conf]:
+        return check.needs_word("conf", refusing_servers)
+    return check.not_checked(f"zkdash has no {what_is_missing} from {listed(servers)}")
 
 
 def _has_week_of_history(evidence: Evidence, metric: str) -> bool:
@@ -171,10 +178,10 @@ def _assess_disk_coverage(evidence: Evidence) -> list[CheckResult]:
         return [check.not_checked("the rule disk-use is off", remedy=remedy) for check in checks]
 
     samples = get_serving_samples(evidence.status)
-    if missing := [server for server, sample in samples.items() if "disk_bytes" not in sample.metrics]:
-        return [_explain_missing_conf(check, evidence.status, missing, "sizes") for check in checks]
+    if lacking_servers := [server for server, sample in samples.items() if "disk_bytes" not in sample.metrics]:
+        return [_explain_missing_conf(check, evidence.status, lacking_servers, "sizes") for check in checks]
     if not _has_week_of_history(evidence, "disk_bytes"):
-        return [DISK_CHECK, DISK_GROWTH_CHECK.not_checked(NEEDS_A_WEEK)]
+        return [DISK_CHECK, DISK_GROWTH_CHECK.not_checked(NEEDS_A_WEEK_REASON)]
     return [DISK_CHECK, DISK_GROWTH_CHECK]
 
 
@@ -182,14 +189,14 @@ def _assess_heap_coverage(evidence: Evidence) -> CheckResult:
     if any("heap_max" not in sample.metrics for sample in get_serving_samples(evidence.status).values()):
         return HEAP_CHECK.not_checked("only servers with Prometheus as their metricsProvider report its size")
     if not _has_week_of_history(evidence, DATA_SIZE_METRIC):
-        return HEAP_CHECK.not_checked(NEEDS_A_WEEK)
+        return HEAP_CHECK.not_checked(NEEDS_A_WEEK_REASON)
     return HEAP_CHECK  # zkdash has all that this check needs
 
 
 def _assess_client_certificate_coverage(status: EnsembleStatus) -> CheckResult:
     samples = get_serving_samples(status)
-    if missing := [server for server, sample in samples.items() if "certificate_days" not in sample.metrics]:
-        return CLIENT_CERTIFICATES_CHECK.not_checked(f"zkdash has no verified certificate of {listed(missing)}")
+    if lacking_servers := [server for server, sample in samples.items() if "certificate_days" not in sample.metrics]:
+        return CLIENT_CERTIFICATES_CHECK.not_checked(f"zkdash has no verified certificate of {listed(lacking_servers)}")
     return CLIENT_CERTIFICATES_CHECK  # zkdash has all that this check needs
 
 
@@ -197,7 +204,7 @@ def _assess_election_coverage(evidence: Evidence) -> CheckResult:
     """A day of history is enough, because the check looks 30 times as far ahead as it can look back."""
     servers = get_serving_samples(evidence.status)
     # The next election is forecast from the rate of transactions.
-    hours_of_history = max((len(evidence.history.get_averages(server, "zxid")) for server in servers), default=0)
+    hours_of_history = max((len(evidence.history.get_hourly_averages(server, "zxid")) for server in servers), default=0)
     if hours_of_history < HOURS_PER_DAY:
         return ELECTION_CHECK.not_checked("zkdash needs a day of history")
     return ELECTION_CHECK  # zkdash has all that this check needs
@@ -206,8 +213,8 @@ def _assess_election_coverage(evidence: Evidence) -> CheckResult:
 def _assess_peer_certificate_coverage(evidence: Evidence) -> CheckResult:
     status = evidence.status
     servers = get_serving_samples(status)
-    if missing := [server for server in servers if _get_config(status, server).election_port is None]:
-        return _explain_missing_conf(PEER_CERTIFICATES_CHECK, status, missing, "election port")
+    if lacking_servers := [server for server in servers if _get_config(status, server).election_port is None]:
+        return _explain_missing_conf(PEER_CERTIFICATES_CHECK, status, lacking_servers, "election port")
 
     remedy = "Open What breaks next."
     if evidence.peer_certificate_status is PeerCertificateStatus.NOT_ASKED:
@@ -220,8 +227,9 @@ def _assess_peer_certificate_coverage(evidence: Evidence) -> CheckResult:
 def _assess_rejoin_coverage(evidence: Evidence) -> CheckResult:
     status = evidence.status
     servers = get_serving_samples(status)
-    if missing := [server for server in servers if "init_limit" not in (_get_config(status, server).settings or {})]:
-        return _explain_missing_conf(REJOIN_CHECK, status, missing, "initLimit")
+    settings_by_server = {server: _get_config(status, server).settings or {} for server in servers}
+    if lacking_servers := [server for server in servers if "init_limit" not in settings_by_server[server]]:
+        return _explain_missing_conf(REJOIN_CHECK, status, lacking_servers, "initLimit")
 
     if without_snapshot_time := [server for server in servers if not evidence.history.estimate_snapshot_ms(server)]:
         result = _assess_metric_coverage(REJOIN_CHECK, status, "cnt_snapshottime")
@@ -245,7 +253,7 @@ def _assess_host_coverage(status: EnsembleStatus) -> CheckResult:
 
 def _assess_version_coverage(status: EnsembleStatus) -> CheckResult:
     samples = get_serving_samples(status).values()
-    if not all(sample.version.startswith("3.") for sample in samples):
+    if not all(is_apache_zookeeper(sample) for sample in samples):
         return VERSION_CHECK.not_checked("zkdash only knows the releases of Apache ZooKeeper")
     if len(samples) < 2:
         return VERSION_CHECK.not_checked("only one server reports its version")
@@ -253,13 +261,13 @@ def _assess_version_coverage(status: EnsembleStatus) -> CheckResult:
 
 
 def _assess_znode_coverage(check: CheckResult, evidence: Evidence) -> CheckResult:
-    last_count = evidence.last_znode_count
-    if last_count is None:
+    last_znode_count = evidence.last_znode_count
+    if last_znode_count is None:
         return check.not_checked("nobody has counted all znodes since zkdash started", remedy=COUNT_ZNODES_REMEDY)
-    if evidence.now - last_count.at > MAX_COUNT_AGE_MS:
+    if evidence.now - last_znode_count.at > MAX_ZNODE_COUNT_AGE_MS:
         return check.not_checked("the last count of all znodes is more than a week old", remedy=COUNT_ZNODES_REMEDY)
-    if last_count.unread:
+    if last_znode_count.unread:
         return check.not_checked(
-            f"zkdash couldn't read {count(last_count.unread, 'znode')}, because of ACLs or their size"
+            f"zkdash couldn't read {count(last_znode_count.unread, 'znode')}, because of ACLs or their size"
         )
-    return replace(check, counted_at=last_count.at)
+    return replace(check, counted_at=last_znode_count.at)

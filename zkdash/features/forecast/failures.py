@@ -11,6 +11,8 @@ from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus, Verdict
 
 WILDCARD_HOSTS = ("", "0.0.0.0", "::")  # noqa: S104 - compared, not used
+NAMELESS_SERVERS = ""
+"""Stands for the servers whose names aren't known."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,19 +34,19 @@ def predict_failure(
 ) -> FailureImpact:
     """Return what happens if these servers fail now. `clients` is None if they aren't known."""
     failed_servers = set(servers)
-    not_down_yet = failed_servers - set(status.verdict.down)
+    servers_not_down_yet = failed_servers - set(status.verdict.down)
 
-    connections: int | None
-    if clients is not None and not_down_yet <= set(clients.heard):
-        connections = _count_listed_connections(clients, failed_servers)
+    lost_connections: int | None
+    if clients is not None and servers_not_down_yet <= set(clients.heard):
+        lost_connections = _count_listed_connections(clients, failed_servers)
         may_include_own = False
     else:
-        connections = _count_reported_connections(status, not_down_yet)
+        lost_connections = _count_reported_connections(status, servers_not_down_yet)
         may_include_own = True
 
     return FailureImpact(
         quorum_survives=_does_quorum_survive(status.verdict, failed_servers),
-        lost_connections=connections,
+        lost_connections=lost_connections,
         may_include_own=may_include_own,
         free_slots=_count_free_file_descriptors(status, failed_servers),
         refused_by_address=_count_connections_over_limit(status, failed_servers, clients),
@@ -57,7 +59,7 @@ def _does_quorum_survive(verdict: Verdict, failed_servers: set[str]) -> bool | N
     if verdict.may_fail is None:
         return None
 
-    possible_voters = {verdict.leader, *verdict.followers} | _find_unobserved_servers(verdict)
+    possible_voters = {verdict.leader, *verdict.followers} | _find_servers_in_unknown_state(verdict)
     if len(failed_servers & possible_voters) <= verdict.may_fail:
         return True
     if verdict.at_least:
@@ -65,11 +67,11 @@ def _does_quorum_survive(verdict: Verdict, failed_servers: set[str]) -> bool | N
     return False
 
 
-def _find_unobserved_servers(verdict: Verdict) -> set[str]:
-    """Return the servers that may be serving without zkdash seeing it. "" stands for those without a name."""
+def _find_servers_in_unknown_state(verdict: Verdict) -> set[str]:
+    """Return the servers that may be serving without zkdash seeing it."""
     servers = {*verdict.closing, *verdict.unreachable, *verdict.unknown}
     if verdict.nameless:
-        servers.add("")  # stands for those whose names aren't known
+        servers.add(NAMELESS_SERVERS)
     return servers
 
 
@@ -91,28 +93,31 @@ def _count_reported_connections(status: EnsembleStatus, servers: set[str]) -> in
 
 
 def _count_free_file_descriptors(status: EnsembleStatus, failed_servers: set[str]) -> int | None:
-    remaining = [sample for server, sample in get_serving_samples(status).items() if server not in failed_servers]
-    unobserved_remaining = _find_unobserved_servers(status.verdict) - failed_servers
-    if not remaining or unobserved_remaining:
+    remaining_samples = [
+        sample for server, sample in get_serving_samples(status).items() if server not in failed_servers
+    ]
+    remaining_in_unknown_state = _find_servers_in_unknown_state(status.verdict) - failed_servers
+    if not remaining_samples or remaining_in_unknown_state:
         return None
 
-    free = 0.0
-    for sample in remaining:
+    free_count = 0.0
+    for sample in remaining_samples:
         limit = sample.metrics.get("max_file_descriptor_count")
-        used = sample.metrics.get("open_file_descriptor_count")
-        if limit is None or used is None:
+        open_count = sample.metrics.get("open_file_descriptor_count")
+        if limit is None or open_count is None:
             return None
-        free += limit - used
-    return round(free)
+        free_count += limit - open_count
+    return round(free_count)
 
 
 def _count_connections_over_limit(
     status: EnsembleStatus, failed_servers: set[str], clients: ConnectedClients | None
 ) -> dict[str, int] | None:
-    if clients is None or _find_unobserved_servers(status.verdict):
+    if clients is None or _find_servers_in_unknown_state(status.verdict):
         return None
     servers = get_serving_samples(status)
-    if any(server not in clients.heard or server not in clients.limits for server in servers):
+    are_lists_and_limits_known = all(server in clients.heard and server in clients.limits for server in servers)
+    if not are_lists_and_limits_known:
         return None
 
     limits = [clients.limits[server] for server in servers if server not in failed_servers]
@@ -128,17 +133,22 @@ def get_serving_samples(status: EnsembleStatus) -> dict[str, Sample]:
     return {server: sample for server, sample in status.full_samples.items() if server in members and sample.ok}
 
 
+def is_apache_zookeeper(sample: Sample) -> bool:
+    return sample.version.startswith("3.")  # ClickHouse Keeper's versions begin with the year
+
+
 def group_servers_by_host(status: EnsembleStatus) -> dict[str, list[str]]:
     """Return the servers on each host, by the addresses that they use among themselves.
 
     Addresses such as 127.0.0.1 say nothing about the machine.
     """
-    by_host: dict[str, list[str]] = {}
+    servers_by_host: dict[str, list[str]] = {}
     for server, config in status.server_configs.items():
-        host = _parse_host(config.voters.get(config.number or 0, ""))
+        own_voter_line = config.voters.get(config.number or 0, "")
+        host = _parse_host(own_voter_line)
         if host not in WILDCARD_HOSTS and not is_loopback(host):
-            by_host.setdefault(host, []).append(server)
-    return by_host
+            servers_by_host.setdefault(host, []).append(server)
+    return servers_by_host
 
 
 def _parse_host(voter_line: str) -> str:

@@ -16,7 +16,7 @@ from zkdash.common.words import listed
 from zkdash.ensemble.clients import ConnectedClients, fetch_clients
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.checks import Forecast
-from zkdash.features.forecast.coverage import ALL_FORECASTS_CHECK, with_findings, without_hidden_znodes
+from zkdash.features.forecast.coverage import ALL_FORECASTS_CHECK, hide_znode_checks, mark_findings
 from zkdash.features.forecast.failures import FailureImpact, group_servers_by_host, predict_failure
 from zkdash.features.forecast.service import MAX_FORECAST_AGE_MS, ForecastService, merge_by_ensemble
 from zkdash.features.versions.pages import find_old_versions, find_vulnerable_releases
@@ -60,27 +60,32 @@ async def show_all_risks(request: web.Request) -> web.Response:
     """GET /next?q=: forecasts and old versions; `q` are words to filter them by."""
     filter_text = Query(request, ("q",)).text("q").strip()
     visible = visible_to(request)
-    clusters = {cluster.name: cluster for cluster in visible.clusters}
+    cluster_by_name = {cluster.name: cluster for cluster in visible.clusters}
 
-    forecasts_by_cluster = await read_or_none(request.app[ZKDASH], read_visible_forecasts(request, clusters))
+    forecasts_by_cluster = await read_or_none(request.app[ZKDASH], read_visible_forecasts(request, cluster_by_name))
     is_history_readable = forecasts_by_cluster is not None
     if forecasts_by_cluster is None:
         forecasts_by_cluster = {}
-        unchecked = []
-        without_data = []
+        unchecked_clusters = []
+        clusters_without_data = []
     else:
-        unchecked = request.app[FORECASTS].find_unchecked(clusters)
-        without_data = [name for name in clusters if name not in forecasts_by_cluster and name not in unchecked]
+        unchecked_clusters = request.app[FORECASTS].find_unchecked_clusters(cluster_by_name)
+        clusters_without_data = [
+            name for name in cluster_by_name if name not in forecasts_by_cluster and name not in unchecked_clusters
+        ]
 
     rows = []
-    for shared in merge_by_ensemble(forecasts_by_cluster, visible.alerts.names_of_clusters.clusters_on_same_ensemble):
-        rows.append(ForecastRow([clusters[name] for name in shared.clusters], shared.forecast))
+    for shared_forecast in merge_by_ensemble(
+        forecasts_by_cluster, visible.alerts.names_of_clusters.clusters_on_same_ensemble
+    ):
+        rows.append(ForecastRow([cluster_by_name[name] for name in shared_forecast.clusters], shared_forecast.forecast))
     rows.sort(key=lambda row: row.forecast.rank)
 
     checks_by_cluster = {
-        name: get_visible_checks(request, clusters[name], forecasts) for name, forecasts in forecasts_by_cluster.items()
+        name: get_visible_checks(request, cluster_by_name[name], forecasts)
+        for name, forecasts in forecasts_by_cluster.items()
     }
-    clusters_by_skipped_title = _find_clusters_by_skipped_check(checks_by_cluster)
+    cluster_names_by_skipped_check = _find_clusters_by_skipped_check(checks_by_cluster)
 
     return render(
         request,
@@ -89,11 +94,13 @@ async def show_all_risks(request: web.Request) -> web.Response:
         is_history_readable=is_history_readable,
         has_any_data=bool(forecasts_by_cluster),
         rows=rows,
-        checked=_list_checked_everywhere(checks_by_cluster, skipped_somewhere=clusters_by_skipped_title.keys()),
-        counted_at=find_oldest_count(chain.from_iterable(checks_by_cluster.values())),
-        skipped=_group_skipped_checks(clusters_by_skipped_title, clusters),
-        unchecked=unchecked,
-        without_data=without_data,
+        completed_checks=_list_checks_made_everywhere(
+            checks_by_cluster, titles_skipped_somewhere=cluster_names_by_skipped_check.keys()
+        ),
+        znodes_counted_at=find_oldest_count(chain.from_iterable(checks_by_cluster.values())),
+        skipped_checks=_group_skipped_checks(cluster_names_by_skipped_check, cluster_by_name),
+        unchecked_clusters=unchecked_clusters,
+        clusters_without_data=clusters_without_data,
         versions=find_old_versions(request),
         now=now_ms(),
     )
@@ -101,30 +108,33 @@ async def show_all_risks(request: web.Request) -> web.Response:
 
 def _find_clusters_by_skipped_check(results_by_cluster: Mapping[str, Sequence[CheckResult]]) -> dict[str, list[str]]:
     """Return the clusters in which a check couldn't be made, by its title."""
-    skipped: dict[str, list[str]] = {}
+    clusters_by_check_title: dict[str, list[str]] = {}
     for cluster, results in results_by_cluster.items():
         for result in results:
             if result.outcome is Outcome.NOT_CHECKED:
-                skipped.setdefault(result.title, []).append(cluster)
-    return skipped
+                clusters_by_check_title.setdefault(result.title, []).append(cluster)
+    return clusters_by_check_title
 
 
 def _group_skipped_checks(
-    names_by_title: Mapping[str, list[str]], clusters: Mapping[str, ClusterReader]
+    cluster_names_by_check_title: Mapping[str, list[str]], cluster_by_name: Mapping[str, ClusterReader]
 ) -> list[SkippedChecks]:
     """Merge the checks that were skipped in the same clusters."""
-    titles_by_names: dict[tuple[str, ...], list[str]] = {}
-    for title, names in names_by_title.items():
-        titles_by_names.setdefault(tuple(names), []).append(title)
-    return [SkippedChecks(titles, [clusters[name] for name in names]) for names, titles in titles_by_names.items()]
+    check_titles_by_cluster_names: dict[tuple[str, ...], list[str]] = {}
+    for check_title, cluster_names in cluster_names_by_check_title.items():
+        check_titles_by_cluster_names.setdefault(tuple(cluster_names), []).append(check_title)
+    return [
+        SkippedChecks(check_titles, [cluster_by_name[name] for name in cluster_names])
+        for cluster_names, check_titles in check_titles_by_cluster_names.items()
+    ]
 
 
-def _list_checked_everywhere(
-    results_by_cluster: Mapping[str, Sequence[CheckResult]], skipped_somewhere: Collection[str]
+def _list_checks_made_everywhere(
+    results_by_cluster: Mapping[str, Sequence[CheckResult]], titles_skipped_somewhere: Collection[str]
 ) -> list[str]:
     all_results = chain.from_iterable(results_by_cluster.values())
-    checked_somewhere = dict.fromkeys(list_checked(all_results))
-    return [title for title in checked_somewhere if title not in skipped_somewhere]
+    titles_checked_somewhere = dict.fromkeys(list_checked(all_results))
+    return [title for title in titles_checked_somewhere if title not in titles_skipped_somewhere]
 
 
 async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:
@@ -159,7 +169,7 @@ def get_visible_checks(
     results = request.app[FORECASTS].get_checks(cluster.name)
     if cluster.may_see_all():
         return results
-    return with_findings(without_hidden_znodes(results), visible_forecasts)
+    return mark_findings(hide_znode_checks(results), visible_forecasts)
 
 
 async def read_visible_forecasts(
@@ -168,15 +178,17 @@ async def read_visible_forecasts(
     """Return the forecasts that the user may see, for the clusters that have data. Raises StoreUnavailable."""
     forecasts_by_cluster = await request.app[FORECASTS].get_forecasts(clusters, max_age_ms)
 
-    visible = {}
+    visible_forecasts_by_cluster = {}
     for cluster in visible_to(request).clusters:
         forecasts = forecasts_by_cluster.get(cluster.name)
         if forecasts is not None:
-            visible[cluster.name] = [forecast for forecast in forecasts if _may_see(cluster, forecast)]
-    return visible
+            visible_forecasts_by_cluster[cluster.name] = [
+                forecast for forecast in forecasts if _may_see_forecast(cluster, forecast)
+            ]
+    return visible_forecasts_by_cluster
 
 
-def _may_see(cluster: ClusterReader, forecast: Forecast) -> bool:
+def _may_see_forecast(cluster: ClusterReader, forecast: Forecast) -> bool:
     return not forecast.path or cluster.may_see_all(forecast.path)
 
 
@@ -186,8 +198,8 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
     chosen_servers = Query(request, ("lost",)).texts("lost")
     status = request.app[ZKDASH].ensemble.latest(cluster.name) or EnsembleStatus(cluster.name)
     servers = [server.name for server in status.servers if not server.other_ensemble]
-    if unknown := [server for server in chosen_servers if server not in servers]:
-        raise web.HTTPNotFound(text=f"{cluster.label} has no server {unknown[0]}.")
+    if unknown_servers := [server for server in chosen_servers if server not in servers]:
+        raise web.HTTPNotFound(text=f"{cluster.label} has no server {unknown_servers[0]}.")
 
     clients: ConnectedClients | None = None
     if cluster.may_see_clients():
@@ -211,8 +223,8 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
         is_history_readable=forecasts_by_cluster is not None,
         has_data=forecasts is not None,
         rows=[ForecastRow([cluster], forecast) for forecast in forecasts or ()],
-        checked=list_checked(checks),
-        counted_at=find_oldest_count(checks),
+        completed_checks=list_checked(checks),
+        znodes_counted_at=find_oldest_count(checks),
         gaps=group_by_reason(checks),
         servers=servers,
         verdict=status.verdict,

@@ -19,11 +19,13 @@ from zkdash.zookeeper.states import Severity
 if TYPE_CHECKING:
     from zkdash.features.forecast.checks import Forecast
 
+WHOLE_CLUSTER = ""
+"""The subject of an evaluation that is about no single server."""
 CHECKS_FORGOTTEN_AT_RESTART = frozenset({"sequence", "certificate between servers"})
 """Checks with dates that are only made on request, and whose results aren't stored."""
-ABSENT_SERVERS = "absent-servers"
+ABSENT_SERVERS_CHECK_NAME = "absent-servers"
 """The check that is skipped if some servers report no data."""
-WITHOUT_DATA = "forecasts"
+ALL_FORECASTS_CHECK_NAME = "forecasts"
 """The check that is skipped if no server reports data."""
 
 
@@ -46,24 +48,25 @@ def _is_relevant_check_skipped(outlook: Outlook, limit_days: float) -> bool:
 
     Other checks don't count, because some are never possible, and the rule would never resolve.
     """
-    skipped = {result.check: result for result in outlook.checks if result.has_finding is None}
-    if ABSENT_SERVERS in skipped or WITHOUT_DATA in skipped:
+    skipped_by_check = {result.check: result for result in outlook.checks if result.has_finding is None}
+    if ABSENT_SERVERS_CHECK_NAME in skipped_by_check or ALL_FORECASTS_CHECK_NAME in skipped_by_check:
         return True
 
     deadline = outlook.now + limit_days * DAY_MS
     firing_checks = {check for check, at in outlook.predicted_at_by_check.items() if at < deadline}
     if firing_checks:
-        return any(check in skipped for check in firing_checks - {"sequence"})  # only a new count removes that finding
+        firing_checks.discard("sequence")  # its finding stays until the znodes are counted again
+        return any(check in skipped_by_check for check in firing_checks)
 
     # It may have fired before zkdash started. Without a remedy, the check wasn't possible then either.
-    return any(check in skipped and skipped[check].remedy for check in CHECKS_FORGOTTEN_AT_RESTART)
+    return any(check in skipped_by_check and skipped_by_check[check].remedy for check in CHECKS_FORGOTTEN_AT_RESTART)
 
 
 def _evaluate_breaks_soon(outlook: Outlook, settings: RuleConfig) -> Evaluations:
     if outlook.forecasts is None:
-        return {"": UNKNOWN}
+        return {WHOLE_CLUSTER: UNKNOWN}
 
-    nearest = _find_nearest_dated(outlook.forecasts)
+    nearest = _find_nearest_dated_forecast(outlook.forecasts)
     days_left = math.inf
     if nearest is not None and nearest.at is not None:
         days_left = (nearest.at - outlook.now) / DAY_MS
@@ -82,16 +85,16 @@ def _evaluate_breaks_soon(outlook: Outlook, settings: RuleConfig) -> Evaluations
             limit=format_amount(limit_days, "day"),
             advice="“What breaks next”, which says what prevents it",
         )
-        return {"": evaluation}
+        return {WHOLE_CLUSTER: evaluation}
 
     if limit_days is not None and _is_relevant_check_skipped(outlook, limit_days):
-        return {"": UNKNOWN}
-    return {"": Evaluation(False, summary="Nothing is known to break soon")}
+        return {WHOLE_CLUSTER: UNKNOWN}
+    return {WHOLE_CLUSTER: Evaluation(is_true=False, summary="Nothing is known to break soon")}
 
 
-def _find_nearest_dated(forecasts: Sequence[Forecast]) -> Forecast | None:
-    dated = [forecast for forecast in forecasts if forecast.dated and forecast.at is not None]
-    return min(dated, key=lambda forecast: (forecast.at, forecast.text), default=None)
+def _find_nearest_dated_forecast(forecasts: Sequence[Forecast]) -> Forecast | None:
+    dated_forecasts = [forecast for forecast in forecasts if forecast.dated and forecast.at is not None]
+    return min(dated_forecasts, key=lambda forecast: (forecast.at, forecast.text), default=None)
 
 
 BREAKS_SOON = Rule(

@@ -28,7 +28,7 @@ from zkdash.features.forecast.coverage import (
     ZnodeCount,
     check_coverage,
     fingerprint_sources,
-    with_findings,
+    mark_findings,
 )
 from zkdash.features.forecast.history import HISTORY_HOURS, METRICS, History
 from zkdash.features.forecast.rules import Outlook
@@ -65,18 +65,18 @@ def merge_by_ensemble(
     forecasts_by_cluster: Mapping[str, Iterable[Forecast]], clusters_on_same_ensemble: Callable[[str], Sequence[str]]
 ) -> list[SharedForecast]:
     """Return each forecast with its clusters. Those about servers are the same for all clusters on them."""
-    merged: dict[tuple[str, ...], SharedForecast] = {}
+    shared_by_key: dict[tuple[str, ...], SharedForecast] = {}
     for cluster, forecasts in forecasts_by_cluster.items():
         for forecast in forecasts:
-            owner = cluster if forecast.path else clusters_on_same_ensemble(cluster)[0]
-            key = (owner, forecast.check, forecast.path, forecast.text)
-            shared = merged.setdefault(key, SharedForecast(forecast, clusters=[]))
+            owning_cluster = cluster if forecast.path else clusters_on_same_ensemble(cluster)[0]
+            key = (owning_cluster, forecast.check, forecast.path, forecast.text)
+            shared = shared_by_key.setdefault(key, SharedForecast(forecast, clusters=[]))
             shared.clusters.append(cluster)
-    return list(merged.values())
+    return list(shared_by_key.values())
 
 
 @dataclass(frozen=True, slots=True)
-class _PortAnswer:
+class _ElectionPortAnswer:
     """What an election port said when it was last asked (UTC ms). After a failure, the earlier expiry is kept."""
 
     asked_at: int = 0
@@ -98,7 +98,7 @@ class _ClusterState:
     certificate_expiries: dict[str, int] = field(default_factory=dict)
     peer_certificate_status: PeerCertificateStatus = PeerCertificateStatus.NOT_ASKED
     crowded_parents: tuple[CrowdedParent, ...] = ()
-    large_znode_sizes: dict[str, int] = field(default_factory=dict)
+    large_znode_bytes_by_path: dict[str, int] = field(default_factory=dict)
     last_znode_count: ZnodeCount | None = None
 
     computed_at: int = 0
@@ -111,6 +111,9 @@ class _ClusterState:
     """The latest forecasts, without those that name a path if notifications may not name any."""
     predicted_at_by_check: dict[str, int] = field(default_factory=dict)
     """When something breaks, by each check's last dated forecast. It stays when a check finds nothing any more."""
+
+    def mark_forecasts_outdated(self) -> None:
+        self.computed_at = 0
 
     def set_results(
         self, status: EnsembleStatus, *, forecasts: tuple[Forecast, ...] | None, checks: Iterable[CheckResult]
@@ -139,9 +142,9 @@ class ForecastService(Service):
         self._ensemble = ensemble
         self._history = history
         self._releases = releases
-        self._states: defaultdict[str, _ClusterState] = defaultdict(_ClusterState)
+        self._state_by_cluster: defaultdict[str, _ClusterState] = defaultdict(_ClusterState)
         self._history_cache = TimedCache[History]()
-        self._port_answers: dict[tuple[str, int, int | None], _PortAnswer] = {}
+        self._answer_by_election_port: dict[tuple[str, int, int | None], _ElectionPortAnswer] = {}
 
     async def stop(self) -> None:
         await super().stop()
@@ -156,19 +159,21 @@ class ForecastService(Service):
         def is_counted(path: str) -> bool:
             return is_within(path, subtree.root) and subtree.is_seen(path)
 
-        state = self._states[subtree.cluster]
+        state = self._state_by_cluster[subtree.cluster]
         uncounted_parents = [parent for parent in state.crowded_parents if not is_counted(parent.path)]
         counted_parents = [parent for parent in subtree.crowded if is_counted(parent.path)]
         state.crowded_parents = (*uncounted_parents, *counted_parents)
 
-        state.large_znode_sizes = {path: size for path, size in state.large_znode_sizes.items() if not is_counted(path)}
-        state.large_znode_sizes |= {
+        state.large_znode_bytes_by_path = {
+            path: size for path, size in state.large_znode_bytes_by_path.items() if not is_counted(path)
+        }
+        state.large_znode_bytes_by_path |= {
             path: size for path, size in subtree.largest.items() if is_too_large_for_clients(size)
         }
 
         if subtree.is_whole:
-            state.last_znode_count = ZnodeCount(now_ms(), subtree.unread)
-        state.computed_at = 0  # so that the forecasts are computed again
+            state.last_znode_count = ZnodeCount(at=now_ms(), unread=subtree.unread)
+        state.mark_forecasts_outdated()
 
     def background(self) -> Iterable[Work]:
         return (self._refresh_regularly,)
@@ -190,24 +195,24 @@ class ForecastService(Service):
         self, clusters: Collection[str], max_age_ms: int = MAX_FORECAST_AGE_MS
     ) -> dict[str, tuple[Forecast, ...]]:
         """Return the forecasts of those clusters that have any data. Raises StoreUnavailable."""
-        await self._refresh_oldest(clusters, max_age_ms)
+        await self._refresh_oldest_forecasts(clusters, max_age_ms)
 
-        by_cluster = {}
+        forecasts_by_cluster = {}
         for cluster in clusters:
-            forecasts = self._states[cluster].forecasts
+            forecasts = self._state_by_cluster[cluster].forecasts
             if forecasts is not None:
-                by_cluster[cluster] = forecasts
-        return by_cluster
+                forecasts_by_cluster[cluster] = forecasts
+        return forecasts_by_cluster
 
-    async def _refresh_oldest(self, clusters: Collection[str], max_age_ms: int) -> None:
+    async def _refresh_oldest_forecasts(self, clusters: Collection[str], max_age_ms: int) -> None:
         """Recompute only a few, so that one request doesn't read the history of all clusters."""
-        outdated = [cluster for cluster in clusters if self._is_outdated(cluster, max_age_ms)]
-        outdated.sort(key=lambda cluster: self._states[cluster].computed_at)
-        for cluster in outdated[:MAX_REFRESHES_PER_REQUEST]:
+        outdated_clusters = [cluster for cluster in clusters if self._are_forecasts_outdated(cluster, max_age_ms)]
+        outdated_clusters.sort(key=lambda cluster: self._state_by_cluster[cluster].computed_at)
+        for cluster in outdated_clusters[:MAX_REFRESHES_PER_REQUEST]:
             await self._compute_forecasts(cluster)
 
-    def _is_outdated(self, cluster: str, max_age_ms: int) -> bool:
-        state = self._states[cluster]
+    def _are_forecasts_outdated(self, cluster: str, max_age_ms: int) -> bool:
+        state = self._state_by_cluster[cluster]
         if now_ms() - state.computed_at > max_age_ms:
             return True
         return state.sources_fingerprint != fingerprint_sources(self._get_status(cluster))
@@ -217,11 +222,11 @@ class ForecastService(Service):
 
     def get_checks(self, cluster: str) -> Sequence[CheckResult]:
         """Return the results of the checks behind the latest forecasts, also of those about hidden znodes."""
-        return self._states[cluster].checks
+        return self._state_by_cluster[cluster].checks
 
     def get_outlook(self, cluster: str, now: int) -> Outlook:
         """Return the evidence for the rule breaks-soon."""
-        state = self._states[cluster]
+        state = self._state_by_cluster[cluster]
         return Outlook(
             forecasts=state.forecasts_for_alerts,
             now=now,
@@ -229,9 +234,9 @@ class ForecastService(Service):
             predicted_at_by_check=state.predicted_at_by_check,
         )
 
-    def find_unchecked(self, clusters: Iterable[str]) -> list[str]:
+    def find_unchecked_clusters(self, clusters: Iterable[str]) -> list[str]:
         """Return the clusters that haven't been checked since zkdash started. `get_forecasts` checks some each time."""
-        return [cluster for cluster in clusters if not self._states[cluster].checks]
+        return [cluster for cluster in clusters if not self._state_by_cluster[cluster].checks]
 
     async def find_restart_blocker(self, cluster: str) -> str:
         """Return why a server that is restarted now may not get back in, "" if nothing speaks against it."""
@@ -249,23 +254,25 @@ class ForecastService(Service):
         Each server logs that it's asked, so this is only for pages that somebody opens, and kept for half a day, unless
         the server restarts.
         """
-        answers = await self._ask_election_ports(cluster)
-        expiries = {server: answer.expires_at for server, answer in answers.items() if answer.expires_at is not None}
-        if not answers:
-            outcome = PeerCertificateStatus.NOT_ASKED
-        elif any(answer.has_failed for answer in answers.values()):
-            outcome = PeerCertificateStatus.NO_ANSWER
+        answer_by_server = await self._ask_election_ports(cluster)
+        expiries = {
+            server: answer.expires_at for server, answer in answer_by_server.items() if answer.expires_at is not None
+        }
+        if not answer_by_server:
+            certificate_status = PeerCertificateStatus.NOT_ASKED
+        elif any(answer.has_failed for answer in answer_by_server.values()):
+            certificate_status = PeerCertificateStatus.NO_ANSWER
         else:
-            outcome = PeerCertificateStatus.ANSWERED
+            certificate_status = PeerCertificateStatus.ANSWERED
 
-        state = self._states[cluster]
-        if (expiries, outcome) != (state.certificate_expiries, state.peer_certificate_status):
+        state = self._state_by_cluster[cluster]
+        if expiries != state.certificate_expiries or certificate_status is not state.peer_certificate_status:
             state.certificate_expiries = expiries
-            state.peer_certificate_status = outcome
-            state.computed_at = 0  # so that the forecasts are computed again
+            state.peer_certificate_status = certificate_status
+            state.mark_forecasts_outdated()
         return expiries
 
-    async def _ask_election_ports(self, cluster: str) -> dict[str, _PortAnswer]:
+    async def _ask_election_ports(self, cluster: str) -> dict[str, _ElectionPortAnswer]:
         status = self._get_status(cluster)
         container = self._clusters.get(cluster)
         if container is None or container.members is None:
@@ -281,31 +288,38 @@ class ForecastService(Service):
         answers = await asyncio.gather(*requests_by_server.values())
         return dict(zip(requests_by_server, answers, strict=True))
 
-    async def _ask_election_port(self, ip: str, port: int, restarted_at: int | None) -> _PortAnswer:
+    async def _ask_election_port(self, ip: str, port: int, restarted_at: int | None) -> _ElectionPortAnswer:
         key = (ip, port, restarted_at)  # after a restart, the server may have another certificate
         now = now_ms()
-        answer = self._port_answers.get(key, _PortAnswer())
+        answer = self._answer_by_election_port.get(key, _ElectionPortAnswer())
         if answer.is_outdated(now):
             try:
-                answer = _PortAnswer(now, await fetch_certificate_expiry(ip, port))
+                answer = _ElectionPortAnswer(asked_at=now, expires_at=await fetch_certificate_expiry(ip, port))
             except NoAnswer:
-                answer = _PortAnswer(now, answer.expires_at, has_failed=True)
-            self._port_answers[key] = answer
+                answer = _ElectionPortAnswer(asked_at=now, expires_at=answer.expires_at, has_failed=True)
+            self._answer_by_election_port[key] = answer
         return answer
 
     async def _get_history(self, cluster: str) -> History:
         return await self._history_cache.get(cluster, partial(self._read_history, cluster), MAX_FORECAST_AGE_MS / 1000)
 
     async def _read_history(self, cluster: str) -> History:
-        stored_under = next(iter(self._clusters.on_same_ensemble(cluster)), cluster)  # an ensemble has one history
+        first_cluster = next(iter(self._clusters.on_same_ensemble(cluster)), cluster)  # an ensemble has one history
         now = now_ms()
         since = now - HISTORY_HOURS * HOUR_MS
-        stored = await self._history.series(stored_under, None, METRICS, since, now, HISTORY_HOURS + 1)
-        return History({key: [_get_average(hour) for hour in hours] for key, hours in stored.series.items()})
+        stored = await self._history.series(
+            first_cluster, servers=None, metrics=METRICS, since=since, until=now, points=HISTORY_HOURS + 1
+        )
+        return History(
+            {
+                server_and_metric: [_get_bucket_average(bucket) for bucket in buckets]
+                for server_and_metric, buckets in stored.series.items()
+            }
+        )
 
     async def _compute_forecasts(self, cluster: str) -> None:
         status = self._get_status(cluster)
-        state = self._states[cluster]
+        state = self._state_by_cluster[cluster]
         if not any(sample.ok for sample in status.full_samples.values()):
             state.set_results(
                 status, forecasts=None, checks=[ALL_FORECASTS_CHECK.not_checked("no server reports its data")]
@@ -321,9 +335,9 @@ class ForecastService(Service):
             now=evidence.now,
             certificate_expiries=state.certificate_expiries,
             crowded_parents=state.crowded_parents,
-            large_znode_sizes=state.large_znode_sizes,
+            large_znode_bytes_by_path=state.large_znode_bytes_by_path,
         )
-        state.set_results(status, forecasts=forecasts, checks=with_findings(check_coverage(evidence), forecasts))
+        state.set_results(status, forecasts=forecasts, checks=mark_findings(check_coverage(evidence), forecasts))
         self._publish_for_alerts(cluster, state, forecasts)
 
     def _publish_for_alerts(self, cluster: str, state: _ClusterState, forecasts: Iterable[Forecast]) -> None:
@@ -338,7 +352,7 @@ class ForecastService(Service):
         history = await self._get_history(cluster)
         disk_rule = self._config().rules.for_cluster(cluster).get("disk-use")
         container = self._clusters.get(cluster)
-        state = self._states[cluster]
+        state = self._state_by_cluster[cluster]
         return Evidence(
             status=status,
             history=history,
@@ -350,7 +364,7 @@ class ForecastService(Service):
         )
 
 
-def _get_average(bucket: tuple[float, float, float] | None) -> float | None:
+def _get_bucket_average(bucket: tuple[float, float, float] | None) -> float | None:
     if bucket is None:
         return None
     _minimum, average, _maximum = bucket

@@ -62,18 +62,18 @@ class WeeklyMessages(Service):
 
     def _format_lines(self, route: AlertConfig, forecasts_by_cluster: Mapping[str, Iterable[Forecast]]) -> list[str]:
         """Return a line for each forecast that a route may get."""
-        lookup = self._alerts.names
-        selected = {
+        cluster_lookup = self._alerts.names
+        routed_forecasts_by_cluster = {
             cluster: forecasts
             for cluster, forecasts in forecasts_by_cluster.items()
-            if route_matches_cluster(route, lookup, cluster)
+            if route_matches_cluster(route, cluster_lookup, cluster)
         }
 
         lines = []
-        for shared in merge_by_ensemble(selected, lookup.clusters_on_same_ensemble):
+        for shared in merge_by_ensemble(routed_forecasts_by_cluster, cluster_lookup.clusters_on_same_ensemble):
             if shared.forecast.path and not may_send_names(self._config().access, shared.clusters):
                 continue
-            labels = [lookup.label(cluster) for cluster in shared.clusters]
+            labels = [cluster_lookup.label(cluster) for cluster in shared.clusters]
             lines.append(f"{listed(labels)}: {_format_forecast(shared.forecast)}")
         return lines
 

@@ -313,13 +313,13 @@ def test_leader_knows_when_the_client_of_an_ended_session_was_alive() -> None:
 def test_sessions_of_any_zkdash_are_not_those_of_clients() -> None:
     """Their timeouts show it, also if another process opened them."""
     known = SessionTracker()
-    assert known.list_timeouts() == [10_000]
+    assert known.list_timeouts_ms() == [10_000]
     own = cons(4)
     known.add_answers([replace(own, body=own.body.replace(b"to=6000", b"to=4003"))], T0)
     known.add_transactions([Transaction(1, ID, T0, (), 0, timeout=4003)], T0)
-    assert (known.by_id, known.list_timeouts()) == ({}, [4003])
+    assert (known.by_id, known.list_timeouts_ms()) == ({}, [4003])
     known.add_answers([cons(4)], T0)
-    assert known.list_timeouts() == [6000]
+    assert known.list_timeouts_ms() == [6000]
 
 
 @pytest.mark.parametrize("is_observer", [False, True])

@@ -80,7 +80,7 @@ async def test_loss_while_zkdash_was_down_for_long_is_listed_once(store: Store) 
 async def test_sessions_of_zkdash_itself_are_not_reported(store: Store) -> None:
     async with following(store) as ensemble:
         followed = ensemble.service._followed["prod"]
-        await ensemble.service._poll(followed, ())
+        await ensemble.service._poll_servers(followed, ())
         ensemble.expire(99)
         await ensemble.tick()
         assert await ensemble.losses() == []
@@ -95,7 +95,7 @@ async def test_busy_machine_does_not_delay_explanations(store: Store, monkeypatc
 
 
 async def test_many_losses_do_not_delay_the_next_for_long(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zkdash.features.sessions.service._explain_and_measure", lambda *_: ([], 0.2))
+    monkeypatch.setattr("zkdash.features.sessions.service._explain_and_measure_cpu_time", lambda *_: ([], 0.2))
     async with following(store) as ensemble:
         ensemble.expire(7)
         await ensemble.tick()
@@ -105,7 +105,7 @@ async def test_many_losses_do_not_delay_the_next_for_long(store: Store, monkeypa
 async def test_losses_are_explained_as_often_as_servers_are_asked(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("zkdash.features.sessions.service._explain_and_measure", lambda *_: ([], 0.2))
+    monkeypatch.setattr("zkdash.features.sessions.service._explain_and_measure_cpu_time", lambda *_: ([], 0.2))
     async with following(store) as ensemble:
         followed = ensemble.service._followed["prod"]
         await until(lambda: followed.poll_interval_s < MAX_POLL_INTERVAL_S, what="the servers to be asked")
@@ -255,7 +255,7 @@ async def test_leader_is_asked_at_once_whether_a_session_has_expired(
         followed.tracker.note_expiry_counter("zk1:2181", 7, T0)
         end_unclearly(followed.tracker, ID, 0)
         for _ in range(2):
-            await ensemble.service._poll(followed, ())
+            await ensemble.service._poll_servers(followed, ())
         assert followed.tracker.by_id[ID].has_expired is expired
         assert asked.count(Command.MNTR) == len(metrics)
 
@@ -267,7 +267,7 @@ async def test_session_that_ends_while_no_server_is_serving_may_have_been_closed
         followed.tracker.add_answers([cons(4), dump(0, 6)], T0)
         samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=False, role=ServerRole.LOOKING)}
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full_samples={}, server_configs={})
-        await ensemble.service._poll(followed, ())
+        await ensemble.service._poll_servers(followed, ())
         followed.tracker.add_answers([dump(9, None), dump(10, None)], T0)
         assert followed.tracker.by_id[ID].ended_at is not None
         assert followed.tracker.by_id[ID].has_expired is None
@@ -291,7 +291,7 @@ async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkey
             for name, epoch in (("zk2", 6), ("zk1", 5))  # zk1 was frozen, and doesn't know about the election yet
         }
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full_samples={}, server_configs={})
-        await ensemble.service._poll(followed, ())
+        await ensemble.service._poll_servers(followed, ())
         assert asked == ["zk2"]
 
 
@@ -320,7 +320,7 @@ async def test_leader_behind_a_load_balancer_is_found(store: Store, monkeypatch:
             samples={"lb": sample}, full_samples={}, server_configs={}
         )
         for _ in range(6):
-            await ensemble.service._poll(followed, ())
+            await ensemble.service._poll_servers(followed, ())
         assert followed.tracker.by_id[ID].has_expired
 
 
@@ -447,16 +447,16 @@ async def test_servers_list_their_connections_only_if_these_may_have_changed(
                 samples={"zk1": sample}, full_samples={}, server_configs={}
             )
             asked.clear()
-            await service._poll(followed, ())
+            await service._poll_servers(followed, ())
             assert asked == [*([Command.CONS] if expected else []), Command.DUMP]
         for timeout, expected in ((3000, True), (4000, False)):  # probes are too rare for the first one
             followed.tracker.by_id[ID].timeout_ms = timeout
             asked.clear()
-            await service._poll(followed, ())
+            await service._poll_servers(followed, ())
             assert (Command.CONS in asked) is expected
         followed.tracker.note_no_leader(are_others_serving=True)
         asked.clear()
-        await service._poll(followed, ())
+        await service._poll_servers(followed, ())
         assert asked == [Command.CONS, Command.DUMP]
 
 
@@ -479,7 +479,7 @@ async def test_clients_can_close_sessions_while_the_leader_is_only_slow_to_list_
             samples={"zk1": sample}, full_samples={}, server_configs={}
         )
         for _ in range(4):
-            await service._poll(followed, ())
+            await service._poll_servers(followed, ())
         assert followed.tracker.by_id[ID].ended_at is not None
         assert followed.tracker.by_id[ID].has_expired is expired
 
@@ -517,7 +517,7 @@ class Leader:
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
             samples=samples, full_samples=samples, server_configs={}
         )
-        await ensemble.service._poll(self.followed, ())
+        await ensemble.service._poll_servers(self.followed, ())
         await ensemble.tick()
 
 
@@ -544,7 +544,7 @@ async def test_only_servers_that_refuse_to_list_connections_are_asked_less_often
             followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", port, "127.0.0.1"),))
             for _ in range(2):
                 ensemble.clock.advance(120)
-                await ensemble.service._poll(followed, ())
+                await ensemble.service._poll_servers(followed, ())
             assert followed.coverage.may_send("zk1", Command.CONS, ensemble.clock.now() + 59_000) is may_send
 
 
@@ -585,7 +585,7 @@ async def test_counted_sessions_are_not_called_clients_beside_a_listed_one(store
         ensemble.send(100, timeout=6000)
         ensemble.clock.advance(40)
         now = ensemble.clock.now()
-        counted = Expiries(server="zk1:2181", number=10, since=now - 15_000, until=now, seem_harmless=False)
+        counted = Expiries(server="zk1:2181", session_count=10, since=now - 15_000, until=now, seem_harmless=False)
         ensemble.service._followed["prod"].unstored_expiries.append(counted)
         ensemble.send(100, closed_by=0)
         for _ in range(12):

@@ -96,15 +96,15 @@ async def list_losses(request: web.Request) -> Losses:
     client = to_zookeeper_notation(query.text("client"))
     before = query.integer("before")
 
-    page = await read_losses(request, cluster, limit + 1, client=client, since=since, until=until, before=before)
-    next_before = page[limit - 1].id if len(page) > limit else None
+    losses = await read_losses(request, cluster, limit + 1, client=client, since=since, until=until, before=before)
+    next_before = losses[limit - 1].id if len(losses) > limit else None
 
     visibility = get_visibility(request, cluster)
     harmless = await read_harmless_sessions(request, cluster, client)
     return Losses.from_object(
         visibility,
-        losses=[LossJson.from_object(loss) for loss in page[:limit]],
+        losses=[LossJson.from_object(loss) for loss in losses[:limit]],
         next=next_before,
         not_checked=visibility.losses_check.reason if visibility.checked_since is None else None,
-        not_closed=0 if harmless is None else harmless.number,
+        not_closed=0 if harmless is None else harmless.session_count,
     )

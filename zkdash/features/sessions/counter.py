@@ -11,6 +11,7 @@ from typing import Any
 from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample, compute_counter_increase
 from zkdash.features.sessions.known import SESSION_RETENTION_MS
+from zkdash.features.sessions.queries import NEW_LOSS_ID, NOT_ANNOUNCED
 from zkdash.features.sessions.verdict import Finding, LossKind
 from zkdash.store.rows import to_storable_text
 from zkdash.zookeeper.admin.sessions import EXPIRED
@@ -30,7 +31,7 @@ class Expiries:
     """How many sessions a server has ended between two times (UTC ms)."""
 
     server: str
-    number: int
+    session_count: int
     since: int
     until: int
     seem_harmless: bool
@@ -60,14 +61,18 @@ class ExpiryCounter:
             if before.at == sample.at:
                 continue
 
-            number = int(compute_counter_increase(before.metrics[EXPIRED], sample.metrics[EXPIRED]))
-            if number:
-                seem_harmless = self._look_like_health_checks(number, before, sample)
+            session_count = int(compute_counter_increase(before.metrics[EXPIRED], sample.metrics[EXPIRED]))
+            if session_count:
+                seem_harmless = self._look_like_health_checks(session_count, before, sample)
                 expiries = Expiries(
-                    server=sample.server, number=number, since=before.at, until=sample.at, seem_harmless=seem_harmless
+                    server=sample.server,
+                    session_count=session_count,
+                    since=before.at,
+                    until=sample.at,
+                    seem_harmless=seem_harmless,
                 )
                 all_expiries.append(expiries)
-            self._recent_counts_by_server[sample.server].append(number)
+            self._recent_counts_by_server[sample.server].append(session_count)
         return all_expiries
 
     def _look_like_health_checks(self, expired_count: int, before: Sample, after: Sample) -> bool:
@@ -76,7 +81,9 @@ class ExpiryCounter:
         if ephemeral_count is None or ephemeral_count != before.metrics.get(EPHEMERALS_METRIC):
             return False
 
-        earlier_counts = [number for number in self._recent_counts_by_server[after.server] if number]
+        earlier_counts = [
+            session_count for session_count in self._recent_counts_by_server[after.server] if session_count
+        ]
         if len(earlier_counts) < MIN_INTERVALS_WITH_EXPIRIES:
             return False
         max_steady_count = 2 * min(earlier_counts) + 1
@@ -92,32 +99,49 @@ def reports_expired_sessions(sample: Sample) -> bool:
 def merge_into_loss_row(
     cluster: str, expiries: Expiries, stored_losses: Mapping[int, Mapping[str, Any]], *, is_dump_refused: bool
 ) -> tuple[int, dict[str, Any]]:
-    """Return the id of the stored loss that these expiries continue, 0 for none, and its new row."""
+    """Return the id of the stored loss that these expiries continue, or NEW_LOSS_ID, and its new row."""
     kind = LossKind.NOT_CLOSED if expiries.seem_harmless else LossKind.UNKNOWN
     identifying_columns = {
         "kind": kind.value,
         "finding": Finding.ONLY_COUNTED.value,
         "subject": to_storable_text(expiries.server),
     }
-    continued_after = expiries.since - (SESSION_RETENTION_MS if expiries.seem_harmless else MAX_GAP_IN_LOSS_MS)
+    max_gap_ms = SESSION_RETENTION_MS if expiries.seem_harmless else MAX_GAP_IN_LOSS_MS
+    loss_id = _find_continued_loss_id(stored_losses, identifying_columns, ended_after=expiries.since - max_gap_ms)
 
-    loss_id = 0  # a new loss, unless a stored one is continued
-    row: dict[str, Any] = {
-        **identifying_columns,
-        "cluster": cluster,
-        "first": expiries.since,
-        "number": 0,
-        "announced": "",
-    }
-    for stored_id, stored_row in stored_losses.items():
-        is_same_kind_of_loss = all(stored_row.get(column) == value for column, value in identifying_columns.items())
-        if is_same_kind_of_loss and stored_row["last"] >= continued_after:
-            loss_id = stored_id
-            row |= {name: stored_row[name] for name in ("first", "number", "announced")}
+    if loss_id == NEW_LOSS_ID:
+        first_expired_at = expiries.since
+        session_count = expiries.session_count
+        announced_kind = NOT_ANNOUNCED
+    else:
+        stored_row = stored_losses[loss_id]
+        first_expired_at = stored_row["first"]
+        session_count = stored_row["number"] + expiries.session_count
+        announced_kind = stored_row["announced"]
 
-    number = row["number"] + expiries.number
     # The sentence gives no advice: it's stored, and the servers' settings may have changed when it's read.
     reason = "dump wasn't allowed, so it's not known whose" if is_dump_refused else "zkdash got no list of them"
-    sentence = f"{count(number, 'session')} expired on {expiries.server}; {reason}"
-    row |= {"last": expiries.until, "number": number, "sentence": to_storable_text(sentence)}
-    return loss_id, row | {"evidence": "[]", "sessions": "[]"}
+    sentence = f"{count(session_count, 'session')} expired on {expiries.server}; {reason}"
+    return loss_id, {
+        **identifying_columns,
+        "cluster": cluster,
+        "first": first_expired_at,
+        "last": expiries.until,
+        "number": session_count,
+        "announced": announced_kind,
+        "sentence": to_storable_text(sentence),
+        "evidence": "[]",
+        "sessions": "[]",
+    }
+
+
+def _find_continued_loss_id(
+    stored_losses: Mapping[int, Mapping[str, Any]], identifying_columns: Mapping[str, str], *, ended_after: int
+) -> int:
+    """Return the last of the stored losses that have these columns and are recent enough, or NEW_LOSS_ID."""
+    continued_id = NEW_LOSS_ID
+    for loss_id, row in stored_losses.items():
+        is_same_kind_of_loss = all(row.get(column) == value for column, value in identifying_columns.items())
+        if is_same_kind_of_loss and row["last"] >= ended_after:
+            continued_id = loss_id
+    return continued_id

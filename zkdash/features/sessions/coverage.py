@@ -57,7 +57,7 @@ class Coverage:
 
     def __init__(self) -> None:
         self.visibility = SessionVisibility.not_checked(NOT_ASKED_YET)
-        self._failure_streaks: dict[tuple[str, Command], _FailureStreak] = {}
+        self._streak_by_server_and_command: dict[tuple[str, Command], _FailureStreak] = {}
         self._ever_answered_commands: set[Command] = set()
         self._reason_not_to_ask = ""
         """Why no server is asked at all."""
@@ -74,16 +74,16 @@ class Coverage:
         self._reason_not_to_ask = "" if answering_servers else "no server answers"
         if leader:
             if leader != self._leader:
-                self._failure_streaks.pop((self._leader, Command.DUMP), None)
+                self._streak_by_server_and_command.pop((self._leader, Command.DUMP), None)
             self._leader = leader
             self._leaderless_since = None
         elif self._leaderless_since is None:
             self._leaderless_since = now
 
         # A server may come back with other settings.
-        self._failure_streaks = {
+        self._streak_by_server_and_command = {
             (server, command): streak
-            for (server, command), streak in self._failure_streaks.items()
+            for (server, command), streak in self._streak_by_server_and_command.items()
             if server in answering_servers
         }
 
@@ -95,10 +95,12 @@ class Coverage:
         key = reply.server, reply.command
         if isinstance(reply, CommandAnswer):
             self._ever_answered_commands.add(reply.command)
-            self._failure_streaks.pop(key, None)
+            self._streak_by_server_and_command.pop(key, None)
         else:
-            first_at = self._failure_streaks[key].first_at if key in self._failure_streaks else now
-            self._failure_streaks[key] = _FailureStreak(reply, first_at, last_at=now)
+            first_at = (
+                self._streak_by_server_and_command[key].first_at if key in self._streak_by_server_and_command else now
+            )
+            self._streak_by_server_and_command[key] = _FailureStreak(reply, first_at, last_at=now)
 
     def note_transactions(self, now: int) -> None:
         """Note that zkdash receives the ensemble's transactions."""
@@ -117,7 +119,7 @@ class Coverage:
         The pause grows with the time for which it has been refused. So a failure that only looked like a setting, such
         as that of an AdminServer which is starting, delays nothing.
         """
-        streak = self._failure_streaks.get((server, command))
+        streak = self._streak_by_server_and_command.get((server, command))
         if streak is None or not streak.failure.settings:
             return True  # no setting of the server forbids it
 
@@ -131,12 +133,14 @@ class Coverage:
 
     def does_leader_list_sessions(self) -> bool:
         """Return whether the leader answered when it was last asked for its sessions."""
-        is_failing = self._leaderless_since is not None or (self._leader, Command.DUMP) in self._failure_streaks
+        is_failing = (
+            self._leaderless_since is not None or (self._leader, Command.DUMP) in self._streak_by_server_and_command
+        )
         return Command.DUMP in self._ever_answered_commands and not is_failing
 
     def needs_expiry_counter(self, now: int) -> bool:
         """Return whether only the servers' counters show that sessions expire."""
-        streak = self._failure_streaks.get((self._leader, Command.DUMP))
+        streak = self._streak_by_server_and_command.get((self._leader, Command.DUMP))
         if streak is None or self.receives_transactions(now):
             return False
         has_never_worked = Command.DUMP not in self._ever_answered_commands
@@ -167,31 +171,31 @@ class Coverage:
             return LOSSES_CHECK
         if self._reason_not_to_ask:
             return LOSSES_CHECK.not_checked(self._reason_not_to_ask)
-        if self._leaderless_since is not None and self._does_failure_count(Command.DUMP, self._leaderless_since, now):
+        if self._leaderless_since is not None and self._is_failure_relevant(Command.DUMP, self._leaderless_since, now):
             return LOSSES_CHECK.not_checked("zkdash reaches no leader, which alone knows when sessions expire")
         return self._check_command(LOSSES_CHECK, Command.DUMP, [self._leader])
 
     def _check_addresses(self) -> CheckResult:
         if self._reason_not_to_ask:
             return ADDRESSES_CHECK.not_checked(self._reason_not_to_ask)
-        servers = sorted(server for server, command in self._failure_streaks if command is Command.CONS)
+        servers = sorted(server for server, command in self._streak_by_server_and_command if command is Command.CONS)
         return self._check_command(ADDRESSES_CHECK, Command.CONS, servers)
 
     def _check_command(self, check: CheckResult, command: Command, servers: Collection[str]) -> CheckResult:
         failures = []
         for server in servers:
-            streak = self._failure_streaks.get((server, command))
-            if streak is not None and self._does_failure_count(command, streak.first_at, streak.last_at):
+            streak = self._streak_by_server_and_command.get((server, command))
+            if streak is not None and self._is_failure_relevant(command, streak.first_at, streak.last_at):
                 failures.append(streak.failure)
 
-        if refusing := [failure.server for failure in failures if _is_refused_by_whitelist(failure)]:
-            return check.needs_word(command.word, refusing)
+        if refusing_servers := [failure.server for failure in failures if _is_refused_by_whitelist(failure)]:
+            return check.needs_word(command.word, refusing_servers)
         if failures:
             failing_servers = listed([failure.server for failure in failures])
             return check.not_checked(f"zkdash gets no usable answer to {command.word} from {failing_servers}")
         return check if command in self._ever_answered_commands else check.not_checked(NOT_ASKED_YET)
 
-    def _does_failure_count(self, command: Command, since: int, until: int) -> bool:
+    def _is_failure_relevant(self, command: Command, since: int, until: int) -> bool:
         has_never_worked = command not in self._ever_answered_commands
         return has_never_worked or until - since >= TOLERATED_FAILURE_MS
 

@@ -97,14 +97,19 @@ class LossFacts:
         """How far the time of an expiry may be off."""
         return 2 * self.tick_ms + self.notice_delay_ms
 
+    @property
+    def _end_of_ongoing(self) -> int:
+        """The end of what still lasts."""
+        return self.now + 1
+
     # Servers
 
     @cached_property
     def _leader_changes(self) -> list[ServerStateChange]:
         # A leader that was frozen claims to lead until it notices another one. Such claims are left out.
         is_valid_by_claim = find_resumed_leaders(self.state_changes)
-        claims = [change for change in self.state_changes if change.now is ServerState.LEADER]
-        return [claim for claim in claims if is_valid_by_claim.get(claim, True)]
+        leader_claims = [change for change in self.state_changes if change.now is ServerState.LEADER]
+        return [claim for claim in leader_claims if is_valid_by_claim.get(claim, True)]
 
     @cached_property
     def election_times(self) -> list[int]:
@@ -118,25 +123,25 @@ class LossFacts:
 
     @cached_property
     def _failures_by_server(self) -> dict[str, list[ServerFailure]]:
-        failures: dict[str, list[ServerFailure]] = defaultdict(list)
-        first_failing_changes: dict[str, ServerStateChange] = {}
+        failures_by_server: dict[str, list[ServerFailure]] = defaultdict(list)
+        first_change_by_failing_server: dict[str, ServerStateChange] = {}
         for change in self.state_changes:
             if change.now.fails:
-                first_failing_changes.setdefault(change.server, change)
-            elif first_change := first_failing_changes.pop(change.server, None):
-                failures[change.server].append(self._build_failure(first_change, end=change.at))
+                first_change_by_failing_server.setdefault(change.server, change)
+            elif first_change := first_change_by_failing_server.pop(change.server, None):
+                failures_by_server[change.server].append(self._build_failure(first_change, end=change.at))
             if change.restarted:
-                self._add_restart(failures[change.server], change)
+                self._add_restart_to_failures(failures_by_server[change.server], change)
 
-        for server, first_change in first_failing_changes.items():
-            failures[server].append(self._build_failure(first_change, end=self.now + 1))  # it still lasts
-        return failures
+        for server, first_change in first_change_by_failing_server.items():
+            failures_by_server[server].append(self._build_failure(first_change, end=self._end_of_ongoing))
+        return failures_by_server
 
     def _build_failure(self, first_change: ServerStateChange, *, end: int) -> ServerFailure:
         last_answered_at = self._find_last_answer_time(first_change.server, first_change.at)
         return ServerFailure(state=first_change.now, start=last_answered_at, end=end)
 
-    def _add_restart(self, failures: list[ServerFailure], change: ServerStateChange) -> None:
+    def _add_restart_to_failures(self, failures: list[ServerFailure], change: ServerStateChange) -> None:
         """Mark a server's last failure as a restart, or add one that was too short for the probes.
 
         Only a full probe shows a restart, which may be much later.
@@ -149,7 +154,7 @@ class LossFacts:
             failures[-1] = replace(failures[-1], restarted=True)
         else:
             since = self._find_last_answer_time(change.server, back_at - CLOCK_PRECISION_MS)
-            failures.append(ServerFailure(ServerState.DOWN, since, back_at, restarted=True))
+            failures.append(ServerFailure(ServerState.DOWN, start=since, end=back_at, restarted=True))
 
     def _find_last_answer_time(self, server: str, before: int) -> int:
         """Return when a server answered last before a time."""
@@ -165,20 +170,23 @@ class LossFacts:
             if failure.start <= until and failure.end >= since
         ]
 
-    def kept_answering(self, server: str, since: int, until: int, max_gap_ms: int, *, is_leader: bool = False) -> bool:
+    def has_kept_answering(
+        self, server: str, since: int, until: int, max_gap_ms: int, *, is_leader: bool = False
+    ) -> bool:
         """Return whether a server answered before, during and after [since, until] without a gap of `max_gap_ms` ms."""
-        times = list(self.answer_times_by_server.get(server, ()))
+        answer_times = list(self.answer_times_by_server.get(server, ()))
         if is_leader:
-            times += self.answer_times_by_server.get(ANY_LEADER, ())  # transactions and dumps show that it was at work
-        times.sort()
+            # Transactions and dumps show that it was at work.
+            answer_times += self.answer_times_by_server.get(ANY_LEADER, ())
+        answer_times.sort()
 
-        last_before_index = bisect_right(times, since) - 1
-        first_after_index = bisect_left(times, until)
-        if last_before_index < 0 or first_after_index >= len(times):
+        last_before_index = bisect_right(answer_times, since) - 1
+        first_after_index = bisect_left(answer_times, until)
+        if last_before_index < 0 or first_after_index >= len(answer_times):
             return False
         return all(
             later - earlier < max_gap_ms
-            for earlier, later in pairwise(times[last_before_index : first_after_index + 1])
+            for earlier, later in pairwise(answer_times[last_before_index : first_after_index + 1])
         )
 
     @cached_property
@@ -186,7 +194,7 @@ class LossFacts:
         change_times = [change.at for change in self.state_changes]
         return [
             _StatePeriod(start, end, find_states_at(self.state_changes, start))
-            for start, end in pairwise([*change_times, self.now + 1])
+            for start, end in pairwise([*change_times, self._end_of_ongoing])
         ]
 
     def were_servers_ever_in(self, states: Set[ServerState], *, min_fraction: float, since: int, until: int) -> bool:
@@ -204,34 +212,34 @@ class LossFacts:
     @cached_property
     def sessions_by_address(self) -> dict[str, list[Session]]:
         """The sessions with a known address, in the order in which they began."""
-        by_address: dict[str, list[Session]] = defaultdict(list)
+        sessions_by_address: dict[str, list[Session]] = defaultdict(list)
         for session in sorted(self.sessions, key=lambda session: session.began_at):
             if session.address:
-                by_address[session.address].append(session)
-        return by_address
+                sessions_by_address[session.address].append(session)
+        return sessions_by_address
 
     @cached_property
     def _lifetimes_by_origin(self) -> dict[str, _Lifetimes]:
         """By server, by address and by network."""
-        by_origin: dict[str, _Lifetimes] = defaultdict(_Lifetimes)
+        lifetimes_by_origin: dict[str, _Lifetimes] = defaultdict(_Lifetimes)
         for address, sessions in list(self.sessions_by_address.items()):
             network = guess_network(address)
             for session in sessions:
-                end = self._find_end_of_activity(session)
-                by_origin[address].add(session.began_at, end)
-                by_origin[network].add(session.began_at, end)
+                used_until = self._find_end_of_use(session)
+                lifetimes_by_origin[address].add(session.began_at, used_until)
+                lifetimes_by_origin[network].add(session.began_at, used_until)
 
                 arrived_at = session.began_at
                 for server, left_at in session.earlier_servers:
-                    by_origin[server].add(arrived_at, left_at)
+                    lifetimes_by_origin[server].add(arrived_at, left_at)
                     arrived_at = left_at
-                by_origin[session.server].add(arrived_at, end)
+                lifetimes_by_origin[session.server].add(arrived_at, used_until)
 
-        for lifetimes in by_origin.values():
+        for lifetimes in lifetimes_by_origin.values():
             lifetimes.open_since.sort()
-        return by_origin
+        return lifetimes_by_origin
 
-    def _find_end_of_activity(self, session: Session) -> int | None:
+    def _find_end_of_use(self, session: Session) -> int | None:
         """Return when a session was closed or its client fell silent; None if it's still open."""
         if session.has_expired:
             return session.silent_since
@@ -244,11 +252,11 @@ class LossFacts:
     def count_unaffected_sessions(self, origin: str, since: int, until: int) -> int:
         """Return how many sessions of a server, an address or a network were open all the time."""
         lifetimes = self._lifetimes_by_origin[origin]
-        still_open = bisect_left(lifetimes.open_since, since)
-        ended_later = sum(began < since and until < end for began, end in lifetimes.ended_periods)
-        return still_open + ended_later
+        still_open_count = bisect_left(lifetimes.open_since, since)
+        ended_later_count = sum(began < since and until < end for began, end in lifetimes.ended_periods)
+        return still_open_count + ended_later_count
 
-    def lost_all_sessions(self, server: str, since: int, until: int) -> bool:
+    def has_lost_all_sessions(self, server: str, since: int, until: int) -> bool:
         """Return whether a server had several sessions, and none of them survived."""
         ended_count = sum(
             began < since <= end <= until for began, end in self._lifetimes_by_origin[server].ended_periods
@@ -262,12 +270,13 @@ class LossFacts:
             for session in self.sessions
         )
 
-    def hit_connection_limit(self, session: Session) -> bool:
+    def has_hit_connection_limit(self, session: Session) -> bool:
         """Return whether a client had no connection, and its address was at the limit of all serving servers."""
         if not self.max_client_cnxns or session.had_open_connection:
             return False
 
-        key = (session.address, session.silent_since // 1000)  # one answer for all sessions of that second
+        silent_since_s = session.silent_since // 1000  # one answer for all sessions of that second
+        key = (session.address, silent_since_s)
         if key not in self._at_limit_cache:
             self._at_limit_cache[key] = self._was_address_at_limit(session)
         return self._at_limit_cache[key]
@@ -280,30 +289,36 @@ class LossFacts:
             if other.began_at < expired_at and was_still_listed:
                 connections_by_server[other.server] += 1
 
-        states = find_states_during(self.state_changes, session.silent_since, expired_at)
-        serving = [server for server in states if all(state.serves for state in states[server])]
-        return bool(serving) and all(connections_by_server[server] >= self.max_client_cnxns for server in serving)
+        states_by_server = find_states_during(self.state_changes, session.silent_since, expired_at)
+        serving_servers = [
+            server for server in states_by_server if all(state.serves for state in states_by_server[server])
+        ]
+        return bool(serving_servers) and all(
+            connections_by_server[server] >= self.max_client_cnxns for server in serving_servers
+        )
 
-    def expired_harmlessly(self, session: Session) -> bool:
+    def has_expired_harmlessly(self, session: Session) -> bool:
         """Return whether an expired session was only used for a moment, owned nothing, and had no connection left."""
-        opened_after = session.opened_after
-        if not session.has_expired or session.paths != () or opened_after is None or session.had_open_connection:
+        if not session.has_expired or not session.is_known_to_own_nothing or session.had_open_connection:
+            return False
+        if session.opened_after is None or session.last_used_at is None:
             return False
 
-        used_until = session.silent_since if session.timeout_ms else session.renewed_at
-        if used_until is None:
-            return False
-        return is_brief_use(used_until - opened_after, timeout_ms=session.expired_at - used_until, tick_ms=self.tick_ms)
+        used_ms = session.last_used_at - session.opened_after
+        timeout_ms = session.expired_at - session.last_used_at
+        return is_brief_use(used_ms, timeout_ms, self.tick_ms)
 
     # Clients that come back
 
     def has_later_session(self, session: Session) -> bool:
         """Return whether any session of the same address appeared around a loss. It may be another client's."""
-        same_address = self.sessions_by_address[session.address]
-        next_index = bisect_right(same_address, _get_last_connected_at(session), key=lambda other: other.began_at)
-        if next_index == len(same_address):
+        sessions_of_address = self.sessions_by_address[session.address]
+        next_index = bisect_right(
+            sessions_of_address, _get_last_connected_at(session), key=lambda other: other.began_at
+        )
+        if next_index == len(sessions_of_address):
             return False
-        next_session = same_address[next_index]
+        next_session = sessions_of_address[next_index]
         return next_session.began_at <= session.expired_at + RECONNECT_WINDOW_MS
 
     def find_return_time(self, session: Session) -> int | None:
@@ -324,35 +339,35 @@ class LossFacts:
         lost_on_shared_address = self._find_losses_outlived_by_others(sessions)
         candidates = [session for session in sessions if self._may_be_a_return(session)]
 
-        return_times = {}
+        returned_at_by_session = {}
         for lost in lost_sessions:
             first_index = bisect_right(candidates, _get_last_connected_at(lost), key=lambda other: other.began_at)
             next_candidates = candidates[first_index : first_index + MAX_RETURN_CANDIDATES]
             for index, candidate in enumerate(next_candidates, start=first_index):
                 if _is_same_client(lost, candidate, is_address_shared=lost in lost_on_shared_address):
-                    return_times[lost] = candidate.began_at
+                    returned_at_by_session[lost] = candidate.began_at
                     del candidates[index]  # it can't be the return of another client too
                     break
-        return return_times
+        return returned_at_by_session
 
     def _may_be_a_return(self, session: Session) -> bool:
         is_known_to_be_new = session.opened_after is not None
-        return is_known_to_be_new and not self.expired_harmlessly(session)
+        return is_known_to_be_new and not self.has_expired_harmlessly(session)
 
     def _find_losses_outlived_by_others(self, sessions: Sequence[Session]) -> set[Session]:
         """Return the expired sessions beside which another one stayed in use. `sessions` are sorted by their start."""
-        end_times = [self._find_end_of_activity(session) or self.now + 1 for session in sessions]
+        end_times = [self._find_end_of_use(session) or self._end_of_ongoing for session in sessions]
         latest_end_so_far = list(accumulate(end_times, max))
 
-        outlived = set()
+        outlived_sessions = set()
         for session in sessions:
             if not session.has_expired:
                 continue
             # All sessions up to this index began while this one was still connected, or earlier.
             index = bisect_right(sessions, _get_last_connected_at(session), key=lambda other: other.began_at) - 1
             if latest_end_so_far[index] > session.expired_at:
-                outlived.add(session)
-        return outlived
+                outlived_sessions.add(session)
+        return outlived_sessions
 
 
 def _get_last_connected_at(session: Session) -> int:

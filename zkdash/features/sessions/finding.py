@@ -22,7 +22,7 @@ async def find_clients(
 ) -> FoundClients:
     """Return the connected clients whose address contains the text, and the one with that address if it has left."""
     address = to_zookeeper_notation(part_of_address.lower())
-    connected = await asyncio.to_thread(_find_connected, sessions, clusters, address)
+    connected = await asyncio.to_thread(_find_connected_clients, sessions, clusters, address)
 
     clusters_with_connection = {client.cluster for client in connected.clients if client.address == address}
     other_clusters = [cluster for cluster in clusters if cluster not in clusters_with_connection]
@@ -32,7 +32,7 @@ async def find_clients(
     return FoundClients(clients=[*connected.clients, *former_clients], unlisted=connected.unlisted)
 
 
-def _find_connected(sessions: SessionService, clusters: Sequence[str], part_of_address: str) -> FoundClients:
+def _find_connected_clients(sessions: SessionService, clusters: Sequence[str], part_of_address: str) -> FoundClients:
     clients: list[FoundClient] = []
     clusters_without_list: list[str] = []
     for cluster in clusters:
@@ -40,9 +40,10 @@ def _find_connected(sessions: SessionService, clusters: Sequence[str], part_of_a
         if addresses is None:
             clusters_without_list.append(cluster)
             continue
-        matching = sorted(address for address in addresses if part_of_address in address)
+        matching_addresses = sorted(address for address in addresses if part_of_address in address)
         clients += [
-            FoundClient(cluster, address, is_connected=True) for address in matching[:MAX_ADDRESSES_PER_CLUSTER]
+            FoundClient(cluster, address, is_connected=True)
+            for address in matching_addresses[:MAX_ADDRESSES_PER_CLUSTER]
         ]
     return FoundClients(clients, clusters_without_list)
 
@@ -52,9 +53,13 @@ async def _find_clusters_with_losses(dashboard: Dashboard, clusters: Sequence[st
     try:
         ipaddress.ip_address(address)  # raises ValueError for a mere part of an address
         async with asyncio.timeout(STORE_TIMEOUT_S):
-            with_losses = await dashboard.store.read(queries.find_clusters_of_client, address)
+            clusters_with_losses = await dashboard.store.read(queries.find_clusters_of_client, address)
     except (ValueError, StoreUnavailable, TimeoutError):
         return []
 
     # A loss is stored for only one of the clusters that share their servers.
-    return [cluster for cluster in clusters if with_losses.intersection(dashboard.clusters.on_same_ensemble(cluster))]
+    return [
+        cluster
+        for cluster in clusters
+        if clusters_with_losses.intersection(dashboard.clusters.on_same_ensemble(cluster))
+    ]

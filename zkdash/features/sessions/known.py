@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from zkdash.common.spans import DAY_MS
-from zkdash.features.sessions.session import Session, is_brief_use
+from zkdash.features.sessions.session import PINGS_PER_TIMEOUT, Session, is_brief_use
 from zkdash.zookeeper.admin import Command, CommandAnswer
 from zkdash.zookeeper.admin.answers import parse_all_ephemerals
 from zkdash.zookeeper.admin.sessions import (
@@ -48,6 +48,11 @@ MAX_EARLIER_SERVERS = 4
 NO_PACKET_BASELINE = sys.maxsize
 """As `packets_received`: no count is higher, so the next one doesn't show that the client has sent anything."""
 UNKNOWN_CLOCK_OFFSET_MS = sys.maxsize
+UNKNOWN_DUE_AT = 0
+"""It differs from every real time of expiry, so the next one counts as moved."""
+MAX_ANSWER_TIMES = 600
+MAX_START_TIMES = 50
+"""How many are remembered for each server."""
 
 
 class Expiry(NamedTuple):
@@ -83,8 +88,8 @@ class _LeaderOutage:
 
 
 def _extract_server_id(session_id: int) -> int:
-    """Return the id of the server that opened a session, which is its highest byte."""
-    return session_id >> 56
+    """Return the id of the server that opened a session."""
+    return session_id >> 56  # its highest byte
 
 
 def _is_earlier_time_of_day(at: int, *, than: int) -> bool:
@@ -93,8 +98,8 @@ def _is_earlier_time_of_day(at: int, *, than: int) -> bool:
 
 
 def _is_own_timeout(timeout_ms: int | None) -> bool:
-    """Return whether a session is zkdash's own: it marks them by the last two digits of their timeout."""
-    return (timeout_ms or 0) % 100 == OWN_MS
+    """Return whether a session is zkdash's own."""
+    return (timeout_ms or 0) % 100 == OWN_MS  # zkdash marks its timeouts by their last two digits
 
 
 class SessionTracker:
@@ -110,13 +115,13 @@ class SessionTracker:
         self._cleaned_at = 0
 
         # zkdash's own sessions, also of other replicas, which are left out
-        self._own_sessions_seen_at: dict[int, int] = {}
+        self._seen_at_by_own_session: dict[int, int] = {}
         self._own_timeout_ms = 10_000
 
         # The servers
-        self.answer_times_by_server: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=600))
+        self.answer_times_by_server: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=MAX_ANSWER_TIMES))
         """When each server answered. The times of transactions and dumps are stored under ANY_LEADER."""
-        self.start_times_by_server: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=50))
+        self.start_times_by_server: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=MAX_START_TIMES))
         self._listed_at_by_server: dict[str, int] = {}
         self._name_votes_by_server_id: dict[int, Counter[str]] = {}
         """A session's id contains the id of the server that opened it. The first server that lists it gets a vote."""
@@ -129,7 +134,7 @@ class SessionTracker:
         # The leader's answers to `dump`
         self._last_dump: CommandAnswer | None = None
         self.last_dump_at = 0
-        self._expiries: dict[int, Expiry] = {}
+        self._expiry_by_id: dict[int, Expiry] = {}
         self.is_stable = False
         """Whether the last two dumps had the same sessions, and none is silent."""
 
@@ -139,7 +144,7 @@ class SessionTracker:
         self._leader_resumed_at = 0
 
         # Sessions that may have expired or been closed. The leader's counter of expired sessions decides.
-        self._unclear_ids: set[int] = set()
+        self._unclear_session_ids: set[int] = set()
         self.counter_needed_after = 0
         """Only a reading of the counter after this time can decide; 0 if none is needed."""
         self._last_counter_reading = _CounterReading(leader="", expired_total=0.0, at=0, session_ids=set())
@@ -152,8 +157,8 @@ class SessionTracker:
             at = transaction.at + self._clock_offset_ms
             self.note_answer_times({ANY_LEADER: at})
             if _is_own_timeout(transaction.timeout):
-                self._own_sessions_seen_at[transaction.session] = now
-            if transaction.session in self._own_sessions_seen_at:
+                self._seen_at_by_own_session[transaction.session] = now
+            if transaction.session in self._seen_at_by_own_session:
                 continue
 
             session = self._get_or_add_session(transaction.session)
@@ -165,7 +170,7 @@ class SessionTracker:
 
     def _update_clock_offset(self, transactions: Sequence[Transaction], now: int) -> None:
         offset_ms = min(now - transaction.at for transaction in transactions)
-        epoch = transactions[-1].zxid >> 32
+        epoch = transactions[-1].zxid >> 32  # the upper half of a zxid
 
         # The smallest offset is the most exact one, because it contains the least delay.
         is_more_exact = offset_ms < self._clock_offset_ms
@@ -193,9 +198,12 @@ class SessionTracker:
     def guess_first_server(self, session_id: int) -> str:
         """Return the server that probably opened a session; "" if it isn't known."""
         votes = self._name_votes_by_server_id.get(_extract_server_id(session_id))
-        return votes.most_common(1)[0][0] if votes else ""
+        if not votes:
+            return ""
+        [(server, _vote_count)] = votes.most_common(1)
+        return server
 
-    def list_timeouts(self) -> list[int]:
+    def list_timeouts_ms(self) -> list[int]:
         """Return the timeouts (ms) of clients' sessions, the shortest first.
 
         If no server lists any, there may be some at another port, which are assumed to be like zkdash's own.
@@ -212,7 +220,7 @@ class SessionTracker:
             if not times or at > times[-1]:
                 times.append(at)
 
-    def note_start(self, server: str, at: int) -> None:
+    def note_server_start(self, server: str, at: int) -> None:
         """Note a server's start. Its uptime shows a slightly different one each time."""
         times = self.start_times_by_server[server]
         is_new_start = not times or at > times[-1] + 2 * CLOCK_PRECISION_MS  # uptimes aren't exact
@@ -221,20 +229,20 @@ class SessionTracker:
 
     def note_unchanged_connections(self, probed_at_by_server: Mapping[str, int]) -> None:
         """Note that servers still had the connections that they listed last, at these times."""
-        newer_probe_times = {
+        newer_probe_at_by_server = {
             server: at for server, at in probed_at_by_server.items() if at > self._listed_at_by_server[server]
         }
-        if not newer_probe_times:
+        if not newer_probe_at_by_server:
             return
 
         for session in list(self.by_id.values()):
-            if session.server not in newer_probe_times:
+            if session.server not in newer_probe_at_by_server:
                 continue
             was_in_last_listing = session.last_listed_at == self._listed_at_by_server[session.server]
             if was_in_last_listing:
-                session.last_listed_at = newer_probe_times[session.server]
+                session.last_listed_at = newer_probe_at_by_server[session.server]
                 session.packets_received = NO_PACKET_BASELINE  # a probe doesn't count the packets of each session
-        self._listed_at_by_server |= newer_probe_times
+        self._listed_at_by_server |= newer_probe_at_by_server
 
     def add_answers(self, answers: Iterable[CommandAnswer], asked_at: int) -> None:
         """Add servers' answers to `cons`, and the leader's to `dump` and `mntr`. They were asked at `asked_at`."""
@@ -243,8 +251,8 @@ class SessionTracker:
                 self._add_dump(answer)
             elif answer.command is Command.CONS:
                 self._add_connections(answer, asked_at)
-            elif (total := parse_expired_count(answer)) is not None:
-                self.note_expiry_counter(answer.server, total, answer.at)
+            elif (expired_total := parse_expired_count(answer)) is not None:
+                self.note_expiry_counter(answer.server, expired_total, answer.at)
         self._forget_old_sessions(asked_at)
 
     def _add_connections(self, answer: CommandAnswer, asked_at: int) -> None:
@@ -254,7 +262,7 @@ class SessionTracker:
         for connection in parse_connected_sessions(answer):
             if _is_own_timeout(connection.timeout_ms):
                 self._own_timeout_ms = connection.timeout_ms
-                self._own_sessions_seen_at[connection.id] = asked_at
+                self._seen_at_by_own_session[connection.id] = asked_at
                 continue
 
             session = self._get_or_add_session(connection.id)
@@ -283,7 +291,8 @@ class SessionTracker:
 
     def _note_disconnects(self, server: str, listed_at: int) -> None:
         for session in list(self.by_id.values()):
-            if session.server == server and session.disconnected_at is None and session.last_listed_at != listed_at:
+            was_connected = session.server == server and session.disconnected_at is None
+            if was_connected and session.last_listed_at != listed_at:
                 session.disconnected_at = listed_at
 
     def note_no_leader(self, *, are_others_serving: bool, at: int = 0) -> None:
@@ -298,32 +307,32 @@ class SessionTracker:
 
     def note_expiry_counter(self, leader: str, expired_total: float, at: int) -> None:
         """Note the leader's counter of expired sessions, and let it decide how the unclear ones have ended."""
-        previous = self._last_counter_reading
-        is_outdated = at <= max(self.counter_needed_after, previous.at, self.last_loss_noticed_at)
+        previous_reading = self._last_counter_reading
+        is_outdated = at <= max(self.counter_needed_after, previous_reading.at, self.last_loss_noticed_at)
         if is_outdated or self._leader_outage is not None:
             return  # it's not known which losses are part of this total
 
-        lost_ids = {id for id, session in list(self.by_id.items()) if session.has_expired}
-        if previous.leader == leader:
-            new_certain_losses = len(lost_ids - previous.session_ids - self._unclear_ids)
-            unexplained_expiries = expired_total - previous.expired_total - new_certain_losses
+        lost_ids = {session_id for session_id, session in list(self.by_id.items()) if session.has_expired}
+        if previous_reading.leader == leader:
+            new_certain_losses = len(lost_ids - previous_reading.session_ids - self._unclear_session_ids)
+            unexplained_expiries = expired_total - previous_reading.expired_total - new_certain_losses
             # The leader may have been restarted before it resumed, and then counts from 0 again.
-            is_comparable = previous.at > self._leader_resumed_at
-            assumed_expiries = len(lost_ids & self._unclear_ids)
+            is_comparable = previous_reading.at > self._leader_resumed_at
+            assumed_expiries = len(lost_ids & self._unclear_session_ids)
             if is_comparable and unexplained_expiries < MIN_COUNTED_SHARE * assumed_expiries:
                 self._settle_unclear_sessions(have_expired=None, at=at)  # fewer have expired than it seemed
-            elif unexplained_expiries >= len(self._unclear_ids):
+            elif unexplained_expiries >= len(self._unclear_session_ids):
                 self._settle_unclear_sessions(have_expired=True, at=at)  # the counter has room for all of them
 
         self._last_counter_reading = _CounterReading(
-            leader, expired_total, at, session_ids=lost_ids | self._unclear_ids
+            leader, expired_total, at, session_ids=lost_ids | self._unclear_session_ids
         )
-        self._unclear_ids = set()
+        self._unclear_session_ids = set()
         self.counter_needed_after = 0
 
     def _settle_unclear_sessions(self, *, have_expired: bool | None, at: int) -> None:
-        for id in self._unclear_ids - self._own_sessions_seen_at.keys():
-            session = self.by_id.get(id)
+        for session_id in self._unclear_session_ids - self._seen_at_by_own_session.keys():
+            session = self.by_id.get(session_id)
             if session is not None and not session.is_confirmed:
                 session.has_expired = have_expired
                 self.last_loss_noticed_at = at
@@ -334,7 +343,8 @@ class SessionTracker:
         It only notices on its next tick. Until then it ends sessions whose clients are connected to other servers.
         """
         outage = self._leader_outage
-        if outage is None or self._last_dump is None or dump.server != self._last_dump.server:
+        is_same_leader = self._last_dump is not None and dump.server == self._last_dump.server
+        if outage is None or not is_same_leader:
             return False
 
         outage.leader_woke_at = outage.leader_woke_at or dump.at
@@ -346,7 +356,8 @@ class SessionTracker:
     def _reopen_sessions(self, open_ids: Container[int], at: int) -> None:
         """Correct what an earlier answer seemed to show: these sessions are still open."""
         for session in list(self.by_id.values()):
-            if session.ended_at is not None and not session.is_confirmed and session.id in open_ids:
+            seemed_ended = session.ended_at is not None and not session.is_confirmed
+            if seemed_ended and session.id in open_ids:
                 if session.has_expired:
                     self.last_loss_noticed_at = at  # so that losses are explained again
                 session.ended_at = session.has_expired = session.paths = None
@@ -367,9 +378,9 @@ class SessionTracker:
         self.note_answer_times({ANY_LEADER: dump.at})
         self._reopen_sessions(due_at_by_id, dump.at)
         if self._last_dump is not None:
-            self._note_opened_and_ended(self._last_dump, dump, due_at_by_id)
+            self._note_opened_and_ended_sessions(self._last_dump, dump, due_at_by_id)
 
-        had_same_sessions = due_at_by_id.keys() == self._expiries.keys()
+        had_same_sessions = due_at_by_id.keys() == self._expiry_by_id.keys()
         self._update_expiry_times(dump, due_at_by_id)
         self.silent_ms_by_id = self._measure_silences_ms(dump)
         self.is_stable = had_same_sessions and not self.silent_ms_by_id
@@ -380,32 +391,38 @@ class SessionTracker:
     def forget_expiry_times(self) -> None:
         """Begin anew with the leader's next answer, because the losses until then are counted in another way."""
         self._last_dump = None
-        self._expiries = {}
+        self._expiry_by_id = {}
         self.silent_ms_by_id = {}
         self.is_stable = False
 
-    def _note_opened_and_ended(
+    def _note_opened_and_ended_sessions(
         self, previous_dump: CommandAnswer, dump: CommandAnswer, due_at_by_id: Mapping[int, int]
     ) -> None:
         """Note which sessions were opened between two answers, and which have ended."""
-        for id in due_at_by_id.keys() - self._expiries.keys() - self._own_sessions_seen_at.keys():
-            session = self._get_or_add_session(id)
+        for session_id in due_at_by_id.keys() - self._expiry_by_id.keys() - self._seen_at_by_own_session.keys():
+            session = self._get_or_add_session(session_id)
             first_seen_at = session.first_listed_at or previous_dump.at
             if first_seen_at >= previous_dump.at - CLOCK_PRECISION_MS:  # otherwise it's a local one that became global
                 session.last_absent_at = previous_dump.at
 
-        ended_ids = self._expiries.keys() - due_at_by_id.keys()
-        ended_sessions = [self._get_or_add_session(id) for id in ended_ids - self._own_sessions_seen_at.keys()]
+        ended_ids = self._expiry_by_id.keys() - due_at_by_id.keys()
+        ended_sessions = [
+            self._get_or_add_session(session_id) for session_id in ended_ids - self._seen_at_by_own_session.keys()
+        ]
         if ended_sessions:
             self._end_sessions(ended_sessions, previous_dump, dump, due_at_by_id)
             self._add_ephemerals(ended_sessions, previous_dump)
 
         # In a long gap, zkdash's own sessions may have expired too, and the leader has counted them.
-        if dump.at - previous_dump.at > self._own_timeout_ms // 2:
-            for id in ended_ids:
-                if id in self._own_sessions_seen_at or self._get_or_add_session(id).has_expired is None:
-                    self._unclear_ids.add(id)
-        if self._unclear_ids:
+        is_long_gap = dump.at - previous_dump.at > self._own_timeout_ms // 2
+        if is_long_gap:
+            for session_id in ended_ids:
+                if (
+                    session_id in self._seen_at_by_own_session
+                    or self._get_or_add_session(session_id).has_expired is None
+                ):
+                    self._unclear_session_ids.add(session_id)
+        if self._unclear_session_ids:
             self.counter_needed_after = dump.at
 
     def _end_sessions(
@@ -416,7 +433,7 @@ class SessionTracker:
         due_at_by_id: Mapping[int, int],
     ) -> None:
         """Decide for each session that has gone whether it has expired or was closed."""
-        timeouts = self.list_timeouts()
+        timeouts = self.list_timeouts_ms()
         assumed_timeout_ms = timeouts[len(timeouts) // 20]  # the 5th percentile, for sessions that no server listed
         earliest_due_at = min(due_at_by_id.values())
 
@@ -425,12 +442,12 @@ class SessionTracker:
             if session.ended_at is not None:
                 continue
 
-            expiry = self._expiries[session.id]
+            expiry = self._expiry_by_id[session.id]
             session.ended_at = min(dump.at, max(expiry.unchanged_since + session.timeout_ms, previous_dump.at))
             session.renewed_at = expiry.unchanged_since
 
             # If sessions that expire earlier are still open, it wasn't due.
-            due_at = expiry.due_at if dump.transport is previous_dump.transport else 0
+            due_at = expiry.due_at if dump.transport is previous_dump.transport else UNKNOWN_DUE_AT
             was_due = _is_earlier_time_of_day(due_at, than=earliest_due_at + CLOCK_PRECISION_MS)
             tolerated_ms = self._compute_tolerated_silence_ms(session.timeout_ms or assumed_timeout_ms)
             was_silent = previous_dump.at - expiry.unchanged_since > tolerated_ms
@@ -446,7 +463,7 @@ class SessionTracker:
             # After an election, a client that seems silent may have come back just to close its session.
             is_doubtful = session.has_expired and expiry.unchanged_since < self._leader_resumed_at
             if is_doubtful or (session.has_expired is None and was_due):
-                self._unclear_ids.add(session.id)
+                self._unclear_session_ids.add(session.id)
 
     def _has_expired_unseen(
         self, session: Session, previous_dump: CommandAnswer, dump: CommandAnswer, *, was_due: bool
@@ -485,69 +502,77 @@ class SessionTracker:
         if not paths_by_id:
             return
 
-        for id, path in parse_all_ephemerals(previous_dump):
-            if id in paths_by_id:
-                paths_by_id[id].append(path)
-        for id, ephemerals in paths_by_id.items():
-            self.by_id[id].paths = tuple(ephemerals)
+        for session_id, path in parse_all_ephemerals(previous_dump):
+            if session_id in paths_by_id:
+                paths_by_id[session_id].append(path)
+        for session_id, ephemerals in paths_by_id.items():
+            self.by_id[session_id].paths = tuple(ephemerals)
 
     def _update_expiry_times(self, dump: CommandAnswer, due_at_by_id: Mapping[int, int]) -> None:
         """Take the times of a dump, and note since when each has been the same."""
         previous_dump = self._last_dump
-        previous_expiries = self._expiries
+        previous_expiry_by_id = self._expiry_by_id
         if previous_dump is not None:
             may_have_had_election = previous_dump.server != dump.server or self._leader_outage is not None
             if may_have_had_election:
                 self._leader_resumed_at = dump.at
                 self.counter_needed_after = dump.at
-                previous_expiries = self._adopt_times_of_new_leader(previous_dump, due_at_by_id)
+                previous_expiry_by_id = self._adopt_times_of_new_leader(previous_dump, due_at_by_id)
             elif dump.transport is not previous_dump.transport:  # AdminServer and four-letter words show other clocks
-                previous_expiries = self._adopt_times_of_other_clock(due_at_by_id)
+                previous_expiry_by_id = self._adopt_times_of_other_clock(due_at_by_id)
 
         previous_at = 0 if previous_dump is None else previous_dump.at
-        expiries = {}
-        for id, due_at in due_at_by_id.items():
-            expiry = previous_expiries.get(id)
+        expiry_by_id = {}
+        for session_id, due_at in due_at_by_id.items():
+            expiry = previous_expiry_by_id.get(session_id)
             # Sessions expire on ticks. The time that a four-letter word shows may differ by a second without a reason.
             if expiry is None or abs(expiry.due_at - due_at) >= self.tick_ms:
                 expiry = Expiry(due_at, unchanged_since=dump.at, changed_after=previous_at)
-            expiries[id] = expiry
-        self._expiries = expiries
+            expiry_by_id[session_id] = expiry
+        self._expiry_by_id = expiry_by_id
 
     def _adopt_times_of_other_clock(self, due_at_by_id: Mapping[int, int]) -> dict[int, Expiry]:
         """Return the last expiries with the times of another clock, so that none of them counts as moved."""
-        return {id: expiry._replace(due_at=due_at_by_id.get(id, 0)) for id, expiry in self._expiries.items()}
+        return {
+            session_id: expiry._replace(due_at=due_at_by_id.get(session_id, UNKNOWN_DUE_AT))
+            for session_id, expiry in self._expiry_by_id.items()
+        }
 
     def _adopt_times_of_new_leader(
         self, previous_dump: CommandAnswer, due_at_by_id: Mapping[int, int]
     ) -> dict[int, Expiry]:
         # A new leader starts the time of every session again, so only a connection shows that its client is alive.
-        expiries = self._adopt_times_of_other_clock(due_at_by_id)
+        expiry_by_id = self._adopt_times_of_other_clock(due_at_by_id)
         connections_closed_at = max(previous_dump.at, self._last_leaderless_at)
 
-        for id, session in list(self.by_id.items()):
+        for session_id, session in list(self.by_id.items()):
             has_reconnected = (session.last_listed_at or 0) > connections_closed_at
-            if has_reconnected and id in expiries:
-                expiries[id] = expiries[id]._replace(due_at=0)  # so its time counts as moved
-        return expiries
+            if has_reconnected and session_id in expiry_by_id:
+                # So its time counts as moved.
+                expiry_by_id[session_id] = expiry_by_id[session_id]._replace(due_at=UNKNOWN_DUE_AT)
+        return expiry_by_id
 
     def _measure_silences_ms(self, dump: CommandAnswer) -> dict[int, int]:
         """Return how long (ms) clients have been silent that may soon lose a session which they need."""
         silent_ms_by_id = {}
         abandoned_ids = set()
-        for id, expiry in self._expiries.items():
+        for session_id, expiry in self._expiry_by_id.items():
             silent_ms = dump.at - expiry.unchanged_since
-            session = self.by_id.get(id) if silent_ms > 0 else None
+            session = self.by_id.get(session_id) if silent_ms > 0 else None
             if session is None or not session.timeout_ms:
                 continue
             if silent_ms > max(self._compute_tolerated_silence_ms(session.timeout_ms), session.timeout_ms // 2):
-                silent_ms_by_id[id] = silent_ms
+                silent_ms_by_id[session_id] = silent_ms
                 if self._was_abandoned_soon(session, expiry):
-                    abandoned_ids.add(id)
+                    abandoned_ids.add(session_id)
 
         if abandoned_ids:  # a session with ephemeral znodes matters, however briefly it was used
-            abandoned_ids.difference_update(id for id, _ in parse_all_ephemerals(dump))
-        return {id: silent_ms for id, silent_ms in silent_ms_by_id.items() if id not in abandoned_ids}
+            abandoned_ids.difference_update(session_id for session_id, _ in parse_all_ephemerals(dump))
+        return {
+            session_id: silent_ms
+            for session_id, silent_ms in silent_ms_by_id.items()
+            if session_id not in abandoned_ids
+        }
 
     def _was_abandoned_soon(self, session: Session, expiry: Expiry) -> bool:
         """Return whether a client only used its session for a moment, and has no connection any more."""
@@ -560,13 +585,13 @@ class SessionTracker:
 
     def _note_last_ping(self, session: Session) -> None:
         """Note when the leader last learnt that the client of an ended session was alive."""
-        if (expiry := self._expiries.get(session.id)) is not None:
+        if (expiry := self._expiry_by_id.get(session.id)) is not None:
             # Its time of expiry last moved after this time, which only a ping or a request does.
             session.client_alive_after = max(session.client_alive_after or 0, expiry.changed_after) or None
 
     def _compute_tolerated_silence_ms(self, timeout_ms: int) -> int:
         """Return how long (ms) a client may seem silent. It pings every third of its timeout, and ticks hide some."""
-        ping_interval_ms = timeout_ms // 3
+        ping_interval_ms = timeout_ms // PINGS_PER_TIMEOUT
         relay_delay_ms = self.tick_ms // 2  # followers report pings twice per tick
         return max(ping_interval_ms + relay_delay_ms, self.tick_ms) + PING_TOLERANCE_MS
 
@@ -576,17 +601,18 @@ class SessionTracker:
             return
         self._cleaned_at = now
 
-        self._own_sessions_seen_at = {
-            id: at
-            for id, at in list(self._own_sessions_seen_at.items())
-            if id in self._expiries or at > now - SESSION_RETENTION_MS
+        self._seen_at_by_own_session = {
+            session_id: at
+            for session_id, at in list(self._seen_at_by_own_session.items())
+            if session_id in self._expiry_by_id or at > now - SESSION_RETENTION_MS
         }
-        for id, session in list(self.by_id.items()):
+        for session_id, session in list(self.by_id.items()):
             last_seen_at = session.ended_at or max(session.last_listed_at or 0, session.opened_at or 0)
             retention_ms = CLOSED_SESSION_RETENTION_MS if session.has_expired is False else SESSION_RETENTION_MS
-            is_open_on_leader = not session.ended_at and id in self._expiries
+            is_open_on_leader = not session.ended_at and session_id in self._expiry_by_id
             if last_seen_at < now - retention_ms and not is_open_on_leader:
-                del self.by_id[id]
+                del self.by_id[session_id]
 
-    def _get_or_add_session(self, id: int) -> Session:
-        return self.by_id.get(id) or self.by_id.setdefault(id, Session(id))  # another thread may add it meanwhile
+    def _get_or_add_session(self, session_id: int) -> Session:
+        # Another thread may add it meanwhile.
+        return self.by_id.get(session_id) or self.by_id.setdefault(session_id, Session(session_id))

@@ -53,9 +53,9 @@ async def show_client(request: web.Request) -> web.Response:
             ephemeral_paths += session.paths
 
     all_clients = await fetch_clients(request.app[SERVER_QUERIES], request.app[REQUEST_COUNTS], cluster, watches=False)
-    connected = next((client for client in all_clients.clients if client.address == address), None)
-    if connected is not None:
-        ephemeral_paths += all_clients.list_ephemeral_paths(connected.sessions)
+    connected_client = next((client for client in all_clients.clients if client.address == address), None)
+    if connected_client is not None:
+        ephemeral_paths += all_clients.list_ephemeral_paths(connected_client.sessions)
 
     return await _render_losses_page(
         request,
@@ -64,7 +64,7 @@ async def show_client(request: web.Request) -> web.Response:
         address=address,
         names=list_owner_roles(request.app[ZKDASH].apps.latest(cluster.name), ephemeral_paths),
         losses=losses,
-        connected=connected,
+        connected=connected_client,
         all_clients=all_clients,
         operations=OPERATIONS,
     )

@@ -20,11 +20,15 @@ MAX_TOTAL_BYTES = 256 << 20
 """The limit for the losses of all clusters together."""
 ROW_OVERHEAD_BYTES = 100
 """About how much a row needs besides its texts: for numbers and indexes."""
+NEW_LOSS_ID = 0
+"""Stands for the id of a loss that isn't stored yet."""
+NOT_ANNOUNCED = ""
+"""In the column `announced`, which otherwise has the kind with which a loss was added to the event log."""
 
 
 async def put(connection: Connection, loss_id: int, loss: Row) -> int:
-    """Insert a loss if its id is 0, or update columns of an earlier one. Returns its id."""
-    if not loss_id:
+    """Insert a loss if its id is NEW_LOSS_ID, or update columns of an earlier one. Returns its id."""
+    if loss_id == NEW_LOSS_ID:
         return await insert_one(connection, losses, loss)
     await update_row(connection, losses, loss_id, **loss)
     return loss_id
@@ -79,15 +83,15 @@ async def prune_to_size(database: store.Store) -> list[str]:
     The clusters with the most data lose their oldest, so that a noisy one doesn't cost the others their history.
     """
     try:
-        first_ids = await database.read(_find_first_ids_to_keep, MAX_TOTAL_BYTES)
+        first_kept_id_by_cluster = await database.read(_find_first_ids_to_keep, MAX_TOTAL_BYTES)
     except StoreUnavailable as error:
         L.warning("The size of lost sessions couldn't be measured.", struct_data={"why": str(error)})
         return []
 
-    for cluster, first_id in first_ids.items():
+    for cluster, first_kept_id in first_kept_id_by_cluster.items():
         L.warning("Lost sessions need too much space, so the oldest are deleted.", struct_data={"cluster": cluster})
-        await store.prune(database, first_id, partial(_prune_cluster, cluster))
-    return list(first_ids)
+        await store.prune(database, first_kept_id, partial(_prune_cluster, cluster))
+    return list(first_kept_id_by_cluster)
 
 
 async def _find_first_ids_to_keep(connection: Connection, max_bytes: int) -> dict[str, int]:
@@ -97,15 +101,15 @@ async def _find_first_ids_to_keep(connection: Connection, max_bytes: int) -> dic
     bytes_by_cluster = {cluster: int(size) for cluster, size in totals}
     share_bytes = _compute_fair_share_bytes(bytes_by_cluster.values(), max_bytes)
 
-    first_ids = {}
+    first_kept_id_by_cluster = {}
     for cluster, size in bytes_by_cluster.items():
         if size <= share_bytes:
             continue
         bytes_including_newer = func.sum(row_bytes).over(order_by=losses.c.id.desc())
         rows = select(losses.c.id, bytes_including_newer.label("bytes")).where(losses.c.cluster == cluster).subquery()
         last_excess_id = await connection.scalar(select(func.max(rows.c.id)).where(rows.c.bytes > share_bytes))
-        first_ids[cluster] = (last_excess_id or 0) + 1
-    return first_ids
+        first_kept_id_by_cluster[cluster] = (last_excess_id or 0) + 1
+    return first_kept_id_by_cluster
 
 
 def _build_row_size_expression(connection: Connection) -> sa.ColumnElement[int]:

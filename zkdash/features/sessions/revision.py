@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from zkdash.features.sessions import queries
+from zkdash.features.sessions.queries import NEW_LOSS_ID, NOT_ANNOUNCED
 from zkdash.features.sessions.session import Session
 from zkdash.features.sessions.verdict import LossKind
 from zkdash.store.schema import Connection
@@ -52,19 +53,20 @@ class Revision:
         if self.find_new_sessions(session_ids):
             return False
 
-        loss_ids = {session_id: self._old_loss_id_by_session[session_id] for session_id in session_ids}
-        is_settled = is_too_old or self._old_final_loss_ids.issuperset(loss_ids.values())
+        loss_id_by_session = {session_id: self._old_loss_id_by_session[session_id] for session_id in session_ids}
+        is_settled = is_too_old or self._old_final_loss_ids.issuperset(loss_id_by_session.values())
         if is_settled:
-            self.new_loss_id_by_session |= loss_ids
+            self.new_loss_id_by_session |= loss_id_by_session
         return is_settled
 
     async def store_loss(
         self, connection: Connection, row: dict[str, Any], session_ids: set[int], *, is_final: bool
     ) -> None:
         """Insert a loss, or update the one that it continues."""
-        loss_id = self._find_continued_loss(session_ids)
-        old_row = self.stored_losses.get(loss_id, {"first": row["first"], "number": 0, "announced": ""})
-        row = row | self._compute_number_and_announcement(loss_id, old_row, session_ids)
+        loss_id = self._find_continued_loss_id(session_ids)
+        empty_row = {"first": row["first"], "number": 0, "announced": NOT_ANNOUNCED}
+        old_row = self.stored_losses.get(loss_id, empty_row)
+        row = row | self._compute_count_and_announcement(loss_id, old_row, session_ids)
         row["first"] = min(row["first"], old_row["first"])
 
         if any(old_row.get(column) != value for column, value in row.items()):
@@ -79,28 +81,32 @@ class Revision:
         else:
             self.new_session_count_by_kind[row["kind"]] += len(self.find_new_sessions(session_ids))
 
-    def _find_continued_loss(self, session_ids: set[int]) -> int:
-        """Return the id of the stored loss that these sessions continue; 0 for none."""
-        already_lost = session_ids & self._old_loss_id_by_session.keys()
-        their_loss_ids = {self._old_loss_id_by_session[session_id] for session_id in already_lost}
-        not_continued_yet = their_loss_ids.difference(self.new_loss_id_by_session.values())
-        return min(not_continued_yet, default=0)  # the oldest
+    def _find_continued_loss_id(self, session_ids: set[int]) -> int:
+        """Return the id of the stored loss that these sessions continue, or NEW_LOSS_ID."""
+        already_lost_ids = session_ids & self._old_loss_id_by_session.keys()
+        their_loss_ids = {self._old_loss_id_by_session[session_id] for session_id in already_lost_ids}
+        available_loss_ids = their_loss_ids.difference(self.new_loss_id_by_session.values())
+        return min(available_loss_ids, default=NEW_LOSS_ID)  # the oldest
 
-    def _compute_number_and_announcement(
+    def _compute_count_and_announcement(
         self, loss_id: int, old_row: Mapping[str, Any], session_ids: set[int]
     ) -> dict[str, Any]:
         """Return the columns that depend on which sessions have joined a loss, and which have left it."""
-        joined = [session_id for session_id in session_ids if self._old_loss_id_by_session.get(session_id) != loss_id]
-        old_sessions = [
-            session for id, session in self._remembered_sessions.items() if self._old_loss_id_by_session[id] == loss_id
+        joined_ids = [
+            session_id for session_id in session_ids if self._old_loss_id_by_session.get(session_id) != loss_id
         ]
-        departed = [session for session in old_sessions if session.id not in session_ids]
+        old_sessions = [
+            session
+            for session_id, session in self._remembered_sessions.items()
+            if self._old_loss_id_by_session[session_id] == loss_id
+        ]
+        departed_sessions = [session for session in old_sessions if session.id not in session_ids]
         # A session that has turned out to be open makes the announced number wrong.
-        needs_new_announcement = any(session.ended_at is None for session in departed)
+        needs_new_announcement = any(session.ended_at is None for session in departed_sessions)
 
         return {
-            "number": old_row["number"] + len(joined) - len(departed),
-            "announced": "" if needs_new_announcement else old_row["announced"],
+            "number": old_row["number"] + len(joined_ids) - len(departed_sessions),
+            "announced": NOT_ANNOUNCED if needs_new_announcement else old_row["announced"],
         }
 
     def find_new_sessions(self, session_ids: set[int]) -> set[int]:

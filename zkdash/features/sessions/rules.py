@@ -9,14 +9,17 @@ from zkdash.config.rules import RuleConfig, Unit
 from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Rule
 from zkdash.zookeeper.states import Severity
 
+WHOLE_CLUSTER = ""
+"""The subject of an evaluation that is about no single server."""
+
 
 @dataclass(frozen=True, slots=True)
 class ClientCount:
-    """A number of clients with a description. It isn't `complete` right after a start, or if zkdash can't see them."""
+    """A number of clients with a description. It's incomplete right after a start, or if zkdash can't see them."""
 
-    number: int
+    total: int
     description: Text
-    complete: bool
+    is_complete: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,25 +31,25 @@ class ClientCounts:
 
 
 def _evaluate_lost_clients(counts: ClientCounts, settings: RuleConfig) -> Evaluations:
-    return {"": _compare_with_limits(counts.lost, settings)}
+    return {WHOLE_CLUSTER: _compare_with_limits(counts.lost, settings)}
 
 
 def _evaluate_silent_clients(counts: ClientCounts, settings: RuleConfig) -> Evaluations:
-    return {"": _compare_with_limits(counts.silent, settings)}
+    return {WHOLE_CLUSTER: _compare_with_limits(counts.silent, settings)}
 
 
 def _compare_with_limits(clients: ClientCount, settings: RuleConfig) -> Evaluation:
     for severity, limit in ((Severity.CRITICAL, settings.critical), (Severity.WARNING, settings.warning)):
-        if limit is not None and clients.number > limit:
+        if limit is not None and clients.total > limit:
             return Evaluation(
                 is_true=True,
                 severity=severity,
                 summary=clients.description,
                 limit=f"{limit:,.0f}",
                 advice="its lost sessions",
-                affected_count=clients.number,
+                affected_count=clients.total,
             )
-    is_true = False if clients.complete else None  # an incomplete count proves nothing
+    is_true = False if clients.is_complete else None  # an incomplete count proves nothing
     return Evaluation(is_true, summary=clients.description)
 
 

@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.observer import Transaction
 
 L = get_logger("zkdash.sessions.service")  # its name in released versions
+POLLS_PER_TIMEOUT = 4
 MIN_POLL_INTERVAL_S = 0.5
 MAX_POLL_INTERVAL_S = 5.0
 """How often the servers are asked: four times in the shortest session timeout, within these limits."""
@@ -106,7 +107,7 @@ class FollowedEnsemble:
     has_new_transactions: asyncio.Event = field(default_factory=asyncio.Event)
     new_session_ids: set[int] = field(default_factory=set)
     """Sessions that were just opened, whose clients aren't known yet."""
-    listings: dict[str, _Listing] = field(default_factory=dict)
+    listing_by_server: dict[str, _Listing] = field(default_factory=dict)
     last_round_at: float = field(default_factory=time.monotonic)
     """When all servers were last asked."""
     poll_interval_s: float = MAX_POLL_INTERVAL_S
@@ -137,23 +138,26 @@ class FollowedEnsemble:
         if not self.tracker.is_stable:
             return set()
 
-        cutoff = time.monotonic() - MAX_LISTING_AGE_S
-        unchanged = set()
-        for server, listing in self.listings.items():
-            if listing.at > cutoff and listing.connection_count == connections_by_server.get(server):
-                unchanged.add(server)
+        oldest_valid_at = time.monotonic() - MAX_LISTING_AGE_S
+        unchanged_servers = set()
+        for server, listing in self.listing_by_server.items():
+            if listing.at > oldest_valid_at and listing.connection_count == connections_by_server.get(server):
+                unchanged_servers.add(server)
 
         # Between two probes, a server can be frozen for long enough to cost these clients their sessions.
         short_timeout_ms = 2 * 1000 * self.container.config.probe_every_s
         sessions = list(self.tracker.by_id.values())
-        return unchanged - {session.server for session in sessions if 0 < session.timeout_ms < short_timeout_ms}
+        servers_with_short_timeouts = {
+            session.server for session in sessions if 0 < session.timeout_ms < short_timeout_ms
+        }
+        return unchanged_servers - servers_with_short_timeouts
 
     def note_listing(self, reply: CommandAnswer | CommandFailure, connection_count: float | None, at: float) -> None:
         """Note when a server was asked for its connections (monotonic), and how many it had by its last probe."""
         if isinstance(reply, CommandFailure):
-            self.listings.pop(reply.server, None)
+            self.listing_by_server.pop(reply.server, None)
         elif connection_count is not None:
-            self.listings[reply.server] = _Listing(at, connection_count)
+            self.listing_by_server[reply.server] = _Listing(at, connection_count)
 
     def learn_settings(self, status: EnsembleStatus) -> None:
         for server, config in status.server_configs.items():
@@ -175,12 +179,12 @@ class FollowedEnsemble:
     def count_recent_losses(self, now: int) -> int:
         """Return how many sessions were lost in the last RULE_WINDOW_MS, and forget earlier ones."""
         self.loss_noticed_at_by_session = {
-            id: at for id, at in self.loss_noticed_at_by_session.items() if at >= now - RULE_WINDOW_MS
+            session_id: at for session_id, at in self.loss_noticed_at_by_session.items() if at >= now - RULE_WINDOW_MS
         }
         self.counted_expiries = [
             expiries for expiries in self.counted_expiries if expiries.until >= now - RULE_WINDOW_MS
         ]
-        return len(self.loss_noticed_at_by_session) + sum(expiries.number for expiries in self.counted_expiries)
+        return len(self.loss_noticed_at_by_session) + sum(expiries.session_count for expiries in self.counted_expiries)
 
     def apply_revision(self, revision: Revision) -> None:
         self.loss_id_by_session = revision.new_loss_id_by_session
@@ -200,15 +204,15 @@ class FollowedEnsemble:
         return any(self.explained_at < due_at <= now for due_at in due_times)
 
 
-def _explain_and_measure(cluster: str, facts: LossFacts) -> tuple[list[ExplainedLoss], float]:
+def _explain_and_measure_cpu_time(cluster: str, facts: LossFacts) -> tuple[list[ExplainedLoss], float]:
     """Explain all losses like `explain_as_rows`, and also return the CPU time (s) that it took."""
     began = time.thread_time()
     return explain_as_rows(cluster, facts), time.thread_time() - began
 
 
 def _choose_poll_interval_s(tracker: SessionTracker) -> float:
-    shortest_timeout_s = tracker.list_timeouts()[0] / 1000
-    return min(max(shortest_timeout_s / 4, MIN_POLL_INTERVAL_S), MAX_POLL_INTERVAL_S)
+    shortest_timeout_s = tracker.list_timeouts_ms()[0] / 1000
+    return min(max(shortest_timeout_s / POLLS_PER_TIMEOUT, MIN_POLL_INTERVAL_S), MAX_POLL_INTERVAL_S)
 
 
 def _plan_requests(
@@ -241,14 +245,16 @@ def _is_clickhouse_keeper(samples: Iterable[Sample]) -> bool:
     return any(sample.version and not sample.version.startswith("3.") for sample in samples)
 
 
-def _find_leader(samples: Mapping[str, Sample], answering: Collection[str]) -> str:
+def _find_leader(samples: Mapping[str, Sample], answering_servers: Collection[str]) -> str:
     """Return the server that decides when sessions expire, or the load balancer in front of it; "" for none."""
     # A leader that was frozen may still claim to lead after another one was elected, with a new epoch.
-    epoch = max((sample.epoch or 0 for sample in samples.values()), default=0)
+    latest_epoch = max((sample.epoch or 0 for sample in samples.values()), default=0)
     current_samples = {
-        name: sample for name, sample in samples.items() if sample.ok and (sample.epoch or epoch) == epoch
+        server: sample
+        for server, sample in samples.items()
+        if sample.ok and (sample.epoch or latest_epoch) == latest_epoch
     }
-    server_by_role = {sample.role: name for name, sample in current_samples.items() if name in answering}
+    server_by_role = {sample.role: server for server, sample in current_samples.items() if server in answering_servers}
     return (
         server_by_role.get(ServerRole.LEADER)
         or server_by_role.get(ServerRole.STANDALONE)
@@ -265,23 +271,23 @@ def _describe_loss(row: dict[str, Any], max_evidence: int = 0) -> Phrase:
 
 def _describe_recent_losses(*, identified_count: int, total_count: int, stored_losses: LossRowsById) -> Text:
     """Describe the sessions that were lost lately. Only those that were identified are known to have had a client."""
-    harmful = [row for row in stored_losses.values() if row["kind"] != LossKind.NOT_CLOSED]
-    explained = [row for row in harmful if row["finding"] != Finding.ONLY_COUNTED]
-    newest = max(explained, key=lambda row: int(row["last"]), default=None) if identified_count else None
+    harmful_rows = [row for row in stored_losses.values() if row["kind"] != LossKind.NOT_CLOSED]
+    explained_rows = [row for row in harmful_rows if row["finding"] != Finding.ONLY_COUNTED]
+    newest_row = max(explained_rows, key=lambda row: int(row["last"]), default=None) if identified_count else None
 
     if identified_count == total_count:
         their_sessions = "its session" if total_count == 1 else "their sessions"
         summary = f"{count(total_count, 'client')} lost {their_sessions} in 5 minutes"
-        if newest is None:
+        if newest_row is None:
             return summary
-        covers_all = newest["number"] == total_count  # then its own sentence has the total already
-        return to_phrases(_describe_loss(newest), "" if covers_all else f". {summary}")
+        covers_all = newest_row["number"] == total_count  # then its own sentence has the total already
+        return to_phrases(_describe_loss(newest_row), "" if covers_all else f". {summary}")
 
-    expired = f"{count(total_count, 'session')} expired in 5 minutes"
+    expiry_summary = f"{count(total_count, 'session')} expired in 5 minutes"
     if not identified_count:
-        return f"{expired}, which zkdash could only count"
-    summary = f"{expired}, including {total_count - identified_count:,} that zkdash could only count"
-    return summary if newest is None else to_phrases(f"{summary}. Among the others: ", _describe_loss(newest))
+        return f"{expiry_summary}, which zkdash could only count"
+    summary = f"{expiry_summary}, including {total_count - identified_count:,} that zkdash could only count"
+    return summary if newest_row is None else to_phrases(f"{summary}. Among the others: ", _describe_loss(newest_row))
 
 
 def _waits_for_announcement(row: dict[str, Any]) -> bool:
@@ -331,7 +337,7 @@ class SessionService(Service):
 
     async def start(self) -> None:
         await super().start()
-        self._on_clusters_changed("")
+        self._update_followed_ensembles()
 
     async def stop(self) -> None:
         await super().stop()
@@ -348,7 +354,7 @@ class SessionService(Service):
             return None
         sessions = list(followed.tracker.by_id.values())
         addresses = {session.address for session in sessions if session.address and session.ended_at is None}
-        return addresses if addresses or followed.listings else None
+        return addresses if addresses or followed.listing_by_server else None
 
     def get_visibility(self, cluster: str) -> SessionVisibility | None:
         """Return what zkdash can see of a cluster's sessions; None if this process doesn't follow them."""
@@ -360,23 +366,27 @@ class SessionService(Service):
         return self._followed.get(first_cluster_of_ensemble)
 
     def _on_clusters_changed(self, _message: str) -> None:
+        self._update_followed_ensembles()
+
+    def _update_followed_ensembles(self) -> None:
         """Follow each ensemble once, even if several clusters are paths of it."""
         clusters = self._clusters
-        containers = {
+        container_by_cluster = {
             name: clusters.get(name) for name in clusters.names() if clusters.on_same_ensemble(name)[0] == name
         }
         for name, followed in list(self._followed.items()):
-            if containers.get(name) is not followed.container:
+            if container_by_cluster.get(name) is not followed.container:
                 for task in self._followed.pop(name).tasks:
                     task.cancel()
 
-        for name, container in containers.items():
+        for name, container in container_by_cluster.items():
             if name not in self._followed and container is not None and container.config.probe:
                 followed = self._followed[name] = FollowedEnsemble(container, self._rule_log.now())
                 add_task(followed.tasks, self._poll_forever(followed), "zkdash: follow sessions")
 
         # The rules of a cluster that is no longer followed would fire forever.
-        for name in (self._rules.states_by_cluster.keys() & set(clusters.names())) - self._followed.keys():
+        clusters_with_rules = self._rules.states_by_cluster.keys() & set(clusters.names())
+        for name in clusters_with_rules - self._followed.keys():
             resolved = Evaluation(is_true=False, summary="Its sessions aren't followed here now")
             evaluations = dict.fromkeys(self._rules.states_by_cluster[name], resolved)
             self._rules.report(name, evaluations, self._rule_log.now())
@@ -391,9 +401,9 @@ class SessionService(Service):
         followed.coverage.note_transactions(self._rule_log.now())
         if transactions:
             followed.tracker.add_transactions(transactions, self._rule_log.now())
-            followed.new_session_ids |= {
-                transaction.session for transaction in transactions if transaction.timeout is not None
-            }
+            # Only the transaction that opens a session has a timeout.
+            openings = [transaction for transaction in transactions if transaction.timeout is not None]
+            followed.new_session_ids |= {transaction.session for transaction in openings}
             followed.has_new_transactions.set()
 
     async def _poll_forever(self, followed: FollowedEnsemble) -> None:
@@ -402,7 +412,7 @@ class SessionService(Service):
         while True:
             is_full_round = time.monotonic() >= next_round_at
             if is_full_round:
-                await self._wait_for_turn(followed)
+                await self._wait_for_turn_to_poll(followed)
 
             began_at = time.monotonic()
             new_session_ids = followed.new_session_ids
@@ -412,7 +422,7 @@ class SessionService(Service):
             pause_s = NEW_SESSION_DELAY_S
             try:
                 only_servers = () if is_full_round else set(map(followed.tracker.guess_first_server, new_session_ids))
-                received_bytes = await self._poll(followed, only_servers)
+                received_bytes = await self._poll_servers(followed, only_servers)
                 pause_s = max(pause_s, received_bytes / MAX_BYTES_PER_SECOND)
             except Exception:
                 L.exception("Sessions couldn't be followed.", struct_data={"cluster": followed.container.name})
@@ -424,13 +434,13 @@ class SessionService(Service):
                 async with asyncio.timeout(max(next_round_at - time.monotonic(), 0.0)):
                     await followed.has_new_transactions.wait()
 
-    async def _wait_for_turn(self, followed: FollowedEnsemble) -> None:
+    async def _wait_for_turn_to_poll(self, followed: FollowedEnsemble) -> None:
         async with self._poll_lock:
             await asyncio.sleep(PAUSE_BETWEEN_ENSEMBLES_S)
         followed.poll_interval_s = min(time.monotonic() - followed.last_round_at, MAX_MEASURED_INTERVAL_S)
         followed.last_round_at = time.monotonic()
 
-    async def _poll(self, followed: FollowedEnsemble, only_servers: Collection[str]) -> int:
+    async def _poll_servers(self, followed: FollowedEnsemble, only_servers: Collection[str]) -> int:
         """Ask servers, by default all, who is connected, and the leader when sessions expire.
 
         Returns how many bytes they have sent.
@@ -453,8 +463,8 @@ class SessionService(Service):
             return 0
 
         members = await find_members(followed.container)
-        failed = {server for server, sample in samples.items() if not sample.ok}
-        answering_targets = {target.name: target for target in members.targets if target.name not in failed}
+        failed_servers = {server for server, sample in samples.items() if not sample.ok}
+        answering_targets = {target.name: target for target in members.targets if target.name not in failed_servers}
         leader = _find_leader(samples, answering_targets)
         asked_at = self._rule_log.now()
         followed.coverage.note_servers(answering_targets, leader, asked_at)
@@ -481,8 +491,10 @@ class SessionService(Service):
         asked_at_monotonic = time.monotonic()
 
         # Servers whose number of connections is unchanged needn't list them again.
-        probed = answering_targets.keys() & samples.keys()
-        connections_by_server = {server: samples[server].metrics.get("num_alive_connections") for server in probed}
+        probed_servers = answering_targets.keys() & samples.keys()
+        connections_by_server = {
+            server: samples[server].metrics.get("num_alive_connections") for server in probed_servers
+        }
         unchanged_servers = set() if only_servers else followed.find_unchanged_servers(connections_by_server)
         followed.tracker.note_unchanged_connections({server: samples[server].at for server in unchanged_servers})
 
@@ -571,7 +583,7 @@ class SessionService(Service):
             full_samples = status.full_samples.values()
         for sample in full_samples:
             if sample.ok and sample.uptime_ms is not None:
-                followed.tracker.note_start(sample.server, sample.at - sample.uptime_ms)
+                followed.tracker.note_server_start(sample.server, sample.at - sample.uptime_ms)
 
         followed.count_unlisted_expiries(full_samples, now)
         self._update_visibility(followed, full_samples, now)
@@ -595,11 +607,11 @@ class SessionService(Service):
             if followed.stored_losses is None:
                 followed.stored_losses = await self._read_stored_losses(followed)
             facts = await self._gather_facts(followed, now)
-            explained, took_s = await asyncio.to_thread(_explain_and_measure, cluster, facts)
+            explained_losses, took_s = await asyncio.to_thread(_explain_and_measure_cpu_time, cluster, facts)
             # Explaining may only take a small share of the CPU time.
             followed.rests_until = time.monotonic() + min(REST_FACTOR * took_s, MAX_REST_S, followed.poll_interval_s)
 
-            await self._store_losses(followed, followed.stored_losses, explained)
+            await self._store_losses(followed, followed.stored_losses, explained_losses)
             await self._store_counted_losses(followed, followed.stored_losses)
             await self._announce_losses(cluster, followed.stored_losses, now)
         except StoreUnavailable:
@@ -652,10 +664,10 @@ class SessionService(Service):
                 self._bus.publish(SESSIONS_LOST, cluster, {})
             else:
                 followed.counted_expiries.append(expiries)
-                self._bus.publish(SESSIONS_LOST, cluster, {row["kind"]: expiries.number})
+                self._bus.publish(SESSIONS_LOST, cluster, {row["kind"]: expiries.session_count})
 
     async def _store_losses(
-        self, followed: FollowedEnsemble, stored_losses: LossRowsById, explained: Iterable[ExplainedLoss]
+        self, followed: FollowedEnsemble, stored_losses: LossRowsById, explained_losses: Iterable[ExplainedLoss]
     ) -> None:
         """Store the losses that are new or have changed. Memory only changes once the database has."""
         cluster = followed.container.name
@@ -668,7 +680,7 @@ class SessionService(Service):
         )
 
         async with self._store.begin_recording() as connection:
-            for row, session_ids in explained:
+            for row, session_ids in explained_losses:
                 age_ms = now - row["last"]  # since its last session expired
                 is_too_old = age_ms > LAST_EXPLANATION_DELAY_MS + MAX_ANNOUNCEMENT_DELAY_MS
                 if revision.keep_if_settled(session_ids, is_too_old=is_too_old):
@@ -690,11 +702,11 @@ class SessionService(Service):
 
     def _withdraw_announcements(self, cluster: str, revision: Revision, obsolete_ids: set[int]) -> None:
         """Correct the event log where the sessions of an announced loss have turned out to be open."""
-        reopened = revision.count_reopened_sessions()
-        for loss_id in obsolete_ids & reopened.keys():
+        reopened_count_by_loss_id = revision.count_reopened_sessions()
+        for loss_id in obsolete_ids & reopened_count_by_loss_id.keys():
             row = revision.stored_losses[loss_id]
             if row["announced"]:
-                text = f"{count(reopened[loss_id], 'session')} that seemed lost didn't expire"
+                text = f"{count(reopened_count_by_loss_id[loss_id], 'session')} that seemed lost didn't expire"
                 self._add_to_event_log(cluster, row["last"], text)
 
     async def _announce_losses(self, cluster: str, stored_losses: LossRowsById, now: int) -> None:
@@ -725,39 +737,39 @@ class SessionService(Service):
         )
 
     def _count_lost_clients(self, followed: FollowedEnsemble, now: int) -> ClientCount:
-        number = followed.count_recent_losses(now)
+        lost_count = followed.count_recent_losses(now)
         visibility = followed.coverage.visibility
-        can_see = visibility.checked_since is not None or visibility.has_only_counts
-        complete = can_see and now >= followed.followed_since + RULE_WINDOW_MS
+        can_see_losses = visibility.checked_since is not None or visibility.has_only_counts
+        is_complete = can_see_losses and now >= followed.followed_since + RULE_WINDOW_MS
 
         description = _describe_recent_losses(
             identified_count=len(followed.loss_noticed_at_by_session),
-            total_count=number,
+            total_count=lost_count,
             stored_losses=followed.stored_losses or {},
         )
-        return ClientCount(number, description, complete)
+        return ClientCount(lost_count, description, is_complete)
 
     def _count_silent_clients(self, followed: FollowedEnsemble, now: int) -> ClientCount:
         if not followed.coverage.does_leader_list_sessions():
-            return ClientCount(0, "", complete=False)
+            return ClientCount(total=0, description="", is_complete=False)
 
         tracker = followed.tracker
         silent_ms_by_id = {}
-        for id, silent_ms in tracker.silent_ms_by_id.items():
-            session = tracker.by_id.get(id)
+        for session_id, silent_ms in tracker.silent_ms_by_id.items():
+            session = tracker.by_id.get(session_id)
             # After an outage, the servers wait for each client as long as its session timeout again.
             if session is None or silent_ms < session.timeout_ms + 2 * tracker.tick_ms:
-                silent_ms_by_id[id] = silent_ms
+                silent_ms_by_id[session_id] = silent_ms
 
-        number = len(silent_ms_by_id)
-        description = "1 client has been silent" if number == 1 else f"{number:,} clients have been silent"
-        longest_id = max(silent_ms_by_id, key=lambda id: silent_ms_by_id[id], default=0)
-        if (session := tracker.by_id.get(longest_id)) is not None:
-            whole_seconds = silent_ms_by_id.get(longest_id, 0) // 1000
+        silent_count = len(silent_ms_by_id)
+        description = "1 client has been silent" if silent_count == 1 else f"{silent_count:,} clients have been silent"
+        longest_silent_id = max(silent_ms_by_id, key=lambda session_id: silent_ms_by_id[session_id], default=0)
+        if (session := tracker.by_id.get(longest_silent_id)) is not None:
+            whole_seconds = silent_ms_by_id.get(longest_silent_id, 0) // 1000
             description += (
                 f" for up to {format_duration(whole_seconds * 1000)} of {format_duration(session.timeout_ms)}"
             )
-        return ClientCount(number, description, complete=now >= followed.followed_since + MINUTE_MS)
+        return ClientCount(silent_count, description, is_complete=now >= followed.followed_since + MINUTE_MS)
 
     async def _on_housekeeping(self, _message: str) -> None:
         for cluster in await queries.prune_to_size(self._store):

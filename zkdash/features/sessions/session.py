@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+PINGS_PER_TIMEOUT = 3
+"""How often an idle client pings within its session timeout."""
+
 
 @dataclass(slots=True, eq=False)
 class Session:
@@ -56,9 +59,24 @@ class Session:
         return self.expired_at - self.timeout_ms
 
     @property
+    def last_used_at(self) -> int | None:
+        """For an expired session: when its client last used it. Without a timeout, only the leader's dumps tell."""
+        return self.silent_since if self.timeout_ms else self.renewed_at
+
+    @property
+    def is_known_to_own_nothing(self) -> bool:
+        """Whether it certainly had no ephemeral znodes."""
+        return self.paths is not None and not self.paths
+
+    @property
     def ping_interval_ms(self) -> int:
         """How often an idle client pings."""
-        return self.timeout_ms // 3
+        return self.timeout_ms // PINGS_PER_TIMEOUT
+
+    @property
+    def fatal_gap_ms(self) -> int:
+        """How long a server must be away to cost the session. One interval may have passed since the last ping."""
+        return self.timeout_ms * (PINGS_PER_TIMEOUT - 1) // PINGS_PER_TIMEOUT
 
     @property
     def had_open_connection(self) -> bool:
@@ -67,10 +85,10 @@ class Session:
             return False
         # A connection that had closed with the last ping would have been gone for almost the whole timeout.
         unlisted_ms = self.expired_at - self.last_listed_at
-        return unlisted_ms < self.timeout_ms * 2 // 3
+        return unlisted_ms < self.fatal_gap_ms
 
 
 def is_brief_use(used_ms: int, timeout_ms: int, tick_ms: int) -> bool:
     """Return whether a session was only used until about when its first ping was due."""
-    first_ping_after_ms = timeout_ms // 3
+    first_ping_after_ms = timeout_ms // PINGS_PER_TIMEOUT
     return used_ms < first_ping_after_ms + 2 * tick_ms

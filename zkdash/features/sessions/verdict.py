@@ -97,30 +97,32 @@ class LossVerdict:
 
 def explain_losses(facts: LossFacts) -> list[LossVerdict]:
     """Explain all losses."""
-    lost = [session for session in facts.sessions if _is_lost(session, facts)]
-    lost.sort(key=lambda session: session.silent_since)
+    lost_sessions = [session for session in facts.sessions if _is_session_lost(session, facts)]
+    lost_sessions.sort(key=lambda session: session.silent_since)
 
-    causes = {session: _find_cause(session, facts) for session in lost}
+    cause_by_session = {session: _find_cause(session, facts) for session in lost_sessions}
 
-    harmless = [session for session in lost if _did_no_harm(session, causes[session], facts)]
-    for session in harmless:
-        del causes[session]
+    harmless_sessions = [
+        session for session in lost_sessions if _did_no_harm(session, cause_by_session[session], facts)
+    ]
+    for session in harmless_sessions:
+        del cause_by_session[session]
 
-    groups = _group_losses(causes, facts)
+    groups = _group_losses(cause_by_session, facts)
     verdicts = _explain_repeated_losses(groups, facts)
 
-    explained = {session for verdict in verdicts for session in verdict.sessions}
+    explained_sessions = {session for verdict in verdicts for session in verdict.sessions}
     for cause, sessions in groups:
-        if unexplained := [session for session in sessions if session not in explained]:
-            verdicts.append(_build_verdict(cause, unexplained, facts))
-    if harmless:
+        if unexplained_sessions := [session for session in sessions if session not in explained_sessions]:
+            verdicts.append(_build_verdict(cause, unexplained_sessions, facts))
+    if harmless_sessions:
         verdicts.append(
             LossVerdict(
                 kind=LossKind.NOT_CLOSED,
                 subject="",
                 sentence=NOT_CLOSED_SENTENCE,
                 evidence=(),
-                sessions=tuple(harmless),
+                sessions=tuple(harmless_sessions),
             )
         )
     return verdicts
@@ -129,24 +131,27 @@ def explain_losses(facts: LossFacts) -> list[LossVerdict]:
 # 1. Which sessions were lost?
 
 
-def _is_lost(session: Session, facts: LossFacts) -> bool:
+def _is_session_lost(session: Session, facts: LossFacts) -> bool:
     """Return whether the servers ended a session because they didn't hear from its client.
 
     An administrator can end sessions too, and some clients close theirs with a request of number 0, like the servers.
     """
     if not session.has_expired or session.ended_at is None:
         return False
-    if not (session.timeout_ms or session.paths or session.client_alive_after):
-        return False  # nothing is known about it: it may have been zkdash's own before a restart
+    is_anything_known = session.timeout_ms or session.paths or session.client_alive_after
+    if not is_anything_known:
+        return False  # it may have been zkdash's own before a restart
     if session.opened_at is not None and session.ended_at - session.opened_at < session.timeout_ms:
         return False  # too young to expire, so somebody has ended it
     if not _was_heard_too_late_to_expire(session):
         return True
 
     # If its server or the leader has failed since then, the pings may not have counted.
-    servers = session.server, facts.find_leader_at(session.silent_since)
+    server_and_leader = session.server, facts.find_leader_at(session.silent_since)
     since = session.silent_since - facts.expiry_tolerance_ms
-    return any(facts.find_failures(server, since, session.ended_at + LEADER_LOSS_NOTICE_MS) for server in servers)
+    return any(
+        facts.find_failures(server, since, session.ended_at + LEADER_LOSS_NOTICE_MS) for server in server_and_leader
+    )
 
 
 def _was_heard_too_late_to_expire(session: Session) -> bool:
@@ -194,12 +199,14 @@ def _blame_election(session: Session, facts: LossFacts) -> Cause | None:
 
     if _had_left_before_election(session, facts, old_leader, elected_at):
         return Cause(LossKind.CLIENT, session.address)
-    if facts.hit_connection_limit(session):
+    if facts.has_hit_connection_limit(session):
         return Cause(LossKind.LIMIT, session.address)
 
     for failure in facts.find_failures(session.server, before_election_at, session.expired_at):
-        if failure.start <= elected_at + facts.notice_delay_ms and failure.end >= session.expired_at:
-            return Cause(LossKind.SERVER, session.server)  # it didn't come back in time
+        began_with_election = failure.start <= elected_at + facts.notice_delay_ms
+        outlasted_session = failure.end >= session.expired_at
+        if began_with_election and outlasted_session:
+            return Cause(LossKind.SERVER, session.server)
 
     # zkdash may have noticed the new leader before its epoch, as if there had been two elections.
     for former_leader in (old_leader, facts.find_leader_at(elected_at - 1)):
@@ -274,7 +281,7 @@ def _give_up_if_zkdash_cut_off(session: Session, facts: LossFacts) -> Cause | No
     all_were_silent = facts.were_servers_ever_in({ServerState.SILENT}, min_fraction=1.0, since=since, until=until)
     if not all_were_silent:
         return None
-    if facts.lost_all_sessions(session.server, since, until):
+    if facts.has_lost_all_sessions(session.server, since, until):
         return None  # its clients didn't reach it either
     return _blame_restart(session, facts) or UNKNOWN_CAUSE  # a server that has restarted was really gone
 
@@ -316,15 +323,16 @@ def _blame_paused_leader(session: Session, facts: LossFacts) -> Cause | None:
         return None
 
     for pause in facts.find_failures(leader, since, expired_at):
-        is_long = pause.lasted_ms >= _compute_fatal_gap_ms(session) - facts.tick_ms
+        is_long = pause.lasted_ms >= session.fatal_gap_ms - facts.tick_ms
         was_connected = _find_time_closed_by_client(session, facts) > pause.start + session.ping_interval_ms
-        if is_long and was_connected and expired_at <= pause.end + facts.expiry_tolerance_ms:
+        expired_by_end_of_pause = expired_at <= pause.end + facts.expiry_tolerance_ms
+        if is_long and was_connected and expired_by_end_of_pause:
             return Cause(LossKind.SERVER, leader)
     return None
 
 
 def _blame_connection_limit(session: Session, facts: LossFacts) -> Cause | None:
-    return Cause(LossKind.LIMIT, session.address) if facts.hit_connection_limit(session) else None
+    return Cause(LossKind.LIMIT, session.address) if facts.has_hit_connection_limit(session) else None
 
 
 def _blame_restart(session: Session, facts: LossFacts) -> Cause | None:
@@ -332,7 +340,10 @@ def _blame_restart(session: Session, facts: LossFacts) -> Cause | None:
     failure = _find_failure_during_connection(session, facts)
     if failure is None:
         return None
-    if failure.restarted or (facts.was_replaced(session) and failure.lasted_ms >= session.ping_interval_ms):
+    if failure.restarted:
+        return Cause(LossKind.SERVER, session.server)
+    has_missed_ping = failure.lasted_ms >= session.ping_interval_ms
+    if has_missed_ping and facts.was_replaced(session):
         return Cause(LossKind.SERVER, session.server)
     if failure.has_closed_connections:
         return UNKNOWN_CAUSE  # the server or the client may be to blame
@@ -345,18 +356,18 @@ def _blame_client(session: Session, facts: LossFacts) -> Cause | None:
         return None
 
     expired_at = session.expired_at
-    fatal_gap_ms = _compute_fatal_gap_ms(session)
+    fatal_gap_ms = session.fatal_gap_ms
     # The client's server only counts until the next ping was due.
     next_ping_at = min(session.silent_since + session.ping_interval_ms + facts.tick_ms, expired_at)
     has_disconnected = _find_time_closed_by_client(session, facts) != NEVER
     if not has_disconnected:
-        was_server_awake = facts.kept_answering(session.server, session.silent_since, next_ping_at, fatal_gap_ms)
+        was_server_awake = facts.has_kept_answering(session.server, session.silent_since, next_ping_at, fatal_gap_ms)
         if not was_server_awake:
             return None  # its server may have been frozen
 
     leader = facts.find_leader_at(session.silent_since) or session.server
     fatal_leader_gap_ms = fatal_gap_ms - facts.tick_ms // 2  # followers report pings twice per tick
-    if not facts.kept_answering(leader, session.silent_since, expired_at, fatal_leader_gap_ms, is_leader=True):
+    if not facts.has_kept_answering(leader, session.silent_since, expired_at, fatal_leader_gap_ms, is_leader=True):
         return None  # the leader may have been frozen
 
     if ServerState.LOAD_BALANCER in _find_server_states(session, facts):
@@ -369,17 +380,12 @@ def _blame_client(session: Session, facts: LossFacts) -> Cause | None:
     return Cause(LossKind.CLIENT, session.address)
 
 
-def _compute_fatal_gap_ms(session: Session) -> int:
-    """Return how long a server must be away to cost a session. Clients ping every third of their timeout."""
-    return session.timeout_ms * 2 // 3  # the first third may have passed since the last ping
-
-
 def _find_server_states(session: Session, facts: LossFacts) -> frozenset[ServerState]:
     """Return the states that a session's server had while its client was silent."""
-    states = find_states_during(
+    states_by_server = find_states_during(
         facts.state_changes, session.silent_since - facts.expiry_tolerance_ms, session.expired_at
     )
-    return states.get(session.server, frozenset())
+    return states_by_server.get(session.server, frozenset())
 
 
 def _find_failure_during_connection(session: Session, facts: LossFacts) -> ServerFailure | None:
@@ -390,8 +396,10 @@ def _find_failure_during_connection(session: Session, facts: LossFacts) -> Serve
     if ServerState.STANDALONE in _find_server_states(session, facts):
         in_use_until = session.expired_at  # if it comes back without its data, the session ends at once
 
-    until = min((session.disconnected_at or NEVER) - 1, in_use_until)
-    failures = facts.find_failures(session.server, session.last_listed_at + 1, until)
+    # The server answered when it listed its connections, so only the time between two lists counts.
+    after_last_listing = session.last_listed_at + 1
+    before_disconnect = session.disconnected_at - 1 if session.disconnected_at else NEVER
+    failures = facts.find_failures(session.server, since=after_last_listing, until=min(before_disconnect, in_use_until))
     return max(failures, key=lambda failure: failure.has_closed_connections, default=None)
 
 
@@ -402,11 +410,12 @@ def _find_time_closed_by_client(session: Session, facts: LossFacts) -> int:
 
     # The client has closed the connection only if nothing else can have: a failure, an election or a pause.
     since = session.last_listed_at or 0
-    if facts.find_failures(session.server, since, session.disconnected_at - 1):
+    before_disconnect = session.disconnected_at - 1
+    if facts.find_failures(session.server, since, before_disconnect):
         return NEVER
     if any(since <= at <= session.disconnected_at for at in facts.election_times):
         return NEVER
-    if not facts.kept_answering(session.server, since, session.disconnected_at, _compute_fatal_gap_ms(session)):
+    if not facts.has_kept_answering(session.server, since, session.disconnected_at, session.fatal_gap_ms):
         return NEVER
     if ServerState.LOAD_BALANCER in _find_server_states(session, facts):
         return NEVER  # it lists the connections of another server each time
@@ -418,91 +427,98 @@ def _find_time_closed_by_client(session: Session, facts: LossFacts) -> int:
 
 def _did_no_harm(session: Session, cause: Cause, facts: LossFacts) -> bool:
     is_no_server_to_blame = cause.kind in (LossKind.CLIENT, LossKind.UNKNOWN)
-    return is_no_server_to_blame and facts.expired_harmlessly(session)
+    return is_no_server_to_blame and facts.has_expired_harmlessly(session)
 
 
 # 4. Which losses belong together?
 
 
-def _group_losses(causes: Mapping[Session, Cause], facts: LossFacts) -> list[tuple[Cause, list[Session]]]:
+def _group_losses(cause_by_session: Mapping[Session, Cause], facts: LossFacts) -> list[tuple[Cause, list[Session]]]:
     """Group sessions, which are sorted by when they fell silent, by that moment and their cause."""
-    groups: dict[tuple[Cause, int], list[Session]] = defaultdict(list)
-    for moment_index, simultaneous in enumerate(_split_by_moment(causes, facts)):
-        by_cause: dict[Cause, list[Session]] = defaultdict(list)
-        for session in simultaneous:
-            by_cause[causes[session]].append(session)
+    sessions_by_group: dict[tuple[Cause, int], list[Session]] = defaultdict(list)
+    for moment_index, simultaneous_sessions in enumerate(_split_by_time_of_silence(cause_by_session, facts)):
+        sessions_by_cause: dict[Cause, list[Session]] = defaultdict(list)
+        for session in simultaneous_sessions:
+            sessions_by_cause[cause_by_session[session]].append(session)
 
-        for cause, sessions in _merge_clients_by_network(by_cause, facts).items():
+        for cause, sessions in _merge_clients_by_network(sessions_by_cause, facts).items():
             group_id = moment_index
             if cause.kind is LossKind.SERVER:
                 # One failure ends sessions with different timeouts, which seem to fall silent at different moments.
                 failures = facts.find_failures(cause.subject, since=0, until=_find_last_expiry_time(sessions))
                 if failures:
                     group_id = failures[-1].start
-            groups[cause, group_id] += sessions
-    return [(cause, sessions) for (cause, _), sessions in groups.items()]
+            sessions_by_group[cause, group_id] += sessions
+    return [(cause, sessions) for (cause, _), sessions in sessions_by_group.items()]
 
 
-def _split_by_moment(lost: Iterable[Session], facts: LossFacts, extra_gap_ms: int = 0) -> list[list[Session]]:
+def _split_by_time_of_silence(lost: Iterable[Session], facts: LossFacts, extra_gap_ms: int = 0) -> list[list[Session]]:
     """Group sessions whose clients fell silent together, or at most `extra_gap_ms` apart.
 
     Clients send something every third of their timeout.
     """
-    moments: list[list[Session]] = []
+    groups: list[list[Session]] = []
+    previous: Session | None = None
     for session in lost:
         max_gap_ms = (session.ping_interval_ms or facts.notice_delay_ms) + 2 * facts.tick_ms + extra_gap_ms
-        if not moments or session.silent_since - moments[-1][-1].silent_since > max_gap_ms:
-            moments.append([])
-        moments[-1].append(session)
-    return moments
+        if previous is None or session.silent_since - previous.silent_since > max_gap_ms:
+            groups.append([])
+        groups[-1].append(session)
+        previous = session
+    return groups
 
 
-def _merge_clients_by_network(by_cause: Mapping[Cause, list[Session]], facts: LossFacts) -> dict[Cause, list[Session]]:
+def _merge_clients_by_network(
+    sessions_by_cause: Mapping[Cause, list[Session]], facts: LossFacts
+) -> dict[Cause, list[Session]]:
     """Combine the clients of a network if all of them fell silent together, with open connections."""
-    by_network: dict[str, list[Cause]] = defaultdict(list)
-    for cause, lost in by_cause.items():
+    causes_by_network: dict[str, list[Cause]] = defaultdict(list)
+    for cause, lost in sessions_by_cause.items():
         if cause.kind is LossKind.CLIENT and all(session.had_open_connection for session in lost):
-            by_network[guess_network(cause.subject)].append(cause)
+            causes_by_network[guess_network(cause.subject)].append(cause)
 
-    combined = dict(by_cause)
-    for network, causes in by_network.items():
-        lost = [session for cause in causes for session in by_cause[cause]]
+    merged_by_cause = dict(sessions_by_cause)
+    for network, causes in causes_by_network.items():
+        lost = [session for cause in causes for session in sessions_by_cause[cause]]
         since = _find_first_silence_time(lost)
         until = _find_last_expiry_time(lost)
         if len(causes) > 1 and not facts.count_unaffected_sessions(network, since, until):
             for cause in causes:
-                del combined[cause]
-            combined[Cause(LossKind.NETWORK, network)] = lost
-    return combined
+                del merged_by_cause[cause]
+            merged_by_cause[Cause(LossKind.NETWORK, network)] = lost
+    return merged_by_cause
 
 
 def _explain_repeated_losses(groups: Iterable[tuple[Cause, list[Session]]], facts: LossFacts) -> list[LossVerdict]:
-    by_address: dict[str, list[Session]] = defaultdict(list)
+    lost_by_address: dict[str, list[Session]] = defaultdict(list)
     for cause, sessions in groups:
         if cause.kind is LossKind.CLIENT:
-            by_address[cause.subject] += sessions
+            lost_by_address[cause.subject] += sessions
 
     verdicts: list[LossVerdict] = []
-    for address, lost in by_address.items():
-        episodes = _split_by_moment(lost, facts, MAX_LOOP_PAUSE_MS)
-        loops = [loop for episode in episodes if (loop := _explain_crash_loop(address, episode, facts))]
-        if loops:
-            verdicts += loops
-        elif pauses := _explain_client_pauses(address, lost, facts):
-            verdicts.append(pauses)
+    for address, lost in lost_by_address.items():
+        episodes = _split_by_time_of_silence(lost, facts, MAX_LOOP_PAUSE_MS)
+        loop_verdicts = [loop for episode in episodes if (loop := _explain_crash_loop(address, episode, facts))]
+        if loop_verdicts:
+            verdicts += loop_verdicts
+        elif pause_verdict := _explain_client_pauses(address, lost, facts):
+            verdicts.append(pause_verdict)
     return verdicts
 
 
 def _explain_crash_loop(address: str, lost: Sequence[Session], facts: LossFacts) -> LossVerdict | None:
     """Explain the losses of a client that restarts in a loop: most sessions are brief, and one follows the other."""
     brief_sessions = [session for session in lost if _was_used_briefly(session, facts)]
-    if len(brief_sessions) < MIN_LOOP_SESSIONS or len(brief_sessions) <= len(lost) / 2:
+    are_most_brief = len(brief_sessions) > len(lost) / 2
+    if len(brief_sessions) < MIN_LOOP_SESSIONS or not are_most_brief:
         return None
 
     brief_sessions.sort(key=lambda session: session.began_at)
     loop_duration_ms = brief_sessions[-1].began_at - brief_sessions[0].began_at
     overlap_count = sum((session.last_listed_at or 0) > later.began_at for session, later in pairwise(brief_sessions))
-    if overlap_count >= len(brief_sessions) / 2 or loop_duration_ms < facts.tick_ms:
+    do_many_overlap = overlap_count >= len(brief_sessions) / 2
+    began_together = loop_duration_ms < facts.tick_ms
+    if do_many_overlap or began_together:
         return None  # these are several clients
 
     if all(session.opened_at for session in brief_sessions):
@@ -529,12 +545,13 @@ def _explain_client_pauses(address: str, lost: Sequence[Session], facts: LossFac
     longest_silence_ms = 0
     for session, later in pairwise(lost):
         is_same_client = facts.find_return_time(session) == later.began_at and not facts.was_replaced(session)
-        if is_same_client and later.began_at <= session.expired_at + session.timeout_ms + facts.notice_delay_ms:
+        was_back_soon = later.began_at <= session.expired_at + session.timeout_ms + facts.notice_delay_ms
+        if is_same_client and was_back_soon:
             repeatedly_lost |= {session: None, later: None}
             longest_silence_ms = max(longest_silence_ms, later.began_at - session.silent_since)
 
-    with_open_connection = sum(session.had_open_connection for session in repeatedly_lost)
-    if with_open_connection <= len(repeatedly_lost) / 2:
+    open_connection_count = sum(session.had_open_connection for session in repeatedly_lost)
+    if open_connection_count <= len(repeatedly_lost) / 2:
         return None
 
     sessions = tuple(repeatedly_lost)
@@ -573,7 +590,7 @@ DEPOSED_LEADER_EVIDENCE = (
 )
 MAX_TIMEOUT_EVIDENCE = "That timeout is the server's maxSessionTimeout: a client that asks for more gets no more."
 NOT_CLOSED_SENTENCE = "Short sessions expired that owned no ephemeral znodes"
-_STATE_PHRASES = {
+_PHRASE_BY_STATE = {
     ServerState.DOWN: "was down",
     ServerState.SILENT: "didn't answer",
     ServerState.CLOSING: "closed connections without an answer",
@@ -582,8 +599,8 @@ _STATE_PHRASES = {
 
 
 def _build_verdict(cause: Cause, lost: Sequence[Session], facts: LossFacts) -> LossVerdict:
-    clients = _describe_lost_clients(lost)
-    draft = LossVerdict(kind=cause.kind, subject=cause.subject, sentence=clients, evidence=(), sessions=tuple(lost))
+    who_lost = _describe_lost_clients(lost)
+    draft = LossVerdict(kind=cause.kind, subject=cause.subject, sentence=who_lost, evidence=(), sessions=tuple(lost))
     match cause.kind:
         case LossKind.SERVER:
             return _explain_server_failure(draft, facts)
@@ -594,15 +611,17 @@ def _build_verdict(cause: Cause, lost: Sequence[Session], facts: LossFacts) -> L
         case LossKind.LIMIT:
             limit = facts.max_client_cnxns
             sentence = f"{cause.subject} couldn't reconnect: it already had {limit:,} connections to each server"
-            return replace(draft, sentence=sentence, evidence=(f"{clients}. The limit is maxClientCnxns.",))
+            return replace(draft, sentence=sentence, evidence=(f"{who_lost}. The limit is maxClientCnxns.",))
         case LossKind.NETWORK:
-            sentence = f"The clients in {cause.subject} were cut off or froze together: {clients}"
-            return replace(draft, sentence=sentence, evidence=_describe_unaffected(draft, facts))
+            sentence = f"The clients in {cause.subject} were cut off or froze together: {who_lost}"
+            return replace(draft, sentence=sentence, evidence=_describe_unaffected_sessions(draft, facts))
 
-    unknown = replace(draft, sentence=f"{clients}. It's not known why")
+    unknown_verdict = replace(draft, sentence=f"{who_lost}. It's not known why")
     if any(session.address for session in lost):
-        return unknown
-    return replace(unknown, evidence=("zkdash hasn't seen these connections, so the clients' addresses aren't known.",))
+        return unknown_verdict
+    return replace(
+        unknown_verdict, evidence=("zkdash hasn't seen these connections, so the clients' addresses aren't known.",)
+    )
 
 
 def _explain_server_failure(draft: LossVerdict, facts: LossFacts) -> LossVerdict:
@@ -643,10 +662,10 @@ def _find_longest_failure(server: str, lost: Sequence[Session], facts: LossFacts
 
 
 def _describe_failure(failure: ServerFailure, facts: LossFacts) -> str:
-    duration = format_duration(round(failure.lasted_ms, -3))
+    duration = _format_whole_seconds(failure.lasted_ms)
     if failure.restarted:
         return f"restarted, which took {duration}" if failure.lasted_ms > facts.notice_delay_ms else "restarted"
-    what_happened = _STATE_PHRASES.get(failure.state, "failed")
+    what_happened = _PHRASE_BY_STATE.get(failure.state, "failed")
     return f"{what_happened} for {duration}" if failure.end < facts.now else what_happened
 
 
@@ -663,9 +682,10 @@ def _explain_election(draft: LossVerdict, facts: LossFacts) -> LossVerdict:
         return replace(
             draft, sentence=f"{first_part} {when}", evidence=(replacement_evidence,), finding=Finding.REPLACED_SESSION
         )
-    they = "it" if len(lost) == 1 else "they"
+    pronoun = "it" if len(lost) == 1 else "they"
     return replace(
-        draft, sentence=f"{first_part}, because {they} didn't reconnect within {_format_shortest_timeout(lost)} {when}"
+        draft,
+        sentence=f"{first_part}, because {pronoun} didn't reconnect within {_format_shortest_timeout(lost)} {when}",
     )
 
 
@@ -691,11 +711,11 @@ def _explain_client_silence(draft: LossVerdict, facts: LossFacts) -> LossVerdict
     if finding is Finding.FROZEN_CLIENT:
         returned_at = facts.find_return_time(lost[0]) or 0
         if len(lost) == 1 and returned_at > _find_last_expiry_time(lost):
-            delay = format_duration(round(returned_at - since, -3))
+            delay = _format_whole_seconds(returned_at - since)
             evidence.append(f"A new session came from this address {delay} after it fell silent.")
         if _had_max_session_timeout(lost, facts):
             evidence.append(MAX_TIMEOUT_EVIDENCE)
-    evidence += _describe_unaffected(draft, facts)
+    evidence += _describe_unaffected_sessions(draft, facts)
     return replace(draft, sentence=f"{who_lost}: {pronoun} {what_it_did}", evidence=tuple(evidence), finding=finding)
 
 
@@ -731,7 +751,7 @@ def _may_have_been_connected(session: Session, facts: LossFacts) -> bool:
     return met_election and _find_time_closed_by_client(session, facts) == NEVER
 
 
-def _describe_unaffected(draft: LossVerdict, facts: LossFacts) -> tuple[str, ...]:
+def _describe_unaffected_sessions(draft: LossVerdict, facts: LossFacts) -> tuple[str, ...]:
     """Return the evidence that clears the servers."""
     since = _find_first_silence_time(draft.sessions)
     until = _find_last_expiry_time(draft.sessions)
@@ -741,9 +761,9 @@ def _describe_unaffected(draft: LossVerdict, facts: LossFacts) -> tuple[str, ...
 
     evidence = []
     for origin, phrase in phrase_by_origin.items():
-        if unaffected := facts.count_unaffected_sessions(origin, since, until):
-            were = "wasn't" if unaffected == 1 else "weren't"
-            evidence.append(f"{count(unaffected, 'other session')} {phrase} {were} affected.")
+        if unaffected_count := facts.count_unaffected_sessions(origin, since, until):
+            verb = "wasn't" if unaffected_count == 1 else "weren't"
+            evidence.append(f"{count(unaffected_count, 'other session')} {phrase} {verb} affected.")
 
     connected_at = min(since, _find_earliest_last_listing(draft.sessions))
     servers_and_leader = {*servers, facts.find_leader_at(since)}
@@ -754,6 +774,10 @@ def _describe_unaffected(draft: LossVerdict, facts: LossFacts) -> tuple[str, ...
 
 def _describe_lost_clients(lost: Sequence[Session]) -> str:
     return f"{count(len(lost), 'client')} lost {'its session' if len(lost) == 1 else 'their sessions'}"
+
+
+def _format_whole_seconds(duration_ms: int) -> str:
+    return format_duration(round(duration_ms, -3))
 
 
 def _format_shortest_timeout(lost: Iterable[Session]) -> str:

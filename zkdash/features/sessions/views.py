@@ -41,7 +41,7 @@ ADVICE_BY_KIND = {
 class HarmlessSessions:
     """Sessions that expired without doing harm. If they `were_only_counted`, they only look like that."""
 
-    number: int
+    session_count: int
     since: int
     addresses: tuple[str, ...]
     were_only_counted: bool
@@ -123,7 +123,7 @@ async def read_harmless_sessions(
         return HarmlessSessions(len(client_sessions), since, addresses=(), were_only_counted=False)
 
     return HarmlessSessions(
-        number=sum(loss.number for loss in stored_losses),
+        session_count=sum(loss.number for loss in stored_losses),
         since=min(loss.first for loss in stored_losses),
         addresses=tuple(sorted({session.client for session in sessions if session.client})),
         were_only_counted=any(loss.finding is Finding.ONLY_COUNTED for loss in stored_losses),

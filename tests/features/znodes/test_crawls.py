@@ -44,7 +44,7 @@ async def test_a_crawl_that_causes_outages_does_not_continue_forever() -> None:
         while job.runs <= MAX_AUTOMATIC_RESUMES:
             await anext(updates)
         for _ in range(3):
-            crawls._wake()
+            crawls._wake_viewers()
             await anext(updates)
     await crawls.stop()
     assert job.runs == 1 + MAX_AUTOMATIC_RESUMES

@@ -18,7 +18,7 @@ from zkdash.features.recorder.restore_page import (
     read_requested_time,
     read_visible_state,
 )
-from zkdash.features.znodes.pages import LISTER
+from zkdash.features.znodes.pages import CHILDREN_LISTER
 from zkdash.features.znodes.view import parse_children_query
 from zkdash.web.api import (
     UNMASK_DESCRIPTION,
@@ -50,7 +50,7 @@ MAX_WAIT_S = 3600
 MAX_EXPORTS = 10
 """How many exports may run at once. Each buffers some MiB for its client."""
 EXPORTS: web.AppKey[asyncio.Semaphore] = web.AppKey("exports")
-ZXID = "A signed 64-bit number: epoch << 32 | counter."
+ZXID_DESCRIPTION = "A signed 64-bit number: epoch << 32 | counter."
 
 
 class Stat(Fields):
@@ -68,9 +68,9 @@ class Stat(Fields):
     num_children: The number of its children.
     """
 
-    czxid: Annotated[int, f"The zxid of the transaction that created the znode. {ZXID}"]
-    mzxid: Annotated[int, f"The zxid of the last change of its data. {ZXID}"]
-    pzxid: Annotated[int, f"The zxid of the last change of its list of children. {ZXID}"]
+    czxid: Annotated[int, f"The zxid of the transaction that created the znode. {ZXID_DESCRIPTION}"]
+    mzxid: Annotated[int, f"The zxid of the last change of its data. {ZXID_DESCRIPTION}"]
+    pzxid: Annotated[int, f"The zxid of the last change of its list of children. {ZXID_DESCRIPTION}"]
     ctime: Annotated[str, format_iso_time]
     mtime: Annotated[str, format_iso_time]
     ctime_ms: int
@@ -210,8 +210,8 @@ async def get_znode(request: web.Request) -> ZnodeJson:
     path = paths.from_text(query.text("path", "/"))
     children_query = parse_children_query(query)
     limit = read_limit(query)
-    unmasked = query.flag("unmask") and await authorize_unmasking(request, request.match_info["name"], path)
-    cluster = require_cluster(request, unmask=unmasked)
+    should_unmask = query.flag("unmask") and await authorize_unmasking(request, request.match_info["name"], path)
+    cluster = require_cluster(request, unmask=should_unmask)
 
     (value, stat), listing = await asyncio.gather(
         cluster.data(path), _read_sorted_children(request, cluster, path, children_query, limit)
@@ -248,9 +248,9 @@ async def _read_sorted_children(
     request: web.Request, cluster: ClusterReader, path: str, children_query: ChildrenQuery, limit: int
 ) -> ChildrenPage:
     """Return the requested page of children, fully sorted. Raises 400 for an impossible order or filter."""
-    listing = await request.app[LISTER].page(cluster, path, children_query, limit)
-    while listing.progress is not None and not has_disconnected(request):
-        listing = await request.app[LISTER].page(cluster, path, children_query, limit)
+    listing = await request.app[CHILDREN_LISTER].page(cluster, path, children_query, limit)
+    while listing.progress is not None and not has_disconnected(request):  # they are still being sorted
+        listing = await request.app[CHILDREN_LISTER].page(cluster, path, children_query, limit)
     if listing.problem:
         await cluster.stat(path)  # raises an error that says why
         raise web.HTTPBadRequest(text=listing.problem)
@@ -307,16 +307,17 @@ async def export_subtree(request: web.Request) -> web.StreamResponse:
     cluster was lost. At most 10 exports run at once; for more, the status is 503.
     """
     query = Query(request)
-    unmasked = query.flag("unmask")
+    should_unmask = query.flag("unmask")
     path = paths.from_text(query.text("path", "/"))
-    if unmasked and (query.text("at") or query.text("before")):
+    is_for_past_time = bool(query.text("at") or query.text("before"))
+    if should_unmask and is_for_past_time:
         raise web.HTTPBadRequest(
             text="Secrets in recorded changes were masked before they were stored: leave out unmask."
         )
-    if unmasked:
+    if should_unmask:
         await authorize_unmasking(request, request.match_info["name"], path, "unmask-export")
 
-    cluster = require_cluster(request, unmask=unmasked)
+    cluster = require_cluster(request, unmask=should_unmask)
     at = await read_requested_time(request.app[RECORDER], cluster, query, path)
     options = ExportOptions(
         cluster=cluster.name,
@@ -343,18 +344,16 @@ async def _stream_recorded_export(
 ) -> web.StreamResponse:
     """Export what was recorded."""
     recorder = request.app[RECORDER]
-    if why_unknown := await recorder.unknown_at(cluster.name, options.path, at, cluster.may_list):
-        raise web.HTTPNotFound(text=why_unknown)
+    if reason_if_unknown := await recorder.unknown_at(cluster.name, options.path, at, cluster.may_list):
+        raise web.HTTPNotFound(text=reason_if_unknown)
 
     changes = await read_visible_state(recorder, cluster, options.path, at)
     incomplete_parents = await read_parents_with_unrecorded_children(recorder, cluster, options.path, at, changes)
     znodes = past_znodes(changes)
+    if not znodes and incomplete_parents:
+        raise web.HTTPNotFound(text=describe_unrecorded_children(incomplete_parents))
     if not znodes:
-        raise web.HTTPNotFound(
-            text=describe_unrecorded_children(incomplete_parents)
-            if incomplete_parents
-            else f"{options.path} didn't exist then."
-        )
+        raise web.HTTPNotFound(text=f"{options.path} didn't exist then.")
 
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))
     return await stream(
@@ -365,13 +364,15 @@ async def _stream_recorded_export(
 async def _stream_live_export(
     request: web.Request, cluster: ClusterReader, options: ExportOptions, wait_s: float
 ) -> web.StreamResponse:
-    reads = cluster.bulk()
-    if options.format is ExportFormat.ZIP and (await reads.count_subtree(options.path) or 0) > MAX_ZIPPED_ZNODES:
-        raise web.HTTPBadRequest(
-            text=f"A zip has at most {MAX_ZIPPED_ZNODES:,} znodes: take json or yaml, or a part of it."
-        )
+    bulk_reader = cluster.bulk()
+    if options.format is ExportFormat.ZIP:
+        znode_count = await bulk_reader.count_subtree(options.path)
+        if znode_count is not None and znode_count > MAX_ZIPPED_ZNODES:
+            raise web.HTTPBadRequest(
+                text=f"A zip has at most {MAX_ZIPPED_ZNODES:,} znodes: take json or yaml, or a part of it."
+            )
 
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))
     return await stream(
-        request, CONTENT_TYPES[options.format], export(reads, options, wait_s=wait_s), options.file_name
+        request, CONTENT_TYPES[options.format], export(bulk_reader, options, wait_s=wait_s), options.file_name
     )

@@ -11,7 +11,7 @@ from markupsafe import Markup
 
 from zkdash.common.moments import to_cluster_name
 from zkdash.common.words import listed
-from zkdash.features.znodes.crawls import Fields, parse_page_number, read_result_page, run_page_crawl
+from zkdash.features.znodes.crawls import ValuesByField, parse_page_number, read_result_page, run_page_crawl
 from zkdash.web.core import urls
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
@@ -23,10 +23,11 @@ from zkdash.zookeeper import InvalidPath, paths
 
 PAGE_SIZE = 50
 """The number of differences per page."""
-FIELDS = ("left", "right", "ignore", "fields", "acl", "ephemerals")
+MAX_QUOTED_NAME_CHARS = 60
+FORM_FIELDS = ("left", "right", "ignore", "fields", "acl", "ephemerals")
 
 
-CLUSTER_FIELDS = {"left": "left_in", "right": "right_in"}
+CLUSTER_FIELD_BY_SIDE = {"left": "left_in", "right": "right_in"}
 """The form field that selects each side's cluster, used if the path has no cluster prefix."""
 
 
@@ -84,114 +85,123 @@ class CompareQuery:
         return urls.with_query(urls.url_for("/compare"), self.parameters(**changes))
 
     @property
-    def scope(self) -> str:
+    def scope_description(self) -> str:
         """What is and isn't compared, in sentences."""
         sides = (self.left, self.right)
-        skipped = []
+        not_compared = []
         if any(cluster.masks(path) for cluster, path in sides):
-            skipped.append("masked secrets")
+            not_compared.append("masked secrets")
         if not all(cluster.may_see_all(path) for cluster, path in sides):
-            skipped.append("znodes that you may not see")
+            not_compared.append("znodes that you may not see")
         if self.rules.paths:
-            skipped.append("the ignored paths")
+            not_compared.append("the ignored paths")
         if self.rules.fields:
-            skipped.append("the ignored fields")
+            not_compared.append("the ignored fields")
         if not self.rules.ephemerals:
-            skipped.append("ephemeral znodes")
+            not_compared.append("ephemeral znodes")
         if not self.rules.acl:
-            skipped.append("ACLs")
-        skipped += ["times", "versions", "owners of ephemeral znodes", "whether a znode is a container or has a TTL"]
+            not_compared.append("ACLs")
+        not_compared += [
+            "times",
+            "versions",
+            "owners of ephemeral znodes",
+            "whether a znode is a container or has a TTL",
+        ]
 
         compared = ["names", "data", "types (ephemeral or persistent)"]
         if self.rules.acl:
             compared.append("ACLs")
         compared.append("the next sequence number of znodes that have sequential children or none")
-        return f"Compared: {listed(compared)}. Not compared: {listed(skipped)}."
+        return f"Compared: {listed(compared)}. Not compared: {listed(not_compared)}."
 
     def render_elements(self, job: CompareJob) -> Mapping[str, Markup]:
-        rows, position = read_result_page(job.records, self.page, PAGE_SIZE)
-        results = fragment("znodes/_compare_results.html", query=self, job=job, rows=rows, **position)
+        rows, paging_context = read_result_page(job.records, self.page, PAGE_SIZE)
+        results = fragment("znodes/_compare_results.html", query=self, job=job, rows=rows, **paging_context)
         return {
-            "run": fragment("znodes/_compare_run.html", query=self, job=job, total=position["total"]),
+            "run": fragment("znodes/_compare_run.html", query=self, job=job, total=paging_context["total"]),
             "found": results,
         }
 
 
-def parse_fields(fields: Fields, clusters: VisibleClusters) -> tuple[CompareQuery | None, dict[str, str]]:
+def parse_fields(fields: ValuesByField, clusters: VisibleClusters) -> tuple[CompareQuery | None, dict[str, str]]:
     """Return the query and the errors by field. The query is None if a field is invalid or a side is missing."""
-    problems: dict[str, str] = {}
-    left = _parse_side("left", fields, clusters, problems)
-    right = _parse_side("right", fields, clusters, problems)
+    problem_by_field: dict[str, str] = {}
+    left = _parse_side("left", fields, clusters, problem_by_field)
+    right = _parse_side("right", fields, clusters, problem_by_field)
 
     ignored_paths = _split_lines(fields, "ignore")
     for pattern in ignored_paths:
         try:
             compile_name_matcher(pattern, MatchMode.GLOB)
         except BadPattern as error:
-            problems["ignore"] = f"Ignored paths: {error}"
+            problem_by_field["ignore"] = f"Ignored paths: {error}"
     for name in ("acl", "ephemerals"):
-        if _last_value(fields, name, "1") not in ("0", "1"):
-            problems[name] = f"{name} must be 0 or 1."
-    if problems or left is None or right is None:
-        return None, problems
+        if _get_last_value(fields, name, "1") not in ("0", "1"):
+            problem_by_field[name] = f"{name} must be 0 or 1."
+    if problem_by_field or left is None or right is None:
+        return None, problem_by_field
 
     rules = IgnoreRules(
         paths=ignored_paths,
         fields=_split_lines(fields, "fields"),
-        acl=_last_value(fields, "acl", "1") == "1",
-        ephemerals=_last_value(fields, "ephemerals", "1") == "1",
+        acl=_get_last_value(fields, "acl", "1") == "1",
+        ephemerals=_get_last_value(fields, "ephemerals", "1") == "1",
     )
-    page = parse_page_number(_last_value(fields, "page"))
-    return CompareQuery(left=left, right=right, rules=rules, page=page), problems
+    page = parse_page_number(_get_last_value(fields, "page"))
+    return CompareQuery(left=left, right=right, rules=rules, page=page), problem_by_field
 
 
-def _parse_side(field: str, fields: Fields, clusters: VisibleClusters, problems: dict[str, str]) -> Subtree | None:
-    text = _last_value(fields, field).strip()
+def _parse_side(
+    field: str, fields: ValuesByField, clusters: VisibleClusters, problem_by_field: dict[str, str]
+) -> Subtree | None:
+    text = _get_last_value(fields, field).strip()
     if not text:
         return None
 
-    name, _, path = text.partition(":")
-    cluster = clusters.get(name)
+    cluster_name, _, path = text.partition(":")
+    cluster = clusters.get(cluster_name)
     if cluster is None:
-        problems[field] = f"{field.capitalize()}: there is no cluster “{name[:60]}”. Write CLUSTER:/path."
+        problem_by_field[field] = (
+            f"{field.capitalize()}: there is no cluster “{cluster_name[:MAX_QUOTED_NAME_CHARS]}”. Write CLUSTER:/path."
+        )
         return None
     try:
         return Subtree(cluster, paths.from_text(path.strip() or "/"))
     except InvalidPath as error:
-        problems[field] = f"{field.capitalize()}: {error}"
+        problem_by_field[field] = f"{field.capitalize()}: {error}"
         return None
 
 
-def _split_lines(fields: Fields, name: str) -> tuple[str, ...]:
+def _split_lines(fields: ValuesByField, field_name: str) -> tuple[str, ...]:
     """Return the distinct, non-empty lines of a field's values."""
-    text = "\n".join(fields.get(name, []))
+    text = "\n".join(fields.get(field_name, []))
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     return tuple(dict.fromkeys(lines))
 
 
-def _last_value(fields: Fields, name: str, default: str = "") -> str:
+def _get_last_value(fields: ValuesByField, field_name: str, default: str = "") -> str:
     """Return the value of a field. If it's repeated, the last one counts."""
-    return fields.get(name, [default])[-1]
+    return fields.get(field_name, [default])[-1]
 
 
-def read_typed_sides(fields: Fields, cluster_names: Sequence[str]) -> dict[str, TypedSide]:
+def read_typed_sides(fields: ValuesByField, cluster_names: Sequence[str]) -> dict[str, TypedSide]:
     """Return the cluster and the path of each side. A path can have a cluster prefix: "prod:/a"."""
-    sides = {}
-    for path_field, cluster_field in CLUSTER_FIELDS.items():
-        text = _last_value(fields, path_field).strip()
+    side_by_field = {}
+    for path_field, cluster_field in CLUSTER_FIELD_BY_SIDE.items():
+        text = _get_last_value(fields, path_field).strip()
         prefix, colon, path = text.partition(":")
         has_cluster_prefix = colon and (prefix in cluster_names or not text.startswith("/"))
         if has_cluster_prefix:
-            sides[path_field] = TypedSide(prefix, path.strip() or "/")
+            side_by_field[path_field] = TypedSide(prefix, path.strip() or "/")
         else:
-            sides[path_field] = TypedSide(_last_value(fields, cluster_field), text)
-    return sides
+            side_by_field[path_field] = TypedSide(_get_last_value(fields, cluster_field), text)
+    return side_by_field
 
 
-def prefill_sides(sides: Mapping[str, TypedSide], cluster_names: Sequence[str]) -> dict[str, TypedSide]:
+def prefill_sides(side_by_field: Mapping[str, TypedSide], cluster_names: Sequence[str]) -> dict[str, TypedSide]:
     """Fill in missing form values: the path of the other side and, if possible, a different cluster."""
-    left = _prefill_side(sides["left"], sides["right"], cluster_names)
-    right = _prefill_side(sides["right"], left, cluster_names)
+    left = _prefill_side(side_by_field["left"], side_by_field["right"], cluster_names)
+    right = _prefill_side(side_by_field["right"], left, cluster_names)
     return {"left": left, "right": right}
 
 
@@ -211,13 +221,14 @@ def parse_request(request: web.Request) -> CompareQuery | None:
 
 
 async def show_comparison(request: web.Request) -> web.StreamResponse:
-    """GET /compare?left=prod:/a&right=staging:/a&ignore=&fields=&acl=&ephemerals=&page=&run= (see crawl_context)"""
+    """GET /compare?left=prod:/a&right=staging:/a&ignore=&fields=&acl=&ephemerals=&page=&run= (see run_page_crawl)"""
     clusters = visible_to(request).clusters
-    fields = Query(request, (*FIELDS, *CLUSTER_FIELDS.values(), "page", "run")).fields()
-    requested_names = [side.cluster for side in read_typed_sides(fields, ()).values()]
-    labels = {cluster.name: cluster.label for cluster in clusters.with_moments(requested_names)}
+    fields = Query(request, (*FORM_FIELDS, *CLUSTER_FIELD_BY_SIDE.values(), "page", "run")).fields()
+    requested_names = [side.cluster for side in read_typed_sides(fields, cluster_names=()).values()]
+    clusters_and_past_moments = clusters.with_moments(requested_names)
+    label_by_cluster = {cluster.name: cluster.label for cluster in clusters_and_past_moments}
 
-    sides = read_typed_sides(fields, list(labels))
+    sides = read_typed_sides(fields, list(label_by_cluster))
     for field, side in sides.items():
         if side.cluster and side.path:
             fields[field] = [f"{side.cluster}:{side.path}"]
@@ -227,9 +238,9 @@ async def show_comparison(request: web.Request) -> web.StreamResponse:
         request,
         "znodes/compare.html",
         query=query,
-        typed={name: "\n".join(fields.get(name, [])) for name in FIELDS},
+        typed={name: "\n".join(fields.get(name, [])) for name in FORM_FIELDS},
         problems=problems,
-        labels=labels,
-        sides=prefill_sides(sides, list(labels)),
+        labels=label_by_cluster,
+        sides=prefill_sides(sides, list(label_by_cluster)),
         **await run_page_crawl(request, query),
     )

@@ -12,6 +12,7 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.common.bus import Subscriber
+from zkdash.features.znodes.view import NOT_LIVE
 from zkdash.web.core import Dashboard, Live, SitePart
 from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.query import Query
@@ -22,10 +23,11 @@ STOP_TIMEOUT_S = 0.5
 MIN_UPDATE_INTERVAL_S = 0.2
 FIRST_RESULTS_TIMEOUT_S = 0.15
 """Results that are available within this time are part of the first response."""
+MAX_NUMBER_DIGITS = 9
 MAX_AUTOMATIC_RESUMES = 3
 """How often a crawl on an open page continues by itself after an outage, in case it causes the outages."""
-NO_JOB: Mapping[str, Any] = {"job": None, "elements": {}, "live_page": "", "refresh": False}
-Fields = Mapping[str, list[str]]
+CONTEXT_WITHOUT_JOB: Mapping[str, Any] = {"job": None, "elements": {}, "live_page": NOT_LIVE, "refresh": False}
+ValuesByField = Mapping[str, list[str]]
 CRAWLS: web.AppKey[Crawls] = web.AppKey("crawls")
 
 
@@ -54,7 +56,7 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
     "again" starts over. There is no job without a query, or if it was stopped and its results have expired.
     """
     if query is None:
-        return NO_JOB
+        return CONTEXT_WITHOUT_JOB
 
     jobs = request.app[CRAWLS].jobs
     if is_live_update():  # it's rendered again and again, so it only reads
@@ -67,7 +69,7 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
     if action == "again":
         jobs.restart_if_ended(query.key)
         raise web.HTTPSeeOther(query.url())
-    if action == "on":
+    if action == "on":  # go on after a failure or a stop
         if (interrupted_job := jobs.find(query.key)) is not None:
             interrupted_job.start()
         raise web.HTTPSeeOther(query.url())
@@ -82,15 +84,19 @@ async def _stop_crawl(jobs: Jobs, query: CrawlQuery[J]) -> Mapping[str, Any]:
     jobs.stop_unless_viewed(query.key)
     job = jobs.find(query.key)
     if job is None:
-        return NO_JOB
+        return CONTEXT_WITHOUT_JOB
 
     await _wait_for_end(job, STOP_TIMEOUT_S)
-    return {"job": job, "elements": query.render_elements(cast(J, job)), "refresh": False, "live_page": ""}
+    return {"job": job, "elements": query.render_elements(cast(J, job)), "refresh": False, "live_page": NOT_LIVE}
 
 
 def parse_page_number(text: str) -> int:
     """Parse the parameter `page`; 1 if it's invalid."""
-    return int(text) if text.isascii() and text.isdigit() and 0 < len(text) < 10 else 1
+    return int(text) if is_short_number(text) else 1
+
+
+def is_short_number(text: str) -> bool:
+    return text.isascii() and text.isdigit() and len(text) <= MAX_NUMBER_DIGITS
 
 
 def read_result_page(
@@ -101,12 +107,13 @@ def read_result_page(
     page_count = max(1, math.ceil(total / page_size))
     page = min(page_number, page_count)
     start = (page - 1) * page_size
-    return results.read_records(start, page_size), {"start": start, "total": total, "page": page, "pages": page_count}
+    paging_context = {"start": start, "total": total, "page": page, "pages": page_count}
+    return results.read_records(start, page_size), paging_context
 
 
-async def _wait_for_end(job: Job, seconds: float) -> None:
+async def _wait_for_end(job: Job, timeout_s: float) -> None:
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
+        async with asyncio.timeout(timeout_s):
             await job.wait_until_ended()
 
 
@@ -119,15 +126,15 @@ class Crawls(SitePart):
 
     def subscribers(self) -> Iterable[Subscriber]:
         """Wake open pages: crawls that failed in an outage continue after it, and a reload can replace clusters."""
-        yield CLUSTER_CONNECTED.subscriber(self._bus, self._wake)
-        yield CLUSTERS_CHANGED.subscriber(self._bus, self._wake)
+        yield CLUSTER_CONNECTED.subscriber(self._bus, self._wake_viewers)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._wake_viewers)
 
     async def stop(self) -> None:
         """End all crawls."""
         await super().stop()
         await self.jobs.stop()
 
-    def _wake(self, *_: object) -> None:
+    def _wake_viewers(self, *_: object) -> None:
         self.jobs.wake_viewers()
 
 

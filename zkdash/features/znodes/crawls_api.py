@@ -349,12 +349,12 @@ def summarize_comparison(job: CompareJob) -> CompareResult:
     )
 
 
-def crawl_to_json(part: ClusterCrawl | CompareSide) -> CrawlOfCluster:
+def crawl_to_json(crawl: ClusterCrawl | CompareSide) -> CrawlOfCluster:
     """Return the progress of a crawl in one cluster."""
-    progress = part.progress
+    progress = crawl.progress
     return CrawlOfCluster.from_object(
-        part,
-        cluster=part.name,
+        crawl,
+        cluster=crawl.name,
         znodes=progress.znodes,
         total=progress.total,
         gone=progress.gone,
@@ -379,7 +379,7 @@ async def get_usage(request: web.Request) -> UsageJson:
             await job.wait_for_change(job.number, DISCONNECT_POLL_INTERVAL_S)
 
     usage = job.usage
-
+    (crawl,) = job.parts
     return UsageJson.from_object(
         usage.total,
         path=usage.root,
@@ -387,12 +387,12 @@ async def get_usage(request: web.Request) -> UsageJson:
         most_data=_ranking_to_json(usage.data_ranking.list_largest_first()),
         most_children=_ranking_to_json(usage.children_ranking.list_largest_first()),
         most_ephemerals=_ranking_to_json(usage.rank_parents_by_ephemerals()),
-        end=crawl_to_json(job.parts[0]),
+        end=crawl_to_json(crawl),
     )
 
 
-def _ranking_to_json(largest: list[tuple[int, str]]) -> list[TopZnode]:
-    return [TopZnode(path=path, number=number) for number, path in largest]
+def _ranking_to_json(amounts_and_paths: list[tuple[int, str]]) -> list[TopZnode]:
+    return [TopZnode(path=path, number=amount) for amount, path in amounts_and_paths]
 
 
 async def _stream_results(
@@ -401,15 +401,15 @@ async def _stream_results(
     """Yield a job's results until it ends, and b"" in between, so that a client's disconnection is noticed."""
     sent_count = 0
     while True:
-        yield b""
-        version = job.number
+        yield b""  # so that a client's disconnection is noticed
+        sent_version = job.number
         has_ended = job.phase.ended
         while sent_count < len(get_results()):
             yield get_results().read_lines(sent_count, MAX_RECORDS_PER_WRITE)
             sent_count = min(len(get_results()), sent_count + MAX_RECORDS_PER_WRITE)
         if has_ended:
             break
-        await job.wait_for_change(version, DISCONNECT_POLL_INTERVAL_S)
+        await job.wait_for_change(sent_version, DISCONNECT_POLL_INTERVAL_S)
 
     yield orjson.dumps({"end": summarize()}, option=orjson.OPT_APPEND_NEWLINE)
 
@@ -419,6 +419,6 @@ def summarize_search(job: SearchJob) -> SearchResult:
     return SearchResult.from_object(
         job,
         results=len(job.hits),
-        unopened=sum(part.unopened for part in job.parts),
-        clusters=[crawl_to_json(part) for part in job.parts],
+        unopened=sum(crawl.unopened for crawl in job.parts),
+        clusters=[crawl_to_json(crawl) for crawl in job.parts],
     )

@@ -19,15 +19,15 @@ from zkdash.common.clock import now_ms
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import is_moment
 from zkdash.features.znodes.view import (
-    MISSING,
-    MISSING_NODE,
+    MISSING_AS_PAGE,
+    MISSING_IN_PANE,
     NOT_LIVE,
     Tab,
     ZnodeQuery,
     build_live_url,
     read_znode_context,
 )
-from zkdash.features.znodes.watched import ZNODES, ZnodeNotice, ZnodeSnapshot, build_news_context
+from zkdash.features.znodes.watched import WATCHED_ZNODES, ZnodeNotice, ZnodeSnapshot, build_news_context
 from zkdash.web.components.applications import render_znode_purpose
 from zkdash.web.core import CHILDREN, SERVER_QUERIES, ZKDASH, urls
 from zkdash.web.core.audit import authorize_unmasking
@@ -44,7 +44,7 @@ from zkdash.znodes.data_view import Charset
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge, paths
 
-LISTER: web.AppKey[ChildrenLister] = web.AppKey("lister")
+CHILDREN_LISTER: web.AppKey[ChildrenLister] = web.AppKey("lister")
 SORTING_REFRESH_INTERVAL_S = 0.3
 """How often an open list of children is rendered again while it's being sorted."""
 MAX_COMPLETIONS = 20
@@ -52,6 +52,7 @@ CHARSET_COOKIE = "zkdash-charset"
 CHARSET_COOKIE_MAX_AGE_S = 400 * 86_400
 """The lifetime of the charset cookie: the maximum that browsers allow."""
 MAX_COOKIE_PATH_CHARS = 1024
+MAX_FILE_NAME_CHARS = 100
 READ_ERRORS = (NoNodeError, NoAuthError, ClusterUnavailable, InvalidPath, ReplyTooLarge)
 UNSAFE_IN_FILE_NAMES = re.compile(r"[^\w.-]+", re.ASCII)
 
@@ -76,16 +77,16 @@ async def show_znode(request: web.Request) -> web.StreamResponse:
     if "path" in query:
         raise web.HTTPSeeOther(urls.url_for_znode(cluster.name, paths.from_text(query.text("path").strip())))
 
-    path = parse_path(request)
+    path = parse_znode_path(request)
     if is_live_update():
-        return await render_update(request, cluster, path, ZnodeQuery.parse(query))
+        return await render_znode_update(request, cluster, path, ZnodeQuery.parse(query))
     if query.flag("unmask") and await authorize_unmasking(request, cluster.name, path):
         cluster = require_cluster(request, unmask=True)
 
     try:
         return await _respond_in_requested_form(request, cluster, path, query)
     except NoNodeError:
-        return await render_missing(request, cluster, path)
+        return await render_missing_znode(request, cluster, path)
 
 
 async def _respond_in_requested_form(
@@ -93,13 +94,13 @@ async def _respond_in_requested_form(
 ) -> web.Response:
     """Return a znode in the form that the query asks for. Raises NoNodeError."""
     if query.flag("raw"):
-        return await download(cluster, path, decompress=query.flag("opened"))
+        return await send_as_file(cluster, path, decompress=query.flag("opened"))
     if query.flag("text"):
         return await send_as_text(cluster, path, apply_charset_cookie(request, ZnodeQuery.parse(query)))
     if side := query.choice("tree", TreeSide):
         return await render_tree_level(request, cluster, path, side)
 
-    response = await render_page(request, cluster, path, apply_charset_cookie(request, ZnodeQuery.parse(query)))
+    response = await render_znode_page(request, cluster, path, apply_charset_cookie(request, ZnodeQuery.parse(query)))
     if charset := query.choice("charset", Charset):
         remember_charset(response, cluster.name, path, charset)
     return response
@@ -108,22 +109,24 @@ async def _respond_in_requested_form(
 def apply_charset_cookie(request: web.Request, query: ZnodeQuery) -> ZnodeQuery:
     """Return the query with the charset last chosen for this part of the tree, unless the URL has one."""
     # Browsers send the cookie of the longest path first, and aiohttp would keep the last one.
-    cookie = re.search(rf"(?:^|;) *{CHARSET_COOKIE}=([\w-]+)", request.headers.get("Cookie", ""))
-    if query.charset is not None or cookie is None or cookie[1] not in list(Charset):
+    cookie = re.search(rf"(?:^|;) *{CHARSET_COOKIE}=(?P<charset>[\w-]+)", request.headers.get("Cookie", ""))
+    if query.charset is not None or cookie is None or cookie["charset"] not in list(Charset):
         return query
-    return replace(query, charset=Charset(cookie[1]))
+    return replace(query, charset=Charset(cookie["charset"]))
 
 
 def remember_charset(response: web.Response, cluster: str, path: str, charset: Charset) -> None:
     """Store the charset in a cookie for a znode, its siblings and everything below them."""
-    subtree = urls.url_for_znode(cluster, paths.parent(path) or "/").rstrip("/")
-    if len(subtree) <= MAX_COOKIE_PATH_CHARS:
+    parent_url = urls.url_for_znode(cluster, paths.parent(path) or "/").rstrip("/")
+    if len(parent_url) <= MAX_COOKIE_PATH_CHARS:
         response.set_cookie(
-            CHARSET_COOKIE, charset, max_age=CHARSET_COOKIE_MAX_AGE_S, path=subtree, httponly=True, samesite="Lax"
+            CHARSET_COOKIE, charset, max_age=CHARSET_COOKIE_MAX_AGE_S, path=parent_url, httponly=True, samesite="Lax"
         )
 
 
-async def render_page(request: web.Request, cluster: ClusterReader, path: str, znode_query: ZnodeQuery) -> web.Response:
+async def render_znode_page(
+    request: web.Request, cluster: ClusterReader, path: str, znode_query: ZnodeQuery
+) -> web.Response:
     """Return the whole page, or only the znode for htmx. Raises the same exceptions as reading the znode."""
     htmx_target = request.headers.get("HX-Target", "") if is_partial(request) else ""
     if htmx_target.endswith("#missing"):  # it has been created, and the page that said it was missing has no tree
@@ -145,9 +148,9 @@ async def render_page(request: web.Request, cluster: ClusterReader, path: str, z
         znode_query = replace(znode_query, tab=Tab.CHILDREN)
 
     context = await read_znode_context(
-        request.app[LISTER], cluster, path, znode_query, value=value, znode_stat=znode_stat
+        request.app[CHILDREN_LISTER], cluster, path, znode_query, value=value, znode_stat=znode_stat
     )
-    context |= build_head_context(request, cluster, path, znode_stat)
+    context |= build_heading_context(request, cluster, path, znode_stat)
     if url_parameters.flag("unmask"):
         context["unmasked"] = True
         context["node_live_url"] = NOT_LIVE  # because each unmasked view is audited
@@ -156,7 +159,7 @@ async def render_page(request: web.Request, cluster: ClusterReader, path: str, z
     return render(request, template, **context, tree_levels=tree_levels, live_page=NOT_LIVE)
 
 
-def build_head_context(
+def build_heading_context(
     request: web.Request, cluster: ClusterReader, path: str, znode_stat: ZnodeStat
 ) -> dict[str, Any]:
     """Return the context for a znode's facts and menu: its purpose, and the ways to change it in other tools."""
@@ -170,25 +173,29 @@ def build_head_context(
     }
 
 
-def build_editor_url(template: str, cluster: str, path: str) -> str:
+def build_editor_url(url_template: str, cluster: str, path: str) -> str:
     """Return the URL of a znode in the tool that [web] editor names; empty for none."""
-    return template.replace("{cluster}", quote(cluster, safe="")).replace("{path}", quote(path))
+    return url_template.replace("{cluster}", quote(cluster, safe="")).replace("{path}", quote(path))
 
 
-async def render_update(request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery) -> web.Response:
+async def render_znode_update(
+    request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery
+) -> web.Response:
     """Return what changes on an open page. If the znode can't be read, that's only what has happened to it."""
-    if missing_page := Query(request).text("seen"):
-        return await _render_update_of_missing(request, cluster, path, in_node=missing_page == MISSING_NODE)
+    if shown_as_missing := Query(request).text("seen"):
+        is_in_znode_pane = shown_as_missing == MISSING_IN_PANE
+        return await _render_update_of_missing_znode(request, cluster, path, is_in_znode_pane=is_in_znode_pane)
 
     snapshot, notice = await _find_latest_state(request, cluster, path)
     if notice.read_error:
         mark_outdated()
     news_context = await build_news_context(notice, snapshot, query)
-    if snapshot is None or snapshot.stat is None or notice.deleted or notice.read_error:
+    is_unreadable_now = notice.deleted or bool(notice.read_error)
+    if snapshot is None or snapshot.stat is None or is_unreadable_now:
         return render(request, "znodes/_update.html", stat=None, **news_context)
 
     context = await read_znode_context(
-        request.app[LISTER],
+        request.app[CHILDREN_LISTER],
         cluster,
         path,
         query,
@@ -196,26 +203,29 @@ async def render_update(request: web.Request, cluster: ClusterReader, path: str,
         znode_stat=snapshot.stat,
         line_notes=news_context["line_notes"],
     )
-    context |= build_head_context(request, cluster, path, snapshot.stat)
-    if context["listing"] is not None and context["listing"].progress:
+    context |= build_heading_context(request, cluster, path, snapshot.stat)
+    is_sorting_children = context["listing"] is not None and context["listing"].progress
+    if is_sorting_children:
         render_again(SORTING_REFRESH_INTERVAL_S)
     return render(request, "znodes/_update.html", **context | news_context)
 
 
-async def _render_update_of_missing(
-    request: web.Request, cluster: ClusterReader, path: str, *, in_node: bool
+async def _render_update_of_missing_znode(
+    request: web.Request, cluster: ClusterReader, path: str, *, is_in_znode_pane: bool
 ) -> web.Response:
     """Tell the open page of a missing znode whether it has been created."""
     exists = await cluster.stat(path) is not None
     znode_url = urls.url_for_znode(cluster.name, path)
-    return render(request, "znodes/_update_missing.html", exists=exists, url=znode_url, in_node=in_node)
+    return render(
+        request, "znodes/_update_missing.html", exists=exists, url=znode_url, is_in_znode_pane=is_in_znode_pane
+    )
 
 
 async def _find_latest_state(
     request: web.Request, cluster: ClusterReader, path: str
 ) -> tuple[ZnodeSnapshot | None, ZnodeNotice]:
     """Return what the watch knows of a znode, or read it if there is no watch yet."""
-    watched = request.app[ZNODES].get(request, path)
+    watched = request.app[WATCHED_ZNODES].get(request, path)
     if watched is not None and watched.snapshot is not None:
         return watched.snapshot, watched.notice
 
@@ -230,8 +240,9 @@ async def _find_latest_state(
 async def _read_tree(
     request: web.Request, cluster: ClusterReader, path: str, query: ZnodeQuery
 ) -> tuple[TreeLevel, ...]:
-    after = query.children.after if not query.children.filter else ""
-    return await add_summaries(cluster, await request.app[CHILDREN].read_tree_levels(cluster, path, after))
+    after_name = "" if query.children.filter else query.children.after  # the tree isn't filtered
+    levels = await request.app[CHILDREN].read_tree_levels(cluster, path, after_name)
+    return await add_summaries(cluster, levels)
 
 
 async def render_tree_level(request: web.Request, cluster: ClusterReader, path: str, side: TreeSide) -> web.Response:
@@ -247,19 +258,19 @@ async def render_tree_level(request: web.Request, cluster: ClusterReader, path: 
     return render(request, "znodes/_rows.html", branch=level, ends=(side,), **context)
 
 
-async def render_completions(request: web.Request, cluster: ClusterReader, typed: str) -> web.Response:
+async def render_completions(request: web.Request, cluster: ClusterReader, typed_path: str) -> web.Response:
     """Return completions for a partly typed path, as HTML options."""
-    parent, _, prefix = typed.rpartition("/")
+    parent, _, prefix = typed_path.rpartition("/")
     try:
         path = paths.from_text(parent)
         page, _ = await request.app[CHILDREN].page(cluster, path, limit=MAX_COMPLETIONS, prefix=prefix)
-        completed = [paths.join(path, name) for name in page.names]
+        completed_paths = [paths.join(path, name) for name in page.names]
     except READ_ERRORS:
-        completed = []
-    return render(request, "znodes/_completions.html", paths=completed)
+        completed_paths = []
+    return render(request, "znodes/_completions.html", paths=completed_paths)
 
 
-async def download(cluster: ClusterReader, path: str, *, decompress: bool) -> web.Response:
+async def send_as_file(cluster: ClusterReader, path: str, *, decompress: bool) -> web.Response:
     """Return the data, decompressed if `decompress`, as a file that browsers neither run nor display."""
     value, _ = await cluster.data(path)
     if value is None:
@@ -267,8 +278,8 @@ async def download(cluster: ClusterReader, path: str, *, decompress: bool) -> we
     if decompress:
         value = await asyncio.to_thread(data_view.decompress, value)
 
-    name = UNSAFE_IN_FILE_NAMES.sub("_", paths.last_name(path))[:100].strip(".") or "znode"
-    headers = {"Content-Disposition": f'attachment; filename="{name}"', "X-Content-Type-Options": "nosniff"}
+    file_name = UNSAFE_IN_FILE_NAMES.sub("_", paths.last_name(path))[:MAX_FILE_NAME_CHARS].strip(".") or "znode"
+    headers = {"Content-Disposition": f'attachment; filename="{file_name}"', "X-Content-Type-Options": "nosniff"}
     return web.Response(body=value, content_type="application/octet-stream", headers=headers)
 
 
@@ -284,38 +295,41 @@ async def send_as_text(cluster: ClusterReader, path: str, query: ZnodeQuery) -> 
     )
 
 
-async def render_missing(request: web.Request, cluster: ClusterReader, path: str) -> web.Response:
+async def render_missing_znode(request: web.Request, cluster: ClusterReader, path: str) -> web.Response:
     """Return a 404 with a link to the nearest existing parent. The page shows the znode as soon as it's created.
 
     A znode that the user may not see gets the same response, but never appears.
     """
     nearest_ancestor = await request.app[CHILDREN].find_existing_ancestor(cluster, path)
+    shows_past_moment = is_moment(cluster.name)  # the URL names a time in the cluster's past
     detail = f"{escape_invisible(path)} doesn't exist, or it has just been deleted."
-    if is_moment(cluster.name):
+    if shows_past_moment:
         detail = f"{escape_invisible(path)} didn't exist at this moment."
     elif path == "/":
         detail = f"The path that is configured for this cluster, {cluster.config.path}, doesn't exist."
 
-    in_node = is_partial(request)
-    live_url = build_live_url(cluster.name, path, {"seen": MISSING_NODE if in_node else MISSING})
+    is_in_znode_pane = is_partial(request)
+    live_url = build_live_url(cluster.name, path, {"seen": MISSING_IN_PANE if is_in_znode_pane else MISSING_AS_PAGE})
     return render(
         request,
-        "znodes/_missing.html" if in_node else "znodes/missing_page.html",
+        "znodes/_missing.html" if is_in_znode_pane else "znodes/missing_page.html",
         status=404,
         cluster=cluster,
         failure=Failure(404, "Znode not found", detail),
-        ways_back=_list_links_from_missing(cluster, path, nearest_ancestor),
-        node_live_url=NOT_LIVE if is_moment(cluster.name) else live_url,
+        ways_back=_list_links_from_missing_znode(cluster, path, nearest_ancestor),
+        node_live_url=NOT_LIVE if shows_past_moment else live_url,
         live_page=NOT_LIVE,
     )
 
 
-def _list_links_from_missing(cluster: ClusterReader, path: str, nearest_ancestor: str) -> list[tuple[str, str]]:
+def _list_links_from_missing_znode(cluster: ClusterReader, path: str, nearest_ancestor: str) -> list[tuple[str, str]]:
     """Return the text and the URL of each link on the page of a missing znode."""
     cluster_url = urls.url_for_cluster(cluster.name)
     history_url = urls.with_query(f"{cluster_url}/changes", {"path": path, "only": 1})
+    shows_past_moment = is_moment(cluster.name)  # the URL names a time in the cluster's past
+
     links = []
-    if is_moment(cluster.name):
+    if shows_past_moment:
         links.append(("Its history", history_url))
     elif cluster.config.record:
         links.append(("Its recorded changes", history_url))
@@ -323,7 +337,7 @@ def _list_links_from_missing(cluster: ClusterReader, path: str, nearest_ancestor
         links.append(
             (f"Up to {escape_invisible(nearest_ancestor)}", urls.url_for_znode(cluster.name, nearest_ancestor))
         )
-    if not is_moment(cluster.name):
+    if not shows_past_moment:
         links.append((f"Cluster {cluster.label}", cluster_url))
     links.append(("Overview", urls.url_for("/")))
     return links
@@ -331,22 +345,22 @@ def _list_links_from_missing(cluster: ClusterReader, path: str, nearest_ancestor
 
 async def follow_znode(request: web.Request) -> AsyncGenerator[None, None]:
     """Yield whenever the znode of an open page has changed."""
-    async with aclosing(request.app[ZNODES].follow(request, parse_path(request))) as changes:
+    async with aclosing(request.app[WATCHED_ZNODES].follow(request, parse_znode_path(request))) as changes:
         async for _ in changes:
             yield
 
 
-def parse_path(request: web.Request) -> str:
+def parse_znode_path(request: web.Request) -> str:
     """Return the znode's path in the URL. Raises InvalidPath, or a redirect if the URL has extra slashes."""
-    prefix, marker, encoded_path = request.rel_url.raw_path.partition("/znodes")
+    cluster_url, znodes_segment, encoded_path = request.rel_url.raw_path.partition("/znodes")
     path = paths.from_url(encoded_path)
 
     has_extra_slashes = "//" in encoded_path or (encoded_path.endswith("/") and encoded_path != "/")
     if has_extra_slashes:
-        target = prefix + marker + paths.to_url(path)
+        canonical_url = cluster_url + znodes_segment + paths.to_url(path)
         if request.query:
-            target += f"?{request.rel_url.raw_query_string}"
-        raise web.HTTPPermanentRedirect(target)
+            canonical_url += f"?{request.rel_url.raw_query_string}"
+        raise web.HTTPPermanentRedirect(canonical_url)
     return path
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.features.znodes.crawls import Fields, parse_page_number, read_result_page, run_page_crawl
+from zkdash.features.znodes.crawls import ValuesByField, parse_page_number, read_result_page, run_page_crawl
 from zkdash.features.znodes.view import MAX_FIND_CHARS
 from zkdash.web.core import urls
 from zkdash.web.core.query import Query
@@ -55,50 +55,54 @@ class SearchQuery:
         return urls.with_query(urls.url_for("/search"), self.parameters(**changes))
 
     @property
-    def labels(self) -> Mapping[str, str]:
+    def label_by_cluster(self) -> Mapping[str, str]:
         """The labels of the clusters, by name."""
         return {cluster.name: cluster.label for cluster in self.clusters}
 
     @property
-    def find(self) -> str:
+    def text_to_highlight(self) -> str:
         """The text to highlight in the data of matching znodes, or "" for none."""
         search = self.parsed.search
-        return search.data if search.data_as is MatchMode.TEXT and len(search.data) <= MAX_FIND_CHARS else ""
+        can_highlight = search.data_as is MatchMode.TEXT and len(search.data) <= MAX_FIND_CHARS
+        return search.data if can_highlight else ""
 
     def render_elements(self, job: SearchJob) -> Mapping[str, Markup]:
-        hits, position = read_result_page(job.hits, self.page, PAGE_SIZE)
+        hits, paging_context = read_result_page(job.hits, self.page, PAGE_SIZE)
         return {
-            "run": fragment("znodes/_search_run.html", query=self, job=job, total=position["total"]),
-            "results": fragment("znodes/_search_results.html", query=self, job=job, hits=hits, **position),
+            "run": fragment("znodes/_search_run.html", query=self, job=job, total=paging_context["total"]),
+            "results": fragment("znodes/_search_results.html", query=self, job=job, hits=hits, **paging_context),
         }
 
 
-def parse_fields(fields: Fields, clusters: VisibleClusters) -> tuple[SearchQuery | None, ParsedSearch, dict[str, str]]:
+def parse_fields(
+    fields: ValuesByField, clusters: VisibleClusters
+) -> tuple[SearchQuery | None, ParsedSearch, dict[str, str]]:
     """Return the query, the parsed fields, and the errors by field. The query is None if it's empty or invalid.
 
     If a field is repeated, its last value counts. Without a cluster, all are searched.
     """
     parsed = parse_search({name: values[-1] for name, values in fields.items() if name in CRITERIA_FIELDS})
-    problems = dict(parsed.problems)
+    problem_by_field = dict(parsed.problems)
 
     requested_names = parse_cluster_names(fields)
-    offered_clusters = clusters.with_moments(requested_names)
-    visible_names = [cluster.name for cluster in offered_clusters]
-    chosen_names = requested_names or visible_names
-    if unknown_names := [name for name in chosen_names if name not in visible_names]:
-        problems["cluster"] = f"There is no cluster {', '.join(unknown_names)}."
-    if problems or not parsed.search.has_criteria or not chosen_names:
-        return None, parsed, problems
+    # A name can also stand for a cluster as it was at a past moment.
+    clusters_and_past_moments = clusters.with_moments(requested_names)
+    known_names = [cluster.name for cluster in clusters_and_past_moments]
+    chosen_names = requested_names or known_names
+    if unknown_names := [name for name in chosen_names if name not in known_names]:
+        problem_by_field["cluster"] = f"There is no cluster {', '.join(unknown_names)}."
+    if problem_by_field or not parsed.search.has_criteria or not chosen_names:
+        return None, parsed, problem_by_field
 
     query = SearchQuery(
         parsed=parsed,
-        clusters=tuple(cluster for cluster in offered_clusters if cluster.name in chosen_names),
+        clusters=tuple(cluster for cluster in clusters_and_past_moments if cluster.name in chosen_names),
         page=parse_page_number(fields.get("page", ["1"])[-1]),
     )
-    return query, parsed, problems
+    return query, parsed, problem_by_field
 
 
-def parse_cluster_names(fields: Fields) -> list[str]:
+def parse_cluster_names(fields: ValuesByField) -> list[str]:
     """Return the names of the selected clusters."""
     names = ",".join(fields.get("cluster", [])).split(",")
     return list(dict.fromkeys(name for name in names if name))
@@ -125,6 +129,7 @@ async def show_search(request: web.Request) -> web.StreamResponse:
         )
 
     chosen_names = parse_cluster_names(fields)
+    clusters_and_past_moments = clusters.with_moments(chosen_names)
     was_submitted = any(name in fields for name in CRITERIA_FIELDS)
     return render(
         request,
@@ -133,7 +138,7 @@ async def show_search(request: web.Request) -> web.StreamResponse:
         commands=commands,
         typed=_get_form_values(parsed),
         problems=problems,
-        labels={cluster.name: cluster.label for cluster in clusters.with_moments(chosen_names)},
+        labels={cluster.name: cluster.label for cluster in clusters_and_past_moments},
         chosen=chosen_names,
         is_submitted_empty=was_submitted and not parsed.search.has_criteria,
         **await run_page_crawl(request, query),

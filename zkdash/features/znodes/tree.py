@@ -13,6 +13,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from markupsafe import Markup
 
 from zkdash.common.tasks import Wakeup, later
+from zkdash.features.znodes.crawls import is_short_number
 from zkdash.features.znodes.watched import keep_watching
 from zkdash.web.core import CHILDREN
 from zkdash.web.core.elements import mark_outdated
@@ -34,15 +35,15 @@ MIN_UPDATE_INTERVAL_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class OpenBranch:
-    """An expanded znode of an open tree. It shows up to `size` children, beginning with the name `first`.
+    """An expanded znode of an open tree. It shows up to `max_rows` children, beginning with `first_name`.
 
     `text` is how the browser wrote it: "SIZE,FIRST/PATH", with the names encoded as in the URLs of znodes.
     """
 
     text: str
     path: str
-    first: str
-    size: int
+    first_name: str
+    max_rows: int
 
 
 async def show_branches(request: web.Request) -> web.Response:
@@ -51,7 +52,7 @@ async def show_branches(request: web.Request) -> web.Response:
     rows_by_branch = {}
     try:
         for branch in parse_branches(request):
-            rows_by_branch[branch.text] = await render_rows(request.app[CHILDREN], cluster, branch)
+            rows_by_branch[branch.text] = await render_branch_rows(request.app[CHILDREN], cluster, branch)
     except ClusterUnavailable:
         mark_outdated()  # the selected znode says why
     return render(request, "znodes/_update_tree.html", cluster=cluster, rows_by_branch=rows_by_branch)
@@ -59,20 +60,19 @@ async def show_branches(request: web.Request) -> web.Response:
 
 async def follow_branches(request: web.Request) -> AsyncGenerator[None, None]:
     """Watch the branches of an open tree, and yield after one of them has changed."""
-    changed = Wakeup(later)
+    wakeup = Wakeup(later)
     find_cluster = partial(find_current_cluster, request)
-    watches = [
-        asyncio.create_task(keep_watching(find_cluster, branch.path, changed.wake))
-        for branch in parse_branches(request)
+    watch_tasks = [
+        asyncio.create_task(keep_watching(find_cluster, branch.path, wakeup.wake)) for branch in parse_branches(request)
     ]
     try:
         while True:
-            await changed.sleep()
+            await wakeup.sleep()
             yield
             await asyncio.sleep(MIN_UPDATE_INTERVAL_S)
     finally:
-        for watch in watches:
-            watch.cancel()
+        for task in watch_tasks:
+            task.cancel()
 
 
 def find_current_cluster(request: web.Request) -> ClusterReader | None:
@@ -92,18 +92,18 @@ def parse_branch(text: str) -> OpenBranch:
     """Parse "SIZE,FIRST/PATH". Raises 400 and InvalidPath."""
     size_text, _, encoded_names = text.partition(",")
     encoded_first, slash, encoded_path = encoded_names.partition("/")
-    is_number = size_text.isascii() and size_text.isdigit() and len(size_text) < 10
-    if not slash or not is_number or not 0 < int(size_text) <= MAX_ROWS_PER_BRANCH:
+    is_size_valid = is_short_number(size_text) and 0 < int(size_text) <= MAX_ROWS_PER_BRANCH
+    if not slash or not is_size_valid:
         raise web.HTTPBadRequest(text=f"Write a branch as SIZE,FIRST/PATH, with a size of up to {MAX_ROWS_PER_BRANCH}.")
     return OpenBranch(
         text,
         path=paths.from_url(encoded_path),
-        first=paths.from_url(encoded_first).removeprefix("/"),
-        size=int(size_text),
+        first_name=paths.from_url(encoded_first).removeprefix("/"),
+        max_rows=int(size_text),
     )
 
 
-async def render_rows(reader: ChildrenReader, cluster: ClusterReader, branch: OpenBranch) -> Markup | None:
+async def render_branch_rows(reader: ChildrenReader, cluster: ClusterReader, branch: OpenBranch) -> Markup | None:
     """Return the rows of a branch; None if it can't be kept current. Raises ClusterUnavailable."""
     try:
         level = await read_branch(reader, cluster, branch)
@@ -125,10 +125,10 @@ async def read_branch(reader: ChildrenReader, cluster: ClusterReader, branch: Op
         return None
 
     names, _ = await reader.read_names(cluster, branch.path)
-    start = bisect_left(names, branch.first)
-    after = names[start - 1] if start else ""
-    page = find_page_after(names, after, limit=branch.size)
-    page_of_usual_size = find_page_after(names, after)
+    first_index = bisect_left(names, branch.first_name)
+    name_before_first = names[first_index - 1] if first_index else ""
+    page = find_page_after(names, name_before_first, limit=branch.max_rows)
+    page_of_usual_size = find_page_after(names, name_before_first)
     page = replace(page, previous=page_of_usual_size.previous)  # earlier rows are loaded one usual page at a time
     (level,) = await add_summaries(cluster, (TreeLevel(branch.path, page),))
     return level

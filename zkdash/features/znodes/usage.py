@@ -43,7 +43,7 @@ class UsageQuery:
     cluster: ClusterReader
     path: str = "/"
     by: UsageUnit = UsageUnit.BYTES
-    loads: Mapping[str, PathLoad] = field(default_factory=dict, compare=False)
+    load_by_path: Mapping[str, PathLoad] = field(default_factory=dict, compare=False)
     """The requests per second below each child, which servers count only for children of the root."""
 
     @property
@@ -85,7 +85,7 @@ class TreemapBox:
     """A box in the treemap, in percent of its width and height. Without a `child`, it stands for everything else."""
 
     child: SubtreeTotals | None
-    number: int
+    amount: int
     x: float
     y: float
     width: float
@@ -94,20 +94,20 @@ class TreemapBox:
 
 def _lay_out_treemap(usage: Usage, children: list[SubtreeTotals], unit: UsageUnit) -> list[TreemapBox]:
     """Return a box for each of these children, and one for all others."""
-    others = usage.sum_other_children(children)
-    subtrees = sorted([*children, others], key=lambda subtree: getattr(subtree, unit), reverse=True)
-    sizes = [getattr(subtree, unit) for subtree in subtrees]
+    other_children = usage.sum_other_children(children)
+    subtrees = sorted([*children, other_children], key=lambda subtree: getattr(subtree, unit), reverse=True)
+    amounts = [getattr(subtree, unit) for subtree in subtrees]
 
     return [
         TreemapBox(
-            child=None if subtrees[box.index] is others else subtrees[box.index],
-            number=sizes[box.index],
+            child=None if subtrees[box.index] is other_children else subtrees[box.index],
+            amount=amounts[box.index],
             x=box.x,
             y=box.y * 100 / TREEMAP_HEIGHT,
             width=box.width,
             height=box.height * 100 / TREEMAP_HEIGHT,
         )
-        for box in squarify(sizes, TREEMAP_WIDTH, TREEMAP_HEIGHT)
+        for box in squarify(amounts, TREEMAP_WIDTH, TREEMAP_HEIGHT)
     ]
 
 
@@ -119,12 +119,12 @@ def parse_request(request: web.Request) -> UsageQuery:
     cluster = require_cluster(request)
 
     is_server_root = path == "/" and cluster.config.path == "/"
-    loads = request.app[SLOWNESS].get_path_loads(cluster.name) if is_server_root else {}
-    return UsageQuery(cluster=cluster, path=path, by=unit, loads=loads)
+    load_by_path = request.app[SLOWNESS].get_path_loads(cluster.name) if is_server_root else {}
+    return UsageQuery(cluster=cluster, path=path, by=unit, load_by_path=load_by_path)
 
 
 async def show_usage(request: web.Request) -> web.StreamResponse:
-    """GET /clusters/{name}/usage?path=&by=&run= (`run`: see crawl_context)"""
+    """GET /clusters/{name}/usage?path=&by=&run= (`run`: see run_page_crawl)"""
     query = parse_request(request)
     return render(
         request,
@@ -141,7 +141,7 @@ async def show_count(request: web.Request) -> web.Response:
     """GET /clusters/{name}/count?path=: the number of znodes, read with one request. htmx gets only the number."""
     cluster = require_cluster(request)
     path = paths.from_text(Query(request, ("path",)).text("path", "/"))
-    znodes = await cluster.count(path)
+    znode_count = await cluster.count(path)
 
     template = "znodes/_count.html" if is_partial(request) else "znodes/count_page.html"
-    return render(request, template, cluster=cluster, path=path, znodes=znodes, sees_all=cluster.may_see_all(path))
+    return render(request, template, cluster=cluster, path=path, znodes=znode_count, sees_all=cluster.may_see_all(path))

@@ -32,9 +32,9 @@ from zkdash.zookeeper import paths
 MIN_SPANS_FOR_THREAD = 300
 NOT_LIVE = ""
 """Stands for the URL of a live page if that page gets no updates."""
-MISSING = "missing"
-MISSING_NODE = "missing-node"
-"""Values of the parameter `seen` for the pages of missing znodes."""
+MISSING_AS_PAGE = "missing"
+MISSING_IN_PANE = "missing-node"
+"""Values of the parameter `seen` if a missing znode is shown as a whole page, or in the pane beside the tree."""
 MAX_LIVE_PATH_BYTES = 4000
 """Pages of longer paths aren't live, because the URL of their websocket would be too long."""
 MAX_FIND_CHARS = 200
@@ -105,10 +105,10 @@ async def read_znode_context(
 async def _render_lines(data: data_view.DataView, line_notes: Mapping[int, str]) -> Markup:
     """Render the lines of the data with their colours and notes, in a thread if there are many."""
     page = (await add_colours(data)).page
-    notes = {f"L{line_number}": note for line_number, note in line_notes.items()}
+    note_by_line_id = {f"L{line_number}": note for line_number, note in line_notes.items()}
     if page is None or sum(len(line.spans) for line in page.lines) < MIN_SPANS_FOR_THREAD:
-        return fragment("znodes/_lines.html", sheet=page, notes=notes)
-    return await asyncio.to_thread(fragment, "znodes/_lines.html", sheet=page, notes=notes)
+        return fragment("znodes/_lines.html", sheet=page, notes=note_by_line_id)
+    return await asyncio.to_thread(fragment, "znodes/_lines.html", sheet=page, notes=note_by_line_id)
 
 
 def build_live_url(cluster: str, path: str, parameters: Mapping[str, object]) -> str:
@@ -147,7 +147,7 @@ class TabLink(NamedTuple):
 
     tab: Tab
     title: str
-    number: str = ""
+    count_text: str = ""
 
 
 def parse_children_query(query: Query) -> ChildrenQuery:
@@ -253,10 +253,10 @@ def render_child_rows(parent_url: str, names: Iterable[str], summaries: Mapping[
     return Markup("\n".join(rows))  # noqa: S704 - each part is escaped
 
 
-def _render_child_row(parent_url: Markup, child: str, summary: ZnodeSummary) -> str:
-    label = render_child_name(child)
+def _render_child_row(parent_url: Markup, child_name: str, summary: ZnodeSummary) -> str:
+    label = render_child_name(child_name)
     preview = render_name(summary.preview)
-    url = f"{parent_url}/{paths.to_url(child)}"  # an encoded path has no characters that HTML would have to escape
+    url = f"{parent_url}/{paths.to_url(child_name)}"  # an encoded path has no characters that HTML would have to escape
     return (
         f'<tr><th scope="row" class="mono"><a href="{url}" data-step{_render_hover_text(label)}>{label}</a></th>'
         f"<td>{_render_kind(summary.kind_labels)}</td>"
@@ -267,7 +267,8 @@ def _render_child_row(parent_url: Markup, child: str, summary: ZnodeSummary) -> 
 
 def _render_hover_text(text: Markup) -> str:
     """Return the attribute that shows all of a text when it's hovered, if it may be cut off."""
-    return f' data-whole="{escape(text.striptags())}"' if len(text) > 2 * SHORT_TAIL_LENGTH else ""
+    may_be_cut_off = len(text) > 2 * SHORT_TAIL_LENGTH
+    return f' data-whole="{escape(text.striptags())}"' if may_be_cut_off else ""
 
 
 def _render_number_cells(summary: ZnodeSummary) -> str:
@@ -281,8 +282,8 @@ def _render_number_cells(summary: ZnodeSummary) -> str:
     )
 
 
-def _render_kind(marks: tuple[str, ...]) -> str:
-    if not marks:
+def _render_kind(kind_labels: tuple[str, ...]) -> str:
+    if not kind_labels:
         return ""
-    icons = render_mark_icons(marks)
-    return f'<span aria-hidden="true">{icons}</span><span class="children__kind">{", ".join(marks)}</span>'
+    icons = render_mark_icons(kind_labels)
+    return f'<span aria-hidden="true">{icons}</span><span class="children__kind">{", ".join(kind_labels)}</span>'

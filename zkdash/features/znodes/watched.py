@@ -30,7 +30,7 @@ from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import State
 from zkdash.zookeeper.topics import STATE_CHANGES
 
-ZNODES: web.AppKey[WatchedZnodes] = web.AppKey("znodes")
+WATCHED_ZNODES: web.AppKey[WatchedZnodes] = web.AppKey("znodes")
 READ_ERRORS = (ClusterUnavailable, InvalidPath, ReplyTooLarge, ZookeeperError)
 L = get_logger("zkdash.web.znodes.watched")  # its name in released versions
 MIN_PAUSE_S = 0.1
@@ -38,6 +38,8 @@ MAX_PAUSE_S = 2.0
 PAUSE_FACTOR = 5.0
 """The pause after each read, as a multiple of how long the read took."""
 CLUSTER_POLL_INTERVAL_S = 1.0
+NOTHING_SHOWN = -1
+"""Differs from every version of a znode, so that a new viewer gets the current one at once."""
 
 
 class WatchKey(NamedTuple):
@@ -53,15 +55,15 @@ class WatchedZnodes(SitePart):
 
     def __init__(self, dashboard: Dashboard) -> None:
         super().__init__(dashboard)
-        self._znodes: dict[WatchKey, WatchedZnode] = {}
+        self._znode_by_key: dict[WatchKey, WatchedZnode] = {}
 
     def subscribers(self) -> Iterable[Subscriber]:
         """Subscribe to state changes of clusters, because pages of a lost cluster say that their data is outdated."""
         for topic in STATE_CHANGES:
-            yield topic.subscriber(self._bus, self._on_state)
+            yield topic.subscriber(self._bus, self._on_cluster_state_changed)
 
-    def _on_state(self, _message: str, cluster: ClusterFacts) -> None:
-        for key, znode in self._znodes.items():
+    def _on_cluster_state_changed(self, _message: str, cluster: ClusterFacts) -> None:
+        for key, znode in self._znode_by_key.items():
             if key.cluster == cluster.name:
                 znode.schedule_read()
 
@@ -70,30 +72,30 @@ class WatchedZnodes(SitePart):
 
     def get(self, request: web.Request, path: str) -> WatchedZnode | None:
         """Return the watched znode behind an open page."""
-        return self._znodes.get(WatchKey(request.match_info["name"], path, get_permissions_key(request)))
+        return self._znode_by_key.get(WatchKey(request.match_info["name"], path, get_permissions_key(request)))
 
     async def follow(self, request: web.Request, path: str) -> AsyncGenerator[None, None]:
         """Watch a znode while its page is open, and yield whenever there is something new to show."""
         cluster = request.match_info["name"]
         permissions = get_permissions_key(request)
         key = WatchKey(cluster, path, permissions)
-        znode = self._znodes.get(key)
+        znode = self._znode_by_key.get(key)
         if znode is None:
             find_cluster = partial(self._find_cluster, cluster, permissions)
-            znode = self._znodes[key] = WatchedZnode(find_cluster, path)
+            znode = self._znode_by_key[key] = WatchedZnode(find_cluster, path)
             znode.start()
 
         znode.viewer_count += 1
         try:
             await znode.wait_for_first_read()
-            version = -1
+            shown_version = NOTHING_SHOWN
             while True:
-                version = await znode.version.wait_for_change(version)
+                shown_version = await znode.version.wait_for_change(shown_version)
                 yield
         finally:
             znode.viewer_count -= 1
             if not znode.viewer_count:
-                del self._znodes[key]
+                del self._znode_by_key[key]
                 znode.stop()
 
 
@@ -102,9 +104,10 @@ async def build_news_context(notice: ZnodeNotice, snapshot: ZnodeSnapshot | None
     data_difference: Difference | None = None
     line_notes: dict[int, str] = {}
     if notice.previous_snapshot is not None and snapshot is not None and not notice.deleted:
-        data_difference, line_notes = await asyncio.to_thread(
-            _compare_values, notice.previous_snapshot.value or b"", snapshot.value or b"", query
-        )
+        old_value = notice.previous_snapshot.value or b""
+        new_value = snapshot.value or b""
+        data_difference, line_notes = await asyncio.to_thread(_compare_values, old_value, new_value, query)
+
     has_masked_values = any(
         znode is not None and list_applied_rules(znode.value) for znode in (notice.previous_snapshot, snapshot)
     )
@@ -177,23 +180,23 @@ class WatchedZnode:
         """Update `snapshot` and `notice`. Return whether either has changed."""
         async with self._lock:
             old_state = (self.snapshot, self.notice)
-            await self._update()
+            await self._read_into_snapshot_and_notice()
             return (self.snapshot, self.notice) != old_state
 
-    async def _update(self) -> None:
+    async def _read_into_snapshot_and_notice(self) -> None:
         cluster = self._find_cluster()
         if cluster is None:
             self.notice = replace(self.notice, read_error="its cluster is no longer configured")
             return
 
         try:
-            self._apply_snapshot(await self._fetch(cluster))
+            self._apply_snapshot(await self._fetch_snapshot(cluster))
         except READ_ERRORS as error:
             self.notice = replace(self.notice, read_error=_describe_read_error(error))
-            if is_temporary(error):
+            if is_temporary_error(error):
                 self.schedule_read()  # no event would cause another read
 
-    async def _fetch(self, cluster: ClusterReader) -> ZnodeSnapshot:
+    async def _fetch_snapshot(self, cluster: ClusterReader) -> ZnodeSnapshot:
         """Read the data only if it has changed."""
         previous = self.snapshot
         try:
@@ -237,7 +240,8 @@ class WatchedZnode:
             self._needs_read.clear()
             began = time.monotonic()
             try:
-                if await self.refresh():
+                has_changed = await self.refresh()
+                if has_changed:
                     self.version.increase()
             except Exception:  # whatever goes wrong with one reading, the page must follow later changes
                 L.exception("Reading a displayed znode failed.", struct_data={"path": self.path})
@@ -269,14 +273,14 @@ class ZnodeSnapshot:
 NO_ZNODE = ZnodeSnapshot(value=None, stat=None)
 
 
-def is_temporary(error: Exception) -> bool:
+def is_temporary_error(error: Exception) -> bool:
     """Return whether a read failed although the cluster is connected, for example because a server was too slow."""
     return isinstance(error, ClusterUnavailable) and error.state is State.CONNECTED
 
 
 def _describe_read_error(error: Exception) -> str:
     if isinstance(error, ClusterUnavailable):
-        if is_temporary(error):
+        if is_temporary_error(error):
             return f"{error.label} doesn't answer"
         return f"{error.label} is {error.state.lower()}"
     if isinstance(error, NoAuthError):

@@ -7,8 +7,8 @@ import asyncio
 from zkdash.context import App
 from zkdash.features.znodes import api, compare, crawls_api, pages, search, tree, usage
 from zkdash.features.znodes.crawls import CRAWLS, Crawls, build_live_updates
-from zkdash.features.znodes.pages import LISTER
-from zkdash.features.znodes.watched import ZNODES, WatchedZnodes
+from zkdash.features.znodes.pages import CHILDREN_LISTER
+from zkdash.features.znodes.watched import WATCHED_ZNODES, WatchedZnodes
 from zkdash.web.core import CHILDREN, Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.znodes.children import ChildrenLister
@@ -18,8 +18,8 @@ from zkdash.zookeeper.topics import STATE_TOPICS
 def setup(app: App) -> None:
     site = app.site
     site.provide(CRAWLS, app.services.add(Crawls(site.dashboard)))
-    site.provide(ZNODES, app.services.add(WatchedZnodes(site.dashboard)))
-    site.provide(LISTER, app.services.add(ChildrenLister(site.app[CHILDREN])))
+    site.provide(WATCHED_ZNODES, app.services.add(WatchedZnodes(site.dashboard)))
+    site.provide(CHILDREN_LISTER, app.services.add(ChildrenLister(site.app[CHILDREN])))
     site.provide(api.EXPORTS, asyncio.Semaphore(api.MAX_EXPORTS))
 
     for path in ("/clusters/{name}/znodes", "/clusters/{name}/znodes/{path:.*}"):

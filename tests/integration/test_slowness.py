@@ -54,5 +54,5 @@ async def test_client_at_a_local_address_is_named_by_its_session_and_znodes(own_
         read_again()
         senders = await find_senders([target], 0.3)
 
-    assert senders.busiest[own_server.address].name == name
-    assert senders.owned == {name: ("/worker-3",)}
+    assert senders.busiest_by_server[own_server.address].name == name
+    assert senders.ephemerals_by_client == {name: ("/worker-3",)}

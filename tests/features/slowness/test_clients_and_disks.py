@@ -13,13 +13,13 @@ from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.config.rules import RuleConfig
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.features.slowness.activity import IDLE_ACTIVITY, RESUMES_METRIC, Activity, measure_activity
+from zkdash.features.slowness.activity import IDLE_ACTIVITY, RESUMED_SESSIONS_METRIC, Activity, measure_activity
 from zkdash.features.slowness.causes import Slowness
 from zkdash.features.slowness.checks import check_slowness
 from zkdash.features.slowness.explanation import find_causes
 from zkdash.features.slowness.loads import find_reconnects
 from zkdash.features.slowness.rules import DISK_STALL, LastStalls
-from zkdash.features.slowness.senders import ConnectionList, find_busiest, find_reconnecting
+from zkdash.features.slowness.senders import ConnectionList, find_busiest_sender, find_reconnecting_sender
 from zkdash.features.slowness.stalls import Stall, StallWatch
 from zkdash.features.slowness.usual import compute_baseline_of_hour, compute_recent_baseline
 from zkdash.history.rollups import Series
@@ -94,7 +94,7 @@ def test_large_writes_are_named_and_only_felt_if_writes_take_longer() -> None:
 
 
 def resumed(*counts: int) -> list[Sample]:
-    return [sample(15_000 * number, metrics={RESUMES_METRIC: count}) for number, count in enumerate(counts)]
+    return [sample(15_000 * number, metrics={RESUMED_SESSIONS_METRIC: count}) for number, count in enumerate(counts)]
 
 
 def test_client_that_reconnects_to_one_server_after_another_is_noticed() -> None:
@@ -127,17 +127,17 @@ def listing(at: int, *connections: tuple[int, str, int]) -> ConnectionList:
 )
 def test_session_is_named_if_the_address_is_not_enough(address: str, of_other_session: int, name: str) -> None:
     after = listing(1000, (10, f"{address}:1", 1000), (11, f"{address}:2", of_other_session))
-    sender = find_busiest(listing(0), after)
+    sender = find_busiest_sender(listing(0), after)
     assert sender is not None
     assert sender.name == name
 
 
 def test_reconnecting_client_is_only_named_if_it_is_the_only_one() -> None:
     before = [listing(0, (10, "10.0.0.7:1", 1), (11, "10.0.0.8:1", 1))]
-    sender = find_reconnecting(before, [listing(1, (11, "10.0.0.8:1", 1)), listing(1, (10, "10.0.0.7:2", 1))])
+    sender = find_reconnecting_sender(before, [listing(1, (11, "10.0.0.8:1", 1)), listing(1, (10, "10.0.0.7:2", 1))])
     assert sender is not None
     assert sender.name == "10.0.0.7 with session 0xa"
-    assert find_reconnecting(before, [listing(1, (10, "10.0.0.7:2", 1), (11, "10.0.0.8:2", 1))]) is None
+    assert find_reconnecting_sender(before, [listing(1, (10, "10.0.0.7:2", 1), (11, "10.0.0.8:2", 1))]) is None
 
 
 def test_znodes_of_a_session_are_only_for_those_who_may_see_them() -> None:
@@ -152,7 +152,7 @@ def test_znodes_of_a_session_are_only_for_those_who_may_see_them() -> None:
 def stall_after(*samples: Sample, any_stuck_at: int = 0) -> Stall | None:
     watch = StallWatch()
     for one in samples:
-        watch.add(one, any_stuck_at)
+        watch.add_sample(one, any_stuck_at)
     return watch.last_stall
 
 
@@ -203,12 +203,12 @@ def series(step_ms: int, rates: list[float]) -> Series:
 )
 def test_on_the_first_day_the_time_before_a_load_is_usual(rates: list[float], usual: float) -> None:
     present = {"zk1": Activity({"packets_received": rates[-1]})}
-    assert compute_recent_baseline(series(15_000, rates), present)["zk1"].rate("packets_received") == usual
+    assert compute_recent_baseline(series(15_000, rates), present)["zk1"].get_rate("packets_received") == usual
 
 
 def test_flood_of_today_does_not_count_beside_earlier_days() -> None:
     week = series(HOUR_MS, [30.0] * 27 + [2000.0] * 3)
-    assert compute_baseline_of_hour(week, DAY_MS + 6 * HOUR_MS)["zk1"].rate("packets_received") == 30
+    assert compute_baseline_of_hour(week, DAY_MS + 6 * HOUR_MS)["zk1"].get_rate("packets_received") == 30
 
 
 def outcomes(*, servers_without_history: tuple[str, ...] = (), **metrics: float) -> dict[str, Outcome]:

@@ -78,7 +78,7 @@ def test_one_slow_disk_delays_nobody() -> None:
 def test_writes_under_load_do_not_wait_for_one_slow_disk() -> None:
     case = next(case for case in CASES if case[0] == "slow disk, leader")
     now = activities(*case[4:])
-    acks = now["zk3"].rate("cnt_quorum_ack_latency")
+    acks = now["zk3"].get_rate("cnt_quorum_ack_latency")
     (disk,) = find_causes(now | {"zk3": changed(now["zk3"], sum_quorum_ack_latency=38 * acks)}, usual(*case[3]))
     assert not disk.felt
     assert "it isn't known whether clients wait for it" in to_full_text(disk.to_phrases())
@@ -245,7 +245,7 @@ def test_few_delayed_writes_are_no_slow_network_if_the_server_may_pause() -> Non
 def test_busy_server_neither_pauses_nor_has_a_slow_network() -> None:
     """It answers late, and passes messages on late, because it has so much to do."""
     now, before = quiet()
-    slow = {"sum_proposal_latency": 40 * now["zk2"].rate("cnt_proposal_latency")}
+    slow = {"sum_proposal_latency": 40 * now["zk2"].get_rate("cnt_proposal_latency")}
     load = changed(now["zk2"], packets_received=1441, cnt_readlatency=1419, **slow)
     late = replace(load, probe_durations_ms=[8.0] * 15 + [82.0, 90.0, 99.0, 142.0])
     assert [cause.cause for cause in find_causes(now | {"zk2": late}, before)] == ["reads"]
@@ -282,7 +282,7 @@ def test_reads_after_notifications_are_caused_by_watches() -> None:
 
 def test_clock_that_was_set_is_no_slow_network() -> None:
     now, before = quiet()
-    writes = now["zk1"].rate("cnt_proposal_latency")
+    writes = now["zk1"].get_rate("cnt_proposal_latency")
     assert find_causes(now | {"zk1": changed(now["zk1"], sum_proposal_latency=5000 * writes)}, before) == ()
 
 
@@ -299,10 +299,10 @@ def test_clients_of_a_restarted_server_are_no_unusual_load_elsewhere() -> None:
 
 def test_observers_do_not_make_up_for_slow_disks() -> None:
     now, before = quiet()
-    acks = now["zk3"].rate("cnt_quorum_ack_latency")
+    acks = now["zk3"].get_rate("cnt_quorum_ack_latency")
     now["zk3"] = changed(now["zk3"], sum_quorum_ack_latency=47 * acks)
     for server in ("zk1", "zk2"):
-        now[server] = changed(now[server], sum_fsynctime=45 * now[server].rate("cnt_fsynctime"))
+        now[server] = changed(now[server], sum_fsynctime=45 * now[server].get_rate("cnt_fsynctime"))
     observer = replace(quiet()[0]["zk1"], role=ServerRole.OBSERVER)
     (disk,) = find_causes(now | {"zk4": observer, "zk5": observer}, before)
     assert disk.felt
@@ -324,5 +324,5 @@ def test_job_that_runs_every_night_is_usual() -> None:
         week = Series(
             times, {("zk1", "packets_received"): [(1.0, rate / 9, rate) for rate in rates]}, hour, rolled=True
         )
-        assert compute_baseline_of_hour(week, now + 60_000)["zk1"].rate("packets_received") == 3000
-        assert compute_baseline_of_hour(week, now + 12 * hour)["zk1"].rate("packets_received") == 33
+        assert compute_baseline_of_hour(week, now + 60_000)["zk1"].get_rate("packets_received") == 3000
+        assert compute_baseline_of_hour(week, now + 12 * hour)["zk1"].get_rate("packets_received") == 33

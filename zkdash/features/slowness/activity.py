@@ -14,19 +14,19 @@ from zkdash.features.slowness.stalls import LONGEST_SYNC_METRIC
 from zkdash.zookeeper.admin import PathLoad
 from zkdash.zookeeper.admin.stats import MAX_PATHS
 
-RECEIVED_METRIC = "packets_received"
+REQUESTS_METRIC = "packets_received"
 CONNECTS_METRIC = "connection_request_count"
 """Counts the connections that ask for a session, a new one or their old one."""
-RESUMES_METRIC = "connection_revalidate_count"
+RESUMED_SESSIONS_METRIC = "connection_revalidate_count"
 """Counts the connections that ask for their old session."""
 DURATION_METRICS = ("fsynctime", "quorum_ack_latency", "proposal_latency", "updatelatency", "readlatency")
 WATCH_METRICS = ("node_changed_watch_count", "node_children_watch_count")
 COUNTERS = (
     *(f"sum_{name}" for name in (*DURATION_METRICS, *WATCH_METRICS)),
     *(f"cnt_{name}" for name in (*DURATION_METRICS, *WATCH_METRICS)),
-    RECEIVED_METRIC,
+    REQUESTS_METRIC,
     CONNECTS_METRIC,
-    RESUMES_METRIC,
+    RESUMED_SESSIONS_METRIC,
     "response_bytes",
     "request_throttle_wait_count",
 )
@@ -34,6 +34,8 @@ MIN_PROBES = 10
 """Fewer quick probes say nothing about pauses: a single late answer may be zkdash's own fault."""
 UNUSUAL_LOAD_FACTOR = 5
 """Load is unusual if it's this many times as high as usual."""
+UNUSUAL_DURATION_FACTOR = 3
+"""Something is slow if it takes this many times as long as expected."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,13 +53,13 @@ class Activity:
     rate_by_client: Mapping[str, float] = field(default_factory=dict)
     longest_sync_ms: float = 0.0
 
-    def rate(self, counter: str) -> float:
+    def get_rate(self, counter: str) -> float:
         return self.rates.get(counter, 0.0)
 
     @property
     def writes_per_s(self) -> float:
         """The writes of this server's own clients."""
-        return self.rate("cnt_updatelatency")  # the count of ZooKeeper's summary of write latencies
+        return self.get_rate("cnt_updatelatency")  # the count of ZooKeeper's summary of write latencies
 
     def get_unusual_threshold(self, counter: str, *, at_least: float) -> float:
         """Return from which rate on a counter is unusual, if this activity is the usual one; infinite if unknown."""
@@ -66,12 +68,12 @@ class Activity:
         usual_rate = max(self.rates[counter], 1.0)
         return max(at_least, UNUSUAL_LOAD_FACTOR * usual_rate)
 
-    def mean(self, metric: str) -> float:
+    def get_mean(self, metric: str) -> float:
         """Return the average of a duration (ms) or number, 0 if there was none."""
-        count = self.rate(f"cnt_{metric}")
-        return self.rate(f"sum_{metric}") / count if count > 0 else 0.0
+        count = self.get_rate(f"cnt_{metric}")
+        return self.get_rate(f"sum_{metric}") / count if count > 0 else 0.0
 
-    def probe_quantile_ms(self, fraction: float) -> float:
+    def get_probe_quantile_ms(self, fraction: float) -> float:
         """Return the duration (ms) that this fraction of the quick probes stayed below; 0 if there were too few."""
         if len(self.probe_durations_ms) < MIN_PROBES:
             return 0.0
@@ -80,11 +82,11 @@ class Activity:
 
     @property
     def fastest_probe_ms(self) -> float:
-        return self.probe_quantile_ms(0.0)
+        return self.get_probe_quantile_ms(0.0)
 
     @property
     def slowest_probe_ms(self) -> float:
-        return self.probe_quantile_ms(1.0)
+        return self.get_probe_quantile_ms(1.0)
 
 
 Activities = Mapping[str, Activity]
@@ -98,40 +100,46 @@ compared with any of them.
 
 def measure_activity(before: Sample, after: Sample, probe_durations_ms: Sequence[float] = ()) -> Activity | None:
     """Return what a server did between two full samples, None if it has restarted or doesn't report it."""
-    seconds = (after.at - before.at) / 1000
-    if seconds <= 0:
+    elapsed_s = (after.at - before.at) / 1000
+    if elapsed_s <= 0:
         return None
 
     rates = {}
-    for name in COUNTERS:
-        old_value = get_metric(before.metrics, name)
-        new_value = get_metric(after.metrics, name)
+    for counter in COUNTERS:
+        old_value = get_metric(before.metrics, counter)
+        new_value = get_metric(after.metrics, counter)
         if old_value is not None and new_value is not None:
-            rates[name] = (new_value - old_value) / seconds
+            rates[counter] = (new_value - old_value) / elapsed_s
 
     # Only counts show a restart. A sum of durations may fall while the server runs: seen with ZooKeeper 3.8.0.
-    count_rates = [rate for name, rate in rates.items() if not name.startswith("sum_")]
-    if not count_rates or min(count_rates) < 0:
+    count_rates = [rate for counter, rate in rates.items() if not counter.startswith("sum_")]
+    has_restarted = any(rate < 0 for rate in count_rates)
+    if not count_rates or has_restarted:
         return None
 
     return Activity(
         rates=rates,
         role=after.role,
         probe_durations_ms=probe_durations_ms,
-        load_by_path=_measure_paths(before, after, seconds),
+        load_by_path=_measure_load_by_path(before, after, elapsed_s),
         longest_sync_ms=after.metrics.get(LONGEST_SYNC_METRIC, 0.0),
     )
 
 
-def _measure_paths(before: Sample, after: Sample, seconds: float) -> dict[str, PathLoad]:
+def _measure_load_by_path(before: Sample, after: Sample, elapsed_s: float) -> dict[str, PathLoad]:
     """Return the load per second below each top-level znode. A server lists one only after its first request."""
     # If the earlier list was complete, a path that it lacks had no requests until then.
     reports_paths = bool(before.paths or get_metric(before.metrics, "cnt_readlatency"))
     was_list_complete = reports_paths and len(before.paths) < MAX_PATHS
 
-    loads = {}
+    load_by_path = {}
     for path, load in after.paths.items():
         if path in before.paths or was_list_complete:
-            earlier = before.paths.get(path, PathLoad())
-            loads[path] = PathLoad(*((new - old) / seconds for old, new in zip(earlier, load, strict=True)))
-    return loads
+            earlier_load = before.paths.get(path, PathLoad())
+            load_by_path[path] = PathLoad(
+                reads=(load.reads - earlier_load.reads) / elapsed_s,
+                writes=(load.writes - earlier_load.writes) / elapsed_s,
+                read_bytes=(load.read_bytes - earlier_load.read_bytes) / elapsed_s,
+                written_bytes=(load.written_bytes - earlier_load.written_bytes) / elapsed_s,
+            )
+    return load_by_path

@@ -35,14 +35,14 @@ MAX_NAMED_ZNODES = 3
 CLIENT_SLOT = "{client}"
 PATH_SLOT = "{below}"
 """The places in a cause's text that are filled in for each reader, who may not see clients or paths."""
-BELOW_PATH = " below {path}"
+DEFAULT_PATH_PHRASE = " below {path}"
 """What usually fills PATH_SLOT."""
-_PLACEHOLDER = re.compile(r"(\{client\}|\{below\})")
+_SLOT_PATTERN = re.compile(r"(\{client\}|\{below\})")
 
 
 @dataclass(frozen=True, slots=True)
 class Slowness:
-    """A cause of slowness. `weight` is how clear the evidence is: the measured value divided by its limit.
+    """A cause of slowness. `weight` is how strong the evidence is: the measured value divided by its limit.
 
     `felt` is whether clients may have to wait because of it; with `affects_all_servers`, on any server. In
     `text`, CLIENT_SLOT is replaced by the `client`, and PATH_SLOT by `below` with the `path` in it.
@@ -62,18 +62,20 @@ class Slowness:
 
     def to_phrases(self, *, with_path: bool = True) -> tuple[Phrase, ...]:
         """Return the cause in words. Paths are those of the servers, and mean nothing to a cluster with a chroot."""
-        replacements: dict[str, str | Phrase] = {CLIENT_SLOT: "a client", PATH_SLOT: ""}
+        replacement_by_slot: dict[str, str | Phrase] = {CLIENT_SLOT: "a client", PATH_SLOT: ""}
         if self.client:
             client = self.client
             if self.client_ephemerals and with_path:
                 client = f"{client} (the owner of {listed(self.client_ephemerals, MAX_NAMED_ZNODES)})"
-            replacements[CLIENT_SLOT] = Phrase.about_clients(client, instead="a client")
+            replacement_by_slot[CLIENT_SLOT] = Phrase.about_clients(client, instead="a client")
         if self.path and with_path:
-            replacements[PATH_SLOT] = Phrase(self.below.replace("{path}", self.path), path=self.path, is_shared=True)
-        return to_phrases(*(replacements.get(part, part) for part in _PLACEHOLDER.split(self.text)))
+            replacement_by_slot[PATH_SLOT] = Phrase(
+                self.below.replace("{path}", self.path), path=self.path, is_shared=True
+            )
+        return to_phrases(*(replacement_by_slot.get(part, part) for part in _SLOT_PATTERN.split(self.text)))
 
     @property
-    def is_clear(self) -> bool:
+    def reaches_limit(self) -> bool:
         """Whether the evidence is enough to report it."""
         return self.weight >= 1  # the weight is the measured value divided by its limit
 

@@ -13,11 +13,11 @@ from zkdash.features.slowness.causes import Slowness
 from zkdash.zookeeper.admin import Command, FailureReason
 
 MAX_NAMED_SERVERS = 3
-TOO_FEW_PROBES = "there aren't enough probes yet"
+TOO_FEW_PROBES_REASON = "there aren't enough probes yet"
 LOAD_CAUSES = frozenset({"reads", "writes", "sessions"})
 """The causes that need no more than `srvr` and the history."""
 SLOWNESS_CHECK = CheckResult(
-    check="slowness", title="Causes of slowness", outcome=Outcome.NOT_CHECKED, reason=TOO_FEW_PROBES
+    check="slowness", title="Causes of slowness", outcome=Outcome.NOT_CHECKED, reason=TOO_FEW_PROBES_REASON
 )
 LOAD_CHECK = replace(SLOWNESS_CHECK, check="unusual-load", title="Unusual load")
 REPLIES_CHECK = replace(SLOWNESS_CHECK, check="huge-replies", title="Huge replies")
@@ -33,43 +33,45 @@ def check_slowness(
 ) -> list[CheckResult]:
     """Return the results. The `compared_servers` are those with enough samples."""
     results = [
-        _check_servers(status, causes, compared_servers),
-        _check_load(causes, compared_servers, servers_without_history),
+        _check_server_causes(status, causes, compared_servers),
+        _check_load_causes(causes, compared_servers, servers_without_history),
     ]
 
-    without_reply_sizes = set(_find_servers_without(status, "response_bytes"))
-    without_durations = set(_find_servers_without(status, "cnt_readlatency"))  # the first result names these
-    lacking_only_reply_sizes = sorted(without_reply_sizes - without_durations)
+    servers_without_reply_sizes = set(_find_servers_without_metric(status, "response_bytes"))
+    # The first result names these.
+    servers_without_durations = set(_find_servers_without_metric(status, "cnt_readlatency"))
+    lacking_only_reply_sizes = sorted(servers_without_reply_sizes - servers_without_durations)
     if lacking_only_reply_sizes:
         reason = f"the size of replies isn't reported by {listed(lacking_only_reply_sizes, MAX_NAMED_SERVERS)}"
         results.append(REPLIES_CHECK.not_checked(reason, remedy="This needs ZooKeeper 3.7 or newer."))
     return results
 
 
-def _check_servers(
+def _check_server_causes(
     status: EnsembleStatus, causes: Sequence[Slowness], compared_servers: Collection[str]
 ) -> CheckResult:
     if any(cause.cause not in LOAD_CAUSES for cause in causes):
         return replace(SLOWNESS_CHECK, outcome=Outcome.FINDING, reason="zkdash has found a cause")
 
-    without_durations = _find_servers_without(status, "cnt_readlatency")
-    if refusing := [server for server in without_durations if _refuses_mntr(status, server)]:
-        return SLOWNESS_CHECK.needs_word("mntr", refusing)
-    if without_durations:
-        reason = f"zkdash gets no durations of requests and disks from {listed(without_durations, MAX_NAMED_SERVERS)}"
+    servers_without_durations = _find_servers_without_metric(status, "cnt_readlatency")
+    if refusing_servers := [server for server in servers_without_durations if _refuses_mntr(status, server)]:
+        return SLOWNESS_CHECK.needs_word("mntr", refusing_servers)
+    if servers_without_durations:
+        names = listed(servers_without_durations, MAX_NAMED_SERVERS)
+        reason = f"zkdash gets no durations of requests and disks from {names}"
         return SLOWNESS_CHECK.not_checked(reason, remedy="This needs the metrics of ZooKeeper 3.6 or newer.")
     if not compared_servers:
-        return SLOWNESS_CHECK.not_checked(TOO_FEW_PROBES)
+        return SLOWNESS_CHECK.not_checked(TOO_FEW_PROBES_REASON)
     return replace(SLOWNESS_CHECK, outcome=Outcome.FINE, reason="")
 
 
-def _check_load(
+def _check_load_causes(
     causes: Sequence[Slowness], compared_servers: Collection[str], servers_without_history: Collection[str]
 ) -> CheckResult:
     if any(cause.cause in LOAD_CAUSES for cause in causes):
         return replace(LOAD_CHECK, outcome=Outcome.FINDING, reason="a server gets far more requests than usual")
     if not compared_servers:
-        return LOAD_CHECK.not_checked(TOO_FEW_PROBES)
+        return LOAD_CHECK.not_checked(TOO_FEW_PROBES_REASON)
     if servers_without_history:
         return LOAD_CHECK.not_checked(
             f"the history doesn't say what is usual for {listed(servers_without_history, MAX_NAMED_SERVERS)}"
@@ -77,7 +79,7 @@ def _check_load(
     return replace(LOAD_CHECK, outcome=Outcome.FINE, reason="")
 
 
-def _find_servers_without(status: EnsembleStatus, metric_name: str) -> list[str]:
+def _find_servers_without_metric(status: EnsembleStatus, metric_name: str) -> list[str]:
     """Return the serving servers that don't report a metric."""
     return [
         server

@@ -6,28 +6,32 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
+from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample
 from zkdash.features.slowness.activity import (
     CONNECTS_METRIC,
     IDLE_ACTIVITY,
-    RECEIVED_METRIC,
-    RESUMES_METRIC,
+    REQUESTS_METRIC,
+    RESUMED_SESSIONS_METRIC,
+    UNUSUAL_DURATION_FACTOR,
     UNUSUAL_LOAD_FACTOR,
     WATCH_METRICS,
     Activities,
     Activity,
 )
-from zkdash.features.slowness.causes import BELOW_PATH, CLIENT_SLOT, PATH_SLOT, Slowness
+from zkdash.features.slowness.causes import CLIENT_SLOT, DEFAULT_PATH_PHRASE, PATH_SLOT, Slowness
 from zkdash.zookeeper.admin import PathLoad
 
 MIN_BUSY_REQUESTS_PER_S = 250
 """Fewer requests per second are no load for any server."""
 DOMINANT_FRACTION = 0.8
 """Requests are only called reads or writes if this fraction of them are."""
-MANY_BYTES_PER_S = 1e6
+REQUESTS_PER_SESSION = 2
+"""One to open it, and one to close it."""
+MANY_WRITTEN_BYTES_PER_S = 1e6
 LARGE_WRITE_BYTES = 20_000
-"""Writes are large if they have this size on average, and MANY_BYTES_PER_S per second together."""
+"""Writes are large if they have this size on average, and MANY_WRITTEN_BYTES_PER_S per second together."""
 SLOW_WRITE_MS = 10
 MANY_THROTTLED_REQUESTS_PER_S = 10
 MANY_REPLY_BYTES_PER_S = 5e6
@@ -48,13 +52,15 @@ class RequestRates:
     @classmethod
     def from_activity(cls, activity: Activity) -> RequestRates:
         """Servers count opening and closing a session as writes, or as reads if it's a local session."""
-        new_sessions = max(0.0, activity.rate(CONNECTS_METRIC) - activity.rate(RESUMES_METRIC))
+        new_sessions = max(0.0, activity.get_rate(CONNECTS_METRIC) - activity.get_rate(RESUMED_SESSIONS_METRIC))
         updates = activity.writes_per_s
 
-        # Each session takes two requests. They count as updates, but as reads if sessions are local.
-        session_updates = min(updates, 2 * new_sessions)
-        session_reads = 2 * new_sessions if updates < new_sessions / 2 else 0.0
-        reads = max(0.0, activity.rate("cnt_readlatency") - session_reads)
+        # Opening and closing a session count as updates, but as reads if sessions are local.
+        session_requests = REQUESTS_PER_SESSION * new_sessions
+        are_sessions_local = updates < new_sessions / 2
+        session_updates = min(updates, session_requests)
+        session_reads = session_requests if are_sessions_local else 0.0
+        reads = max(0.0, activity.get_rate("cnt_readlatency") - session_reads)
         return cls(reads=reads, writes=updates - session_updates, new_sessions=new_sessions)
 
 
@@ -70,20 +76,20 @@ class _ServerLoad:
 
     @property
     def requests_per_s(self) -> float:
-        return self.current.rate(RECEIVED_METRIC)
+        return self.current.get_rate(REQUESTS_METRIC)
 
     @property
-    def unusual_requests_per_s(self) -> float:
-        return self.expected.get_unusual_threshold(RECEIVED_METRIC, at_least=MIN_BUSY_REQUESTS_PER_S)
+    def unusual_threshold_per_s(self) -> float:
+        return self.expected.get_unusual_threshold(REQUESTS_METRIC, at_least=MIN_BUSY_REQUESTS_PER_S)
 
     @property
     def dominant_client(self) -> str:
         """The client that sends more than half of the requests; "" if there is none."""
-        return _find_majority(self.current.rate_by_client, self.requests_per_s)
+        return _find_name_with_majority(self.current.rate_by_client, self.requests_per_s)
 
     @property
     def notifications_per_s(self) -> float:
-        return sum(self.current.rate(f"sum_{name}") for name in WATCH_METRICS)
+        return sum(self.current.get_rate(f"sum_{name}") for name in WATCH_METRICS)
 
 
 def weigh_loads(current: Activities, usual: Activities) -> Iterator[Slowness]:
@@ -91,8 +97,8 @@ def weigh_loads(current: Activities, usual: Activities) -> Iterator[Slowness]:
     # The clients of a server that restarts connect to another one, and stay there.
     usual_of_deserted_servers = []
     for server, usual_activity in usual.items():
-        current_requests_per_s = current.get(server, IDLE_ACTIVITY).rate(RECEIVED_METRIC)
-        is_deserted = usual_activity.rate(RECEIVED_METRIC) > UNUSUAL_LOAD_FACTOR * current_requests_per_s
+        current_requests_per_s = current.get(server, IDLE_ACTIVITY).get_rate(REQUESTS_METRIC)
+        is_deserted = usual_activity.get_rate(REQUESTS_METRIC) > UNUSUAL_LOAD_FACTOR * current_requests_per_s
         if is_deserted:
             usual_of_deserted_servers.append(usual_activity)
     writes_by_server = {server: RequestRates.from_activity(activity).writes for server, activity in current.items()}
@@ -114,15 +120,15 @@ def weigh_loads(current: Activities, usual: Activities) -> Iterator[Slowness]:
 
 
 def _add_rates(activity: Activity, others: Sequence[Activity]) -> Activity:
-    rates = {}
-    for name, rate in activity.rates.items():
-        rates[name] = rate + sum(other.rate(name) for other in others)
-    return Activity(rates)
+    rate_by_counter = {}
+    for counter, rate in activity.rates.items():
+        rate_by_counter[counter] = rate + sum(other.get_rate(counter) for other in others)
+    return Activity(rate_by_counter)
 
 
 def _weigh_throttling(load: _ServerLoad) -> Slowness:
     text = f"{load.server} makes all clients wait, because it takes only a few requests at a time"
-    weight = load.current.rate("request_throttle_wait_count") / MANY_THROTTLED_REQUESTS_PER_S
+    weight = load.current.get_rate("request_throttle_wait_count") / MANY_THROTTLED_REQUESTS_PER_S
     return Slowness(
         cause="throttling",
         servers=(load.server,),
@@ -135,10 +141,10 @@ def _weigh_throttling(load: _ServerLoad) -> Slowness:
 def _weigh_requests(load: _ServerLoad) -> Slowness:
     # Most clients read a znode again when they are notified that it has changed. That is the watches' load.
     unprompted_per_s = load.requests_per_s - load.notifications_per_s
-    weight = unprompted_per_s / load.unusual_requests_per_s
+    weight = unprompted_per_s / load.unusual_threshold_per_s
 
     requests = RequestRates.from_activity(load.current)
-    session_requests_per_s = 2 * requests.new_sessions  # one to open it, one to close it
+    session_requests_per_s = REQUESTS_PER_SESSION * requests.new_sessions
     if session_requests_per_s > max(requests.reads, requests.writes):
         return _describe_many_sessions(load, requests, weight)
     return _describe_many_requests(load, requests, weight)
@@ -146,8 +152,9 @@ def _weigh_requests(load: _ServerLoad) -> Slowness:
 
 def _describe_many_requests(load: _ServerLoad, requests: RequestRates, weight: float) -> Slowness:
     kind = "writes" if requests.writes > requests.reads else "reads"
-    noun = kind if max(requests.reads, requests.writes) >= DOMINANT_FRACTION * load.requests_per_s else "requests"
-    usual_rate = round(load.usual.rate(RECEIVED_METRIC))
+    is_kind_dominant = max(requests.reads, requests.writes) >= DOMINANT_FRACTION * load.requests_per_s
+    noun = kind if is_kind_dominant else "requests"
+    usual_rate = round(load.usual.get_rate(REQUESTS_METRIC))
 
     if load.dominant_client:
         sent_per_s = min(load.current.rate_by_client[load.dominant_client], load.requests_per_s)
@@ -184,19 +191,19 @@ def _find_dominant_path(load: _ServerLoad, sent_per_s: float, *, are_writes: boo
         rate_by_path = {path: path_load.reads for path, path_load in load_by_path.items()}
 
     # All requests of other clients may be below the same path, so it needs these plus half of those that were sent.
-    return _find_majority(rate_by_path, total=sent_per_s + 2 * others_per_s)
+    return _find_name_with_majority(rate_by_path, total=sent_per_s + 2 * others_per_s)
 
 
 def _describe_many_sessions(load: _ServerLoad, requests: RequestRates, weight: float) -> Slowness:
     text = (
         f"clients open {requests.new_sessions:,.0f} sessions per second on {load.server}, "
-        f"which usually gets {count(round(load.usual.rate(RECEIVED_METRIC)), 'request')} per second"
+        f"which usually gets {count(round(load.usual.get_rate(REQUESTS_METRIC)), 'request')} per second"
     )
     return Slowness(cause="sessions", servers=(load.server,), text=text, weight=weight, affects_all_servers=True)
 
 
 def _weigh_replies(load: _ServerLoad) -> Slowness:
-    bytes_per_s = load.current.rate("response_bytes")
+    bytes_per_s = load.current.get_rate("response_bytes")
     text = (
         f"{load.server} sends {bytes_per_s / 1e6:,.0f} MB per second: "
         f"{CLIENT_SLOT} reads large znodes or long lists{PATH_SLOT}"
@@ -204,7 +211,7 @@ def _weigh_replies(load: _ServerLoad) -> Slowness:
     weight = bytes_per_s / load.expected.get_unusual_threshold("response_bytes", at_least=MANY_REPLY_BYTES_PER_S)
 
     bytes_by_path = {path: path_load.read_bytes for path, path_load in load.current.load_by_path.items()}
-    path = _find_majority(bytes_by_path, total=bytes_per_s)
+    path = _find_name_with_majority(bytes_by_path, total=bytes_per_s)
     return Slowness(
         cause="replies",
         servers=(load.server,),
@@ -212,27 +219,27 @@ def _weigh_replies(load: _ServerLoad) -> Slowness:
         weight=weight,
         client=load.dominant_client,
         path=path,
-        below=BELOW_PATH,
+        below=DEFAULT_PATH_PHRASE,
     )
 
 
 def _weigh_watches(load: _ServerLoad) -> Slowness:
     notifications_per_s = load.notifications_per_s
-    changes_per_s = sum(load.current.rate(f"cnt_{name}") for name in WATCH_METRICS)
+    changes_per_s = sum(load.current.get_rate(f"cnt_{name}") for name in WATCH_METRICS)
     text = (
         f"{load.server} notifies watchers {notifications_per_s:,.0f} times per second, "
         f"{notifications_per_s / max(changes_per_s, 1):,.0f} for each change{PATH_SLOT}"
     )
 
     reads_by_path = {path: path_load.reads for path, path_load in load.current.load_by_path.items()}
-    path = _find_majority(reads_by_path, total=notifications_per_s)
+    path = _find_name_with_majority(reads_by_path, total=notifications_per_s)
     return Slowness(
         cause="watches",
         servers=(load.server,),
         text=text,
         weight=max(_weigh_data_watches(load), _weigh_requests_after_notifications(load)),
         path=path,
-        below=BELOW_PATH,
+        below=DEFAULT_PATH_PHRASE,
     )
 
 
@@ -240,7 +247,7 @@ def _weigh_data_watches(load: _ServerLoad) -> float:
     """Compare the notifications about changed data with the history. It has none about changed children."""
     counter = "sum_node_changed_watch_count"
     threshold = load.expected.get_unusual_threshold(counter, at_least=MANY_NOTIFICATIONS_PER_S)
-    return load.current.rate(counter) / threshold
+    return load.current.get_rate(counter) / threshold
 
 
 def _weigh_requests_after_notifications(load: _ServerLoad) -> float:
@@ -250,15 +257,15 @@ def _weigh_requests_after_notifications(load: _ServerLoad) -> float:
     """
     notifications_per_request = load.notifications_per_s / max(load.requests_per_s, 1)
     weight_of_notifications = notifications_per_request / MIN_NOTIFICATIONS_PER_REQUEST
-    weight_of_requests = load.requests_per_s / load.unusual_requests_per_s
+    weight_of_requests = load.requests_per_s / load.unusual_threshold_per_s
     return min(weight_of_notifications, weight_of_requests)
 
 
-def _find_majority(rates: Mapping[str, float], total: float) -> str:
-    """Return the name with more than half of the `total`, and of all `rates`; "" if there is none."""
-    top_name = max(rates, key=lambda name: rates[name], default="")
-    half = max(total, sum(rates.values())) / 2
-    return top_name if top_name and rates[top_name] > half else ""
+def _find_name_with_majority(rate_by_name: Mapping[str, float], total: float) -> str:
+    """Return the name with more than half of the `total`, and of all `rate_by_name`; "" if there is none."""
+    top_name = max(rate_by_name, key=lambda name: rate_by_name[name], default="")
+    half = max(total, sum(rate_by_name.values())) / 2
+    return top_name if top_name and rate_by_name[top_name] > half else ""
 
 
 def find_large_writes(current: Activities, usual: Activities) -> Iterator[Slowness]:
@@ -277,25 +284,27 @@ def find_large_writes(current: Activities, usual: Activities) -> Iterator[Slowne
         f"clients write {load.written_bytes / 1e6:,.1f} MB per second{PATH_SLOT}, "
         f"{load.written_bytes / load.writes / 1e3:,.0f} kB in each write on average"
     )
-    felt = any(_has_slow_writes(activity, usual.get(server, IDLE_ACTIVITY)) for server, activity in current.items())
-    weight = load.written_bytes / MANY_BYTES_PER_S
+    is_felt = any(_has_slow_writes(activity, usual.get(server, IDLE_ACTIVITY)) for server, activity in current.items())
+    weight = load.written_bytes / MANY_WRITTEN_BYTES_PER_S
     yield Slowness(
         cause="large-writes",
         servers=tuple(current),
         text=text,
         weight=weight,
-        felt=felt,
+        felt=is_felt,
         path=path,
-        below=BELOW_PATH,
+        below=DEFAULT_PATH_PHRASE,
     )
 
 
 def _has_large_writes(load: PathLoad) -> bool:
-    return load.writes > 0 and load.written_bytes >= max(MANY_BYTES_PER_S, LARGE_WRITE_BYTES * load.writes)
+    return load.writes > 0 and load.written_bytes >= max(MANY_WRITTEN_BYTES_PER_S, LARGE_WRITE_BYTES * load.writes)
 
 
 def _has_slow_writes(current: Activity, usual: Activity) -> bool:
-    return current.mean("updatelatency") > max(SLOW_WRITE_MS, 3 * usual.mean("updatelatency"))
+    return current.get_mean("updatelatency") > max(
+        SLOW_WRITE_MS, UNUSUAL_DURATION_FACTOR * usual.get_mean("updatelatency")
+    )
 
 
 def find_reconnects(samples_by_server: Mapping[str, Sequence[Sample]]) -> Slowness | None:
@@ -303,15 +312,17 @@ def find_reconnects(samples_by_server: Mapping[str, Sequence[Sample]]) -> Slowne
 
     After a restart or an election, all clients reconnect, but only once.
     """
-    resumes_by_server: dict[str, list[float]] = {}
+    resumes_per_round_by_server: dict[str, list[float]] = {}
     resumes_per_minute = 0.0
     for server, server_samples in samples_by_server.items():
-        counts = [sample.metrics.get(RESUMES_METRIC, 0.0) for sample in server_samples]
-        if counts[-1] > counts[0]:
-            resumes_by_server[server] = [after - before for before, after in pairwise(counts)]
-            resumes_per_minute += (counts[-1] - counts[0]) * 60_000 / (server_samples[-1].at - server_samples[0].at)
+        resume_totals = [sample.metrics.get(RESUMED_SESSIONS_METRIC, 0.0) for sample in server_samples]
+        if resume_totals[-1] > resume_totals[0]:
+            resumes_per_round_by_server[server] = [after - before for before, after in pairwise(resume_totals)]
+            elapsed_ms = server_samples[-1].at - server_samples[0].at
+            resumes_per_minute += (resume_totals[-1] - resume_totals[0]) * MINUTE_MS / elapsed_ms
 
-    has_resumes_in_each_round = all(sum(resumed) > 0 for resumed in zip(*resumes_by_server.values(), strict=True))
+    rounds = zip(*resumes_per_round_by_server.values(), strict=True)
+    has_resumes_in_each_round = all(sum(resumes_of_servers) > 0 for resumes_of_servers in rounds)
     if resumes_per_minute < MANY_RECONNECTS_PER_MINUTE or not has_resumes_in_each_round:
         return None
     text = (
@@ -320,7 +331,7 @@ def find_reconnects(samples_by_server: Mapping[str, Sequence[Sample]]) -> Slowne
     )
     return Slowness(
         cause="reconnects",
-        servers=tuple(resumes_by_server),
+        servers=tuple(resumes_per_round_by_server),
         text=text,
         weight=resumes_per_minute / MANY_RECONNECTS_PER_MINUTE,
     )

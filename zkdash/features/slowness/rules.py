@@ -12,13 +12,22 @@ from zkdash.rules.probes import WINDOW_MS
 from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Explanations, Rule
 from zkdash.zookeeper.states import Severity
 
+WHOLE_CLUSTER = ""
+"""The subject of an evaluation or an explanation that is about no single server."""
+
 
 def _evaluate_slow(explanations: Explanations | None, _settings: RuleConfig) -> Evaluations:
     if explanations is None:
-        return {"": UNKNOWN}
-    if "" in explanations:  # the subject "" is the cluster as a whole
-        return {"": Evaluation(True, Severity.INFO, "the servers are slower or busier than usual")}
-    return {"": Evaluation(False, Severity.INFO, "nothing unusual is known any more")}
+        return {WHOLE_CLUSTER: UNKNOWN}
+    if WHOLE_CLUSTER in explanations:
+        return {
+            WHOLE_CLUSTER: Evaluation(
+                is_true=True, severity=Severity.INFO, summary="the servers are slower or busier than usual"
+            )
+        }
+    return {
+        WHOLE_CLUSTER: Evaluation(is_true=False, severity=Severity.INFO, summary="nothing unusual is known any more")
+    }
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,14 +40,18 @@ class LastStalls:
 
 
 def _evaluate_stalls(stalls: LastStalls, _settings: RuleConfig) -> Evaluations:
-    evaluations = {}
+    evaluation_by_server = {}
     for server, stall in stalls.by_server.items():
         if stall is not None and stalls.now - stall.at < WINDOW_MS:
             severity = Severity.WARNING if stall.felt else Severity.INFO
-            evaluations[server] = Evaluation(True, severity, stall.describe(), advice=ADVICE_BY_CAUSE["stalls"])
+            evaluation_by_server[server] = Evaluation(
+                is_true=True, severity=severity, summary=stall.describe(), advice=ADVICE_BY_CAUSE["stalls"]
+            )
         elif stalls.watched_ms >= WINDOW_MS:
-            evaluations[server] = Evaluation(False, summary=f"zkdash has seen no stall on {server} for 5 minutes")
-    return evaluations
+            evaluation_by_server[server] = Evaluation(
+                is_true=False, summary=f"zkdash has seen no stall on {server} for 5 minutes"
+            )
+    return evaluation_by_server
 
 
 DISK_STALL = Rule(

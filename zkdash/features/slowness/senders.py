@@ -12,7 +12,7 @@ from zkdash.zookeeper.admin import Command, CommandAnswer, CommandTarget
 from zkdash.zookeeper.admin.answers import ClientConnection, parse_all_ephemerals, parse_connections
 from zkdash.zookeeper.admin.commands import ask
 
-LOCAL_PROXIES = frozenset({"127.0.0.1", "127.0.0.6", "::1", "::6", "0:0:0:0:0:0:0:1", "0:0:0:0:0:0:0:6"})
+LOCAL_PROXY_ADDRESSES = frozenset({"127.0.0.1", "127.0.0.6", "::1", "::6", "0:0:0:0:0:0:0:1", "0:0:0:0:0:0:0:6"})
 """Behind a sidecar, all clients have one of these addresses. Istio's ends with 6."""
 DOMINANT_SHARE = 0.8
 MAX_PATH_CHARS = 200
@@ -39,9 +39,9 @@ class Sender:
 class Senders:
     """The busiest client of each server, a client that keeps reconnecting, and their ephemeral znodes by name."""
 
-    busiest: Mapping[str, Sender] = field(default_factory=dict)
-    reconnecting: Sender | None = None
-    owned: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    busiest_by_server: Mapping[str, Sender] = field(default_factory=dict)
+    reconnecting_sender: Sender | None = None
+    ephemerals_by_client: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
 async def find_senders(targets: Sequence[CommandTarget], duration_s: float) -> Senders:
@@ -50,26 +50,30 @@ async def find_senders(targets: Sequence[CommandTarget], duration_s: float) -> S
     await asyncio.sleep(duration_s)
     after = await _list_connections(targets)
 
-    busiest = {}
+    busiest_by_server = {}
     for server in before.keys() & after.keys():
-        if sender := await asyncio.to_thread(find_busiest, before[server], after[server]):
-            busiest[server] = sender
-    reconnecting = await asyncio.to_thread(find_reconnecting, before.values(), after.values())
+        if sender := await asyncio.to_thread(find_busiest_sender, before[server], after[server]):
+            busiest_by_server[server] = sender
+    reconnecting_sender = await asyncio.to_thread(find_reconnecting_sender, before.values(), after.values())
 
-    answering = [target for target in targets if target.name in after]
+    answering_targets = [target for target in targets if target.name in after]
     senders_with_session = [
-        sender for sender in (*busiest.values(), reconnecting) if sender and sender.session is not None
+        sender for sender in (*busiest_by_server.values(), reconnecting_sender) if sender and sender.session is not None
     ]
-    ephemerals_by_client = await _fetch_ephemerals(answering[0], senders_with_session) if senders_with_session else {}
-    return Senders(busiest, reconnecting, ephemerals_by_client)
+    ephemerals_by_client = (
+        await _fetch_ephemerals(answering_targets[0], senders_with_session) if senders_with_session else {}
+    )
+    return Senders(busiest_by_server, reconnecting_sender, ephemerals_by_client)
 
 
 async def _list_connections(targets: Sequence[CommandTarget]) -> dict[str, ConnectionList]:
-    listings = {}
+    listing_by_server = {}
     for answer in await asyncio.gather(*(ask(target, Command.CONS) for target in targets)):
         if isinstance(answer, CommandAnswer):
-            listings[answer.server] = ConnectionList(answer.at, await asyncio.to_thread(parse_connections, answer))
-    return listings
+            listing_by_server[answer.server] = ConnectionList(
+                answer.at, await asyncio.to_thread(parse_connections, answer)
+            )
+    return listing_by_server
 
 
 async def _fetch_ephemerals(target: CommandTarget, senders: Iterable[Sender]) -> dict[str, tuple[str, ...]]:
@@ -87,17 +91,17 @@ def _parse_ephemerals(dump: CommandAnswer, client_by_session: Mapping[int | None
     return {name: tuple(sorted(paths)) for name, paths in paths_by_client.items()}
 
 
-def find_busiest(before: ConnectionList, after: ConnectionList) -> Sender | None:
+def find_busiest_sender(before: ConnectionList, after: ConnectionList) -> Sender | None:
     """Return the client that has sent the most requests in between: an address, or one of its sessions. Pure."""
-    seconds = (after.at - before.at) / 1000
-    if seconds <= 0 or not after.connections:
+    elapsed_s = (after.at - before.at) / 1000
+    if elapsed_s <= 0 or not after.connections:
         return None
 
     earlier_packets_by_client = {connection.client: connection.received or 0 for connection in before.connections}
     session_rates_by_address = defaultdict[str, dict[int, float]](dict)
     for connection in after.connections:
         new_packets = (connection.received or 0) - earlier_packets_by_client.get(connection.client, 0)
-        session_rates_by_address[get_client_address(connection)][connection.session] = max(0, new_packets) / seconds
+        session_rates_by_address[get_client_address(connection)][connection.session] = max(0, new_packets) / elapsed_s
 
     senders = [_identify_sender(address, rates) for address, rates in session_rates_by_address.items()]
     return max(senders, key=lambda sender: sender.requests_per_s)
@@ -105,19 +109,19 @@ def find_busiest(before: ConnectionList, after: ConnectionList) -> Sender | None
 
 def _identify_sender(address: str, rate_by_session: Mapping[int, float]) -> Sender:
     """Return who sends the requests from an address. `rate_by_session` are those of its sessions."""
-    total = sum(rate_by_session.values())
-    session = max(rate_by_session, key=lambda session: rate_by_session[session])
-    has_dominant_session = len(rate_by_session) > 1 and rate_by_session[session] > DOMINANT_SHARE * total
-    if address in LOCAL_PROXIES or has_dominant_session:  # the address alone doesn't say which client it is
-        return Sender(_describe_session(address, session), rate_by_session[session], session)
-    return Sender(address, total)
+    total_rate = sum(rate_by_session.values())
+    busiest_session = max(rate_by_session, key=lambda session: rate_by_session[session])
+    has_dominant_session = len(rate_by_session) > 1 and rate_by_session[busiest_session] > DOMINANT_SHARE * total_rate
+    if address in LOCAL_PROXY_ADDRESSES or has_dominant_session:  # the address alone doesn't say which client it is
+        return Sender(_describe_session(address, busiest_session), rate_by_session[busiest_session], busiest_session)
+    return Sender(address, total_rate)
 
 
 def _describe_session(address: str, session: int) -> str:
-    return f"session {session:#x}" if address in LOCAL_PROXIES else f"{address} with session {session:#x}"
+    return f"session {session:#x}" if address in LOCAL_PROXY_ADDRESSES else f"{address} with session {session:#x}"
 
 
-def find_reconnecting(before: Iterable[ConnectionList], after: Iterable[ConnectionList]) -> Sender | None:
+def find_reconnecting_sender(before: Iterable[ConnectionList], after: Iterable[ConnectionList]) -> Sender | None:
     """Return the client whose session has another connection than before; None unless there is exactly one. Pure."""
     earlier_socket_by_session = {
         connection.session: connection.client for listing in before for connection in listing.connections
@@ -131,7 +135,5 @@ def find_reconnecting(before: Iterable[ConnectionList], after: Iterable[Connecti
 
     if len(new_connections) != 1:
         return None
-    return Sender(
-        _describe_session(get_client_address(new_connections[0]), new_connections[0].session),
-        session=new_connections[0].session,
-    )
+    (connection,) = new_connections
+    return Sender(_describe_session(get_client_address(connection), connection.session), session=connection.session)

@@ -14,39 +14,47 @@ from typing import NamedTuple
 from zkdash.common.clock import format_duration
 from zkdash.common.words import listed
 from zkdash.ensemble.samples import ServerRole
-from zkdash.features.slowness.activity import IDLE_ACTIVITY, Activities, Activity
+from zkdash.features.slowness.activity import IDLE_ACTIVITY, UNUSUAL_DURATION_FACTOR, Activities, Activity
 from zkdash.features.slowness.causes import Slowness
 from zkdash.features.slowness.stalls import MIN_STALL_MS
 
 SLOW_SYNC_MS = 20
 LATE_ANSWER_MS = 50
 """Answers that take so much longer than the quickest are late."""
-MIN_SYNCS_PER_S = 0.5
+MIN_WRITES_PER_S = 0.5
 """Fewer writes per second say nothing about the disk or the network: a single one may have met a pause."""
-MIN_PROBES_WITHOUT_EVIDENCE = 17
+MIN_PROBES_WITHOUT_PEER_DELAY = 17
 """Without the other servers' evidence, it takes three late answers, which are fewer than 12 % of these."""
-MIN_WRITES_PER_S = 10
+MIN_WRITES_TO_DISPROVE_PAUSES_PER_S = 10
 """Fewer writes per second may all fall between the pauses of a server, so they don't disprove them."""
 SLOW_QUANTILE = 0.88
 """The quantile at which the slowest answers to probes begin."""
-SLOW_QUANTILE_WITH_EVIDENCE = 0.91
-MIN_DELAY_MS = 10
+SLOW_QUANTILE_WITH_PEER_DELAY = 0.91
+MIN_PEER_DELAY_MS = 10
 """Messages between servers that are delayed by less show no pause."""
 UNKNOWN_DELAY_MS = math.inf
 """Infinite, so that any other evidence is the weaker one, and decides."""
 MIN_LINK_DELAY_MS = 15
 CPU_THROTTLE_MS = 110
 """Linux stops a container that has used up its CPU time for less than 100 ms at a time."""
+MOSTLY_LATE_QUANTILE = 0.35
+"""A server is late most of the time if even this quantile of its answers is."""
+SINGLE_THROTTLE_QUANTILE = 0.8
+"""Up to this quantile, the answers of a throttled server have to wait only once."""
+BUSY_SERVER_QUANTILE = 0.75
+"""This quantile of a server's answers shows how much of a delay the server itself causes."""
+MIN_WAITED_FRACTION = 0.8
+"""Writes only wait for a slow disk if they take more than this fraction of its time."""
 
 
 class _EffectOnClients(NamedTuple):
-    do_they_wait: bool
+    do_clients_wait: bool
     description: str
 
 
 def find_leader(current: Activities) -> str:
-    roles = ServerRole.LEADER, ServerRole.STANDALONE
-    return next((server for server, activity in current.items() if activity.role in roles), "")
+    leading_roles = ServerRole.LEADER, ServerRole.STANDALONE
+    return next((server for server, activity in current.items() if activity.role in leading_roles), "")
 
 
 def find_pauses(current: Activities, usual: Activities, pausing_servers: Collection[str]) -> Iterator[Slowness]:
@@ -58,11 +66,13 @@ def find_pauses(current: Activities, usual: Activities, pausing_servers: Collect
     if len(current) < 2:
         return
     for server in current:
-        if cause := _check_pauses(server, current, usual, was_pausing=server in pausing_servers):
+        if cause := _find_pauses_of_server(server, current, usual, was_pausing=server in pausing_servers):
             yield cause
 
 
-def _check_pauses(server: str, current: Activities, usual: Activities, *, was_pausing: bool) -> Slowness | None:
+def _find_pauses_of_server(
+    server: str, current: Activities, usual: Activities, *, was_pausing: bool
+) -> Slowness | None:
     activity = current[server]
     others = [other for name, other in current.items() if name != server]
     if _do_most_answer_late(others):
@@ -70,20 +80,20 @@ def _check_pauses(server: str, current: Activities, usual: Activities, *, was_pa
 
     # A pause should also delay the messages between this server and the others.
     # Its own clients write nothing meanwhile, so only writes through the others can show that.
-    has_few_writes = sum(other.writes_per_s for other in others) < MIN_WRITES_PER_S
+    has_few_writes = sum(other.writes_per_s for other in others) < MIN_WRITES_TO_DISPROVE_PAUSES_PER_S
     peer_delay_ms = _measure_peer_delay_ms(server, current, usual)
-    if has_few_writes and peer_delay_ms < MIN_DELAY_MS:
+    if has_few_writes and peer_delay_ms < MIN_PEER_DELAY_MS:
         peer_delay_ms = UNKNOWN_DELAY_MS  # so few writes may have missed the pauses
     is_delay_known = peer_delay_ms != UNKNOWN_DELAY_MS
-    if not is_delay_known and len(activity.probe_durations_ms) < MIN_PROBES_WITHOUT_EVIDENCE:
+    if not is_delay_known and len(activity.probe_durations_ms) < MIN_PROBES_WITHOUT_PEER_DELAY:
         return None
 
     # Compare its slow answers with those of the others. With delayed messages, fewer slow ones are enough.
-    slow_answer_of_others_ms = median(other.probe_quantile_ms(SLOW_QUANTILE) for other in others)
+    slow_answer_of_others_ms = median(other.get_probe_quantile_ms(SLOW_QUANTILE) for other in others)
     expected_ms = max(slow_answer_of_others_ms, activity.fastest_probe_ms, 1.0)
-    limit_ms = max(LATE_ANSWER_MS, 3 * expected_ms)
-    slow_answer_ms = activity.probe_quantile_ms(SLOW_QUANTILE_WITH_EVIDENCE if is_delay_known else SLOW_QUANTILE)
-    weight = min(slow_answer_ms / limit_ms, peer_delay_ms / MIN_DELAY_MS)
+    limit_ms = max(LATE_ANSWER_MS, UNUSUAL_DURATION_FACTOR * expected_ms)
+    slow_answer_ms = activity.get_probe_quantile_ms(SLOW_QUANTILE_WITH_PEER_DELAY if is_delay_known else SLOW_QUANTILE)
+    weight = min(slow_answer_ms / limit_ms, peer_delay_ms / MIN_PEER_DELAY_MS)
 
     is_suspected = (has_few_writes or was_pausing) and activity.slowest_probe_ms > limit_ms
     if weight < 1 and not is_suspected:
@@ -102,7 +112,7 @@ def _check_pauses(server: str, current: Activities, usual: Activities, *, was_pa
 
 
 def _do_most_answer_late(activities: Sequence[Activity]) -> bool:
-    lateness_ms = [activity.probe_quantile_ms(SLOW_QUANTILE) - activity.fastest_probe_ms for activity in activities]
+    lateness_ms = [activity.get_probe_quantile_ms(SLOW_QUANTILE) - activity.fastest_probe_ms for activity in activities]
     return median(lateness_ms) > LATE_ANSWER_MS
 
 
@@ -123,8 +133,8 @@ def _looks_like_cpu_throttling(activity: Activity, expected_ms: float) -> bool:
         return True
 
     # If a container is throttled most of the time, some answers have to wait twice.
-    is_mostly_late = activity.probe_quantile_ms(0.35) > expected_ms
-    return is_mostly_late and activity.probe_quantile_ms(0.8) < CPU_THROTTLE_MS
+    is_mostly_late = activity.get_probe_quantile_ms(MOSTLY_LATE_QUANTILE) > expected_ms
+    return is_mostly_late and activity.get_probe_quantile_ms(SINGLE_THROTTLE_QUANTILE) < CPU_THROTTLE_MS
 
 
 def _describe_pauses(server: str, longest_ms: float, *, is_delay_known: bool, is_throttled: bool) -> str:
@@ -143,75 +153,79 @@ def _describe_pauses(server: str, longest_ms: float, *, is_delay_known: bool, is
 
 def find_slow_disks(current: Activities, usual: Activities, paused_servers: Collection[str]) -> Iterator[Slowness]:
     """Yield one cause for all servers whose writes to the transaction log take much longer than usual."""
-    weights = {}
+    weight_by_server = {}
     for server, activity in current.items():
-        usual_ms = usual.get(server, IDLE_ACTIVITY).mean("fsynctime")
-        weight = activity.mean("fsynctime") / max(SLOW_SYNC_MS, 3 * usual_ms)
-        if weight >= 1 and activity.rate("cnt_fsynctime") > MIN_SYNCS_PER_S and server not in paused_servers:
-            weights[server] = weight
-    if not weights:
+        usual_sync_ms = usual.get(server, IDLE_ACTIVITY).get_mean("fsynctime")
+        weight = activity.get_mean("fsynctime") / max(SLOW_SYNC_MS, UNUSUAL_DURATION_FACTOR * usual_sync_ms)
+        has_enough_writes = activity.get_rate("cnt_fsynctime") > MIN_WRITES_PER_S
+        if weight >= 1 and has_enough_writes and server not in paused_servers:
+            weight_by_server[server] = weight
+    if not weight_by_server:
         return
 
-    slow_servers = tuple(weights)
-    effect = _assess_waiting(current, slow_servers, paused_servers)
+    slow_servers = tuple(weight_by_server)
+    effect = _assess_effect_on_clients(current, slow_servers, paused_servers)
     text = f"{_describe_disks(current, slow_servers)}; {effect.description}"
     yield Slowness(
         cause="disk",
         servers=slow_servers,
         text=text,
-        weight=max(weights.values()),
-        felt=effect.do_they_wait,
-        affects_all_servers=effect.do_they_wait,
+        weight=max(weight_by_server.values()),
+        felt=effect.do_clients_wait,
+        affects_all_servers=effect.do_clients_wait,
     )
 
 
 def _describe_disks(current: Activities, slow_servers: Sequence[str]) -> str:
     if len(slow_servers) == 1:
-        disks_need = f"the disk of {slow_servers[0]} needs"
+        sentence_start = f"the disk of {slow_servers[0]} needs"
     else:
-        disks_need = f"the disks of {listed(slow_servers)} need"
+        sentence_start = f"the disks of {listed(slow_servers)} need"
 
-    mean_ms = max(current[server].mean("fsynctime") for server in slow_servers)
+    mean_ms = max(current[server].get_mean("fsynctime") for server in slow_servers)
     longest_ms = max(current[server].longest_sync_ms for server in slow_servers)
     if longest_ms < MIN_STALL_MS:
-        return f"{disks_need} {mean_ms:.0f} ms for each write"
+        return f"{sentence_start} {mean_ms:.0f} ms for each write"
     # A few stalls have the same average as many slow writes.
     return (
-        f"{disks_need} {mean_ms:.0f} ms on average, "
+        f"{sentence_start} {mean_ms:.0f} ms on average, "
         f"and the longest write since the start took {format_duration(longest_ms)}"
     )
 
 
-def _assess_waiting(
+def _assess_effect_on_clients(
     current: Activities, slow_servers: Sequence[str], paused_servers: Collection[str]
 ) -> _EffectOnClients:
     """Return whether clients wait for these slow disks, and the words for that."""
     leader = find_leader(current)
     if not leader:
-        return _EffectOnClients(do_they_wait=False, description="it isn't known whether clients wait for it")
+        return _EffectOnClients(do_clients_wait=False, description="it isn't known whether clients wait for it")
 
-    write_wait_ms = current[leader].mean("quorum_ack_latency" if len(current) > 1 else "fsynctime")
-    if write_wait_ms <= 0.8 * min(current[server].mean("fsynctime") for server in slow_servers):
-        return _EffectOnClients(do_they_wait=False, description="no client waits for it, because a majority is faster")
+    write_wait_ms = current[leader].get_mean("quorum_ack_latency" if len(current) > 1 else "fsynctime")
+    fastest_slow_disk_ms = min(current[server].get_mean("fsynctime") for server in slow_servers)
+    if write_wait_ms <= MIN_WAITED_FRACTION * fastest_slow_disk_ms:
+        return _EffectOnClients(
+            do_clients_wait=False, description="no client waits for it, because a majority is faster"
+        )
 
     voters = {server for server, activity in current.items() if activity.role is not ServerRole.OBSERVER}
     healthy_voters = voters - {*slow_servers, *paused_servers}
     if len(healthy_voters) > len(voters) / 2:
         # Under load, writes take as long without waiting for a slow disk.
-        return _EffectOnClients(do_they_wait=False, description="it isn't known whether clients wait for it")
-    return _EffectOnClients(do_they_wait=True, description=f"every write waits for it ({write_wait_ms:.0f} ms)")
+        return _EffectOnClients(do_clients_wait=False, description="it isn't known whether clients wait for it")
+    return _EffectOnClients(do_clients_wait=True, description=f"every write waits for it ({write_wait_ms:.0f} ms)")
 
 
-def find_slow_links(current: Activities, usual: Activities, excluded_servers: Collection[str]) -> Iterator[Slowness]:
+def weigh_links(current: Activities, usual: Activities, excluded_servers: Collection[str]) -> Iterator[Slowness]:
     """Yield the link between the leader and each follower. Those with a weight below 1 aren't slow."""
     leader = find_leader(current)
-    with_history = {server for server in usual if "cnt_proposal_latency" in usual[server].rates}
-    comparable = with_history.difference(excluded_servers)
-    if leader not in comparable:
+    servers_with_history = {server for server in usual if "cnt_proposal_latency" in usual[server].rates}
+    comparable_servers = servers_with_history.difference(excluded_servers)
+    if leader not in comparable_servers:
         return
 
     for server, activity in current.items():
-        if server == leader or server not in comparable or activity.writes_per_s < MIN_SYNCS_PER_S:
+        if server == leader or server not in comparable_servers or activity.writes_per_s < MIN_WRITES_PER_S:
             continue
 
         # The delay is measured in two ways, and the smaller one counts.
@@ -219,7 +233,11 @@ def find_slow_links(current: Activities, usual: Activities, excluded_servers: Co
         usual_delay_ms = _estimate_one_way_delay_ms(usual[server], usual[leader])
         delay_ms = min(current_delay_ms - usual_delay_ms, _measure_added_proposal_delay_ms(server, current, usual))
         # If answers to probes take longer, a server is slow, not the network.
-        limit_ms = max(MIN_LINK_DELAY_MS, activity.probe_quantile_ms(0.75), current[leader].probe_quantile_ms(0.75))
+        limit_ms = max(
+            MIN_LINK_DELAY_MS,
+            activity.get_probe_quantile_ms(BUSY_SERVER_QUANTILE),
+            current[leader].get_probe_quantile_ms(BUSY_SERVER_QUANTILE),
+        )
         text = (
             f"the network between {leader} and {server} delays messages by {delay_ms:.0f} ms, "
             f"so writes through {server} take longer"
@@ -233,12 +251,14 @@ def _measure_added_proposal_delay_ms(follower: str, current: Activities, usual: 
     It's wrong if one of the clocks has been set. If the leader's is ahead, the follower counts nothing.
     """
     usual_activity = usual.get(follower, IDLE_ACTIVITY)
-    if not current[follower].rate("cnt_proposal_latency") or not usual_activity.rate("cnt_proposal_latency"):
+    gets_proposals_now = bool(current[follower].get_rate("cnt_proposal_latency"))
+    gets_proposals_usually = bool(usual_activity.get_rate("cnt_proposal_latency"))
+    if not gets_proposals_now or not gets_proposals_usually:
         return UNKNOWN_DELAY_MS
-    return current[follower].mean("proposal_latency") - usual_activity.mean("proposal_latency")
+    return current[follower].get_mean("proposal_latency") - usual_activity.get_mean("proposal_latency")
 
 
 def _estimate_one_way_delay_ms(follower: Activity, leader: Activity) -> float:
     """Return half of the time (ms) that the follower's own writes take to the leader and back; 0 if it has none."""
-    round_trip_ms = follower.mean("updatelatency") - leader.mean("quorum_ack_latency")
+    round_trip_ms = follower.get_mean("updatelatency") - leader.get_mean("quorum_ack_latency")
     return max(0.0, round_trip_ms) / 2

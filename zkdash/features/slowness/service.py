@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import NamedTuple
 
 from zkdash.common.bus import Bus, Subscriber, Topic
 from zkdash.common.checks import CheckResult, carry_over_since
@@ -23,7 +24,7 @@ from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.features.slowness.activity import (
     COUNTERS,
     IDLE_BASELINES,
-    RECEIVED_METRIC,
+    REQUESTS_METRIC,
     Activities,
     Activity,
     measure_activity,
@@ -32,6 +33,7 @@ from zkdash.features.slowness.causes import CLIENT_CAUSES, DISK_CAUSES, Slowness
 from zkdash.features.slowness.checks import RESULTS_WITHOUT_PROBES, check_slowness
 from zkdash.features.slowness.explanation import find_causes
 from zkdash.features.slowness.loads import MIN_BUSY_REQUESTS_PER_S, find_reconnects
+from zkdash.features.slowness.rules import WHOLE_CLUSTER
 from zkdash.features.slowness.senders import Senders, find_senders
 from zkdash.features.slowness.stalls import LONGEST_SYNC_METRIC, Stall, StallWatch
 from zkdash.features.slowness.usual import Baseline, read_baseline
@@ -54,21 +56,26 @@ MAX_QUICK_PROBES = 50
 SLOWNESS_EXPLAINED: Topic[[str, Mapping[str, tuple[str, str]] | None]] = Topic("Slowness.explained!")
 
 
+class _QuickProbe(NamedTuple):
+    at: int
+    took_ms: float
+
+
 @dataclass(slots=True)
 class _Observations:
-    """What is known of a cluster, by server. `full_samples` contain only the metrics that are compared.
+    """What is known of a cluster, by server. `full_samples_by_server` contain only the metrics that are compared.
 
-    `quick_probes` are pairs of a time (UTC ms) and a duration (ms). `unusual_since` is when the load began to need an
-    explanation, and for the busy `servers_without_history`, nothing is known to be usual.
+    `unusual_since` is when the load began to need an explanation. For the busy `servers_without_history`, nothing is
+    known to be usual.
     """
 
-    full_samples: defaultdict[str, deque[Sample]] = field(
+    full_samples_by_server: defaultdict[str, deque[Sample]] = field(
         default_factory=lambda: defaultdict(lambda: deque(maxlen=COMPARED_SAMPLES))
     )
-    quick_probes: defaultdict[str, deque[tuple[int, float]]] = field(
+    quick_probes_by_server: defaultdict[str, deque[_QuickProbe]] = field(
         default_factory=lambda: defaultdict(lambda: deque(maxlen=MAX_QUICK_PROBES))
     )
-    stall_watches: defaultdict[str, StallWatch] = field(default_factory=lambda: defaultdict(StallWatch))
+    stall_watch_by_server: defaultdict[str, StallWatch] = field(default_factory=lambda: defaultdict(StallWatch))
     causes: tuple[Slowness, ...] = ()
     checks: Sequence[CheckResult] = ()
     main_explanations: Explanations | None = None
@@ -78,21 +85,25 @@ class _Observations:
     explaining_task: asyncio.Task[None] | None = None
 
     def add_sample(self, sample: Sample) -> None:
-        any_server_stuck_at = max((watch.requests_stuck_at for watch in self.stall_watches.values()), default=0)
-        self.stall_watches[sample.server].add(sample, any_server_stuck_at)
+        any_server_stuck_at = max((watch.requests_stuck_at for watch in self.stall_watch_by_server.values()), default=0)
+        self.stall_watch_by_server[sample.server].add_sample(sample, any_server_stuck_at)
         if not sample.ok:
-            self.full_samples.pop(sample.server, None)
+            self.full_samples_by_server.pop(sample.server, None)
         elif sample.full:
-            values = {name: get_metric(sample.metrics, name) for name in (*COUNTERS, LONGEST_SYNC_METRIC)}
-            metrics = {name: value for name, value in values.items() if value is not None}
-            self.full_samples[sample.server].append(replace(sample, metrics=metrics))
+            value_by_metric = {name: get_metric(sample.metrics, name) for name in (*COUNTERS, LONGEST_SYNC_METRIC)}
+            metrics = {name: value for name, value in value_by_metric.items() if value is not None}
+            self.full_samples_by_server[sample.server].append(replace(sample, metrics=metrics))
         else:
-            self.quick_probes[sample.server].append((sample.at, sample.took_ms))
+            self.quick_probes_by_server[sample.server].append(_QuickProbe(sample.at, sample.took_ms))
 
     @property
-    def comparable_samples(self) -> dict[str, deque[Sample]]:
+    def comparable_samples_by_server(self) -> dict[str, deque[Sample]]:
         """The full samples of the servers that have enough of them."""
-        return {server: samples for server, samples in self.full_samples.items() if len(samples) == COMPARED_SAMPLES}
+        return {
+            server: samples
+            for server, samples in self.full_samples_by_server.items()
+            if len(samples) == COMPARED_SAMPLES
+        }
 
     @property
     def pausing_servers(self) -> set[str]:
@@ -144,8 +155,8 @@ class SlownessService(Service):
         self._ensemble = ensemble
         self._history = history
         self._on_stall = on_stall
-        self._observations: dict[str, _Observations] = {}
-        self._clock_watch = ClockWatch(lambda _moved_ms: self._observations.clear())
+        self._observations_by_cluster: dict[str, _Observations] = {}
+        self._clock_watch = ClockWatch(lambda _moved_ms: self._observations_by_cluster.clear())
         self._senders_cache = TimedCache[Senders]()
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -156,7 +167,7 @@ class SlownessService(Service):
         # The base class cancels these.
         self._tasks = [
             observations.explaining_task
-            for observations in self._observations.values()
+            for observations in self._observations_by_cluster.values()
             if observations.explaining_task is not None
         ]
         await super().stop()
@@ -187,38 +198,42 @@ class SlownessService(Service):
 
     def get_last_stalls(self, cluster: str) -> dict[str, Stall | None]:
         """Return the last stall of each server's disk."""
-        return {server: watch.last_stall for server, watch in self._get_observations(cluster).stall_watches.items()}
+        return {
+            server: watch.last_stall for server, watch in self._get_observations(cluster).stall_watch_by_server.items()
+        }
 
     def get_path_loads(self, cluster: str) -> dict[str, PathLoad]:
         """Return the requests per second below each top-level znode of the servers in the last minute.
 
         Each server counts its own reads, but the writes of all.
         """
-        totals: dict[str, PathLoad] = {}
-        for samples in self._get_observations(cluster).full_samples.values():
+        total_by_path: dict[str, PathLoad] = {}
+        for samples in self._get_observations(cluster).full_samples_by_server.values():
             server_activity = measure_activity(samples[0], samples[-1])
             if server_activity is None:
                 continue
             for path, load in server_activity.load_by_path.items():
-                total = totals.get(path, PathLoad())
-                totals[path] = PathLoad(
+                total = total_by_path.get(path, PathLoad())
+                total_by_path[path] = PathLoad(
                     reads=total.reads + load.reads,
                     writes=max(total.writes, load.writes),
                     read_bytes=total.read_bytes + load.read_bytes,
                     written_bytes=max(total.written_bytes, load.written_bytes),
                 )
-        return totals
+        return total_by_path
 
     def _get_observations(self, cluster: str) -> _Observations:
-        return self._observations.get(self._get_first_cluster_of_ensemble(cluster)) or _Observations()
+        return self._observations_by_cluster.get(self._get_first_cluster_of_ensemble(cluster)) or _Observations()
 
     def _get_first_cluster_of_ensemble(self, cluster: str) -> str:
         """Return the first of the clusters that are paths of the same ensemble."""
         return next(iter(self._clusters.on_same_ensemble(cluster)), cluster)
 
     def _on_clusters_changed(self, _message: str) -> None:
-        self._observations = {
-            name: observations for name, observations in self._observations.items() if self._clusters.get(name)
+        self._observations_by_cluster = {
+            name: observations
+            for name, observations in self._observations_by_cluster.items()
+            if self._clusters.get(name)
         }
 
     def _on_servers_sampled(self, _message: str, clusters: Sequence[str], samples: Collection[Sample]) -> None:
@@ -226,18 +241,19 @@ class SlownessService(Service):
         self._clock_watch.check_for_jump()
         if self._get_first_cluster_of_ensemble(cluster) != cluster:  # an ensemble is observed only once
             return
-        if cluster not in self._observations:
-            self._observations[cluster] = _Observations()
-        observations = self._observations[cluster]
+        if cluster not in self._observations_by_cluster:
+            self._observations_by_cluster[cluster] = _Observations()
+        observations = self._observations_by_cluster[cluster]
 
         for sample in samples:
-            last_stall = observations.stall_watches[sample.server].last_stall
+            last_stall = observations.stall_watch_by_server[sample.server].last_stall
             observations.add_sample(sample)
-            if observations.stall_watches[sample.server].last_stall != last_stall:
+            if observations.stall_watch_by_server[sample.server].last_stall != last_stall:
                 self._on_stall()
 
-        is_due = not observations.full_samples or any(sample.full for sample in samples)
-        if is_due and (observations.explaining_task is None or observations.explaining_task.done()):
+        needs_explaining = not observations.full_samples_by_server or any(sample.full for sample in samples)
+        is_explaining = observations.explaining_task is not None and not observations.explaining_task.done()
+        if needs_explaining and not is_explaining:
             observations.explaining_task = asyncio.get_running_loop().create_task(
                 self._explain_and_publish(cluster, observations)
             )
@@ -250,12 +266,13 @@ class SlownessService(Service):
         self._update_checks(cluster, observations)
 
         explanations = self._choose_main_explanations(cluster, observations)
-        if explanations or (observations.comparable_samples and not observations.servers_without_history):
+        can_rule_out_causes = observations.comparable_samples_by_server and not observations.servers_without_history
+        if explanations or can_rule_out_causes:
             observations.main_explanations = explanations
-            plain_texts = {}
+            plain_text_by_server = {}
             for server, (text, advice) in explanations.items():
-                plain_texts[server] = (to_full_text(to_phrases(text)), advice)
-            self._bus.publish(SLOWNESS_EXPLAINED, cluster, plain_texts)
+                plain_text_by_server[server] = (to_full_text(to_phrases(text)), advice)
+            self._bus.publish(SLOWNESS_EXPLAINED, cluster, plain_text_by_server)
         else:
             observations.main_explanations = None
             self._bus.publish(SLOWNESS_EXPLAINED, cluster, None)
@@ -267,7 +284,7 @@ class SlownessService(Service):
         results = check_slowness(
             status,
             observations.causes,
-            compared_servers=observations.comparable_samples,
+            compared_servers=observations.comparable_samples_by_server,
             servers_without_history=observations.servers_without_history,
         )
         observations.checks = carry_over_since(results, observations.checks, now_ms())
@@ -276,12 +293,12 @@ class SlownessService(Service):
         containers = map(self._clusters.get, self._clusters.on_same_ensemble(cluster))
         has_no_chroot = all(container is not None and container.config.path == "/" for container in containers)
 
-        all_servers = list(observations.full_samples)
+        all_servers = list(observations.full_samples_by_server)
 
         # The causes are sorted, so the first one for each subject is the clearest.
         explanations: dict[str, tuple[Text, str]] = {}
         for cause in observations.causes:
-            subjects = [""] if cause.felt else []  # "" is the cluster as a whole
+            subjects = [WHOLE_CLUSTER] if cause.felt else []
             if cause.cause != "reconnects":  # they don't slow a server down
                 subjects += all_servers if cause.affects_all_servers else cause.servers
             for subject in subjects:
@@ -289,21 +306,21 @@ class SlownessService(Service):
         return explanations
 
     async def _causes(self, cluster: str, observations: _Observations) -> tuple[Slowness, ...]:
-        causes = await self._compare_with_usual(cluster, observations)
+        causes = await self._find_unusual_activity(cluster, observations)
 
-        stalls = [stall.to_cause() for stall in _find_recent_stalls(observations)]
-        stalled_servers = {server for cause in stalls for server in cause.servers}
+        stall_causes = [stall.to_cause() for stall in _find_recent_stalls(observations)]
+        stalled_servers = {server for cause in stall_causes for server in cause.servers}
         # The average of a disk that has stalled says nothing about its other writes.
         causes = [cause for cause in causes if cause.cause != "disk" or not stalled_servers.issuperset(cause.servers)]
 
-        causes = [*stalls, *causes]
-        if reconnects := find_reconnects(observations.comparable_samples):
-            causes.append(await self._add_reconnecting_client(cluster, observations, reconnects))
-        return tuple(sorted(causes, key=lambda cause: (not cause.is_clear, not cause.felt)))
+        causes = [*stall_causes, *causes]
+        if reconnect_cause := find_reconnects(observations.comparable_samples_by_server):
+            causes.append(await self._add_reconnecting_client(cluster, observations, reconnect_cause))
+        return tuple(sorted(causes, key=lambda cause: (not cause.reaches_limit, not cause.felt)))
 
-    async def _compare_with_usual(self, cluster: str, observations: _Observations) -> list[Slowness]:
+    async def _find_unusual_activity(self, cluster: str, observations: _Observations) -> list[Slowness]:
         pausing_servers = observations.pausing_servers
-        windows = _measure_windows(observations)
+        windows = _measure_activity_windows(observations)
         if not windows.may_be_slow_throughout(pausing_servers):
             observations.unusual_since = None
             observations.servers_without_history = ()
@@ -314,35 +331,39 @@ class SlownessService(Service):
         current = windows.all_rounds
         usual = await self._read_baseline(cluster, observations, current)
         busy_servers = [
-            server for server in current if current[server].rate(RECEIVED_METRIC) >= MIN_BUSY_REQUESTS_PER_S
+            server for server in current if current[server].get_rate(REQUESTS_METRIC) >= MIN_BUSY_REQUESTS_PER_S
         ]
-        with_history = {server for server in usual if RECEIVED_METRIC in usual[server].rates}
-        observations.servers_without_history = [server for server in busy_servers if server not in with_history]
+        servers_with_history = {server for server in usual if REQUESTS_METRIC in usual[server].rates}
+        observations.servers_without_history = [server for server in busy_servers if server not in servers_with_history]
 
         causes = find_causes(current, usual, pausing_servers)
-        client_loads = frozenset((cause.servers[0], cause.cause) for cause in causes if cause.cause in CLIENT_CAUSES)
-        if not client_loads:
+        servers_and_client_causes = frozenset(
+            (cause.servers[0], cause.cause) for cause in causes if cause.cause in CLIENT_CAUSES
+        )
+        if not servers_and_client_causes:
             return list(causes)
 
         # A single client may be behind them, so explain them again with the busiest one of each server.
-        find_busiest = partial(self._find_senders, cluster, {server for server, _ in client_loads})
-        cache_key = (cluster, observations.unusual_since, client_loads)
-        senders = await self._senders_cache.get(cache_key, find_busiest, CLIENT_COUNT_TTL_S)
-        for server, sender in senders.busiest.items():
+        find_busiest_senders = partial(self._find_senders, cluster, {server for server, _ in servers_and_client_causes})
+        cache_key = (cluster, observations.unusual_since, servers_and_client_causes)
+        senders = await self._senders_cache.get(cache_key, find_busiest_senders, CLIENT_COUNT_TTL_S)
+        for server, sender in senders.busiest_by_server.items():
             if server in current:
                 current[server] = replace(current[server], rate_by_client={sender.name: sender.requests_per_s})
 
         causes = find_causes(current, usual, pausing_servers)
-        return [replace(cause, client_ephemerals=senders.owned.get(cause.client, ())) for cause in causes]
+        return [
+            replace(cause, client_ephemerals=senders.ephemerals_by_client.get(cause.client, ())) for cause in causes
+        ]
 
     async def _add_reconnecting_client(self, cluster: str, observations: _Observations, slowness: Slowness) -> Slowness:
-        find_reconnecting = partial(self._find_senders, cluster, set(observations.full_samples))
+        find_reconnecting_sender = partial(self._find_senders, cluster, set(observations.full_samples_by_server))
         cache_key = (cluster, slowness.cause)
-        senders = await self._senders_cache.get(cache_key, find_reconnecting, CLIENT_COUNT_TTL_S)
-        if senders.reconnecting is None:
+        senders = await self._senders_cache.get(cache_key, find_reconnecting_sender, CLIENT_COUNT_TTL_S)
+        if senders.reconnecting_sender is None:
             return slowness
-        client = senders.reconnecting.name
-        return replace(slowness, client=client, client_ephemerals=senders.owned.get(client, ()))
+        client = senders.reconnecting_sender.name
+        return replace(slowness, client=client, client_ephemerals=senders.ephemerals_by_client.get(client, ()))
 
     async def _read_baseline(self, cluster: str, observations: _Observations, current: Activities) -> Activities:
         if now_ms() >= observations.baseline.valid_until:
@@ -358,28 +379,30 @@ class SlownessService(Service):
         return await find_senders(targets, CLIENT_COUNT_DURATION_S)
 
 
-def _measure_windows(observations: _Observations) -> _ActivityWindows:
+def _measure_activity_windows(observations: _Observations) -> _ActivityWindows:
     """Return what the servers have done. The older samples of a server that has restarted are dropped."""
     windows = _ActivityWindows()
     pausing_servers = observations.pausing_servers
     # Late answers are compared with those of the other servers at the same time.
-    since = max((samples[0].at for samples in observations.full_samples.values()), default=0)
+    since = max((samples[0].at for samples in observations.full_samples_by_server.values()), default=0)
 
-    for server, samples in observations.full_samples.items():
+    for server, samples in observations.full_samples_by_server.items():
         # One round may miss pauses that go on, so they are only over after a longer time without any.
         extra_lookback_ms = (samples[-1].at - samples[0].at) // 2 if server in pausing_servers else 0
         probe_durations_ms = [
             took_ms
-            for at, took_ms in observations.quick_probes[server]
+            for at, took_ms in observations.quick_probes_by_server[server]
             if since - extra_lookback_ms < at <= samples[-1].at
         ]
-        overall = measure_activity(samples[0], samples[-1], probe_durations_ms)
-        if overall is None:  # it has restarted, or there's only one sample
-            observations.full_samples[server] = deque([samples[-1]], COMPARED_SAMPLES)
+        overall_activity = measure_activity(samples[0], samples[-1], probe_durations_ms)
+        if overall_activity is None:  # it has restarted, or there's only one sample
+            observations.full_samples_by_server[server] = deque([samples[-1]], maxlen=COMPARED_SAMPLES)
             continue
-        windows.all_rounds[server] = overall
-        windows.last_round[server] = measure_activity(samples[-2], samples[-1], probe_durations_ms) or overall
-        windows.earlier_rounds[server] = measure_activity(samples[0], samples[-2], probe_durations_ms) or overall
+        windows.all_rounds[server] = overall_activity
+        windows.last_round[server] = measure_activity(samples[-2], samples[-1], probe_durations_ms) or overall_activity
+        windows.earlier_rounds[server] = (
+            measure_activity(samples[0], samples[-2], probe_durations_ms) or overall_activity
+        )
     return windows
 
 
@@ -387,6 +410,6 @@ def _find_recent_stalls(observations: _Observations) -> list[Stall]:
     since = now_ms() - STALL_SHOWN_FOR_MS
     return [
         watch.last_stall
-        for watch in observations.stall_watches.values()
+        for watch in observations.stall_watch_by_server.values()
         if watch.last_stall is not None and watch.last_stall.at > since
     ]

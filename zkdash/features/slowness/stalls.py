@@ -60,7 +60,7 @@ class StallWatch:
         self._first_waiting_sample: Sample | None = None
         """The first of the latest quick samples with waiting requests and the same zxid."""
 
-    def add(self, sample: Sample, any_server_stuck_at: int = 0) -> None:
+    def add_sample(self, sample: Sample, any_server_stuck_at: int = 0) -> None:
         """Add a sample. `any_server_stuck_at` is the last `requests_stuck_at` of all servers."""
         if not sample.ok:
             self._first_waiting_sample = None
@@ -93,6 +93,7 @@ class StallWatch:
         is_new_maximum = (after.longest_ms or 0) > (before.longest_ms or 0)
         # A write is counted when it ends, so it may have begun before the last full sample.
         stall_began_after = max(before.at - longest_ms, self.last_stall.at if self.last_stall else 0)
-        if longest_ms >= MIN_STALL_MS and (is_new_maximum or self.requests_stuck_at > stall_began_after):
+        were_requests_stuck = self.requests_stuck_at > stall_began_after
+        if longest_ms >= MIN_STALL_MS and (is_new_maximum or were_requests_stuck):
             felt = any_server_stuck_at > stall_began_after or sample.role is ServerRole.STANDALONE
             self.last_stall = Stall(server=sample.server, at=sample.at, longest_ms=longest_ms, felt=felt)

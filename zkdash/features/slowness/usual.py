@@ -9,7 +9,7 @@ from statistics import median, median_low
 
 from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.ensemble.samples import CHARTED_METRICS
-from zkdash.features.slowness.activity import COUNTERS, RECEIVED_METRIC, Activities, Activity
+from zkdash.features.slowness.activity import COUNTERS, REQUESTS_METRIC, Activities, Activity
 from zkdash.history import HistoryService
 from zkdash.history.rollups import Bucket, Series
 
@@ -17,6 +17,9 @@ STORED_COUNTERS = tuple(name for name in COUNTERS if name in CHARTED_METRICS)
 RECENT_MS = 3 * HOUR_MS
 """How far zkdash looks back if it doesn't know this time of the day from earlier days."""
 RECENT_POINTS = 1000
+HOURLY_POINTS_OF_WEEK = 7 * 24 + 1
+MIN_RISE_FACTOR = 3
+"""A rate has risen if it's more than this many times as high as it was."""
 MIN_BASELINE_TTL_MS = 5_000
 WINDOW_BEFORE_MS = 2 * HOUR_MS
 WINDOW_AFTER_MS = HOUR_MS
@@ -37,42 +40,45 @@ class Baseline:
 async def read_baseline(history: HistoryService, cluster: str, current: Activities, now: int) -> Baseline:
     """Read what is usual for the servers that have a `current` activity. Raises StoreUnavailable."""
     # The same time on earlier days is the best baseline. Servers without such a history get the last hours.
-    week = await history.series(
-        cluster, servers=None, metrics=STORED_COUNTERS, since=now - 7 * DAY_MS, until=now, points=7 * 24 + 1
+    week_series = await history.series(
+        cluster, servers=None, metrics=STORED_COUNTERS, since=now - 7 * DAY_MS, until=now, points=HOURLY_POINTS_OF_WEEK
     )
-    by_earlier_days = {
-        server: usual for server, usual in compute_baseline_of_hour(week, now).items() if RECEIVED_METRIC in usual.rates
+    usual_on_earlier_days = {
+        server: usual
+        for server, usual in compute_baseline_of_hour(week_series, now).items()
+        if REQUESTS_METRIC in usual.rates
     }
-    if current.keys() <= by_earlier_days.keys():
-        return Baseline(by_earlier_days, valid_until=now + HOUR_MS)
+    if current.keys() <= usual_on_earlier_days.keys():
+        return Baseline(usual_on_earlier_days, valid_until=now + HOUR_MS)
 
-    recent = await history.series(
+    recent_series = await history.series(
         cluster, servers=None, metrics=STORED_COUNTERS, since=now - RECENT_MS, until=now, points=RECENT_POINTS
     )
-    by_server = compute_recent_baseline(recent, current) | by_earlier_days
+    usual_by_server = compute_recent_baseline(recent_series, current) | usual_on_earlier_days
 
     # A short history changes quickly.
-    history_ms = min(_measure_history_ms(recent, server, now) for server in current.keys() - by_earlier_days.keys())
+    new_servers = current.keys() - usual_on_earlier_days.keys()
+    history_ms = min(_measure_history_ms(recent_series, server, now) for server in new_servers)
     ttl_ms = min(max(history_ms // 2, MIN_BASELINE_TTL_MS), HOUR_MS)
-    return Baseline(by_server, valid_until=now + ttl_ms)
+    return Baseline(usual_by_server, valid_until=now + ttl_ms)
 
 
-def _measure_history_ms(recent: Series, server: str, now: int) -> int:
-    points = recent.series.get((server, RECEIVED_METRIC), ())
-    times = [at for at, point in zip(recent.times, points, strict=False) if point is not None]
+def _measure_history_ms(recent_series: Series, server: str, now: int) -> int:
+    points = recent_series.series.get((server, REQUESTS_METRIC), ())
+    times = [at for at, point in zip(recent_series.times, points, strict=False) if point is not None]
     return now - min(times, default=now)
 
 
-def compute_baseline_of_hour(week: Series, now: int) -> dict[str, Activity]:
+def compute_baseline_of_hour(week_series: Series, now: int) -> dict[str, Activity]:
     """Return what servers did around this time (UTC ms) on earlier days: the median of each day's busiest hour.
 
     So a job that runs every night is usual, even if it's over within the hour or begins a little earlier. Today doesn't
     count, because it has the present trouble.
     """
-    indexes_by_day = _find_same_time_on_earlier_days(week.times, now)
+    indexes_by_day = _find_same_time_on_earlier_days(week_series.times, now)
 
     rates_by_server = defaultdict[str, dict[str, float]](dict)
-    for (server, metric), points in week.series.items():
+    for (server, metric), points in week_series.series.items():
         # A sum is divided by its count later, so both are averages. Other metrics use the maximum, to show short jobs.
         statistic_index = AVERAGE_INDEX if metric.startswith(("sum_", "cnt_")) else MAXIMUM_INDEX
         daily_peaks = []
@@ -99,14 +105,14 @@ def _find_same_time_on_earlier_days(times: Sequence[int], now: int) -> dict[int,
     return indexes_by_day
 
 
-def compute_recent_baseline(recent: Series, current: Activities) -> dict[str, Activity]:
+def compute_recent_baseline(recent_series: Series, current: Activities) -> dict[str, Activity]:
     """Return the median of each rate before it rose to its `current` level, or of all values if it hasn't risen."""
     rates_by_server = defaultdict[str, dict[str, float]](dict)
-    for (server, metric), points in recent.series.items():
+    for (server, metric), points in recent_series.series.items():
         # A sum and its count must be from the same time.
         sum_metric = metric.replace("cnt_", "sum_", 1)
-        current_rate = current.get(server, Activity()).rate(sum_metric)
-        rise_index = _find_index_of_rise(recent.series.get((server, sum_metric), ()), current_rate)
+        current_rate = current.get(server, Activity()).get_rate(sum_metric)
+        rise_index = _find_index_of_rise(recent_series.series.get((server, sum_metric), ()), current_rate)
         if values := [point[AVERAGE_INDEX] for point in points[:rise_index] if point is not None]:
             rates_by_server[server][metric] = median_low(values)
     return {server: Activity(rates) for server, rates in rates_by_server.items()}
@@ -116,7 +122,7 @@ def _find_index_of_rise(points: Sequence[Bucket | None], current_rate: float) ->
     """Return the index after the last value that was below a third of the present one; None if there is none."""
     for index in reversed(range(len(points))):
         point = points[index]
-        was_much_lower = point is not None and point[AVERAGE_INDEX] < current_rate / 3
+        was_much_lower = point is not None and point[AVERAGE_INDEX] < current_rate / MIN_RISE_FACTOR
         if was_much_lower:
             return index + 1
     return None

@@ -16,6 +16,7 @@ from zkdash.store.schema import Connection, recorder_gaps, recorder_positions, z
 ROW_BYTES = 250
 """The estimated size of a row without its value, including its share of the indexes."""
 _MAX_PATHS_PER_QUERY = 500
+_DEFAULT_LIMIT = 100
 _change = znode_changes.c
 _gap = recorder_gaps.c
 _newer = znode_changes.alias("newer").c
@@ -23,6 +24,9 @@ _IS_ACL_CHANGE = _change.operation == "acl"
 """Changes of a znode's ACL. Their value is the ACL, and they don't describe the znode's data."""
 _IS_DATA_CHANGE = _change.operation.not_in(("acl", "children"))
 """Changes that record a znode's data, or that it was deleted."""
+_IS_INITIAL_GAP = _gap.since == 0
+"""The time before recording."""
+_IS_LATER_GAP = _gap.since > 0
 
 
 async def add(connection: Connection, rows: Sequence[Row]) -> None:
@@ -88,17 +92,22 @@ async def find_last_changes(
     at: int | None = None,
 ) -> list[Row]:
     """Return the last data change of each znode, optionally as of a time (UTC ms), sorted by path."""
+    last_ids = _select_last_data_change_ids(cluster, below)
+    if at is not None:
+        last_ids = last_ids.where(_change.at <= at)
+    if paths is None:
+        return await _fetch_changes_by_id(connection, last_ids)
+
     rows: list[Row] = []
-    path_list = list(paths or ())
-    for start in range(0, max(len(path_list), 1), _MAX_PATHS_PER_QUERY):
-        last_ids = _select_last_data_change_ids(cluster, below)
-        if paths is not None:
-            last_ids = last_ids.where(_change.path.in_(path_list[start : start + _MAX_PATHS_PER_QUERY]))
-        if at is not None:
-            last_ids = last_ids.where(_change.at <= at)
-        query = select(znode_changes).where(_change.id.in_(last_ids)).order_by(_change.path)
-        rows += await fetch(connection, query)
+    path_list = list(paths)
+    for start in range(0, len(path_list), _MAX_PATHS_PER_QUERY):
+        batch = path_list[start : start + _MAX_PATHS_PER_QUERY]
+        rows += await _fetch_changes_by_id(connection, last_ids.where(_change.path.in_(batch)))
     return rows
+
+
+async def _fetch_changes_by_id(connection: Connection, ids: Select[Any]) -> list[Row]:
+    return await fetch(connection, select(znode_changes).where(_change.id.in_(ids)).order_by(_change.path))
 
 
 async def find_parents_with_unrecorded_children(connection: Connection, cluster: str, path: str, at: int) -> list[str]:
@@ -182,7 +191,7 @@ async def find_changes(connection: Connection, cluster: str, **filters: Unpack[C
     )
     matches_path = _change.path == path if filters.get("alone") else _is_within(path)
     query = select(znode_changes).where(_change.cluster == cluster, matches_path, *conditions)
-    return await fetch(connection, query.order_by(_change.id.desc()).limit(filters.get("limit", 100)))
+    return await fetch(connection, query.order_by(_change.id.desc()).limit(filters.get("limit", _DEFAULT_LIMIT)))
 
 
 class WriteCount(NamedTuple):
@@ -273,7 +282,7 @@ async def _extend_initial_gaps(connection: Connection, pruned_ids: Collection[in
     query = select(_change.cluster, needed_until).where(_change.id.in_(pruned_ids)).group_by(_change.cluster)
 
     for cluster, complete_since in (await connection.execute(query)).all():
-        conditions = (_gap.cluster == cluster, _gap.since == 0, _gap.until < complete_since)
+        conditions = (_gap.cluster == cluster, _IS_INITIAL_GAP, _gap.until < complete_since)
         await connection.execute(update(recorder_gaps).where(*conditions).values(until=complete_since))
 
 
@@ -291,7 +300,7 @@ async def delete_oldest_values(connection: Connection, limit: int) -> int:
 
 async def open_gap(connection: Connection, cluster: str, path: str, since: int) -> None:
     """Record that a subtree hasn't been watched since the given time, unless such a gap is already open."""
-    is_same_kind = (_gap.since > 0) == (since > 0)  # the initial gap, from 0, may be open beside a later one
+    is_same_kind = _IS_LATER_GAP if since > 0 else ~_IS_LATER_GAP  # the initial gap may be open beside a later one
     query = select(_gap.id).where(_is_open_gap(cluster, path), is_same_kind).limit(1)
     if await connection.scalar(query) is None:
         await connection.execute(insert(recorder_gaps).values(cluster=cluster, path=path, since=since))
@@ -307,7 +316,7 @@ async def close_gaps(
     """Record that a subtree has been watched since `until`. The time before recording is a gap since 0."""
     statement = update(recorder_gaps).where(_is_open_gap(cluster, path)).values(until=until)
     if not include_time_before_recording:
-        statement = statement.where(_gap.since > 0)
+        statement = statement.where(_IS_LATER_GAP)
     await connection.execute(statement)
 
 
@@ -326,12 +335,12 @@ async def find_gaps(connection: Connection, cluster: str, since: int, until: int
 
 async def delete_open_gap(connection: Connection, cluster: str, path: str) -> None:
     """Delete the open gap of a subtree, because no changes were missed."""
-    await connection.execute(delete(recorder_gaps).where(_is_open_gap(cluster, path), _gap.since > 0))
+    await connection.execute(delete(recorder_gaps).where(_is_open_gap(cluster, path), _IS_LATER_GAP))
 
 
 async def prune_gaps(connection: Connection, before: int, limit: int) -> int:
     """Delete up to `limit` gaps that ended before `before`, except initial gaps. Returns the number deleted."""
-    return await delete_first(connection, _gap.id, _gap.until < before, _gap.since > 0, limit=limit)
+    return await delete_first(connection, _gap.id, _gap.until < before, _IS_LATER_GAP, limit=limit)
 
 
 # Positions of recorders that listen to an ensemble

@@ -31,7 +31,7 @@ CHOOSE_ACL = "Choose the ACL of the restored znodes"
 MAX_NAMED_ZNODES = 5
 """The maximum number of znodes named in a sentence."""
 MASK_BYTES = MARK.encode()
-NO_STAT = ZnodeStat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
+EMPTY_STAT = ZnodeStat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """Control characters that a terminal takes for keystrokes if a script is pasted. Tabs and lines are safe in quotes."""
 
@@ -49,15 +49,18 @@ class Restorable:
     """A znode that has changed since a past time.
 
     `then` and `now` are its last changes up to that time and up to now, None if it didn't exist. `skip_reason` says why
-    a script can't restore it, empty if it can. `has_children` is whether scripts create znodes below it, so that it
-    must exist.
+    a script can't restore it, empty if it can. It `is_needed_as_parent` if scripts create znodes below it.
     """
 
     path: str
     since: Since
     then: Change | None
     now: Change | None
-    has_children: bool = False
+    is_needed_as_parent: bool = False
+
+    @property
+    def was_deleted(self) -> bool:
+        return self.since is Since.DELETED
 
     @property
     def skip_reason(self) -> str:
@@ -68,14 +71,15 @@ class Restorable:
             return "it was ephemeral, and only its client can create it"
         if self._lost_data_reason and not self.no_data_reason:
             return self._lost_data_reason
-        if self.since is Since.CHANGED and (self.now is None or self.now.version is None):
+        is_current_version_known = self.now is not None and self.now.version is not None
+        if self.since is Since.CHANGED and not is_current_version_known:
             return "its current version isn't known"
         return ""
 
     @property
     def no_data_reason(self) -> str:
         """Why scripts create the znode without data, only as a parent for its children; "" if they don't."""
-        return self._lost_data_reason if self.has_children and self.since is Since.DELETED else ""
+        return self._lost_data_reason if self.is_needed_as_parent and self.was_deleted else ""
 
     @property
     def value(self) -> bytes | None:
@@ -96,16 +100,16 @@ class Restorable:
 
 def past_znodes(changes: Iterable[Change]) -> list[WalkedZnode]:
     """Return recorded znodes for an export, parents first. `read_error` marks incomplete or unknown values."""
-    existing = _find_existing(changes)
-    child_counts = Counter(paths.parent(path) for path in existing)
+    existing_by_path = _find_existing_znodes(changes)
+    child_counts = Counter(paths.parent(path) for path in existing_by_path)
 
     znodes = []
-    for path in _sort_parents_first(existing):
-        change = existing[path]
+    for path in _sort_parents_first(existing_by_path):
+        change = existing_by_path[path]
         znode = WalkedZnode(
             path=path,
             value=change.value if change.is_value_complete else None,
-            stat=NO_STAT._replace(numChildren=child_counts[path], mtime=change.at),
+            stat=EMPTY_STAT._replace(numChildren=child_counts[path], mtime=change.at),
             read_error=_describe_missing_data(change),
         )
         znodes.append(znode)
@@ -135,13 +139,13 @@ def compare(past_state: Iterable[Change], current_state: Iterable[Change]) -> li
 
     `past_state` and `current_state` contain the last change of each path.
     """
-    past = _find_existing(past_state)
-    present = _find_existing(current_state)
+    past_by_path = _find_existing_znodes(past_state)
+    present_by_path = _find_existing_znodes(current_state)
 
     differences = []
-    for path in _sort_parents_first(past.keys() | present.keys()):
-        old = past.get(path)
-        new = present.get(path)
+    for path in _sort_parents_first(past_by_path.keys() | present_by_path.keys()):
+        old = past_by_path.get(path)
+        new = present_by_path.get(path)
         if old is None:
             differences.append(Restorable(path, Since.CREATED, then=None, now=new))
         elif new is None:
@@ -153,41 +157,45 @@ def compare(past_state: Iterable[Change], current_state: Iterable[Change]) -> li
 
 
 def _mark_needed_parents(differences: Sequence[Restorable]) -> list[Restorable]:
-    """Set `has_children` wherever scripts create a child. Children come first, so that this spreads upwards."""
+    """Set `is_needed_as_parent` wherever scripts create a child. Children come first, so that this spreads upwards."""
     needed_parents = set()
-    marked = []
+    children_first = []
     for znode in reversed(differences):
         if znode.path in needed_parents:
-            znode = replace(znode, has_children=True)
-        if znode.since is Since.DELETED and not znode.skip_reason:
+            znode = replace(znode, is_needed_as_parent=True)
+        if znode.was_deleted and not znode.skip_reason:
             needed_parents.add(paths.parent(znode.path))
-        marked.append(znode)
-    return marked[::-1]
+        children_first.append(znode)
+    return list(reversed(children_first))
 
 
 def _sort_parents_first(znode_paths: Iterable[str]) -> list[str]:
     return sorted(znode_paths, key=lambda path: path.split("/"))
 
 
-def _find_existing(changes: Iterable[Change]) -> dict[str, Change]:
+def _find_existing_znodes(changes: Iterable[Change]) -> dict[str, Change]:
     """Return the last changes of znodes that exist, by path.
 
     A parent that was only counted must also exist if it has a child. Nothing else is known about it.
     """
-    last_changes = {change.path: change for change in changes}
-    existing = {path: change for path, change in last_changes.items() if change.operation is not Operation.DELETE}
+    last_change_by_path = {change.path: change for change in changes}
+    existing_by_path = {
+        path: change for path, change in last_change_by_path.items() if change.operation is not Operation.DELETE
+    }
 
-    for path, change in list(existing.items()):
+    for path, change in list(existing_by_path.items()):
         unrecorded_ancestors = []
         parent = paths.parent(path)
-        while parent is not None and parent not in last_changes and parent not in existing:
+        while parent is not None and parent not in last_change_by_path and parent not in existing_by_path:
             unrecorded_ancestors.append(parent)
             parent = paths.parent(parent)
         if parent is None:
             continue  # they are above the subtree
         for ancestor in unrecorded_ancestors:
-            existing[ancestor] = Change(cluster=change.cluster, path=ancestor, operation=Operation.SEEN, at=change.at)
-    return existing
+            existing_by_path[ancestor] = Change(
+                cluster=change.cluster, path=ancestor, operation=Operation.SEEN, at=change.at
+            )
+    return existing_by_path
 
 
 def _have_same_data(old: Change, new: Change) -> bool:
@@ -208,27 +216,31 @@ def build_change_commands(change: Change, previous: Change | None, servers: str,
             build_kazoo_command("Read its ACL with Python", servers, f"print(zk.get_acls({path!r}))"),
         ]
     if change.operation is Operation.DELETE:
-        return _undo_deletion(Restorable(change.path, Since.DELETED, then=previous, now=None), servers, path)
+        return _build_commands_to_undo_deletion(
+            Restorable(change.path, Since.DELETED, then=previous, now=None), servers, path
+        )
 
     commands = [
         *build_zkcli_command("Read it", servers, "get", "-s", path),
         build_kazoo_command("Read it with Python", servers, f"print(zk.get({path!r}))"),
     ]
     if change.operation is Operation.CREATE and change.version is not None:
-        commands += _undo_creation(change.version, servers, path)
+        commands += _build_commands_to_undo_creation(change.version, servers, path)
     elif change.operation is Operation.SET:
-        commands += _undo_write(Restorable(change.path, Since.CHANGED, then=previous, now=change), servers, path)
+        commands += _build_commands_to_undo_write(
+            Restorable(change.path, Since.CHANGED, then=previous, now=change), servers, path
+        )
     return commands
 
 
-def _undo_creation(version: int, servers: str, path: str) -> list[ShellCommand]:
+def _build_commands_to_undo_creation(version: int, servers: str, path: str) -> list[ShellCommand]:
     return [
         *build_zkcli_command("Delete it", servers, "delete", "-v", f"{version}", path),
         build_kazoo_command("Delete it with Python", servers, f"zk.delete({path!r}, version={version})"),
     ]
 
 
-def _undo_write(znode: Restorable, servers: str, path: str) -> list[ShellCommand]:
+def _build_commands_to_undo_write(znode: Restorable, servers: str, path: str) -> list[ShellCommand]:
     if znode.now is None or not _fits_in_command(znode):
         return []
     value = znode.value or b""
@@ -239,7 +251,7 @@ def _undo_write(znode: Restorable, servers: str, path: str) -> list[ShellCommand
     ]
 
 
-def _undo_deletion(znode: Restorable, servers: str, path: str) -> list[ShellCommand]:
+def _build_commands_to_undo_deletion(znode: Restorable, servers: str, path: str) -> list[ShellCommand]:
     if not _fits_in_command(znode):
         return []
     value = znode.value or b""
@@ -281,7 +293,7 @@ def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str
     for znode in znodes:
         plan = _plan_shell_command(znode)
         if plan.skip_reason:
-            lines.append(_comment_on_skipped(znode, plan.skip_reason))
+            lines.append(_format_skip_comment(znode, plan.skip_reason))
         else:
             lines.append(_format_shell_command(znode, plan.argument, servers, chroot))
         if reminder := _describe_remaining_work(znode, plan.skip_reason, plan.no_data_reason):
@@ -310,7 +322,7 @@ def _plan_shell_command(znode: Restorable) -> _ShellPlan:
         return _ShellPlan(argument=argument, no_data_reason=znode.no_data_reason)
 
     reason = "zkCli.sh can't write this data: use the Python script"
-    if znode.has_children and znode.now is None:
+    if znode.is_needed_as_parent and znode.now is None:
         return _ShellPlan(no_data_reason=reason)  # its children need it
     return _ShellPlan(skip_reason=reason)
 
@@ -381,7 +393,7 @@ def _format_transactions(znodes: Iterable[Restorable], chroot: str) -> Iterator[
     transaction_bytes = 0  # 0 while no transaction is open
     for znode in znodes:
         if znode.skip_reason:
-            yield _comment_on_skipped(znode, znode.skip_reason)
+            yield _format_skip_comment(znode, znode.skip_reason)
             continue
 
         path = paths.server_path(chroot, znode.path)
@@ -409,10 +421,10 @@ def _creates_znodes(znodes: Iterable[Restorable]) -> bool:
 
 def _escape_path(path: str) -> str:
     """Return a path in printable ASCII, so that it can't end a comment of a script."""
-    return ascii(path)[1:-1]
+    return ascii(path)[1:-1]  # without the quotes
 
 
-def _comment_on_skipped(znode: Restorable, skip_reason: str) -> str:
+def _format_skip_comment(znode: Restorable, skip_reason: str) -> str:
     return f"# {_escape_path(znode.path)}: {skip_reason}"
 
 
@@ -421,6 +433,7 @@ def _describe_remaining_work(znode: Restorable, skip_reason: str, no_data_reason
     path = _escape_path(znode.path)
     if no_data_reason:
         return f"{path} was created without data: set it yourself ({no_data_reason})."
-    if skip_reason and znode.then is not None and not znode.then.owner:
+    was_persistent = znode.then is not None and not znode.then.owner
+    if skip_reason and was_persistent:
         return f"{path} was not restored: {skip_reason}."
     return ""

@@ -49,49 +49,50 @@ class RestartAdvice:
     steps: tuple[RestartStep, ...] = ()
 
 
-def advise(status: EnsembleStatus, began_at: int, blocker: str = "") -> RestartAdvice:
-    """Recommend the next step of a rolling restart that began at `began_at` (UTC ms).
+def advise(status: EnsembleStatus, rolling_restart_began_at: int, blocker: str = "") -> RestartAdvice:
+    """Recommend the next step of a rolling restart. Times are UTC ms.
 
     A server may restart once all servers serve, are in sync, and have said whether they've restarted. The leader is
     last. `blocker` is why a restarted server may not get back in. After the first restart, its own state shows that.
     """
-    steps = _list_steps(status, began_at)
-    remaining = [step for step in steps if step.restarted_at is None]
-    if steps and not remaining and _are_all_serving(status):
+    steps = _list_steps(status, rolling_restart_began_at)
+    remaining_steps = [step for step in steps if step.restarted_at is None]
+    if steps and not remaining_steps and _are_all_serving(status):
         return RestartAdvice("All servers have restarted and serve.", done=True, steps=steps)
 
     reason_to_wait = (
         _advise_on_quorum(status.verdict, has_servers=bool(steps))
         or _advise_on_servers(status.verdict)
-        or _advise_on_uptimes(status, remaining)
+        or _advise_on_uptimes(status, remaining_steps)
     )
     if reason_to_wait:
         return RestartAdvice(reason_to_wait, steps=steps)
-    if not remaining:
+    if not remaining_steps:
         return RestartAdvice("All servers have restarted.", steps=steps)
-    if blocker and len(remaining) == len(steps):
+    is_first_restart = len(remaining_steps) == len(steps)
+    if blocker and is_first_restart:
         return RestartAdvice(f"Wait: {blocker}", steps=steps)
 
-    step = remaining[0]
+    step = remaining_steps[0]
     sentence = _recommend_restart(status.verdict, step.server)
     if not step.is_certain:
         sentence += f" {step.server} may have restarted already: zkdash can't tell that from an election."
     return RestartAdvice(sentence, next=step.server, steps=steps)
 
 
-def has_settled(status: EnsembleStatus, began_at: int, now: int) -> bool:
-    """Return whether a rolling restart that began at `began_at` (UTC ms) is done and its effects are over."""
-    advice = advise(status, began_at)
+def has_settled(status: EnsembleStatus, rolling_restart_began_at: int, now: int) -> bool:
+    """Return whether a rolling restart is done and its effects are over. Times are UTC ms."""
+    advice = advise(status, rolling_restart_began_at)
     return advice.done and all(now - (step.restarted_at or now) >= SETTLING_TIME_MS for step in advice.steps)
 
 
-def _list_steps(status: EnsembleStatus, began_at: int) -> tuple[RestartStep, ...]:
+def _list_steps(status: EnsembleStatus, rolling_restart_began_at: int) -> tuple[RestartStep, ...]:
     servers = [server.name for server in status.servers if server.name not in status.verdict.foreign]
-    servers.sort(key=lambda server: server == status.verdict.leader)
-    return tuple(_to_step(status, server, began_at) for server in servers)
+    servers.sort(key=lambda server: server == status.verdict.leader)  # the leader last
+    return tuple(_to_step(status, server, rolling_restart_began_at) for server in servers)
 
 
-def _to_step(status: EnsembleStatus, server: str, began_at: int) -> RestartStep:
+def _to_step(status: EnsembleStatus, server: str, rolling_restart_began_at: int) -> RestartStep:
     oldest_sample = status.first_full_samples.get(server, status.full_samples.get(server))
     last_started_at = status.restarts.get(server, 0)
 
@@ -102,8 +103,8 @@ def _to_step(status: EnsembleStatus, server: str, began_at: int) -> RestartStep:
         if _has_served_nonstop_since_start(oldest_sample):
             last_started_at = max(last_started_at, serving_since)
 
-    has_restarted = last_started_at >= began_at
-    has_run_all_along = _has_reported_uptime(status, server) and serving_since < began_at
+    has_restarted = last_started_at >= rolling_restart_began_at
+    has_run_all_along = _is_start_time_known(status, server) and serving_since < rolling_restart_began_at
     return RestartStep(
         server=server,
         is_leader=server == status.verdict.leader,
@@ -136,8 +137,8 @@ def _advise_on_quorum(verdict: Verdict, *, has_servers: bool) -> str:
     if verdict.health is Health.NO_QUORUM:
         if verdict.silent:
             return f"Check {listed(verdict.silent)} first: no answer, and there is no quorum."
-        waiting = listed((*verdict.looking, *verdict.out_of_quorum)) or "the servers"
-        return f"Wait until {waiting} can serve: there is no quorum."
+        waiting_servers = listed((*verdict.looking, *verdict.out_of_quorum)) or "the servers"
+        return f"Wait until {waiting_servers} can serve: there is no quorum."
     return ""
 
 
@@ -169,16 +170,16 @@ def _advise_on_servers(verdict: Verdict) -> str:
 
 def _advise_on_uptimes(status: EnsembleStatus, remaining_steps: list[RestartStep]) -> str:
     """Return what to do if a server hasn't said since when it runs, otherwise ""."""
-    without_uptime = [step.server for step in remaining_steps if not _has_reported_uptime(status, step.server)]
+    unknown_servers = [step.server for step in remaining_steps if not _is_start_time_known(status, step.server)]
 
-    not_probed_yet = [server for server in without_uptime if not _was_probed_since_outage(status, server)]
+    not_probed_yet = [server for server in unknown_servers if not _was_probed_since_outage(status, server)]
     if not_probed_yet:
         verb = "has" if len(not_probed_yet) == 1 else "have"
         return f"Wait: zkdash doesn't know yet whether {listed(not_probed_yet)} {verb} restarted."
 
-    if without_uptime:
+    if unknown_servers:
         return (
-            f"{listed(without_uptime)} doesn't report its uptime, so zkdash can't see which servers have restarted. "
+            f"{listed(unknown_servers)} doesn't report its uptime, so zkdash can't see which servers have restarted. "
             "Allow the command mntr, or AdminServer."
         )
     return ""
@@ -207,8 +208,8 @@ def _was_probed_since_outage(status: EnsembleStatus, server: str) -> bool:
     return sample is not None and sample.ok and sample.at > last_unavailable_at
 
 
-def _has_reported_uptime(status: EnsembleStatus, server: str) -> bool:
-    """Return whether the server has reported its uptime since it was last unavailable."""
+def _is_start_time_known(status: EnsembleStatus, server: str) -> bool:
+    """Return whether the server has reported its uptime or a restart since it was last unavailable."""
     sample = status.full_samples.get(server)
     may_have_restarted_since = server in status.last_unavailable_at
     if sample is None or may_have_restarted_since:

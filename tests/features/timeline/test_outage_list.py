@@ -79,8 +79,8 @@ def test_folded_lane_has_the_worst_state_and_is_unknown_only_where_all_are() -> 
 def test_moving_later_ends_in_the_live_range() -> None:
     address, _ = parse_address(URL("?range=1h").query)
     earlier, _ = parse_address(URL(address.navigation_urls(NOON - HOUR_MS, NOON, NOON)["earlier"]).query)
-    assert (earlier.time.start, earlier.time.end) == (NOON - 90 * MINUTE_MS, NOON - 30 * MINUTE_MS)
-    later_url = earlier.navigation_urls(earlier.time.start, earlier.time.end, NOON)["later"]
+    assert (earlier.filters.start, earlier.filters.end) == (NOON - 90 * MINUTE_MS, NOON - 30 * MINUTE_MS)
+    later_url = earlier.navigation_urls(earlier.filters.start, earlier.filters.end, NOON)["later"]
     assert later_url == "/timeline?view=outages&range=1h"
 
 
@@ -194,7 +194,7 @@ async def test_earlier_share_link_still_lists_events_and_a_new_one_shows_the_out
     await lose(site, "a-us")
     earlier = await shared(site, "/timeline")
     assert ('id="events"' in earlier, 'id="explanation"' in earlier) == (True, False)
-    assert parse_address(URL("").query, is_shared=True)[0].time.range == "1h"
+    assert parse_address(URL("").query, is_shared=True)[0].filters.range == "1h"
     address = "/timeline?view=outages&range=24h"
     assert f'value="{address}"' in unescape(await site.text("/shares/new?of=/timeline"))
     assert 'id="explanation"' in await shared(site, address)

@@ -49,9 +49,12 @@ VIEW_WORDS = {
 
 @dataclass(frozen=True, slots=True)
 class TimelineAddress:
-    """The parameters of the timeline. `search` filters the clusters; `outage` is the selected one's first event."""
+    """The parameters in the timeline's URL. `filters` has the period, the clusters, the states and the page.
 
-    time: TimelineQuery
+    `search` filters the clusters further; `outage` is the selected one's first event.
+    """
+
+    filters: TimelineQuery
     view: View = View.OUTAGES
     search: str = ""
     outage: int | None = None
@@ -60,10 +63,10 @@ class TimelineAddress:
         """Return the query parameters for another view, outage or time. Paging starts again unless it's given."""
         view = view or self.view
         changes.setdefault("before", None)
-        time = replace(self.time, **changes)
+        filters = replace(self.filters, **changes)
         if view is not View.EVENTS:
-            time = replace(time, states=())
-        return {"view": str(view), "q": self.search, **time.parameters(), "range": time.range, "outage": outage}
+            filters = replace(filters, states=())
+        return {"view": str(view), "q": self.search, **filters.parameters(), "range": filters.range, "outage": outage}
 
     def url(self, **changes: Any) -> str:
         """Return the URL with these `parameters`."""
@@ -89,7 +92,8 @@ class TimelineAddress:
             return self.url(range="own", start=floor_to_second(since), end=floor_to_second(until), outage=outage)
 
         for name, preset_ms in TIMELINE_RANGES_MS.items():
-            if abs(preset_ms - length_ms) <= preset_ms // 100:
+            is_within_one_percent = abs(preset_ms - length_ms) <= preset_ms // 100
+            if is_within_one_percent:
                 return self.url(range=name, start=None, end=None, outage=outage)
 
         start = max(min(since, now - length_ms), 0)
@@ -106,7 +110,7 @@ class TimelineAddress:
         inset_ms = max(min(half_ms // 2, half_ms - MIN_ZOOM_MS // 2), 0)
         earlier_start = max(since - half_ms, 0)
 
-        if self.time.end is None:
+        if self.filters.end is None:
             later_url = ""
             closer_url = self.url_between(since + 2 * inset_ms, until, now)
         else:
@@ -128,9 +132,9 @@ def parse_address(query: MultiMapping[str], *, is_shared: bool = False) -> tuple
     """
     is_legacy_link = is_shared and "view" not in query
     default_range = DEFAULT_RANGE if is_legacy_link else DEFAULT_TIMELINE_RANGE
-    time, problems = parse_timeline_query(query, TIMELINE_RANGES_MS, default_range)
+    filters, problems = parse_timeline_query(query, TIMELINE_RANGES_MS, default_range)
 
-    is_about_events = bool(time.states) or time.before is not None or time.range in LEGACY_EVENT_RANGES
+    is_about_events = bool(filters.states) or filters.before is not None or filters.range in LEGACY_EVENT_RANGES
     view = View.EVENTS if is_legacy_link or is_about_events else View.OUTAGES
     requested_view = query.get("view")
     if requested_view in VIEW_WORDS:
@@ -140,7 +144,7 @@ def parse_address(query: MultiMapping[str], *, is_shared: bool = False) -> tuple
 
     search = " ".join(query.get("q", "").split())
     outage = parse_event_id(query.get("outage", ""), "outage", problems)
-    return TimelineAddress(time=time, view=view, search=search, outage=outage), problems
+    return TimelineAddress(filters=filters, view=view, search=search, outage=outage), problems
 
 
 def spell_out_defaults(url: str) -> str:
@@ -157,5 +161,5 @@ def spell_out_defaults(url: str) -> str:
     parameters = [query_string] if query_string else []
     parameters.append(f"view={address.view}")
     if "range" not in query:
-        parameters.append(f"range={address.time.range}")
+        parameters.append(f"range={address.filters.range}")
     return f"{path}?{'&'.join(parameters)}"

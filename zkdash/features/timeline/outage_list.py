@@ -26,6 +26,9 @@ SETTLING_TIME_MS = MINUTE_MS
 """How long after an outage probes may still change its explanation."""
 MAX_CACHED_CAUSES = 5_000
 MAX_DELIVERY_STEPS = 30
+FAR_FUTURE_MS = 3650 * DAY_MS
+REPEAT_WINDOWS_PER_PERIOD = 24
+"""Outages count as repeats if they are closer together than this part of the shown period."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,50 +52,61 @@ class OutageList:
 
 async def read_outage_rows(visible: Visible, lanes: Lanes, since: int, until: int) -> list[OutageRow]:
     """Return the outages in lanes from `since` to `until`, also with their parts outside. Raises StoreUnavailable."""
-    extended_lanes = await _extend_cut_lanes(visible, lanes, since, until)
+    extended_lanes = await _extend_lanes_to_whole_outages(visible, lanes, since, until)
 
     outages = []
-    for name, lane in extended_lanes.items():
-        for outage in _find_outages(visible, name, lane, since, until):
-            outages.append(_to_cluster_outage(visible, name, outage, lane))
+    for cluster_name, lane in extended_lanes.items():
+        for outage in _find_outages(visible, cluster_name, lane, since, until):
+            outages.append(_to_cluster_outage(visible, cluster_name, outage, lane))
 
-    repeats_within_ms = min((until - since) // 24, HOUR_MS) if len(lanes) > 1 else 0
+    repeats_within_ms = min((until - since) // REPEAT_WINDOWS_PER_PERIOD, HOUR_MS) if len(lanes) > 1 else 0
     return group_into_rows(outages, len(visible.clusters.names()), repeats_within_ms)
 
 
-async def _extend_cut_lanes(visible: Visible, lanes: Lanes, since: int, until: int) -> Lanes:
+async def _extend_lanes_to_whole_outages(visible: Visible, lanes: Lanes, since: int, until: int) -> Lanes:
     """Read lanes again that may show only a part of an outage: with a day more at each end, and if needed in full."""
     extended_lanes = dict(lanes)
     one_more_day = (since - DAY_MS, until + DAY_MS)
-    all_time = (0, until + 3650 * DAY_MS)
+    all_time = (0, until + FAR_FUTURE_MS)
     for earliest, latest in (one_more_day, all_time):
-        cut_names = [name for name, lane in extended_lanes.items() if _may_be_cut(visible, name, lane, since, until)]
-        if cut_names:
-            extended_lanes |= await visible.events.lanes(cut_names, earliest, latest)
+        incomplete_clusters = [
+            cluster_name
+            for cluster_name, lane in extended_lanes.items()
+            if _may_outage_extend_beyond_lane(visible, cluster_name, lane, since, until)
+        ]
+        if incomplete_clusters:
+            extended_lanes |= await visible.events.lanes(incomplete_clusters, earliest, latest)
     return extended_lanes
 
 
-def _find_outages(visible: Visible, name: str, lane: Sequence[LaneSegment], since: int, until: int) -> list[Outage]:
-    cluster = visible.unfiltered.clusters.get(name)
+def _find_outages(
+    visible: Visible, cluster_name: str, lane: Sequence[LaneSegment], since: int, until: int
+) -> list[Outage]:
+    cluster = visible.unfiltered.clusters.get(cluster_name)
     session_timeout_ms = 0 if cluster is None else round(cluster.config.session_timeout_s * 1000)
     return [outage for outage in find_outages(lane, session_timeout_ms) if outage.end > since and outage.start < until]
 
 
-def _may_be_cut(visible: Visible, name: str, lane: Sequence[LaneSegment], since: int, until: int) -> bool:
+def _may_outage_extend_beyond_lane(
+    visible: Visible, cluster_name: str, lane: Sequence[LaneSegment], since: int, until: int
+) -> bool:
     """Return whether an outage of the period may have begun before the lane, or ended after it."""
-    outages = _find_outages(visible, name, lane, since, until)
+    outages = _find_outages(visible, cluster_name, lane, since, until)
     if not outages:
         return False
-    was_connected = any(segment.state is State.CONNECTED and segment.start < outages[0].start for segment in lane)
-    return not was_connected or not outages[-1].ended
+    shows_first_start = any(segment.state is State.CONNECTED and segment.start < outages[0].start for segment in lane)
+    shows_last_end = outages[-1].ended
+    return not (shows_first_start and shows_last_end)
 
 
-def _to_cluster_outage(visible: Visible, name: str, outage: Outage, lane: Sequence[LaneSegment]) -> ClusterOutage:
-    cluster = visible.unfiltered.clusters.get(name)
+def _to_cluster_outage(
+    visible: Visible, cluster_name: str, outage: Outage, lane: Sequence[LaneSegment]
+) -> ClusterOutage:
+    cluster = visible.unfiltered.clusters.get(cluster_name)
     has_reconnected = any(segment.state is State.CONNECTED and segment.start >= outage.end for segment in lane)
     return ClusterOutage(
-        cluster=name,
-        label=visible.clusters.label(name),
+        cluster=cluster_name,
+        label=visible.clusters.label(cluster_name),
         event_id=outage.event_id or 0,
         start=outage.start,
         end=outage.end,
@@ -114,9 +128,9 @@ class OutageReader:
         """Return the page that the address asks for. Raises StoreUnavailable."""
         ongoing_rows = [row for row in rows if row.first.is_ongoing]
         past_rows = [row for row in rows if not row.first.is_ongoing]
-        if address.time.before is not None:
+        if address.filters.before is not None:
             ongoing_rows = []
-            past_rows = [row for row in past_rows if row.id < address.time.before]
+            past_rows = [row for row in past_rows if row.id < address.filters.before]
 
         page = [*ongoing_rows, *past_rows[:OUTAGES_PER_PAGE]]
         page.sort(key=lambda row: (row.first.is_ongoing, row.first.start), reverse=True)

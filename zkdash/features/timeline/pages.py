@@ -57,7 +57,7 @@ async def show_timeline(request: web.Request) -> web.Response:
     content = TimelineView(address, visible.permissions) if problems else await views.read(address, visible.permissions)
 
     watched_names = visible.clusters.names()
-    selected_names = address.time.clusters
+    selected_names = address.filters.clusters
     unwatched_names = [name for name in selected_names if name not in watched_names]
     return render(
         request,

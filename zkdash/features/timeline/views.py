@@ -53,6 +53,9 @@ EVENTS_PER_PAGE = 100
 UNREADABLE_DATABASE = "The database can't be read, so past events are missing here. The current states are correct."
 RECORD_TOPICS = EVENT_RECORDED, INCIDENT_CHANGED, DELIVERY_CHANGED, CLUSTERS_CHANGED
 """The messages after which a view must be read again."""
+MAX_SHORT_PERIOD_MS = 36 * HOUR_MS
+TICKS_OF_SHORT_PERIOD = 8
+TICKS_OF_LONG_PERIOD = 6
 MAX_CACHED_VIEWS = 100
 VIEW_MAX_AGE_MS = MINUTE_MS
 POLL_INTERVAL_MS = 2_000
@@ -83,7 +86,7 @@ class TimelineView:
 
     @property
     def is_polled(self) -> bool:
-        """Whether its content may change without one of the RECORDS."""
+        """Whether its content may change without one of the RECORD_TOPICS."""
         if self.address.view in (View.ELECTIONS, View.CHANGES):
             return True
         return any(self.read_at - row.end < SETTLING_TIME_MS for row in self.outages.rows)
@@ -157,7 +160,7 @@ class TimelineViews(SitePart):
             view = await read_or_none(self._dashboard, self._read_period(address, permissions))
             if view is None:
                 return TimelineView(address, permissions, error=UNREADABLE_DATABASE)
-            view = await self._add_list(view)
+            view = await self._add_list_below_lanes(view)
 
         if view.is_polled:
             render_again(POLL_INTERVAL_MS / 1000)
@@ -170,11 +173,13 @@ class TimelineViews(SitePart):
     async def _read_period(self, address: TimelineAddress, permissions: Permissions) -> TimelineView:
         visible = Visible(self._dashboard, permissions)
         now = now_ms()
-        since, until = address.time.since(now), address.time.until(now)
+        since, until = address.filters.since(now), address.filters.until(now)
 
         segments = await visible.events.lanes(_find_matching_clusters(visible, address), since, until)
-        filters = IncidentFilter(clusters=tuple(_to_cluster_filter(visible, address) or ()), since=since, until=until)
-        incidents = await visible.alerts.find_incidents(filters, MAX_MARKED_INCIDENTS)
+        incident_filter = IncidentFilter(
+            clusters=tuple(_to_cluster_filter(visible, address) or ()), since=since, until=until
+        )
+        incidents = await visible.alerts.find_incidents(incident_filter, MAX_MARKED_INCIDENTS)
         return TimelineView(
             address=address,
             permissions=permissions,
@@ -184,7 +189,7 @@ class TimelineViews(SitePart):
             read_at=now,
         )
 
-    async def _add_list(self, view: TimelineView) -> TimelineView:
+    async def _add_list_below_lanes(self, view: TimelineView) -> TimelineView:
         """Add what is listed below the lanes. It has no deadline, because many small queries may take a while."""
         visible = Visible(self._dashboard, view.permissions)
         address = view.address
@@ -195,53 +200,53 @@ class TimelineViews(SitePart):
             return await self._add_events(view, visible)
 
         clusters = [cluster for cluster in visible.clusters if cluster.name in view.segments]
-        since, until = address.time.since(view.read_at), address.time.until(view.read_at)
+        since, until = address.filters.since(view.read_at), address.filters.until(view.read_at)
         if address.view is View.ELECTIONS:
             return replace(view, happenings=await read_elections(visible, clusters, since, until))
-        return replace(view, happenings=await read_znode_changes(self._recorder, clusters, since, address.time.end))
+        return replace(view, happenings=await read_znode_changes(self._recorder, clusters, since, address.filters.end))
 
     async def _add_events(self, view: TimelineView, visible: Visible) -> TimelineView:
-        time = view.address.time
+        filters = view.address.filters
         is_about_sessions = view.address.view is View.SESSIONS
         events = await visible.events.find(
             clusters=_to_cluster_filter(visible, view.address),
-            states=None if is_about_sessions else time.states or None,
+            states=None if is_about_sessions else filters.states or None,
             subjects=[SESSIONS_SUBJECT] if is_about_sessions else None,
-            since=time.since(view.read_at),
-            until=time.end,
-            before=time.before,
+            since=filters.since(view.read_at),
+            until=filters.end,
+            before=filters.before,
             limit=EVENTS_PER_PAGE + 1,
         )
-        page = events[:EVENTS_PER_PAGE]
+        page_of_events = events[:EVENTS_PER_PAGE]
 
-        incidents = await self._dashboard.alerts.find_incidents_opened_by([event.id for event in page])
+        incidents = await self._dashboard.alerts.find_incidents_opened_by([event.id for event in page_of_events])
         incident_id_by_event = {incident.opened_event_id: incident.id for incident in incidents}
 
         # Some events are recorded later than they happened, such as lost sessions.
-        page.sort(key=lambda event: (event.at, event.id), reverse=True)
-        rows = {}
-        for event in page:
+        page_of_events.sort(key=lambda event: (event.at, event.id), reverse=True)
+        row_by_event_id = {}
+        for event in page_of_events:
             label = visible.clusters.label(event.cluster)
-            rows[event.id] = self._render_event_row(event, label, incident_id_by_event.get(event.id))
-        return replace(view, rows=rows, has_older_events=len(events) > EVENTS_PER_PAGE)
+            row_by_event_id[event.id] = self._render_event_row(event, label, incident_id_by_event.get(event.id))
+        return replace(view, rows=row_by_event_id, has_older_events=len(events) > EVENTS_PER_PAGE)
 
     # Lanes
 
     def render_lanes(self, view: TimelineView) -> RenderedLanes:
         """Render the lanes of a view. Clusters that the URL names are never folded."""
-        time = view.address.time
+        filters = view.address.filters
         now = now_ms()
-        since, until = time.since(now), time.until(now)
-        if time.live:  # monitoring may have begun later
+        since, until = filters.since(now), filters.until(now)
+        if filters.live:  # monitoring may have begun later
             since = lanes.find_axis_start(view.segments.values(), since, until)
 
         lanes_by_cluster = self._make_cluster_lanes(view, now)
-        if time.clusters:
+        if filters.clusters:
             groups = [to_own_group(lane) for lane in lanes_by_cluster.values()]
         else:
             groups = group_lanes(lanes_by_cluster, view.all_outages)
 
-        render_lane = partial(self._render_lane, time=time, since=since, now=now)
+        render_lane = partial(self._render_lane, filters=filters, since=since, now=now)
         markup = {}
         for name, lane in lanes_by_cluster.items():
             markup[name] = render_lane(name=name, title=name, spans=lane.spans, incidents=lane.incidents)
@@ -251,15 +256,15 @@ class TimelineViews(SitePart):
                 spans = lanes.merge_lanes(lane.spans for lane in group.lanes)
                 folds[group.key] = render_lane(name=f"~{group.key}", title=group.title, spans=spans, incidents=())
 
-        tick_count = 8 if until - since <= 36 * HOUR_MS else 6
-        ticks = lanes.list_ticks(since, until, tick_count, runs_on=bool(time.live))
+        tick_count = TICKS_OF_SHORT_PERIOD if until - since <= MAX_SHORT_PERIOD_MS else TICKS_OF_LONG_PERIOD
+        ticks = lanes.list_ticks(since, until, tick_count, runs_on=bool(filters.live))
         return RenderedLanes(groups=groups, markup=markup, folds=folds, ticks=ticks, since=since, until=until)
 
     def _make_cluster_lanes(self, view: TimelineView, now: int) -> dict[str, ClusterLane]:
         """Return the states of each cluster. If a lane extends to now, it ends in the current state."""
         visible = Visible(self._dashboard, view.permissions)
         outage_counts = count_outages(view.all_outages)
-        extends_to_now = view.address.time.end is None
+        extends_to_now = view.address.filters.end is None
 
         lanes_by_cluster = {}
         for name in view.segments or _find_matching_clusters(visible, view.address):
@@ -294,7 +299,7 @@ class TimelineViews(SitePart):
         title: str,
         spans: Sequence[LaneSpan],
         incidents: Sequence[Incident],
-        time: TimelineQuery,
+        filters: TimelineQuery,
         since: int,
         now: int,
     ) -> Markup:
@@ -303,12 +308,14 @@ class TimelineViews(SitePart):
         transition_times = [span.start for span in spans[1:]]
         fingerprint = (title, states, transition_times, incidents, now // MINUTE_MS, since // MINUTE_MS)
 
-        key = (name, time.range, time.start, time.end)
+        key = (name, filters.range, filters.start, filters.end)
         cached = self._lane_cache.get(key)
         if cached is not None and cached.fingerprint == fingerprint:
             return cached.markup
 
-        markup = render_swimlane(name, spans, since, time.until(now), live=time.live, incidents=incidents, title=title)
+        markup = render_swimlane(
+            name, spans, since, filters.until(now), live=filters.live, incidents=incidents, title=title
+        )
         if len(self._lane_cache) >= MAX_CACHED_LANES:
             self._lane_cache.clear()
         self._lane_cache[key] = _CachedLane(fingerprint, markup)
@@ -319,7 +326,7 @@ def _find_matching_clusters(visible: Visible, address: TimelineAddress) -> list[
     """Return the clusters that have lanes: those whose names or labels contain all words of the search."""
     search_terms = address.search.casefold().split()
     names = []
-    for name in address.time.clusters or visible.clusters.names():
+    for name in address.filters.clusters or visible.clusters.names():
         text = f"{name} {visible.clusters.label(name)}".casefold()
         if all(term in text for term in search_terms):
             names.append(name)
@@ -328,7 +335,7 @@ def _find_matching_clusters(visible: Visible, address: TimelineAddress) -> list[
 
 def _to_cluster_filter(visible: Visible, address: TimelineAddress) -> list[str] | None:
     """Return the clusters to list; None for all, including those that are no longer watched."""
-    if not address.search and not address.time.clusters:
+    if not address.search and not address.filters.clusters:
         return None
     return _find_matching_clusters(visible, address)
 

@@ -40,7 +40,7 @@ from zkdash.features.overview.groups import (
 )
 from zkdash.features.overview.meter import SPARKLINE_MINUTES
 from zkdash.features.overview.night import compute_night_start, summarize_night
-from zkdash.features.overview.table import COLUMN_TITLES, DEFAULT_ORDER, UNSHARED_COLUMNS, SortOrder
+from zkdash.features.overview.table import COLUMN_TITLES, COLUMNS_HIDDEN_IN_SHARE_LINKS, DEFAULT_ORDER, SortOrder
 from zkdash.features.versions.releases import Releases
 from zkdash.replicas.topics import REPLICAS_CHANGED
 from zkdash.store.errors import StoreUnavailable
@@ -232,7 +232,7 @@ class Board(SitePart):
             connected_count=len(healthy_rows),
             unknown_health_count=sum(not row.is_healthy for row in healthy_rows),
             order=order,
-            unshared_columns=UNSHARED_COLUMNS,
+            columns_hidden_in_share_links=COLUMNS_HIDDEN_IN_SHARE_LINKS,
             columns=columns,
             offered_groupings=offered_groupings,
             chosen_grouping=grouping,

@@ -23,7 +23,7 @@ from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus, Health, shorten_server_names
 from zkdash.features.overview.groups import MAX_CACHE_ENTRIES, Grouping, rank_environment
 from zkdash.features.overview.meter import ClusterMeter
-from zkdash.features.overview.table import UNSHARED_COLUMNS, SortOrder
+from zkdash.features.overview.table import COLUMNS_HIDDEN_IN_SHARE_LINKS, SortOrder
 from zkdash.features.versions.releases import Releases
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import LaneSegment
@@ -364,7 +364,7 @@ class Cards(dict[str, Card]):
             cluster=card.cluster,
             cluster_state=state,
             sort_key=sort_key,
-            unshared_columns=UNSHARED_COLUMNS,
+            columns_hidden_in_share_links=COLUMNS_HIDDEN_IN_SHARE_LINKS,
             filter_text=self._build_filter_text(card, sees_all_paths),
             application_titles=application_titles,
             application_summary=self._summarize_only_application(name, applications),

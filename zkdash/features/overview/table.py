@@ -20,7 +20,7 @@ COLUMN_TITLES = {
 """The columns by their names in URLs."""
 DESCENDING_FIRST_COLUMNS = ("servers", "latency", "requests", "connections", "znodes")
 """The columns that the first click sorts in descending order."""
-UNSHARED_COLUMNS = ("requests", "znodes", "version")
+COLUMNS_HIDDEN_IN_SHARE_LINKS = ("requests", "znodes", "version")
 """The columns that share links leave out."""
 DIGITS = re.compile(r"[0-9]+")
 

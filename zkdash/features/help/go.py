@@ -52,6 +52,8 @@ MAX_TYPED_CHARS = 1000
 PARTIAL_ADDRESS = re.compile(r"(?=.*[.:\d])[0-9a-fA-F.:]{3,}")
 WORD_SEPARATORS = re.compile(r"[\s/.:,_-]+")
 OTHER_CLUSTER_RANK = 5
+RANKS_PER_MATCH_QUALITY = 10
+"""More than any hit's own rank, which so only breaks ties."""
 SEVERITY_DISPLAY_STATES = {Severity.CRITICAL: "lost", Severity.WARNING: "suspended"}
 """The display states of open incidents. Informational ones have none."""
 
@@ -224,8 +226,10 @@ async def _find_znodes(
     else:
         clusters = visible_clusters
 
-    connected = [cluster for cluster in clusters if cluster.status.state is State.CONNECTED][:MAX_SEARCHED_CLUSTERS]
-    hits_per_cluster = await asyncio.gather(*(_complete_path(request, cluster, path) for cluster in connected))
+    connected_clusters = [cluster for cluster in clusters if cluster.status.state is State.CONNECTED][
+        :MAX_SEARCHED_CLUSTERS
+    ]
+    hits_per_cluster = await asyncio.gather(*(_complete_path(request, cluster, path) for cluster in connected_clusters))
     return tuple(chain.from_iterable(hits_per_cluster))[: 2 * MAX_HITS_PER_KIND]
 
 
@@ -277,17 +281,19 @@ async def _find_clients(
 
     current_cluster_first = sorted(visible_clusters, key=lambda cluster: cluster is not current_cluster)
     label_by_cluster = {cluster.name: cluster.label for cluster in current_cluster_first if cluster.may_see_clients()}
-    found = FoundClients(clients=(), unlisted=list(label_by_cluster))
+    search_result = FoundClients(clients=(), unlisted=list(label_by_cluster))
     if CLIENT_FINDER in request.app:
-        found = await request.app[CLIENT_FINDER](list(label_by_cluster), address)
+        search_result = await request.app[CLIENT_FINDER](list(label_by_cluster), address)
 
-    hits = [_to_client_hit(client, label_by_cluster[client.cluster]) for client in found.clients[:MAX_HITS_PER_KIND]]
+    hits = [
+        _to_client_hit(client, label_by_cluster[client.cluster]) for client in search_result.clients[:MAX_HITS_PER_KIND]
+    ]
 
     # Offer to look where the clients aren't known: in the current cluster, or else in all if nothing was found.
-    unlisted_names = found.unlisted[:MAX_SEARCHED_CLUSTERS]
+    unlisted_names = search_result.unlisted[:MAX_SEARCHED_CLUSTERS]
     if current_cluster is not None:
         unlisted_names = [name for name in unlisted_names if name == current_cluster.name]
-    elif found.clients:
+    elif search_result.clients:
         unlisted_names = []
     hits += [_offer_client_search(address, name, label_by_cluster[name]) for name in unlisted_names]
     return tuple(hits)
@@ -340,7 +346,8 @@ async def _can_share_page(request: web.Request, page_url: str) -> bool:
 
     shareable_routes = request.app[SHARE_MODES]
     try:
-        return get_route(await content_request(request, page_url)) in shareable_routes
+        request_for_page = await content_request(request, page_url)  # only built, not sent
+        return get_route(request_for_page) in shareable_routes
     except ValueError:
         return False
 
@@ -442,12 +449,12 @@ class MatchQuality(enum.IntEnum):
 def select_best_hits(typed_text: str, hits: Iterable[Hit], limit: int) -> tuple[Hit, ...]:
     """Return the results that contain every typed word, best first; all of them without a query."""
     words = typed_text.casefold().split()
-    ranked = []
+    ranked_hits = []
     for hit in hits:
         worst_match = max((_rank_word(word, hit) for word in words), default=MatchQuality.EXACT)
         if worst_match is not MatchQuality.NO_MATCH:
-            ranked.append(replace(hit, rank=worst_match * 10 + hit.rank))  # the hit's own rank only breaks ties
-    return tuple(sorted(ranked, key=lambda hit: hit.rank)[:limit])
+            ranked_hits.append(replace(hit, rank=worst_match * RANKS_PER_MATCH_QUALITY + hit.rank))
+    return tuple(sorted(ranked_hits, key=lambda hit: hit.rank)[:limit])
 
 
 def _rank_word(word: str, hit: Hit) -> MatchQuality:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from tests.support.observations import T0
 from tests.support.past import Story, rule, to
 from tests.support.planning import EVERYTHING
-from zkdash.alerts.causes import get_group_key, group_by_cause, inherit_acknowledgement, is_acknowledged_along
+from zkdash.alerts.causes import get_group_key, group_by_cause, inherit_acknowledgement, is_covered_by_acknowledging
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message
@@ -68,10 +68,10 @@ def test_earlier_outage_is_a_separate_group() -> None:
 
 def test_acknowledgement_covers_incidents_that_are_not_worse() -> None:
     lost, down = incident(1, "lost"), incident(2, "server-down", Severity.WARNING)
-    assert is_acknowledged_along(down, lost, NAMES)
-    assert not is_acknowledged_along(lost, down, NAMES)
-    assert not is_acknowledged_along(incident(3, "znodes", Severity.WARNING), lost, NAMES)
-    assert not is_acknowledged_along(replace(down, cluster="other"), lost, NAMES)
+    assert is_covered_by_acknowledging(down, lost, NAMES)
+    assert not is_covered_by_acknowledging(lost, down, NAMES)
+    assert not is_covered_by_acknowledging(incident(3, "znodes", Severity.WARNING), lost, NAMES)
+    assert not is_covered_by_acknowledging(replace(down, cluster="other"), lost, NAMES)
 
 
 def test_applications_and_znode_rules_are_acknowledged_separately() -> None:
@@ -79,18 +79,18 @@ def test_applications_and_znode_rules_are_acknowledged_separately() -> None:
     kafka, solr = (
         incident(id, "app-unavailable", subject=subject) for id, subject in ((1, "kafka /k"), (2, "solr /s"))
     )
-    assert not is_acknowledged_along(solr, kafka, NAMES)
-    assert not is_acknowledged_along(replace(kafka, cluster="solr"), replace(kafka, cluster="kafka"), PATHS)
+    assert not is_covered_by_acknowledging(solr, kafka, NAMES)
+    assert not is_covered_by_acknowledging(replace(kafka, cluster="solr"), replace(kafka, cluster="kafka"), PATHS)
     one, other = (incident(id, "znode", subject=f"heartbeat /beats/{id}") for id in (3, 4))
-    assert is_acknowledged_along(other, one, NAMES)
-    assert not is_acknowledged_along(incident(5, "znode", subject="lease /lease"), one, NAMES)
+    assert is_covered_by_acknowledging(other, one, NAMES)
+    assert not is_covered_by_acknowledging(incident(5, "znode", subject="lease /lease"), one, NAMES)
 
 
 def test_a_dead_broker_is_one_cause_with_one_acknowledgement() -> None:
     rules = ("app-unavailable", "app-member-missing", "app-behind", "app-attention")
     first, *later = (incident(id, rule, subject="kafka /k") for id, rule in enumerate(rules, 1))
     assert [len(group.incidents) for group in group_by_cause([first, *later], NAMES)] == [4]
-    assert all(is_acknowledged_along(one, first, NAMES) for one in later)
+    assert all(is_covered_by_acknowledging(one, first, NAMES) for one in later)
     known = replace(first, acknowledged_at=T0, acknowledged_by="ada")
     assert {inherit_acknowledgement(one, [known], NAMES).acknowledged_by for one in later} == {"ada"}
 

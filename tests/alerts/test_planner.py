@@ -270,7 +270,7 @@ def test_incident_that_becomes_critical_is_sent_at_once_and_escalates_again(ackn
 class PagerSettings(WebhookSettings):
     """The settings of a receiver that can show who has acknowledged an incident."""
 
-    keeps_incidents = acknowledges = True
+    can_resolve_incidents = acknowledges = True
 
 
 def test_acknowledgement_is_sent_to_receivers_that_can_show_it() -> None:

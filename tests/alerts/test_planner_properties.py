@@ -113,7 +113,9 @@ def test_resolved_notice_follows_firing_notice_without_duplicates(
 def test_every_lasting_incident_is_notified_and_every_notified_one_resolved(taken: list[tuple[str, object]]) -> None:
     story = play(taken)
     come_to_rest(story)
-    gone = {one.cluster for one in story.past.tracker.open.values() if one.rule in ("lost", "never-connected")}
+    gone = {
+        one.cluster for one in story.past.tracker.open_incidents.values() if one.rule in ("lost", "never-connected")
+    }
     for incident in story.past.incidents.values():
         for route in ("all", "slow"):
             kinds = told_of(story, incident, route)

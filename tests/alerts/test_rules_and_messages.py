@@ -339,11 +339,11 @@ def test_flapping_incident_that_is_not_firing_is_described_correctly() -> None:
     story = Story()
     for second in range(6):
         story.at(second).see(rule("a", "sync-timeout", fires=second % 2 == 0))
-    flapping = next(iter(story.past.tracker.open.values()))
+    flapping = next(iter(story.past.tracker.open_incidents.values()))
     assert flapping.flapping_since is not None
     assert describe_reason(flapping) == f"{COMES_AND_GOES}sync-timeout was seen"
     story.at(6).see(rule("a", "sync-timeout"))
-    assert describe_reason(next(iter(story.past.tracker.open.values()))) == "sync-timeout was seen"
+    assert describe_reason(next(iter(story.past.tracker.open_incidents.values()))) == "sync-timeout was seen"
 
 
 def test_message_names_every_affected_cluster_that_the_route_selects() -> None:

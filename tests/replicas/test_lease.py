@@ -24,7 +24,7 @@ from zkdash.config import Config
 from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
 from zkdash.replicas import service
-from zkdash.replicas.comparison import unrecorded
+from zkdash.replicas.comparison import describe_unwatched_clusters
 from zkdash.replicas.service import ReplicaService, hash_shared_config
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
@@ -302,9 +302,9 @@ async def test_another_configuration_is_remembered_for_a_while_after_its_replica
     await first.replicas.hand_over()
     await first.replicas.stop()
     await until(lambda: second.replicas.may_send() and not second.replicas.difference)
-    assert second.replicas.differed_lately
+    assert second.replicas.config_differed_recently
     monkeypatch.setattr(service, "RESTART_GRACE_S", 0.0)
-    assert not second.replicas.differed_lately
+    assert not second.replicas.config_differed_recently
 
 
 async def test_clusters_that_the_recording_replica_does_not_watch_are_named(make: Callable[[str], Dash]) -> None:
@@ -313,10 +313,18 @@ async def test_clusters_that_the_recording_replica_does_not_watch_are_named(make
         dash.config = replace(CONFIG, clusters=(config_of(name),), store=StoreConfig(dash.store._configured_url))
         await dash.start()
     await until(lambda: first.replicas.unrecorded == second.replicas.unrecorded == ["b"])
-    assert await unrecorded(first.config) == "first records events and sends alerts about all of these clusters"
-    assert await unrecorded(second.config) == "Until first has this configuration, nobody is notified about b"
+    assert (
+        await describe_unwatched_clusters(first.config)
+        == "first records events and sends alerts about all of these clusters"
+    )
+    assert (
+        await describe_unwatched_clusters(second.config)
+        == "Until first has this configuration, nobody is notified about b"
+    )
     other_routes = replace(first.config, alerts=(to(),))
-    assert (await unrecorded(other_routes)).endswith("with another configuration: only its own routes are notified")
+    assert (await describe_unwatched_clusters(other_routes)).endswith(
+        "with another configuration: only its own routes are notified"
+    )
     second.state = "LOST"
     await until(lambda: any("b" in replica.away for replica in first.replicas.present))
     assert first.replicas.unrecorded == ["b"]

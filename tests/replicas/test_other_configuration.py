@@ -18,10 +18,10 @@ async def test_messages_of_a_route_that_only_other_replicas_have_are_kept(store:
         there.otherwise = status(500)
         await here.record(lost("a"))
         await here.tried(2)
-        here.bus.replicas.differed_lately = True
+        here.bus.replicas.config_differed_recently = True
         here.alerts.reload((route(there, "slow"),))
         await until(lambda: here.alerts._dispatcher.worker.resting)
         assert here.alerts.count_deliveries()["dropped"] == 0
-        here.bus.replicas.differed_lately = False
+        here.bus.replicas.config_differed_recently = False
         here.alerts.reload((route(there, "slow"),))
         await until(lambda: here.alerts.count_deliveries()["dropped"] == 1)

@@ -84,7 +84,7 @@ async def alerting(
     With `alongside`, they take over from another replica.
     """
     services = AlertingServices(store, clock, *routes)
-    services.bus.replicas.differed_lately = differ
+    services.bus.replicas.config_differed_recently = differ
     await services.start(alongside=alongside)
     try:
         yield services

@@ -62,7 +62,7 @@ class Bus(typed.Bus):
         self.clusters: Any = NoClusters()
         self.ensemble: Any = SimpleNamespace(latest=lambda cluster: None)
         self.replicas: Any = SimpleNamespace(
-            counts_as_lost=lambda *_: True, describe_disagreement=lambda _: "", differed_lately=False
+            counts_as_lost=lambda *_: True, describe_disagreement=lambda _: "", config_differed_recently=False
         )
         self.heard: dict[str, list[Any]] = defaultdict(list)
         for message in heard:

@@ -48,7 +48,7 @@ class Past(ReplayEngine):
         incident = replace(self.incidents[incident_id], acknowledged_at=self.at, acknowledged_by=by)
         self.incidents[incident_id] = incident
         if incident.is_open:
-            self.tracker.open[incident.key] = incident
+            self.tracker.open_incidents[incident.key] = incident
         self.check_everything()
 
 

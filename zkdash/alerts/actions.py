@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from urllib.parse import quote
 
-from zkdash.alerts.causes import is_acknowledged_along
+from zkdash.alerts.causes import is_covered_by_acknowledging
 from zkdash.alerts.deliveries import (
     WEEKLY_ID_PREFIX,
     Delivery,
@@ -53,18 +53,19 @@ async def set_acknowledgement(
     This also covers open incidents with the same cause that aren't more severe, if the person may operate one of their
     clusters. Returns the changed incidents, this one first.
     """
-    await take_event_lock(connection)  # an event may just change the same incidents
+    await take_event_lock(connection)  # an event may be changing the same incidents right now
     row = await find_row(connection, schema.incidents, id=incident_id)
     if row is None or row["resolved_at"] is not None:
         raise LookupError(f"there is no open incident {incident_id}")
     incident = from_row(Incident, row)
 
     ids_to_change = {incident_id}
-    for other in await _find_incidents_acknowledged_along(connection, incident, cluster_lookup):
+    for other in await _find_incidents_to_acknowledge_with(connection, incident, cluster_lookup):
         if acknowledgement is None:
             would_change = other.is_acknowledged
-        else:  # an acknowledgement of its own stays
-            would_change = not other.is_acknowledged or other.acknowledged_at == incident.acknowledged_at
+        else:
+            was_acknowledged_separately = other.is_acknowledged and other.acknowledged_at != incident.acknowledged_at
+            would_change = not was_acknowledged_separately
         if would_change and any(may_operate(cluster) for cluster in cluster_lookup.affected_clusters(other)):
             ids_to_change.add(other.id)
 
@@ -80,22 +81,24 @@ async def set_acknowledgement(
     return [from_row(Incident, row) for row in rows]
 
 
-async def _find_incidents_acknowledged_along(
+async def _find_incidents_to_acknowledge_with(
     connection: Connection, incident: Incident, cluster_lookup: ClusterLookup
 ) -> list[Incident]:
     clusters = {incident.cluster, *cluster_lookup.clusters_on_same_ensemble(incident.cluster)}
     _conditions, open_rows = await incident_rows.find_conditions_and_open(connection, clusters)
     open_incidents = [from_row(Incident, row) for row in open_rows]
     return [
-        other for other in open_incidents if is_acknowledged_along(other, by=incident, cluster_lookup=cluster_lookup)
+        other
+        for other in open_incidents
+        if is_covered_by_acknowledging(other, by=incident, cluster_lookup=cluster_lookup)
     ]
 
 
 async def queue_test_message(connection: Connection, route: str, *, by: str, now: int, public_url: str) -> Delivery:
     """Create a test delivery for a route. Raises ValueError."""
-    number = await delivery_rows.find_next_number(connection)
+    delivery_number = await delivery_rows.find_next_number(connection)
     author = clean_line(by, description="who sends it")
-    delivery = build_test_delivery(route, by=author, now=now, public_url=public_url, number=number)
+    delivery = build_test_delivery(route, by=author, now=now, public_url=public_url, number=delivery_number)
     await delivery_rows.add(connection, [delivery.row])
     return delivery
 
@@ -107,9 +110,9 @@ async def queue_weekly_message(connection: Connection, route: str, payload: str,
     if await delivery_rows.find_by_ids(connection, [delivery_id]):
         return None
 
-    number = await delivery_rows.find_next_number(connection)
+    delivery_number = await delivery_rows.find_next_number(connection)
     delivery = new_delivery(
-        delivery_id=delivery_id, number=number, kind=DeliveryKind.TEST, route=route, payload=payload, now=now
+        delivery_id=delivery_id, number=delivery_number, kind=DeliveryKind.TEST, route=route, payload=payload, now=now
     )
     await delivery_rows.add(connection, [delivery.row])
     return delivery

@@ -54,7 +54,7 @@ def get_group_key(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     return f"{cluster}/{get_cause_name(incident.rule, incident.subject)}"
 
 
-def is_acknowledged_along(incident: Incident, by: Incident, cluster_lookup: ClusterLookup) -> bool:
+def is_covered_by_acknowledging(incident: Incident, by: Incident, cluster_lookup: ClusterLookup) -> bool:
     """Return whether acknowledging `by` also acknowledges an open incident."""
     has_same_cause = get_group_key(incident, cluster_lookup) == get_group_key(by, cluster_lookup)
     is_more_severe = incident.severity.rank < by.severity.rank
@@ -68,9 +68,10 @@ def is_consequence_of(incident: Incident, other: Incident, cluster_lookup: Clust
     that fails, or anything more severe, is news.
     """
     is_less_significant = _get_rank_in_cause(incident.rule) > _get_rank_in_cause(other.rule)
-    if not is_less_significant or not is_acknowledged_along(incident, by=other, cluster_lookup=cluster_lookup):
+    if not is_less_significant or not is_covered_by_acknowledging(incident, by=other, cluster_lookup=cluster_lookup):
         return False
-    return incident.subject in ("", other.subject) or other.rule in CLUSTER_IS_GONE
+    has_another_subject = incident.subject not in ("", other.subject)
+    return not has_another_subject or other.rule in CLUSTER_IS_GONE
 
 
 def inherit_acknowledgement(incident: Incident, others: Iterable[Incident], cluster_lookup: ClusterLookup) -> Incident:
@@ -149,13 +150,13 @@ def group_by_cause(incidents: Iterable[Incident], cluster_lookup: ClusterLookup)
     incidents = list(incidents)
 
     groups: list[_GroupInProgress] = []
-    newest_by_key: dict[str, _GroupInProgress] = {}
+    newest_group_by_key: dict[str, _GroupInProgress] = {}
     for incident in sorted(incidents, key=lambda incident: (incident.opened_at, incident.id)):
         key = get_group_key(incident, cluster_lookup)
-        if key not in newest_by_key or incident.opened_at > newest_by_key[key].joinable_until:
-            newest_by_key[key] = _GroupInProgress()
-            groups.append(newest_by_key[key])
-        newest_by_key[key].add(incident)
+        if key not in newest_group_by_key or incident.opened_at > newest_group_by_key[key].joinable_until:
+            newest_group_by_key[key] = _GroupInProgress()
+            groups.append(newest_group_by_key[key])
+        newest_group_by_key[key].add(incident)
 
     index_by_id = {incident.id: index for index, incident in enumerate(incidents)}
     groups.sort(key=lambda group: min(index_by_id[incident.id] for incident in group.incidents))

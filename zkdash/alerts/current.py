@@ -163,7 +163,8 @@ def _covers_whole_cluster(
     """
     matchers = silence.matchers
     for patterns in (matchers.rules, matchers.severities, matchers.subjects):
-        if patterns and "*" not in patterns:
+        matches_everything = not patterns or "*" in patterns
+        if not matches_everything:
             return False
 
     if incidents:
@@ -175,9 +176,8 @@ def _covers_whole_cluster(
 def _targets_cluster(silence: Silence, cluster: str, cluster_lookup: ClusterLookup) -> bool:
     """Return whether a silence was created for certain clusters, and this is one of them."""
     matchers = silence.matchers
-    return bool(matchers.clusters or matchers.labels) and matchers.matches_cluster(
-        cluster, cluster_lookup.label(cluster)
-    )
+    has_cluster_filter = bool(matchers.clusters or matchers.labels)
+    return has_cluster_filter and matchers.matches_cluster(cluster, cluster_lookup.label(cluster))
 
 
 def _hide_reason_if_for_other_clusters(silence: Silence, cluster: str) -> Silence:
@@ -212,12 +212,14 @@ def predict_notifications(
             if route_matches_incident(route, incident, settings.cluster_lookup):
                 unsent.append(_anticipate_notification(route, incident))
 
-        for incident_id, at in predict_sending_times(route, unsent, context).items():
-            if at < context.now - _MAX_OVERDUE_MS:
+        for incident_id, send_at in predict_sending_times(route, unsent, context).items():
+            if send_at < context.now - _MAX_OVERDUE_MS:
                 continue
             incident = incidents_by_id[incident_id]
             cause = get_cause_name(incident.rule, incident.subject)
-            expected = ExpectedNotification(route=route.name, at=max(at, context.now), cause=cause, rule=incident.rule)
+            expected = ExpectedNotification(
+                route=route.name, at=max(send_at, context.now), cause=cause, rule=incident.rule
+            )
             for cluster in settings.cluster_lookup.affected_clusters(incident):
                 expected_by_cluster[cluster].append(expected)
 
@@ -238,7 +240,7 @@ def _find_waiting_notifications(
 
 def _anticipate_notification(route: AlertConfig, incident: Incident) -> IncidentNotification:
     """Return the notification that is sent once the incident has opened and lasted long enough for the route."""
-    opens_at = incident.last_seen_at
+    opens_at = incident.last_seen_at  # for a predicted incident, this is in the future
     delay_ms = round(route.for_s * 1000) + get_group_wait_ms(route, incident)
     notification = Notification(
         id=incident.id,
@@ -253,13 +255,13 @@ def _anticipate_notification(route: AlertConfig, incident: Incident) -> Incident
 
 def _keep_earliest(notifications: Iterable[ExpectedNotification]) -> tuple[ExpectedNotification, ...]:
     """Return the earliest notification of each route and cause."""
-    earliest: dict[tuple[str, str], ExpectedNotification] = {}
+    earliest_by_route_and_cause: dict[tuple[str, str], ExpectedNotification] = {}
     for notification in notifications:
         key = (notification.route, notification.cause)
-        earliest_so_far = earliest.get(key)
+        earliest_so_far = earliest_by_route_and_cause.get(key)
         if earliest_so_far is None or (notification.at, notification.rule) < (earliest_so_far.at, earliest_so_far.rule):
-            earliest[key] = notification
-    return tuple(earliest.values())
+            earliest_by_route_and_cause[key] = notification
+    return tuple(earliest_by_route_and_cause.values())
 
 
 def find_worsening_clusters(

@@ -38,7 +38,7 @@ _BATCH_WINDOW_S = 0.03
 """Changes within this time are planned together."""
 _FULL_CHECK_DELAY_MS = 10_000
 """How long after a takeover the full check waits: it would delay an outage that began at the same time."""
-_MAX_HISTORIES = 10
+_MAX_INCIDENTS_WITH_HISTORY = 10
 """The maximum number of incidents in a message that list earlier events."""
 _EVENTS_PER_HISTORY = 3
 
@@ -172,7 +172,7 @@ class Dispatcher:
 
             run.now = self._now()  # read only now: the clock may have been set while we waited for the store
             await self._close_unwatched_incidents(connection, run)
-            planning_input = await self._prepare_plans(connection, run)
+            planning_input = await self._apply_changes_and_read_input(connection, run)
             run.created_deliveries = await self._plan_all_routes(connection, planning_input, run.rate_limits)
             next_run_at = await self._find_next_run_time(connection, run)
             if run.created_deliveries:
@@ -180,7 +180,7 @@ class Dispatcher:
 
         if run.created_deliveries:
             crashpoints.crash_if_enabled("after-delivery-commit")
-        self._announce_committed_run(run)
+        self._remember_and_announce_run(run)
 
         self._next_run_at = next_run_at
         wait_s = (next_run_at - run.now) / 1000
@@ -193,7 +193,7 @@ class Dispatcher:
             closed = await processing.close_unwatched_incidents(connection, run.watched_clusters, run.now)
             run.changed_incidents += closed
 
-    async def _prepare_plans(self, connection: Connection, run: _DispatchRun) -> _PlanningInput:
+    async def _apply_changes_and_read_input(self, connection: Connection, run: _DispatchRun) -> _PlanningInput:
         """Apply elapsed time and, for a full check, the configuration. After each change, the input is read again."""
         settings = run.settings
         read_input = partial(_read_planning_input, connection, settings, now=run.now, routes=settings.route_names)
@@ -207,7 +207,8 @@ class Dispatcher:
 
         delay_left_ms = self._full_check_allowed_at - run.now
         run.postpones_full_check = 0 < delay_left_ms <= _FULL_CHECK_DELAY_MS  # with more, the clock was set back
-        if run.full_checks_requested == self._full_checks_done:
+        needs_full_check = run.full_checks_requested != self._full_checks_done
+        if not needs_full_check:
             return planning_input
 
         if not run.postpones_full_check:
@@ -228,7 +229,7 @@ class Dispatcher:
             check_times.append(self._full_check_allowed_at)
         return min(check_times, default=math.inf)
 
-    def _announce_committed_run(self, run: _DispatchRun) -> None:
+    def _remember_and_announce_run(self, run: _DispatchRun) -> None:
         """Remember and announce what a committed run has done."""
         self._rate_limits = run.rate_limits
         if not run.postpones_full_check:
@@ -247,29 +248,29 @@ class Dispatcher:
         self, connection: Connection, planning_input: _PlanningInput, rate_limits: dict[str, RouteRateLimits]
     ) -> list[Delivery]:
         """Plan for every route, then again for those to which incidents were escalated. Updates `rate_limits`."""
-        routes = {route.name: route for route in self.settings.routes}
+        routes_by_name = {route.name: route for route in self.settings.routes}
         context = planning_input.context
         messages: list[_RoutedMessage] = []
         unsaved_notifications: list[Notification] = []
 
-        for _ in range(1 + len(routes)):  # an escalation may lead to further ones
+        for _ in range(1 + len(routes_by_name)):  # an escalation may lead to further ones
             escalation_targets = set()
-            for name, notifications in planning_input.notifications_by_route.items():
-                route = routes[name]
+            for route_name, notifications in planning_input.notifications_by_route.items():
+                route = routes_by_name[route_name]
                 plan = plan_messages(
                     route,
                     notifications,
                     context,
-                    rate_limits=rate_limits.get(name, RouteRateLimits()),
+                    rate_limits=rate_limits.get(route_name, RouteRateLimits()),
                     new_message_id=new_delivery_id,
                 )
-                rate_limits[name] = plan.rate_limits
+                rate_limits[route_name] = plan.rate_limits
                 messages += [_RoutedMessage(route, message) for message in plan.messages]
                 unsaved_notifications += plan.changed_notifications
                 await silence_rows.record_mutes(connection, plan.mutes, context.now)
 
-                if plan.incidents_to_escalate and route.escalate_to in routes:
-                    target = routes[route.escalate_to]
+                if plan.incidents_to_escalate and route.escalate_to in routes_by_name:
+                    target = routes_by_name[route.escalate_to]
                     await processing.escalate(
                         connection, plan.incidents_to_escalate, target_route=target, now=context.now
                     )
@@ -318,16 +319,16 @@ class Dispatcher:
     ) -> tuple[int, MessageContext]:
         """Return the next delivery's number, and the data that the messages need besides their incidents."""
         outage_event_ids = set()
-        open_incidents = {}
+        open_incidents_by_id = {}
         for routed in messages:
             message = routed.message
             outage = find_single_outage(message.incidents)
             if outage is not None:
                 outage_event_ids.add(get_reported_event_id(message.kind, outage))
-            for incident in message.incidents[:_MAX_HISTORIES]:
+            for incident in message.incidents[:_MAX_INCIDENTS_WITH_HISTORY]:
                 if incident.is_open:
-                    open_incidents[incident.id] = incident
-        incidents_with_history = list(open_incidents.values())[:_MAX_HISTORIES]
+                    open_incidents_by_id[incident.id] = incident
+        incidents_with_history = list(open_incidents_by_id.values())[:_MAX_INCIDENTS_WITH_HISTORY]
 
         rows = await delivery_rows.read_message_background(
             connection,
@@ -337,16 +338,17 @@ class Dispatcher:
         )
 
         settings = self.settings
-        histories = {
+        history_by_incident_id = {
             incident.id: settings.redactor.redact_history(event_from_row(row) for row in history)
             for incident, history in zip(incidents_with_history, rows.histories, strict=True)
         }
         own_problem = ""
+        # Once a hold has run out, alerts are sent with a warning.
         if settings.hold is not None and now >= settings.hold.since + MAX_HOLD_MS:
             own_problem = settings.hold.reason
         context = MessageContext(
             events={row["id"]: event_from_row(row) for row in rows.events},
-            histories=histories,
+            histories=history_by_incident_id,
             cluster_lookup=settings.cluster_lookup,
             public_url=settings.public_url,
             own_problem=own_problem,

@@ -78,6 +78,11 @@ class Incident:
         return self.resolved_at is None
 
     @property
+    def is_from_rule(self) -> bool:
+        """Whether a rule opened it. Otherwise the state of zkdash's connection did, and `cause` says why."""
+        return self.cause is Cause.FIRING
+
+    @property
     def is_flapping(self) -> bool:
         return self.flapping_since is not None
 
@@ -89,10 +94,10 @@ class Incident:
     def began_at(self) -> int:
         """The time (UTC ms) when the condition began. If the rule has a delay, the incident opened later."""
         if self.reason_phrases:
-            since = Sentence.from_json(self.reason_phrases).since
+            condition_since = Sentence.from_json(self.reason_phrases).since
         else:
-            since = released_texts.find_since(self.reason)
-        return self.opened_at if since is None else min(since, self.opened_at)
+            condition_since = released_texts.find_since(self.reason)
+        return self.opened_at if condition_since is None else min(condition_since, self.opened_at)
 
     def split_reason(self) -> tuple[str, str]:
         """Return what was seen, and what the rule says to check; that's "" if it says nothing."""

@@ -224,22 +224,26 @@ def _outage_to_json(
     `since` is when the reported state began. `lasted_ms` is the duration of the previous state or, for a
     recovery, of the incident. `session_id` is unsigned hex, `url` the event's page or null.
     """
-    state = State.CONNECTED if has_recovered else State.LOST
+    reported_state = State.CONNECTED if has_recovered else State.LOST
     lasted_ms = max(event.at - incident.opened_at, 0) if has_recovered else event.lasted_ms
     return {
         "cluster": incident.cluster,
         "label": context.cluster_lookup.label(incident.cluster),
-        "state": state.value,
+        "state": reported_state.value,
         "cause": event.cause.value,
         "reason": event.reason,
         "since": format_iso_time(event.at),
         "lasted_ms": lasted_ms,
         "server": event.server,
-        "session_id": None if event.session_id is None else f"0x{event.session_id % 2**64:x}",
+        "session_id": None if event.session_id is None else _format_as_unsigned_hex(event.session_id),
         "event_id": event.id,
         "incident_id": incident.id,
         "url": _build_url(context.public_url, f"/timeline/events/{event.id}"),
     }
+
+
+def _format_as_unsigned_hex(session_id: int) -> str:
+    return f"0x{session_id % 2**64:x}"
 
 
 def _wrap_in_envelope(message_type: str, at: int, data: Mapping[str, Any]) -> str:

@@ -75,7 +75,7 @@ def find_mute(route: AlertConfig, incident: Incident, context: PlanningContext) 
     affected_clusters = context.cluster_lookup.affected_clusters(incident)
     if incident.rule not in CLUSTER_IS_GONE and context.lost_clusters.issuperset(affected_clusters):
         return Mute(INHIBITED, "the whole cluster is lost")
-    if _may_turn_out_as_loss(route, incident, context):
+    if _should_wait_for_possible_loss(route, incident, context):
         reason = "zkdash has no session, so the whole cluster may be lost"
         return Mute(INHIBITED, reason, until=now + _LOSS_POLL_INTERVAL_MS)
 
@@ -89,17 +89,19 @@ def find_mute(route: AlertConfig, incident: Incident, context: PlanningContext) 
     return None
 
 
-def _may_turn_out_as_loss(route: AlertConfig, incident: Incident, context: PlanningContext) -> bool:
+def _should_wait_for_possible_loss(route: AlertConfig, incident: Incident, context: PlanningContext) -> bool:
     """Return whether to wait until it's clear if the cluster is lost, so that an outage sends one message, not two.
 
     A short election may also resolve in the meantime.
     """
-    if incident.severity is not Severity.CRITICAL or incident.rule in CLUSTER_IS_GONE or "CRITICAL" not in route.on:
+    is_sent_as_critical = incident.severity is Severity.CRITICAL and "CRITICAL" in route.on
+    is_already_a_loss = incident.rule in CLUSTER_IS_GONE
+    if not is_sent_as_critical or is_already_a_loss:
         return False
 
-    route_names_the_rule = any(fnmatchcase(incident.rule, pattern) for pattern in route.on)
+    route_asks_for_this_rule = any(fnmatchcase(incident.rule, pattern) for pattern in route.on)
     is_new = 0 <= context.now - incident.opened_at < _MAX_WAIT_FOR_LOSS_MS
-    if route_names_the_rule or not is_new:
+    if route_asks_for_this_rule or not is_new:
         return False
     return not any(
         context.cluster_lookup.is_connected(cluster) for cluster in context.cluster_lookup.affected_clusters(incident)

@@ -27,7 +27,7 @@ from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.words import as_sentence, count
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import drop_timing, format_rule_statement
-from zkdash.zookeeper.states import Cause, Severity, explain
+from zkdash.zookeeper.states import Severity, explain
 
 _MAX_FULL_PARAGRAPHS = 20
 """Further paragraphs of a message only have their heading."""
@@ -79,7 +79,7 @@ class MessageWriter:
 
     def write_title(self, problems: Sequence[Problem]) -> str:
         """Return one line: why the message is sent, a colon, and the most important problem."""
-        most_important, *other_groups = _group_similar(problems)
+        most_important, *other_groups = _group_similar_problems(problems)
         if not other_groups:
             return self._write_heading(most_important)
 
@@ -94,7 +94,7 @@ class MessageWriter:
 
     def write_text(self, problems: Sequence[Problem]) -> str:
         """Return the paragraphs of a message. If there are several, each has a heading."""
-        groups = _group_similar(problems)
+        groups = _group_similar_problems(problems)
 
         paragraphs = []
         for index, similar_problems in enumerate(groups):
@@ -137,15 +137,16 @@ class MessageWriter:
         ]
         if not other_clusters:
             return headline
-        if incident.rule not in CLUSTER_IS_GONE or problem.has_recurred or incident.is_flapping:
+        is_plain_outage = incident.rule in CLUSTER_IS_GONE and not problem.has_recurred and not incident.is_flapping
+        if not is_plain_outage:
             return f"{headline} (also in {self.cluster_lookup.join_labels(other_clusters, _MAX_CLUSTERS_IN_TITLE)})"
 
-        without_labels = ClusterLookup().join_labels(clusters, _MAX_CLUSTERS_IN_TITLE)
+        cluster_names = ClusterLookup().join_labels(clusters, _MAX_CLUSTERS_IN_TITLE)
         if not incident.is_open:
-            return f"{len(clusters)} clusters are connected again ({without_labels})"
+            return f"{len(clusters)} clusters are connected again ({cluster_names})"
         if incident.rule == LOST:
-            return f"{len(clusters)} clusters are lost ({without_labels})"
-        return f"{len(clusters)} clusters can't be reached ({without_labels})"
+            return f"{len(clusters)} clusters are lost ({cluster_names})"
+        return f"{len(clusters)} clusters can't be reached ({cluster_names})"
 
     # The first sentences
 
@@ -179,9 +180,12 @@ class MessageWriter:
 
     def _count_clusters_in_opening(self, clusters: Sequence[str]) -> int:
         """Return how many clusters the opening of a paragraph has room for; at least one."""
-        for number in range(2, len(clusters) + 1):
-            if len(self.cluster_lookup.join_labels(clusters[:number], number)) > _MAX_LABEL_CHARS_IN_OPENING:
-                return number - 1
+        for cluster_count in range(2, len(clusters) + 1):
+            if (
+                len(self.cluster_lookup.join_labels(clusters[:cluster_count], cluster_count))
+                > _MAX_LABEL_CHARS_IN_OPENING
+            ):
+                return cluster_count - 1
         return len(clusters)
 
     def _describe_period(self, incidents: Sequence[Incident]) -> str:
@@ -228,7 +232,7 @@ class MessageWriter:
         if incidents[0].is_open:
             lines.append(self._find_common_text(incidents, wording.describe_known_impact))
             lines.append(self._find_common_text(incidents, wording.format_advice_as_instruction))
-            lines += self._write_help_lines(incidents)
+            lines += self._write_owner_and_runbook_lines(incidents)
 
         url = similar_problems[0].url if len(similar_problems) == 1 else self.alerts_url
         if url:
@@ -237,31 +241,35 @@ class MessageWriter:
 
     def _write_details(self, similar_problems: Sequence[Problem]) -> list[str]:
         """Return what all problems have in common, then a line for each that differs."""
-        details = [
-            self._list_sentences(problem, is_one_of_several=len(similar_problems) > 1) for problem in similar_problems
+        sentences_per_problem = [
+            self._describe_problem(problem, is_one_of_several=len(similar_problems) > 1) for problem in similar_problems
         ]
-        common = [sentence for sentence in details[0] if all(sentence in sentences for sentences in details)]
+        common_sentences = [
+            sentence
+            for sentence in sentences_per_problem[0]
+            if all(sentence in sentences for sentences in sentences_per_problem)
+        ]
         is_simultaneous = _are_simultaneous(similar_problems)
 
         cluster_lines = []
-        for problem, sentences in zip(similar_problems, details, strict=True):
-            own_sentences = [sentence for sentence in sentences if sentence not in common]
+        for problem, sentences in zip(similar_problems, sentences_per_problem, strict=True):
+            own_sentences = [sentence for sentence in sentences if sentence not in common_sentences]
             if not is_simultaneous:
                 own_sentences.append(f"It {self._describe_period([problem.incident])}.")
             if own_sentences:
                 cluster_lines.append(f"{self._format_affected_clusters([problem])}: {' '.join(own_sentences)}")
 
-        lines = common + cluster_lines[:_MAX_LINES_PER_LIST]
+        lines = common_sentences + cluster_lines[:_MAX_LINES_PER_LIST]
         if len(cluster_lines) > _MAX_LINES_PER_LIST:
             lines.append(f"… and {len(cluster_lines) - _MAX_LINES_PER_LIST} more.")
         return lines
 
-    def _list_sentences(self, problem: Problem, *, is_one_of_several: bool) -> list[str]:
+    def _describe_problem(self, problem: Problem, *, is_one_of_several: bool) -> list[str]:
         """Return the sentences that say what was seen, and why."""
         incident = problem.incident
         if incident.is_open:
             sentences = self._describe_observation(incident, is_one_of_several=is_one_of_several)
-            sentences.append(self._describe_zones(incident))
+            sentences.append(self._describe_zone_disagreement(incident))
             sentences.append(_describe_related_incidents(problem))
             sentences.append(wording.describe_preceding_changes(problem.group, problem.history))
         else:
@@ -278,12 +286,15 @@ class MessageWriter:
         if quorum_loss is not None:
             return [quorum_loss.why]
 
-        if is_one_of_several and incident.cause is not Cause.FIRING and incident.reason:
-            # The cause of a loss gets its own sentence, so that clusters can share it.
-            return [explain(incident.cause, ""), f"{as_sentence(incident.reason).rstrip('.')}."]
+        is_connection_problem = not incident.is_from_rule
+        if is_one_of_several and is_connection_problem and incident.reason:
+            # Two sentences, so that clusters can share the first although their reasons differ.
+            cause_sentence = explain(incident.cause, reason="")
+            reason_sentence = f"{as_sentence(incident.reason).rstrip('.')}."
+            return [cause_sentence, reason_sentence]
         return [as_sentence(wording.describe_observation(incident))]
 
-    def _describe_zones(self, incident: Incident) -> str:
+    def _describe_zone_disagreement(self, incident: Incident) -> str:
         if incident.rule not in CLUSTER_IS_GONE:
             return ""
         disagreement = self.cluster_lookup.describe_zone_disagreement(incident.cluster)
@@ -293,14 +304,14 @@ class MessageWriter:
         self, incidents: Sequence[Incident], describe: Callable[[Incident, ClusterLookup], str]
     ) -> str:
         """Return what holds for all incidents: what is known of each, or else what their rule says in general."""
-        empty_lookup = ClusterLookup()
-        for cluster_lookup in (self.cluster_lookup, empty_lookup):
+        lookup_without_details = ClusterLookup()
+        for cluster_lookup in (self.cluster_lookup, lookup_without_details):
             texts = {describe(incident, cluster_lookup) for incident in incidents}
             if len(texts) == 1:
                 return texts.pop()
         return ""
 
-    def _write_help_lines(self, incidents: Sequence[Incident]) -> list[str]:
+    def _write_owner_and_runbook_lines(self, incidents: Sequence[Incident]) -> list[str]:
         """Name the owners and runbooks, each with its clusters unless it's for all of them."""
         clusters_by_line: dict[str, list[str]] = {}
         for incident in incidents:
@@ -348,12 +359,12 @@ class MessageWriter:
         return _ISO_TIME.sub(shorten, text)
 
 
-def _group_similar(problems: Iterable[Problem]) -> list[list[Problem]]:
+def _group_similar_problems(problems: Iterable[Problem]) -> list[list[Problem]]:
     """Collect the problems that can share a paragraph, and keep their order."""
-    groups: dict[Hashable, list[Problem]] = {}
+    problems_by_similarity: dict[Hashable, list[Problem]] = {}
     for problem in problems:
         incident = problem.incident
-        key = (
+        similarity = (
             incident.rule,
             get_cause_name(incident.rule, incident.subject),
             incident.severity,
@@ -361,8 +372,8 @@ def _group_similar(problems: Iterable[Problem]) -> list[list[Problem]]:
             incident.is_flapping,
             problem.has_recurred,
         )
-        groups.setdefault(key, []).append(problem)
-    return list(groups.values())
+        problems_by_similarity.setdefault(similarity, []).append(problem)
+    return list(problems_by_similarity.values())
 
 
 def _are_simultaneous(problems: Sequence[Problem]) -> bool:

@@ -28,7 +28,7 @@ from zkdash.alerts.incidents import (
     IncidentKey,
 )
 from zkdash.alerts.muting import HELD, INHIBITED, OFF_HOURS, Mute, PlanningContext, find_mute
-from zkdash.alerts.notifiers import can_acknowledge, keeps_incidents
+from zkdash.alerts.notifiers import can_acknowledge, is_pager
 from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.config.alerts import AlertConfig
 from zkdash.rules.catalog import is_about_data
@@ -81,7 +81,7 @@ class RateLimit:
     def next_message_at(self) -> int:
         return 0 if self.last_message_at is None else self.last_message_at + self.gap_ms
 
-    def after_message(self, now: int) -> RateLimit:
+    def advance_after_message(self, now: int) -> RateLimit:
         """Return the rate limit that applies after a message is sent now."""
         if self.last_message_at is not None and 0 <= now - self.last_message_at < _RATE_RESET_AFTER_MS:
             return RateLimit(now, min(2 * self.gap_ms, _MAX_MESSAGE_GAP_MS))
@@ -172,7 +172,7 @@ def plan_messages(
     """Decide what to send to a route, given all of its open notifications."""
     now = context.now
     candidates = [_Candidate(pair.notification, pair.incident) for pair in open_notifications]
-    originals = {candidate.notification.id: candidate.notification for candidate in candidates}
+    originals_by_id = {candidate.notification.id: candidate.notification for candidate in candidates}
     firing_limit = rate_limits.firing.reset_if_clock_was_set_back(now)
     resolved_limit = rate_limits.resolved.reset_if_clock_was_set_back(now)
     plan = Plan(rate_limits)
@@ -195,7 +195,7 @@ def plan_messages(
 
     plan.rate_limits = RouteRateLimits(firing=firing_limit, resolved=resolved_limit)
     for candidate in candidates:
-        if candidate.notification != originals[candidate.notification.id]:
+        if candidate.notification != originals_by_id[candidate.notification.id]:
             plan.changed_notifications.append(candidate.notification)
     return plan
 
@@ -208,17 +208,17 @@ def predict_sending_times(
     It simulates future plans. `unsent` may include notifications about incidents that are only expected to open. Their
     waiting times start at `since`.
     """
-    waiting = {pair.notification.id: pair for pair in unsent}
+    waiting_by_id = {pair.notification.id: pair for pair in unsent}
     rate_limits = RouteRateLimits()
-    sending_times: dict[int, int] = {}
+    sending_time_by_incident_id: dict[int, int] = {}
 
     for _ in range(_MAX_SIMULATED_PLANS):
-        check_times = [max(pair.notification.since, pair.notification.next_at) for pair in waiting.values()]
+        check_times = [max(pair.notification.since, pair.notification.next_at) for pair in waiting_by_id.values()]
         now = min(check_times, default=NEVER)
         if now >= NEVER:
             break
 
-        started = [pair for pair in waiting.values() if pair.notification.since <= now]
+        started = [pair for pair in waiting_by_id.values() if pair.notification.since <= now]
         plan = plan_messages(
             route, started, replace(context, now=now), rate_limits=rate_limits, new_message_id=lambda: "forecast"
         )
@@ -226,12 +226,12 @@ def predict_sending_times(
 
         for message in plan.messages:
             for incident in message.incidents:
-                sending_times[incident.id] = now
+                sending_time_by_incident_id[incident.id] = now
         for notification in plan.changed_notifications:
-            pair = waiting.pop(notification.id)
+            pair = waiting_by_id.pop(notification.id)
             if notification.state is NotificationState.WAITING:
-                waiting[notification.id] = replace(pair, notification=notification)
-    return sending_times
+                waiting_by_id[notification.id] = replace(pair, notification=notification)
+    return sending_time_by_incident_id
 
 
 # Stage 1: decide for each notification alone
@@ -253,8 +253,10 @@ def _decide_individually(
     for candidate in candidates:
         sent_at = _reset_future_times(candidate.notification, context.now).last_told_at
         if sent_at is not None and candidate.incident.is_open:
-            group = get_group_key(candidate.incident, context.cluster_lookup)
-            notified.last_message_at_by_cause[group] = max(sent_at, notified.last_message_at_by_cause.get(group, 0))
+            group_key = get_group_key(candidate.incident, context.cluster_lookup)
+            notified.last_message_at_by_cause[group_key] = max(
+                sent_at, notified.last_message_at_by_cause.get(group_key, 0)
+            )
             notified.incidents.append(candidate.incident)
 
     return [
@@ -317,9 +319,9 @@ def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: Pl
     group_wait_ms = 0 if is_escalation else get_group_wait_ms(route, incident)
     delay_ms = must_last_ms + group_wait_ms
 
-    since = _find_start_of_delay(candidate.notification, delay_ms, context)
-    due_at = since + delay_ms
-    candidate = candidate.with_notification(since=since, muted="", why="")
+    delay_started_at = _find_start_of_delay(candidate.notification, delay_ms, context)
+    due_at = delay_started_at + delay_ms
+    candidate = candidate.with_notification(since=delay_started_at, muted="", why="")
 
     if is_escalation and not incident.is_open:
         return candidate.skip("it resolved first")
@@ -327,20 +329,21 @@ def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: Pl
         return candidate.postpone_until(NEVER, f"acknowledged by {incident.acknowledged_by}")
 
     if incident.resolved_at is not None:
-        had_to_wait = due_at > min(since, incident.opened_at)
-        if had_to_wait and min(incident.resolved_at, context.now) < due_at:
+        had_to_wait = due_at > min(delay_started_at, incident.opened_at)
+        resolved_before_due = min(incident.resolved_at, context.now) < due_at
+        if had_to_wait and resolved_before_due:
             return candidate.skip("it resolved before the notification was due")
 
         is_long_over = context.now - incident.resolved_at > _MAX_FIRING_DELAY_MS
         resolved_during_own_problem = incident.resolved_at <= (context.recovered_at or 0) + _MIN_DELAY_AFTER_OUTAGE_MS
         if is_long_over and resolved_during_own_problem:
             return candidate.skip("it resolved while zkdash itself had a problem")
-        if is_long_over and not keeps_incidents(route):  # a pager would ignore the end of an unknown incident
+        if is_long_over and not is_pager(route):  # a pager would ignore the end of an unknown incident
             late_incident = _mark_as_notified_late(incident)
             return replace(candidate, incident=late_incident, kind_to_send=DeliveryKind.RESOLVED, due_at=context.now)
 
-    if since + must_last_ms > context.now:
-        return candidate.postpone_until(since + must_last_ms, "it hasn't lasted long enough yet")
+    if delay_started_at + must_last_ms > context.now:
+        return candidate.postpone_until(delay_started_at + must_last_ms, "it hasn't lasted long enough yet")
 
     if is_escalation:
         kind = DeliveryKind.ESCALATION
@@ -410,8 +413,10 @@ def _decide_follow_up(
 
     repeat_at = NEVER
     if route.repeat_interval_s is not None:
-        group = get_group_key(incident, context.cluster_lookup)
-        last_message_at = notified.last_message_at_by_cause.get(group, notification.last_told_at or notification.since)
+        group_key = get_group_key(incident, context.cluster_lookup)
+        last_message_at = notified.last_message_at_by_cause.get(
+            group_key, notification.last_told_at or notification.since
+        )
         repeat_at = last_message_at + round(route.repeat_interval_s * 1000)
     if repeat_at <= now:
         candidate = replace(candidate, kind_to_send=DeliveryKind.REPEAT)
@@ -426,8 +431,9 @@ def _decide_resolved_notice(candidate: _Candidate, route: AlertConfig, *, mute: 
         return _hold_back(candidate, mute)
 
     resolved_at = candidate.incident.resolved_at or 0
-    if resolved_at > now + _MAX_CLOCK_SKEW_MS:
-        resolved_at = 0
+    clock_was_set_back = resolved_at > now + _MAX_CLOCK_SKEW_MS
+    if clock_was_set_back:
+        resolved_at = 0  # so that it's due at once
     due_at = resolved_at + round(route.group_interval_s * 1000)
     return replace(
         candidate, kind_to_send=DeliveryKind.RESOLVED, due_at=due_at, batch_key=candidate.notification.group_id
@@ -497,7 +503,7 @@ def _apply_rate_limit(
     resolved_keys = {candidate.incident.key for candidate in ready if candidate.kind_to_send is DeliveryKind.RESOLVED}
     has_come_back = bool(resolved_keys & _find_open_keys(candidates))
     if limit.next_message_at <= now or has_come_back:
-        return candidates, limit.after_message(now)
+        return candidates, limit.advance_after_message(now)
 
     delayed = []
     for candidate in candidates:
@@ -514,24 +520,30 @@ def _create_messages(
     candidates: Iterable[_Candidate], route: AlertConfig, context: PlanningContext, *, new_message_id: Callable[[], str]
 ) -> tuple[list[_Candidate], list[PlannedMessage]]:
     """Return the candidates after their messages, and the messages in the order in which the route must get them."""
-    by_id = {candidate.notification.id: candidate for candidate in candidates}
+    candidates_by_id = {candidate.notification.id: candidate for candidate in candidates}
     messages = []
 
     for kind in _SENDING_ORDER:
-        ready = [candidate for candidate in by_id.values() if _is_ready_to_send(kind, candidate, route)]
+        ready = [candidate for candidate in candidates_by_id.values() if _is_ready_to_send(kind, candidate, route)]
         if not ready:
             continue
 
         message = None
         if route.notifies_firing or kind is DeliveryKind.RESOLVED:
             message = _create_message(
-                new_message_id(), kind, ready, all_candidates=by_id.values(), cluster_lookup=context.cluster_lookup
+                new_message_id(),
+                kind,
+                ready,
+                all_candidates=candidates_by_id.values(),
+                cluster_lookup=context.cluster_lookup,
             )
             messages.append(message)
         for candidate in ready:
-            by_id[candidate.notification.id] = _mark_as_sent(candidate, kind, message=message, now=context.now)
+            candidates_by_id[candidate.notification.id] = _mark_as_sent(
+                candidate, kind, message=message, now=context.now
+            )
 
-    return list(by_id.values()), messages
+    return list(candidates_by_id.values()), messages
 
 
 def _is_ready_to_send(kind: DeliveryKind, candidate: _Candidate, route: AlertConfig) -> bool:
@@ -586,8 +598,8 @@ def _assign_pager_threads(
     ]
     new_groups = dict.fromkeys(group for group in groups if group not in thread_by_group)
     share_one_thread = len(new_groups) > _MAX_NEW_PAGER_THREADS
-    for number, group in enumerate(new_groups):
-        thread_by_group[group] = message_id if share_one_thread else f"{message_id}.{number}"
+    for thread_number, group in enumerate(new_groups):
+        thread_by_group[group] = message_id if share_one_thread else f"{message_id}.{thread_number}"
 
     thread_by_incident_id = {}
     for candidate in ready:
@@ -631,9 +643,10 @@ def route_matches_incident(route: AlertConfig, incident: Incident, cluster_looku
     if not _matches_severity(route, incident):
         return False
 
-    if incident.rule in _LOSS_RULES and route.on & _LOSS_KEYWORDS:
+    if incident.rule in _LOSS_RULES and _asks_for_losses(route):
         return True
-    return incident.severity.name in route.on or _matches_any(incident.rule, route.on - _ALL_KEYWORDS)
+    rule_patterns = route.on - _ALL_KEYWORDS
+    return incident.severity.name in route.on or _matches_any(incident.rule, rule_patterns)
 
 
 def route_matches_cluster(route: AlertConfig, cluster_lookup: ClusterLookup, cluster: str) -> bool:
@@ -641,6 +654,10 @@ def route_matches_cluster(route: AlertConfig, cluster_lookup: ClusterLookup, clu
     if not _matches_any(cluster, route.clusters):
         return False
     return not route.labels or _matches_any(cluster_lookup.label(cluster), route.labels)
+
+
+def _asks_for_losses(route: AlertConfig) -> bool:
+    return not _LOSS_KEYWORDS.isdisjoint(route.on)
 
 
 def _matches_severity(route: AlertConfig, incident: Incident) -> bool:
@@ -662,6 +679,6 @@ def get_group_wait_ms(route: AlertConfig, incident: Incident) -> int:
         return round(route.group_wait_s * 1000)
     if incident.severity is Severity.CRITICAL:
         return 0
-    if incident.rule == SESSION_REPLACED and route.on & _LOSS_KEYWORDS:  # a loss that went unnoticed
+    if incident.rule == SESSION_REPLACED and _asks_for_losses(route):  # a loss that went unnoticed
         return 0
     return _DEFAULT_GROUP_WAIT_MS

@@ -30,6 +30,9 @@ from zkdash.store.rows import Row, from_row, to_row, to_row_without_id
 from zkdash.store.schema import Connection
 from zkdash.timeline.events import Event
 
+_AT_ONCE = 0
+"""A time (UTC ms) that is always due."""
+
 
 @dataclass(frozen=True, slots=True)
 class AlertSettings:
@@ -84,7 +87,7 @@ async def process_events(
     tracker = await _load_tracker(connection, {event.cluster for event in events}, settings)
     for event in events:
         tracker.apply_event(event)
-    return await _save_tracker(connection, tracker, settings, now=now)
+    return await _save_tracker_changes(connection, tracker, settings, now=now)
 
 
 async def process_due_conditions(
@@ -97,7 +100,7 @@ async def process_due_conditions(
 
     tracker = await _load_tracker(connection, clusters, settings)
     tracker.check_due_conditions(now)
-    changes = await _save_tracker(connection, tracker, settings, now=now)
+    changes = await _save_tracker_changes(connection, tracker, settings, now=now)
     return changes.incidents
 
 
@@ -109,7 +112,7 @@ async def reset_waiting_conditions(connection: Connection, settings: AlertSettin
 
     tracker = await _load_tracker(connection, clusters, settings)
     tracker.reset_waiting_conditions()
-    await _save_tracker(connection, tracker, settings, now=now)
+    await _save_tracker_changes(connection, tracker, settings, now=now)
 
 
 async def close_unwatched_incidents(
@@ -139,7 +142,7 @@ async def _load_tracker(connection: Connection, clusters: Iterable[str], setting
     )
 
 
-async def _save_tracker(
+async def _save_tracker_changes(
     connection: Connection, tracker: IncidentTracker, settings: AlertSettings, *, now: int
 ) -> IncidentChanges:
     """Store a tracker's changes, and notify the routes of incidents that are new or have become worse."""
@@ -161,12 +164,12 @@ async def _save_tracker(
 
     ids_to_recheck = {incident.id for incident in updated}
     if any(condition.rule in CLUSTER_IS_GONE for condition in conditions):  # a lost cluster inhibits the others
-        ids_to_recheck |= {incident.id for incident in tracker.open.values() if _is_stored(incident)}
+        ids_to_recheck |= {incident.id for incident in tracker.open_incidents.values() if _is_stored(incident)}
     has_due_notifications = await incident_rows.make_notifications_due(connection, ids_to_recheck)
 
     if has_due_notifications or notifications:
-        return IncidentChanges(updated + created, next_check_at=0)
-    check_times = [condition.look_at for condition in conditions if condition.look_at is not None]
+        return IncidentChanges(updated + created, next_check_at=_AT_ONCE)
+    check_times = [condition.next_check_at for condition in conditions if condition.next_check_at is not None]
     return IncidentChanges(updated + created, next_check_at=min(check_times, default=math.inf))
 
 
@@ -184,7 +187,7 @@ async def _insert_new_incidents(
 ) -> list[Incident]:
     """Store the incidents that still have negative ids, and return them with their real ones."""
     incidents = [
-        inherit_acknowledgement(incident, tracker.open.values(), cluster_lookup)
+        inherit_acknowledgement(incident, tracker.open_incidents.values(), cluster_lookup)
         for incident in tracker.changed_incidents.values()
         if not _is_stored(incident)
     ]
@@ -227,21 +230,21 @@ async def _match_routes_again(
     connection: Connection, incidents: Collection[Incident], settings: AlertSettings, *, now: int
 ) -> list[Notification]:
     """Return the notifications that change because routes now match these open incidents, or no longer do."""
-    existing = await _load_notifications(connection, incidents)
+    notifications_by_route_and_incident = await _load_notifications(connection, incidents)
 
-    changed = []
+    changed_notifications = []
     for incident in incidents:
         for route in settings.routes:
-            notification = existing.get((route.name, incident.id))
+            notification = notifications_by_route_and_incident.get((route.name, incident.id))
             if route_matches_incident(route, incident, settings.cluster_lookup):
                 if notification is None:
-                    changed.append(_new_notification(route, incident, since=now))
+                    changed_notifications.append(_new_notification(route, incident, since=now))
                 elif notification.state is NotificationState.DROPPED:
-                    changed.append(_resume_notification(notification, now))
-            elif notification is not None and _may_drop(notification, settings):
+                    changed_notifications.append(_resume_notification(notification, now))
+            elif notification is not None and _may_drop_notification(notification, settings):
                 reason = "the route no longer matches it"
-                changed.append(replace(notification, state=NotificationState.DROPPED, why=reason))
-    return changed
+                changed_notifications.append(replace(notification, state=NotificationState.DROPPED, why=reason))
+    return changed_notifications
 
 
 def _resume_notification(notification: Notification, now: int) -> Notification:
@@ -249,7 +252,7 @@ def _resume_notification(notification: Notification, now: int) -> Notification:
     return replace(notification, state=state, why="", next_at=now)
 
 
-def _may_drop(notification: Notification, settings: AlertSettings) -> bool:
+def _may_drop_notification(notification: Notification, settings: AlertSettings) -> bool:
     is_unsent = notification.state is NotificationState.WAITING
     return is_unsent and not notification.escalation and not settings.replicas_differ()
 
@@ -258,14 +261,15 @@ async def escalate(
     connection: Connection, incidents: Sequence[Incident], *, target_route: AlertConfig, now: int
 ) -> None:
     """Notify a route of incidents that nobody has acknowledged, whatever its own filters are."""
-    existing = await _load_notifications(connection, incidents)
+    notifications_by_route_and_incident = await _load_notifications(connection, incidents)
 
     escalations = []
     for incident in incidents:
-        notification = existing.get((target_route.name, incident.id)) or _new_notification(
-            target_route, incident, since=now
-        )
-        if notification.told_at is None:
+        notification = notifications_by_route_and_incident.get((target_route.name, incident.id))
+        if notification is None:
+            notification = _new_notification(target_route, incident, since=now)
+        was_sent = notification.told_at is not None
+        if not was_sent:
             escalation = replace(notification, state=NotificationState.WAITING, escalation=True, since=now, next_at=now)
             escalations.append(escalation)
     await save(connection, *build_notification_upserts(escalations))
@@ -276,7 +280,7 @@ async def retract_outdated_escalation(connection: Connection, delivery: Delivery
 
     Other incidents in it are escalated again. Returns the dropped deliveries, none if the escalation is still needed.
     """
-    await take_event_lock(connection)  # a message about the same incidents may just be planned
+    await take_event_lock(connection)  # a message about the same incidents may be planned right now
     incidents = [from_row(Incident, row) for row in await delivery_rows.find_incidents(connection, delivery.id)]
     acknowledged_or_resolved = [incident for incident in incidents if incident.is_acknowledged or not incident.is_open]
     if not acknowledged_or_resolved:

@@ -130,20 +130,22 @@ class AlertQueries:
         if not incident_ids:
             return {}
 
-        progress: dict[tuple[int, str], DeliveryProgress] = {}
+        progress_by_incident_and_route: dict[tuple[int, str], DeliveryProgress] = {}
         for row in await self._store.read(delivery_rows.find_states_by_incident, incident_ids):
             key = (row["incident_id"], row["route"])
-            progress[key] = _advance_progress(progress.get(key, _NO_PROGRESS), row)
-        return progress
+            progress_by_incident_and_route[key] = _advance_progress(
+                progress_by_incident_and_route.get(key, _NO_PROGRESS), row
+            )
+        return progress_by_incident_and_route
 
     async def mutes(self, incident_ids: Collection[int], now: int) -> dict[int, list[SilencedIncident]]:
         """Return the silences that held back these incidents, keyed by incident id."""
-        mutes = []
+        silenced_incidents = []
         for row in await self._store.read(silence_rows.find_mutes, incident_ids):
             has_expired = bool(row["ends_at"]) and row["ends_at"] <= now
             was_ended = row["ended_at"] is not None
-            mutes.append(from_row(SilencedIncident, row, over=has_expired or was_ended))
-        return group_by_incident(incident_ids, mutes)
+            silenced_incidents.append(from_row(SilencedIncident, row, over=has_expired or was_ended))
+        return group_by_incident(incident_ids, silenced_incidents)
 
     async def public_notes(self, incident_ids: Collection[int]) -> dict[int, list[PublicNote]]:
         """Return the notes on these incidents, oldest first."""
@@ -180,13 +182,13 @@ class AlertQueries:
         return [Silence.from_row(row) for row in await self._store.read(silence_rows.find_all)]
 
 
-def _advance_progress(earlier: DeliveryProgress, delivery: Row) -> DeliveryProgress:
+def _advance_progress(earlier: DeliveryProgress, delivery_row: Row) -> DeliveryProgress:
     """Return the progress after the next delivery about the same incident to the same route."""
     waits_for_tried_delivery = earlier.tried and earlier.state is DeliveryState.PENDING
-    sent_at = delivery["sent_at"] or earlier.sent_at
+    sent_at = delivery_row["sent_at"] or earlier.sent_at
     return DeliveryProgress(
-        state=DeliveryState(delivery["state"]),
-        tried=delivery["tries"] > 0 or waits_for_tried_delivery,
+        state=DeliveryState(delivery_row["state"]),
+        tried=delivery_row["tries"] > 0 or waits_for_tried_delivery,
         first_sent_at=earlier.first_sent_at or sent_at,
         sent_at=sent_at,
     )
@@ -201,9 +203,9 @@ def _assign_to_matching_cluster(incident: Incident, filters: IncidentFilter, clu
     return incident
 
 
-def group_by_incident(ids: Iterable[int], items: Iterable[AboutIncident]) -> dict[int, list[AboutIncident]]:
+def group_by_incident(incident_ids: Iterable[int], items: Iterable[AboutIncident]) -> dict[int, list[AboutIncident]]:
     """Group items by incident. Incidents without any get an empty list."""
-    grouped: dict[int, list[AboutIncident]] = {incident_id: [] for incident_id in ids}
+    items_by_incident_id: dict[int, list[AboutIncident]] = {incident_id: [] for incident_id in incident_ids}
     for item in items:
-        grouped[item.incident_id].append(item)
-    return grouped
+        items_by_incident_id[item.incident_id].append(item)
+    return items_by_incident_id

@@ -32,14 +32,14 @@ class Refresher:
         self._store = store
         self._may_send = may_send
         self._now = now
-        self._receivers: dict[str, RefreshedReceiver] = {}
-        self._refreshed_at: dict[str, int] = {}
+        self._receivers_by_route: dict[str, RefreshedReceiver] = {}
+        self._refreshed_at_by_route: dict[str, int] = {}
         self._failing_routes: set[str] = set()
         self.worker = Worker("refresh alerts", self._refresh_due_routes, later)
 
     def set_routes(self, routes: Sequence[AlertConfig]) -> None:
         """Replace the routes. New ones are refreshed immediately."""
-        self._receivers = {
+        self._receivers_by_route = {
             route.name: route.settings for route in routes if isinstance(route.settings, RefreshedReceiver)
         }
         self.worker.wake()
@@ -49,12 +49,12 @@ class Refresher:
         now = self._now()
         due_routes = []
         wait_s = MAX_WAIT_S
-        for route, receiver in self._receivers.items():
-            elapsed_s = (now - self._refreshed_at.get(route, 0)) / 1000
+        for route, receiver in self._receivers_by_route.items():
+            elapsed_s = (now - self._refreshed_at_by_route.get(route, 0)) / 1000
             clock_was_set_back = elapsed_s < 0
             if elapsed_s >= receiver.refresh_s or clock_was_set_back:
                 due_routes.append(route)
-                self._refreshed_at[route] = now
+                self._refreshed_at_by_route[route] = now
                 elapsed_s = 0.0
             wait_s = min(wait_s, receiver.refresh_s - elapsed_s)
 
@@ -69,7 +69,7 @@ class Refresher:
         if not incidents:
             return
 
-        result = await self._receivers[route].refresh(incidents, self._now())
+        result = await self._receivers_by_route[route].refresh(incidents, self._now())
         if not result.error:
             self._failing_routes.discard(route)
         elif route not in self._failing_routes:

@@ -94,10 +94,10 @@ class ReplayEngine:
         self.incidents: dict[int, Incident] = {}
         self.notifications: dict[tuple[str, int], Notification] = {}
         """The notifications, keyed by route and incident id."""
-        self._open_notifications: dict[int, Notification] = {}  # kept apart, so that long replays stay fast
+        self._open_notifications_by_id: dict[int, Notification] = {}  # kept apart, so that long replays stay fast
 
-        self._routes = {route.name: route for route in routes}
-        self._rate_limits: dict[str, RouteRateLimits] = {}
+        self._routes_by_name = {route.name: route for route in routes}
+        self._rate_limits_by_route: dict[str, RouteRateLimits] = {}
         self._ids = itertools.count(1)
         self._connected_clusters: set[str] = set()
         self._cluster_lookup = ClusterLookup(
@@ -130,13 +130,13 @@ class ReplayEngine:
         """Check the conditions that are due, and every open notification."""
         self.tracker.check_due_conditions(self.at)
         self._collect_changed_incidents()
-        self._plan_routes(self._routes.keys())
+        self._plan_routes(self._routes_by_name.keys())
 
     def _find_next_check_time(self) -> int | None:
-        check_times = [notification.next_at for notification in self._open_notifications.values()]
+        check_times = [notification.next_at for notification in self._open_notifications_by_id.values()]
         for condition in self.tracker.conditions.values():
-            if condition.look_at is not None:
-                check_times.append(condition.look_at)
+            if condition.next_check_at is not None:
+                check_times.append(condition.next_check_at)
 
         if not check_times:
             return None
@@ -156,30 +156,30 @@ class ReplayEngine:
         return changed_incidents
 
     def _notify_matching_routes(self, incident: Incident, *, since: int) -> None:
-        for route in self._routes.values():
+        for route in self._routes_by_name.values():
             has_notification = (route.name, incident.id) in self.notifications
             if not has_notification and route_matches_incident(route, incident, self._cluster_lookup):
                 self._queue_notification(route, incident, since=since, is_escalation=False)
 
     def _find_routes_to_check(self, changed_incidents: Mapping[int, Incident]) -> Collection[str]:
         if any(incident.rule in CLUSTER_IS_GONE for incident in changed_incidents.values()):
-            return self._routes.keys()  # a lost cluster inhibits other incidents
+            return self._routes_by_name.keys()  # a lost cluster inhibits other incidents
         return {
             notification.route
-            for notification in self._open_notifications.values()
+            for notification in self._open_notifications_by_id.values()
             if notification.incident_id in changed_incidents or notification.next_at <= self.at
         }
 
     def _plan_routes(self, route_names: Collection[str]) -> None:
         """Plan for these routes, then again for those to which incidents were escalated."""
         context = self._build_context()
-        for _ in range(1 + len(self._routes)):  # an escalation may lead to further ones
+        for _ in range(1 + len(self._routes_by_name)):  # an escalation may lead to further ones
             escalation_targets = set()
-            for name in sorted(route_names):
-                route = self._routes[name]
+            for route_name in sorted(route_names):
+                route = self._routes_by_name[route_name]
                 plan = self._plan_route(route, context)
-                if plan.incidents_to_escalate and route.escalate_to in self._routes:
-                    target = self._routes[route.escalate_to]
+                if plan.incidents_to_escalate and route.escalate_to in self._routes_by_name:
+                    target = self._routes_by_name[route.escalate_to]
                     for incident in plan.incidents_to_escalate:
                         self._queue_notification(target, incident, since=self.at, is_escalation=True)
                     escalation_targets.add(target.name)
@@ -189,7 +189,7 @@ class ReplayEngine:
             route_names = escalation_targets
 
     def _build_context(self) -> PlanningContext:
-        true_conditions = [condition for condition in self.tracker.conditions.values() if condition.present]
+        true_conditions = [condition for condition in self.tracker.conditions.values() if condition.is_true]
         lost_clusters = {condition.cluster for condition in true_conditions if condition.rule in CLUSTER_IS_GONE}
         return PlanningContext(
             now=self.at,
@@ -204,18 +204,18 @@ class ReplayEngine:
         """Plan for a route, and record its messages and changed notifications."""
         open_notifications = [
             IncidentNotification(notification, self.incidents[notification.incident_id])
-            for notification in self._open_notifications.values()
+            for notification in self._open_notifications_by_id.values()
             if notification.route == route.name
         ]
         plan = plan_messages(
             route,
             open_notifications,
             context,
-            rate_limits=self._rate_limits.get(route.name, RouteRateLimits()),
+            rate_limits=self._rate_limits_by_route.get(route.name, RouteRateLimits()),
             new_message_id=lambda: f"msg_{next(self._ids)}",
         )
 
-        self._rate_limits[route.name] = plan.rate_limits
+        self._rate_limits_by_route[route.name] = plan.rate_limits
         for notification in plan.changed_notifications:
             self._set_notification(notification)
         for message in plan.messages:
@@ -242,6 +242,6 @@ class ReplayEngine:
     def _set_notification(self, notification: Notification) -> None:
         self.notifications[notification.route, notification.incident_id] = notification
         if notification.state in OPEN_STATES:
-            self._open_notifications[notification.id] = notification
+            self._open_notifications_by_id[notification.id] = notification
         else:
-            self._open_notifications.pop(notification.id, None)
+            self._open_notifications_by_id.pop(notification.id, None)

@@ -16,7 +16,7 @@ from zkdash.alerts.deliveries import (
     extract_last_sent_incidents,
     parse_incidents,
 )
-from zkdash.alerts.notifiers import SendResult, keeps_incidents, thread_of
+from zkdash.alerts.notifiers import SendResult, is_pager, thread_of
 from zkdash.alerts.processing import retract_outdated_escalation
 from zkdash.common import crashpoints
 from zkdash.common.log import get_logger
@@ -81,7 +81,7 @@ class Sender:
         self._clock_was_set = True  # it may have been set while zkdash wasn't running
         self._worker = Worker("send alerts", self._start_due_attempts, later)
         self._tasks: set[asyncio.Task[None]] = set()
-        self._in_flight: dict[str, Delivery] = {}
+        self._in_flight_by_id: dict[str, Delivery] = {}
         """The deliveries whose attempts have begun and aren't saved yet, by id."""
         self._attempt_writer: BatchWriter[_FinishedAttempt] = BatchWriter(
             "Results of deliveries", self._save_attempts, retry_s=(STORE_RETRY_DELAY_S, 5.0), now=now, later=later
@@ -98,7 +98,7 @@ class Sender:
             await asyncio.wait(self._tasks, timeout=GRACE_S)
         await cancel(*self._tasks)
         await self._attempt_writer.stop(GRACE_S)
-        self._in_flight.clear()
+        self._in_flight_by_id.clear()
 
     def wake(self) -> None:
         self._worker.wake()
@@ -115,7 +115,7 @@ class Sender:
     @property
     def resting(self) -> bool:
         """Whether no attempt is in progress and none is due."""
-        return self._worker.resting and not self._in_flight
+        return self._worker.resting and not self._in_flight_by_id
 
     async def _start_due_attempts(self) -> float:
         """Start every attempt that is due. Returns the seconds until the next one."""
@@ -139,7 +139,7 @@ class Sender:
         return shortest_wait_s
 
     async def _read_next_pending(self, route: AlertConfig) -> list[Row]:
-        in_flight_ids = [delivery.id for delivery in self._in_flight.values() if delivery.route == route.name]
+        in_flight_ids = [delivery.id for delivery in self._in_flight_by_id.values() if delivery.route == route.name]
         free_slots = MAX_CONCURRENT_PER_ROUTE - len(in_flight_ids)
         if not free_slots:
             return []  # the sender wakes up when an attempt ends
@@ -148,7 +148,7 @@ class Sender:
         )
 
     async def _start_attempt(self, delivery: Delivery, route: AlertConfig) -> None:
-        if keeps_incidents(route) and self._is_thread_in_flight(delivery):
+        if is_pager(route) and self._is_thread_in_flight(delivery):
             return  # the sender wakes up when that attempt is saved
 
         if delivery.kind is DeliveryKind.ESCALATION:
@@ -161,8 +161,8 @@ class Sender:
         threads_to_reopen_or_spare = await self._find_threads_to_reopen_or_spare(delivery, route)
         is_already_resolved = await self._has_everything_resolved(delivery)
 
-        self._in_flight[delivery.id] = delivery
-        attempt = self._send(
+        self._in_flight_by_id[delivery.id] = delivery
+        attempt = self._make_attempt(
             delivery,
             route,
             threads_to_reopen_or_spare=threads_to_reopen_or_spare,
@@ -175,7 +175,7 @@ class Sender:
 
         What a pager must be told depends on what it has accepted, and the store only knows that once it's saved.
         """
-        others = [other for other in self._in_flight.values() if other.route == delivery.route]
+        others = [other for other in self._in_flight_by_id.values() if other.route == delivery.route]
         if not others:
             return False
         threads = _parse_threads(delivery)
@@ -183,8 +183,8 @@ class Sender:
 
     async def _find_threads_to_reopen_or_spare(self, delivery: Delivery, route: AlertConfig) -> Set[str]:
         """Return the threads that a pager must reopen, or must not resolve or acknowledge yet; see `notifiers.send`."""
-        kinds = (DeliveryKind.FIRING, DeliveryKind.RESOLVED, DeliveryKind.ACKNOWLEDGED)
-        if delivery.kind not in kinds or not keeps_incidents(route):
+        kinds_that_change_threads = (DeliveryKind.FIRING, DeliveryKind.RESOLVED, DeliveryKind.ACKNOWLEDGED)
+        if delivery.kind not in kinds_that_change_threads or not is_pager(route):
             return set()
 
         rows = await self._store.read(delivery_rows.find_last_sent, [route.name])
@@ -205,12 +205,12 @@ class Sender:
         incidents = await self._store.read(delivery_rows.find_incidents, delivery.id)
         return bool(incidents) and all(incident["resolved_at"] is not None for incident in incidents)
 
-    async def _send(
+    async def _make_attempt(
         self, delivery: Delivery, route: AlertConfig, *, threads_to_reopen_or_spare: Set[str], is_already_resolved: bool
     ) -> None:
         crashpoints.crash_if_enabled("before-send")
         if not self._may_send():
-            self._free_slot(delivery)
+            self._remove_from_in_flight(delivery)
             return
 
         started_at = self._now()
@@ -245,11 +245,11 @@ class Sender:
             raise
         except Exception:
             if len(batch) == 1:  # if its result can't be saved, wait: sending late is better than sending twice
-                self._call_later(MAX_WAIT_S, lambda: self._free_slot(batch[0].delivery))
+                self._call_later(MAX_WAIT_S, lambda: self._remove_from_in_flight(batch[0].delivery))
             raise
 
         for delivery in deliveries:
-            self._free_slot(delivery)
+            self._remove_from_in_flight(delivery)
             self._on_delivery_changed(delivery)
 
     async def _write_attempts(self, connection: Connection, batch: Sequence[_FinishedAttempt]) -> list[Delivery]:
@@ -270,8 +270,8 @@ class Sender:
         rows = await delivery_rows.find_by_ids(connection, [delivery.id for delivery in deliveries])
         return [from_row(Delivery, row) for row in rows]
 
-    def _free_slot(self, delivery: Delivery) -> None:
-        self._in_flight.pop(delivery.id, None)
+    def _remove_from_in_flight(self, delivery: Delivery) -> None:
+        self._in_flight_by_id.pop(delivery.id, None)
         self.wake()
 
 
@@ -308,7 +308,7 @@ def compute_retry_delay_s(
     The delay doubles from 1 s to 5 min. `random_fraction` (0 to 1) varies it by up to a tenth, so that deliveries
     that failed together aren't retried together. A longer Retry-After is respected, up to an hour.
     """
-    jitter = 0.9 + 0.2 * random_fraction
+    jitter = 0.9 + 0.2 * random_fraction  # 10 % less to 10 % more
     if refusals:
         delay_s = _DELAYS_AFTER_REFUSAL_S[refusals - 1] * jitter
     else:

@@ -69,7 +69,7 @@ class Replicas(Protocol):
     """What alerts must know about the other replicas."""
 
     @property
-    def differed_lately(self) -> bool: ...
+    def config_differed_recently(self) -> bool: ...
 
     def counts_as_lost(self, cluster: str, at: int, /) -> bool: ...
 
@@ -111,8 +111,8 @@ class AlertService(AlertQueries, Service):
         self._store = store
         self._now = now
 
-        self._delivery_counts: Counter[str] = Counter()
-        self._failing_since: dict[str, int] = {}
+        self._delivery_counts_by_state: Counter[str] = Counter()
+        self._failing_since_by_route: dict[str, int] = {}
         self._alerts_by_cluster: dict[str, ClusterAlerts] = {}
         self._pending_rules: dict[tuple[str, object], tuple[PendingRule, ...]] = {}
         """By cluster, and by the tracker that evaluates them."""
@@ -171,8 +171,8 @@ class AlertService(AlertQueries, Service):
 
     async def _reload_delivery_state(self) -> None:
         counts, failing_routes = await self._store.read(delivery_rows.count_states_and_find_failing_routes)
-        self._failing_since = await self._store.read(delivery_rows.find_first_failure_times, failing_routes)
-        self._delivery_counts = Counter(counts)
+        self._failing_since_by_route = await self._store.read(delivery_rows.find_failing_since_by_route, failing_routes)
+        self._delivery_counts_by_state = Counter(counts)
 
     def on_changed_by_other_replica(self, incidents: list[Incident]) -> None:
         """Publish the changes that another replica made to these incidents, and recheck everything that may be sent."""
@@ -199,13 +199,13 @@ class AlertService(AlertQueries, Service):
         """
         config = self._config()
         cluster_lookup = ClusterLookup(
-            label=self._get_label,
+            label=self._get_cluster_label,
             clusters_on_same_ensemble=self._clusters.on_same_ensemble,
             is_connected=self._is_connected,
             has_single_server=self._has_single_server,
             counts_as_lost=self._replicas.counts_as_lost,
             describe_zone_disagreement=self._replicas.describe_disagreement,
-            help_lines=self._build_help_lines,
+            help_lines=self._build_owner_and_runbook_lines,
             quorum_loss=lambda cluster: describe_quorum_loss(self._ensemble.latest(cluster)),
         )
         settings = replace(
@@ -216,7 +216,7 @@ class AlertService(AlertQueries, Service):
             public_url=config.web.public_url,
             cluster_lookup=cluster_lookup,
             redactor=Redactor(partial(may_send_names, config.access), cluster_lookup.clusters_on_same_ensemble),
-            replicas_differ=lambda: self._replicas.differed_lately,
+            replicas_differ=lambda: self._replicas.config_differed_recently,
             is_watched=self._is_watched,
         )
 
@@ -266,11 +266,15 @@ class AlertService(AlertQueries, Service):
     @property
     def failing_since(self) -> dict[str, int]:
         """When each of these routes began to fail (UTC ms)."""
-        return {name: self._failing_since[name] for name in self.settings.route_names if name in self._failing_since}
+        return {
+            route: self._failing_since_by_route[route]
+            for route in self.settings.route_names
+            if route in self._failing_since_by_route
+        }
 
     def count_deliveries(self) -> dict[str, int]:
         """Return the number of deliveries in each state, from memory."""
-        return {state.value: self._delivery_counts[state.value] for state in DeliveryState}
+        return {state.value: self._delivery_counts_by_state[state.value] for state in DeliveryState}
 
     @property
     def hold_reason(self) -> str:
@@ -365,20 +369,20 @@ class AlertService(AlertQueries, Service):
         L.log(NOTICE, "Delivery resent.", struct_data={"delivery": delivery_id, "by": by})
 
         if queued.id == original.id:
-            self._delivery_counts[original.state] -= 1
+            self._delivery_counts_by_state[original.state] -= 1
         self._on_delivery_created(queued)
         return queued
 
     def set_hold(self, problem: OwnProblem | None) -> None:
         """Hold back all alerts for at most 5 minutes, because zkdash may have a problem. None ends the hold."""
         settings = self.settings
-        previous = settings.hold
+        previous_hold = settings.hold
         if problem is not None:
-            since = self._now() if previous is None else previous.since
+            since = self._now() if previous_hold is None else previous_hold.since
             settings = replace(settings, hold=AlertHold(problem.reason, since, is_pause=problem.is_pause))
-        elif previous is not None:
+        elif previous_hold is not None:
             # After a pause, zkdash has watched again since the hold began.
-            recovered_at = previous.since if previous.is_pause else self._now()
+            recovered_at = previous_hold.since if previous_hold.is_pause else self._now()
             settings = replace(settings, hold=None, recovered_at=recovered_at)
 
         self._dispatcher.configure(settings)
@@ -417,21 +421,21 @@ class AlertService(AlertQueries, Service):
         self._current_alerts_reloader.wake()
 
     def _on_delivery_created(self, delivery: Delivery) -> None:
-        self._delivery_counts[DeliveryState.PENDING] += 1
+        self._delivery_counts_by_state[DeliveryState.PENDING] += 1
         self._sender.wake()
         self._publish_delivery(delivery)
 
     def _on_delivery_changed(self, delivery: Delivery) -> None:
         """Update the counts after a pending delivery was attempted or dropped."""
-        self._delivery_counts[DeliveryState.PENDING] -= 1
-        self._delivery_counts[delivery.state] += 1
+        self._delivery_counts_by_state[DeliveryState.PENDING] -= 1
+        self._delivery_counts_by_state[delivery.state] += 1
 
         if delivery.state is DeliveryState.DROPPED:
             self._dispatcher.wake()  # a part of it may still have to be sent
         elif delivery.state is DeliveryState.SENT:
-            self._failing_since.pop(delivery.route, None)
+            self._failing_since_by_route.pop(delivery.route, None)
         else:
-            self._failing_since.setdefault(delivery.route, self._now())
+            self._failing_since_by_route.setdefault(delivery.route, self._now())
         self._publish_delivery(delivery)
 
     def _publish_delivery(self, delivery: Delivery) -> None:
@@ -474,9 +478,11 @@ class AlertService(AlertQueries, Service):
         self._alerts_by_cluster = alerts_by_cluster
 
         clusters = previous.keys() | alerts_by_cluster.keys()
-        changed = frozenset(name for name in clusters if previous.get(name, NO_ALERTS) != self.current(name))
-        if changed:
-            self._bus.publish(ALERTS_CHANGED, changed)
+        changed_clusters = frozenset(
+            cluster for cluster in clusters if previous.get(cluster, NO_ALERTS) != self.current(cluster)
+        )
+        if changed_clusters:
+            self._bus.publish(ALERTS_CHANGED, changed_clusters)
 
     def _predict_incidents(self) -> list[Incident]:
         """Return the incidents that will open if nothing changes, with negative ids."""
@@ -495,28 +501,30 @@ class AlertService(AlertQueries, Service):
                 )
 
         suspended_clusters = {incident.cluster for incident in incidents}
-        for (name, _tracker), pending_rules in self._pending_rules.items():
-            if name in suspended_clusters:
+        for (cluster_name, _tracker), pending_rules in self._pending_rules.items():
+            if cluster_name in suspended_clusters:
                 continue  # it will be lost first, so only the loss is sent
             for rule in pending_rules:
-                incidents.append(_anticipate_incident(rule, name, incident_id=next(negative_ids), since=rule.at))
+                incidents.append(
+                    _anticipate_incident(rule, cluster_name, incident_id=next(negative_ids), since=rule.at)
+                )
         return incidents
 
     # What alerts need to know about clusters
 
-    def _find_cluster_config(self, name: str) -> ClusterConfig | None:
-        cluster = self._clusters.get(name)
+    def _find_cluster_config(self, cluster_name: str) -> ClusterConfig | None:
+        cluster = self._clusters.get(cluster_name)
         if cluster is not None:
             return cluster.config
         # Alerts start before the clusters are watched.
-        return next((config for config in self._config().clusters if config.name == name), None)
+        return next((config for config in self._config().clusters if config.name == cluster_name), None)
 
-    def _get_label(self, name: str) -> str:
-        config = self._find_cluster_config(name)
-        return config.label if config is not None and config.label else name
+    def _get_cluster_label(self, cluster_name: str) -> str:
+        config = self._find_cluster_config(cluster_name)
+        return config.label if config is not None and config.label else cluster_name
 
-    def _build_help_lines(self, name: str) -> list[str]:
-        config = self._find_cluster_config(name)
+    def _build_owner_and_runbook_lines(self, cluster_name: str) -> list[str]:
+        config = self._find_cluster_config(cluster_name)
         if config is None:
             return []
 
@@ -527,12 +535,12 @@ class AlertService(AlertQueries, Service):
             lines.append(f"Runbook: {config.runbook_url}")
         return lines
 
-    def _is_connected(self, name: str) -> bool:
-        cluster = self._clusters.get(name)
+    def _is_connected(self, cluster_name: str) -> bool:
+        cluster = self._clusters.get(cluster_name)
         return cluster is not None and cluster.is_connected()
 
-    def _has_single_server(self, name: str) -> bool:
-        status = self._ensemble.latest(name)
+    def _has_single_server(self, cluster_name: str) -> bool:
+        status = self._ensemble.latest(cluster_name)
         return status is not None and len(status.servers) == 1 and status.verdict.servers <= 1
 
     # Retention

@@ -104,8 +104,8 @@ class Silence:
 
     @classmethod
     def from_row(cls, row: Row) -> Silence:
-        patterns = json.loads(row["matchers"])
-        matchers = Matchers(**{field.name: tuple(patterns.get(field.name, ())) for field in fields(Matchers)})
+        patterns_by_filter = json.loads(row["matchers"])
+        matchers = Matchers(**{field.name: tuple(patterns_by_filter.get(field.name, ())) for field in fields(Matchers)})
         return from_row(cls, row, matchers=matchers)
 
     @property
@@ -194,17 +194,17 @@ def _validate_matchers(matchers: Matchers) -> None:
     if matchers.is_empty:
         raise ValueError("choose what to silence: clusters, rules, severities, labels or servers; * matches any")
 
-    for name, patterns in asdict(matchers).items():
+    for filter_name, patterns in asdict(matchers).items():
         if len(patterns) > MAX_PATTERNS:
-            raise ValueError(f"write {MAX_PATTERNS} {name} at most")
+            raise ValueError(f"write {MAX_PATTERNS} {filter_name} at most")
         for pattern in patterns:
             if not pattern.strip() or len(pattern) > _MAX_PATTERN_LENGTH or not pattern.isprintable():
-                raise ValueError(f"write {name} as names or patterns of up to {_MAX_PATTERN_LENGTH} characters")
+                raise ValueError(f"write {filter_name} as names or patterns of up to {_MAX_PATTERN_LENGTH} characters")
 
 
 async def sync_configured_silences(connection: Connection, configs: Iterable[SilenceConfig], now: int) -> None:
     """Create and end the silences that come from the configuration, so that they match it."""
-    drafts = {config.name: _config_to_draft(config) for config in configs}
+    drafts_by_name = {config.name: _config_to_draft(config) for config in configs}
 
     stored_by_name = {}
     for row in await silence_rows.find_all(connection):
@@ -214,12 +214,12 @@ async def sync_configured_silences(connection: Connection, configs: Iterable[Sil
 
     unchanged_names = set()
     for name, silence in stored_by_name.items():
-        if name in drafts and _equals_draft(silence, drafts[name]):
+        if name in drafts_by_name and _equals_draft(silence, drafts_by_name[name]):
             unchanged_names.add(name)
         else:
             await silence_rows.end(connection, silence.id, at=now, by="the configuration")
 
-    for name, draft in drafts.items():
+    for name, draft in drafts_by_name.items():
         is_over = draft.ends_at is not None and draft.ends_at <= now
         if name not in unchanged_names and not is_over:
             await create_silence(connection, draft, now, name=name)

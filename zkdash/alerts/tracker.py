@@ -67,6 +67,19 @@ class Condition:
         return self.present
 
     @property
+    def has_scheduled_check(self) -> bool:
+        """Whether it's waiting to last long enough, or to stop flapping."""
+        return self.next_check_at is not None
+
+    @property
+    def next_check_at(self) -> int | None:
+        return self.look_at
+
+    def with_next_check(self, at: int | None) -> Condition:
+        """Return the condition with its next check at a time (UTC ms), or with none."""
+        return replace(self, look_at=at)
+
+    @property
     def key(self) -> IncidentKey:
         return IncidentKey(self.cluster, self.rule, self.subject)
 
@@ -154,10 +167,10 @@ class IncidentTracker:
         self._next_temporary_id = -1
 
         self.conditions = {condition.key: condition for condition in conditions}
-        self.open = {incident.key: incident for incident in incidents}
+        self.open_incidents = {incident.key: incident for incident in incidents}
         self._clusters_with_shared_incident: dict[tuple[str, str], set[str]] = defaultdict(set)
         """The clusters that have had an incident for all paths of their ensemble, by its rule and subject."""
-        for incident in self.open.values():
+        for incident in self.open_incidents.values():
             self._remember_if_shared(incident)
 
         self.changed_incidents: dict[int, Incident] = {}
@@ -179,17 +192,17 @@ class IncidentTracker:
     def check_due_conditions(self, now: int) -> None:
         """Open incidents for conditions that have lasted long enough, and end flapping for those that are stable."""
         for condition in list(self.conditions.values()):
-            if condition.look_at is None or not is_check_due(condition.look_at, now, self._config):
+            if condition.next_check_at is None or not is_check_due(condition.next_check_at, now, self._config):
                 continue
 
-            due_at = min(condition.look_at, now)
-            condition = replace(condition, look_at=None)
+            due_at = min(condition.next_check_at, now)
+            condition = condition.with_next_check(at=None)
             incident = self._find_incident(condition.key)
             if condition.is_true and not _is_firing(incident):
                 if self._is_lost_in_too_few_zones(condition.cluster, condition.rule, now):
-                    self._set_condition(replace(condition, look_at=now + _ZONE_CHECK_INTERVAL_MS))
+                    self._set_condition(condition.with_next_check(at=now + _ZONE_CHECK_INTERVAL_MS))
                 else:
-                    self._fire(condition, due_at)
+                    self._open_or_update_incident(condition, due_at)
             elif incident is not None and incident.is_flapping:
                 self._end_flapping(replace(condition, changes=()), incident, due_at)
             else:
@@ -199,7 +212,7 @@ class IncidentTracker:
         """Reset conditions that are waiting to last long enough: they may have ended while zkdash wasn't watching."""
         for condition in list(self.conditions.values()):
             incident = self._find_incident(condition.key)
-            if condition.is_true and condition.look_at is not None and not _is_firing(incident):
+            if condition.is_true and condition.has_scheduled_check and not _is_firing(incident):
                 self._cancel_waiting(condition, incident)
 
     # A condition is true
@@ -231,22 +244,23 @@ class IncidentTracker:
         )
 
         if result.waits_before_firing and self._suspended_for_ms:
-            self._set_condition(replace(condition, look_at=event.at + self._suspended_for_ms))
+            self._set_condition(condition.with_next_check(at=event.at + self._suspended_for_ms))
         elif self._is_lost_in_too_few_zones(event.cluster, result.rule, event.at):
-            self._set_condition(replace(condition, look_at=event.at + _ZONE_CHECK_INTERVAL_MS))
+            self._set_condition(condition.with_next_check(at=event.at + _ZONE_CHECK_INTERVAL_MS))
         else:
-            self._fire(condition, event.at)
+            self._open_or_update_incident(condition, event.at)
 
     def _on_condition_still_true(self, condition: Condition, event: Event, result: RuleResult) -> None:
         incident = self._find_incident(condition.key)
         if incident is None:
             return
 
-        if incident.rule == result.rule and event.rule and event.reason:
+        has_newer_reason = incident.rule == result.rule and event.rule and event.reason
+        if has_newer_reason:
             incident = replace(incident, reason=event.reason, reason_phrases=event.reason_phrases)
         if _is_worse(result.severity, than=incident.severity):
             incident = self._raise_severity(incident, result.severity)
-            self._set_condition(replace(condition, severity=result.severity, changes=(), look_at=None))
+            self._set_condition(replace(condition, severity=result.severity, changes=()).with_next_check(at=None))
         self._set_incident(replace(incident, last_seen_at=event.at))
 
     def _choose_condition_key(self, cluster: str, result: RuleResult) -> IncidentKey:
@@ -254,7 +268,7 @@ class IncidentTracker:
         if result.rule in CLUSTER_IS_GONE:
             for rule in CLUSTER_IS_GONE:
                 key = IncidentKey(cluster, rule, subject="")
-                if key in self.open or self._is_condition_true(key):
+                if key in self.open_incidents or self._is_condition_true(key):
                     return key
         return IncidentKey(cluster, result.rule, result.subject)
 
@@ -268,7 +282,7 @@ class IncidentTracker:
     def _is_lost_in_too_few_zones(self, cluster: str, rule: str, at: int) -> bool:
         return rule in CLUSTER_IS_GONE and not self._cluster_lookup.counts_as_lost(cluster, at)
 
-    def _fire(self, condition: Condition, at: int) -> None:
+    def _open_or_update_incident(self, condition: Condition, at: int) -> None:
         """Open an incident for a condition that counts now, or update the one that is open."""
         condition = self._add_change_time(condition, at)
         incident = self._find_incident(condition.key) or self._create_incident(condition, at)
@@ -287,7 +301,7 @@ class IncidentTracker:
 
         if incident.is_flapping or self._changes_too_often(condition):
             incident = replace(incident, flapping_since=incident.flapping_since or at)
-            condition = replace(condition, look_at=at + self._compute_lasting_threshold_ms(condition.changes))
+            condition = condition.with_next_check(at=at + self._compute_time_until_lasting_ms(condition.changes))
 
         self._set_condition(condition)
         self._set_incident(replace(incident, last_seen_at=at))
@@ -347,7 +361,7 @@ class IncidentTracker:
         stable_at = None
         if incident is not None and incident.is_flapping:
             stable_at = max(condition.changes, default=condition.since) + self._stable_after_ms
-        self._set_condition(replace(condition, present=False, look_at=stable_at))
+        self._set_condition(replace(condition, present=False).with_next_check(at=stable_at))
 
     def _stop_firing(self, condition: Condition, incident: Incident, event: Event, result: RuleResult) -> None:
         is_flapping = incident.is_flapping
@@ -359,7 +373,8 @@ class IncidentTracker:
             is_flapping = is_flapping or self._changes_too_often(condition)
 
         stable_at = event.at + self._stable_after_ms if is_flapping else None
-        self._set_condition(replace(condition, present=False, since=event.at, event_id=event.id, look_at=stable_at))
+        condition = replace(condition, present=False, since=event.at, event_id=event.id)
+        self._set_condition(condition.with_next_check(at=stable_at))
 
         fires_elsewhere = any(other.is_true for other in self._find_other_conditions(condition, incident))
         incident = replace(incident, firing=fires_elsewhere, last_seen_at=event.at)
@@ -372,7 +387,7 @@ class IncidentTracker:
             self._resolve(incident, at=event.at, event_id=event.id, reason=result.resolved_why)
 
     def _resolve(self, incident: Incident, *, at: int, event_id: int, reason: str) -> None:
-        del self.open[incident.key]
+        del self.open_incidents[incident.key]
         self.changed_incidents[incident.id] = replace(
             incident, firing=False, resolved_at=at, resolved_event_id=event_id, resolved_why=reason
         )
@@ -388,11 +403,12 @@ class IncidentTracker:
     def _changes_too_often(self, condition: Condition) -> bool:
         return len(condition.changes) >= self._config.flap_changes
 
-    def _compute_lasting_threshold_ms(self, change_times: Sequence[int]) -> int:
+    def _compute_time_until_lasting_ms(self, change_times: Sequence[int]) -> int:
         """Return how long a flapping incident must fire until it's a lasting problem: twice as long as ever before.
 
         `change_times` end with the one that made it fire. Before that, every second one ended a period of firing.
         """
+        # From the newest backwards, every second change ended a period of firing.
         end_indexes = range(len(change_times) - 2, 0, -2)
         firing_periods_ms = [change_times[index] - change_times[index - 1] for index in end_indexes]
         longest_period_ms = max(firing_periods_ms, default=self._stable_after_ms)
@@ -402,8 +418,9 @@ class IncidentTracker:
         self._set_condition(condition)
 
         others = self._find_other_conditions(condition, incident)
-        if any(other.look_at is not None for other in others):
-            return  # they are still flapping
+        others_are_still_flapping = any(other.has_scheduled_check for other in others)
+        if others_are_still_flapping:
+            return
 
         incident = replace(incident, flapping_since=None)
         if condition.is_true or any(other.is_true for other in others):
@@ -416,15 +433,15 @@ class IncidentTracker:
 
     def _find_incident(self, key: IncidentKey) -> Incident | None:
         """Return the open incident of a condition, which may have been opened for another path of the ensemble."""
-        if key in self.open:
-            return self.open[key]
+        if key in self.open_incidents:
+            return self.open_incidents[key]
 
         for rule in _list_equivalent_rules(key.rule):
             clusters_with_incident = self._clusters_with_shared_incident[rule, key.subject]
             for sibling in self._cluster_lookup.clusters_on_same_ensemble(key.cluster):
                 if sibling not in clusters_with_incident or sibling == key.cluster:
                     continue
-                incident = self.open.get(IncidentKey(sibling, rule, key.subject))
+                incident = self.open_incidents.get(IncidentKey(sibling, rule, key.subject))
                 if incident is not None and key.cluster in self._cluster_lookup.affected_clusters(incident):
                     return incident
         return None
@@ -435,7 +452,7 @@ class IncidentTracker:
         for sibling in self._cluster_lookup.affected_clusters(incident):
             for rule in _list_equivalent_rules(incident.rule):
                 key = IncidentKey(sibling, rule, incident.subject)
-                has_another_incident = key in self.open and key != incident.key
+                has_another_incident = key in self.open_incidents and key != incident.key
                 if key in self.conditions and key != condition.key and not has_another_incident:
                     others.append(self.conditions[key])
         return others
@@ -454,7 +471,7 @@ class IncidentTracker:
         """In the next outage, another path may be lost first. So each of them has to count this one."""
         for sibling in self._find_sibling_clusters(condition.cluster):
             if not any(self._is_condition_true(IncidentKey(sibling, rule, subject="")) for rule in CLUSTER_IS_GONE):
-                self._set_condition(replace(condition, cluster=sibling, look_at=None))
+                self._set_condition(replace(condition, cluster=sibling).with_next_check(at=None))
 
     def _find_sibling_clusters(self, cluster: str) -> list[str]:
         return [sibling for sibling in self._cluster_lookup.clusters_on_same_ensemble(cluster) if sibling != cluster]
@@ -469,7 +486,7 @@ class IncidentTracker:
         self.changed_condition_keys.add(condition.key)
 
     def _set_incident(self, incident: Incident) -> None:
-        self.open[incident.key] = incident
+        self.open_incidents[incident.key] = incident
         self.changed_incidents[incident.id] = incident
         self._remember_if_shared(incident)
 

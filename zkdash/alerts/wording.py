@@ -77,9 +77,9 @@ def _find_advice_for_rule(incident: Incident, cluster_lookup: ClusterLookup) -> 
     loss = find_quorum_loss(incident, cluster_lookup)
     if loss is not None:
         return loss.look_at
-    if incident.rule in (LOST, NO_ANSWER) and cluster_lookup.has_single_server(
-        incident.cluster
-    ):  # don't mention a quorum
+    is_lost = incident.rule in (LOST, NO_ANSWER)
+    if is_lost and cluster_lookup.has_single_server(incident.cluster):
+        # The usual advice is about the quorum, which a single server doesn't have.
         return "Whether the server runs, its log and free disk space, and whether the network reaches it from here."
 
     incident_type = incident_types().get(incident.rule)
@@ -95,11 +95,11 @@ def _decapitalise(text: str) -> str:
 def format_headline(incident: Incident, cluster_lookup: ClusterLookup, *, has_recurred: bool = False) -> str:
     """Describe an incident in one line. `has_recurred`: it has resolved, but the problem has already come back."""
     affected = cluster_lookup.describe_affected(incident)
-    is_problem = incident.is_open or incident.is_flapping or has_recurred
+    is_ongoing = incident.is_open or incident.is_flapping or has_recurred
     if incident.rule == "no-leader" and cluster_lookup.has_single_server(incident.cluster):
-        headline = f"{affected} isn't serving" if is_problem else f"{affected} is serving again"
+        headline = f"{affected} isn't serving" if is_ongoing else f"{affected} is serving again"
     else:
-        headline = format_rule_statement(incident.rule, incident.subject, is_open=is_problem, where=affected)
+        headline = format_rule_statement(incident.rule, incident.subject, is_open=is_ongoing, where=affected)
 
     if incident.is_flapping:
         return f"{headline}, on and off"
@@ -110,7 +110,7 @@ def format_headline(incident: Incident, cluster_lookup: ClusterLookup, *, has_re
 
 def describe_reason(incident: Incident) -> str:
     """Describe what was seen of an incident and since when, without what to check."""
-    if incident.cause is Cause.FIRING:
+    if incident.is_from_rule:
         description, _advice = incident.split_reason()
     else:
         description = explain(incident.cause, incident.reason)
@@ -122,7 +122,7 @@ def describe_reason(incident: Incident) -> str:
 
 def describe_observation(incident: Incident) -> str:
     """Describe what was last seen of an incident, without when it began and what to check."""
-    if incident.cause is not Cause.FIRING:
+    if not incident.is_from_rule:
         return explain(incident.cause, incident.reason)
 
     description, _advice = incident.split_reason()

@@ -34,18 +34,18 @@ def parser() -> Parser:
 def run(options: argparse.Namespace) -> int:
     """Run the command, and return the exit code: 0, or 1 if the connection failed. Raises StartError."""
     logging.getLogger().addHandler(logging.NullHandler())
-    path = Path(options.config[-1]) if options.config else None
-    cluster = _load_cluster(options.cluster, path)
+    config_file = Path(options.config[-1]) if options.config else None
+    cluster = _load_cluster(options.cluster, config_file)
 
     connection_test = asyncio.run(try_cluster(cluster))
     for line in (*connection_test.found, *connection_test.problems):
         say(line)
 
-    lines = format_config_section(cluster, options.label)
-    say(f"\n{lines}")
-    if path is not None and (options.yes or _confirm(f"Add these lines to {path}?")):
-        _append_section(path, lines)
-        say(f"Added to {path}. A running zkdash reads it after: kill -HUP PID")
+    section_text = format_config_section(cluster, options.label)
+    say(f"\n{section_text}")
+    if config_file is not None and (options.yes or _confirm(f"Add these lines to {config_file}?")):
+        _append_section(config_file, section_text)
+        say(f"Added to {config_file}. A running zkdash reads it after: kill -HUP PID")
     return 0 if connection_test.connected else EXIT_FAILED
 
 
@@ -68,16 +68,16 @@ def _confirm(question: str) -> bool:
     return input(f"{question} [y/N] ").strip().lower() in ("y", "yes")
 
 
-def _append_section(path: Path, lines: str) -> None:
+def _append_section(path: Path, section_text: str) -> None:
     """Append the section to the file if the result is a valid configuration. Raises StartError."""
-    draft = path.with_name(f".{path.name}.part")
+    draft_file = path.with_name(f".{path.name}.part")
     try:
         old_text = file_text(path) if path.exists() else ""
-        new_text = _join_with_empty_line(old_text, lines)
+        new_text = _join_with_empty_line(old_text, section_text)
 
-        draft.touch(mode=0o600)
-        draft.write_text(new_text, encoding="utf-8")
-        config.load([draft], os.environ)
+        draft_file.touch(mode=0o600)
+        draft_file.write_text(new_text, encoding="utf-8")
+        config.load([draft_file], os.environ)  # only to check it
 
         write_file(path, new_text, mode=0o644)
     except ConfigError as error:
@@ -85,7 +85,7 @@ def _append_section(path: Path, lines: str) -> None:
     except OSError as error:
         raise StartError(f"can't write {path}: {error.strerror}") from None
     finally:
-        draft.unlink(missing_ok=True)
+        draft_file.unlink(missing_ok=True)
 
 
 def _join_with_empty_line(first: str, second: str) -> str:

@@ -114,8 +114,8 @@ async def _replay(config: Config, routes: Sequence[AlertConfig], span_ms: int) -
     if is_truncated:
         say(f"There are more than {MAX_REPLAYED_EVENTS:,} events in this period. Only the newest are used.")
 
-    labels = {cluster.name: cluster.label for cluster in config.clusters if cluster.label}
-    cluster_lookup = ClusterLookup(lambda name: labels.get(name, name))
+    label_by_cluster = {cluster.name: cluster.label for cluster in config.clusters if cluster.label}
+    cluster_lookup = ClusterLookup(label=lambda name: label_by_cluster.get(name, name))
     for route in routes:
         messages = replay(route, events, past_silences, now, config.alerting, cluster_lookup)
         _print_messages(route, messages, len(events))
@@ -123,9 +123,10 @@ async def _replay(config: Config, routes: Sequence[AlertConfig], span_ms: int) -
 
 def _print_messages(route: AlertConfig, messages: Sequence[PastMessage], event_count: int) -> None:
     """Print the messages that would have been sent through a route."""
-    for sent_at, _, kind, incidents in messages:
-        incident_names = [" ".join(filter(None, incident.key)) for incident in incidents]
-        line = f"{format_iso_time(sent_at)}  {route.name}  {kind}: {', '.join(incident_names[:MAX_SHOWN_INCIDENTS])}"
+    for message in messages:
+        incident_names = [" ".join(filter(None, incident.key)) for incident in message.incidents]
+        shown_names = ", ".join(incident_names[:MAX_SHOWN_INCIDENTS])
+        line = f"{format_iso_time(message.at)}  {route.name}  {message.kind}: {shown_names}"
         if len(incident_names) > MAX_SHOWN_INCIDENTS:
             line += f", and {len(incident_names) - MAX_SHOWN_INCIDENTS} more"
         say(line)
@@ -135,6 +136,6 @@ def _print_messages(route: AlertConfig, messages: Sequence[PastMessage], event_c
 def _parse_span_ms(text: str) -> int:
     """Convert a time span such as 12h to milliseconds."""
     try:
-        return round(seconds(text, 1, MAX_REPLAY_SPAN_S) * 1000)
+        return round(seconds(text, low=1, high=MAX_REPLAY_SPAN_S) * 1000)
     except ValueError as error:
         raise argparse.ArgumentTypeError(f"{text}: {error}") from None

@@ -28,7 +28,8 @@ def add_store_options(parser: Parser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     database = database_file(load_config(options).store.url)
-    if options.file != "-":
+    writes_to_stdout = options.file == "-"
+    if not writes_to_stdout:
         back_up(database, Path(options.file))
         say(f"Backed up {database} to {options.file}")
         return 0

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator
 
 from zkdash.cli.program import EXIT_FAILED, Parser, load_config, say
-from zkdash.cli.run import parser as run_parser
+from zkdash.cli.run import parser as build_parser_of_run_command
 from zkdash.config import Config
 from zkdash.config.access import ALLOW_SILENCING, GrantConfig
 from zkdash.config.alerts import AlertConfig
@@ -30,7 +30,7 @@ NO_CLUSTERS = (
 
 
 def parser() -> Parser:
-    parser = run_parser()
+    parser = build_parser_of_run_command()
     parser.add_argument("--strict", action="store_true", help="return 1 for warnings, too")
     return parser
 
@@ -41,10 +41,11 @@ def run(options: argparse.Namespace) -> int:
         load_releases(config.web.releases)  # raises what the start would raise
 
     say(describe(config).rstrip())
-    if not config.store.url.startswith("sqlite"):
-        from zkdash.replicas.comparison import unrecorded  # imports SQLAlchemy, which is slow
+    may_have_replicas = not config.store.url.startswith("sqlite")
+    if may_have_replicas:
+        from zkdash.replicas.comparison import describe_unwatched_clusters  # imports SQLAlchemy, which is slow
 
-        say(printable(asyncio.run(unrecorded(config))))
+        say(printable(asyncio.run(describe_unwatched_clusters(config))))
 
     for warning in config.warnings:
         sys.stderr.write(f"{warning}\n")
@@ -59,7 +60,7 @@ def describe(config: Config) -> str:
 def _describe_config(config: Config) -> Iterator[str]:
     yield f"Read: {', '.join(map(str, config.files)) or 'no file'}"
     yield from _describe_access(config)
-    yield from _describe_masks(config.masking)
+    yield from _describe_masking(config.masking)
     yield f"Store: {redact_url(config.store.url)}"
     yield f"  events are kept {config.store.keep_events_days} days, deliveries {config.store.keep_deliveries_days}"
     yield from _describe_routes(config)
@@ -105,10 +106,11 @@ def _describe_grant(grant: GrantConfig) -> Iterator[str]:
         yield f"Grant {grant.name} gives the role {grant.role}"
     yield from _describe_lists(users=grant.users, groups=grant.groups, clusters=grant.clusters)
     yield f"  paths {format_list(grant.paths, are_patterns=False)}"
-    yield from _describe_legacy_items(grant.unlikely)
+    legacy_items = grant.unlikely  # how earlier versions read the same lines
+    yield from _describe_legacy_items(legacy_items)
 
 
-def _describe_masks(masking: MaskingConfig) -> Iterator[str]:
+def _describe_masking(masking: MaskingConfig) -> Iterator[str]:
     if not masking.enabled:
         yield "Masking is off"
         return
@@ -119,7 +121,8 @@ def _describe_masks(masking: MaskingConfig) -> Iterator[str]:
         yield "Masking hides your fields instead of the usual ones"
         yield from _describe_lists(fields=masking.fields)
     yield from _describe_lists(json_paths=masking.json_paths, paths=masking.paths)
-    yield from _describe_legacy_items(masking.unlikely)
+    legacy_items = masking.unlikely  # how earlier versions read the same lines
+    yield from _describe_legacy_items(legacy_items)
     for expression in masking.expressions:
         yield f"  expression {expression}"
 
@@ -133,9 +136,9 @@ def _describe_legacy_items(legacy_items: LegacyItems) -> Iterator[str]:
 
 
 def _describe_lists(**lists: tuple[str, ...]) -> Iterator[str]:
-    for key, items in lists.items():
+    for option_name, items in lists.items():
         if items:
-            yield f"  {key} {format_list(items)}"
+            yield f"  {option_name} {format_list(items)}"
 
 
 def _describe_cluster(cluster: ClusterConfig) -> Iterator[str]:

@@ -13,7 +13,7 @@ def parser() -> Parser:
     parser = Parser(prog="zkdash demo", description=__doc__)
     parser.add_argument(
         "--port",
-        type=make_number_parser(65535),
+        type=make_number_parser(maximum=65535),
         help="port to listen on at 127.0.0.1 (default: 2180; 0: any free port)",
     )
     parser.add_argument("--small", action="store_true", help="start only one ZooKeeper server, for small machines")

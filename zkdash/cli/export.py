@@ -59,7 +59,7 @@ def parser() -> Parser:
     )
     parser.add_argument(
         "--wait",
-        type=make_number_parser(999_999),
+        type=make_number_parser(maximum=999_999),
         default=0,
         metavar="SECONDS",
         help="if the cluster is lost during the export, wait this long for it and continue",
@@ -71,19 +71,19 @@ def run(options: argparse.Namespace) -> int:
     config = load_config(options)
     logging.getLogger().addHandler(logging.NullHandler())
 
-    name, _, path_text = options.subtree.partition(":")
-    cluster = find_by_name(config.clusters, name, "cluster")
+    cluster_name, _, path_text = options.subtree.partition(":")
+    cluster = find_by_name(config.clusters, cluster_name, "cluster")
     try:
         path = paths.from_text(path_text or "/")
     except InvalidPath as error:
         raise StartError(f"{error}") from None
 
     if options.at:
-        export_options = ExportOptions(name, path, options.format, stat=False, acl=False)
+        export_options = ExportOptions(cluster_name, path, options.format, stat=False, acl=False)
         asyncio.run(_export_recorded_tree(config, export_options, _parse_time(options.at), options.output))
         return 0
 
-    export_options = ExportOptions(name, path, options.format, stat=options.stat, acl=options.acl)
+    export_options = ExportOptions(cluster_name, path, options.format, stat=options.stat, acl=options.acl)
     masking = None if options.unmask else config.masking
     try:
         asyncio.run(
@@ -171,7 +171,7 @@ def _open_output(output: str) -> Iterator[IO[bytes]]:
         return
 
     path = Path(output)
-    is_device_or_pipe = path.exists() and not path.is_file()  # a device or a pipe, which must not be replaced by a file
+    is_device_or_pipe = path.exists() and not path.is_file()  # it must not be replaced by a file
     partial_file = path if is_device_or_pipe else path.with_name(f"{path.name}.part")
     try:
         with partial_file.open("wb") as file:

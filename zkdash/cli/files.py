@@ -30,17 +30,21 @@ def parser() -> Parser:
     parser.set_defaults(run_action=None)
     commands = parser.add_subparsers(metavar="COMMAND")
 
-    check = commands.add_parser("check", help="say whether servers start from them", description=CHECK_DESCRIPTION)
-    _add_check_arguments(check)
-    check.set_defaults(run_action=_run_check)
+    check_command = commands.add_parser(
+        "check", help="say whether servers start from them", description=CHECK_DESCRIPTION
+    )
+    _add_check_arguments(check_command)
+    check_command.set_defaults(run_action=_run_check)
 
-    opener = commands.add_parser("open", help="browse any moment in them", description=OPEN_DESCRIPTION)
-    add_open_arguments(opener)
-    opener.set_defaults(run_action=run_open)
+    open_command = commands.add_parser("open", help="browse any moment in them", description=OPEN_DESCRIPTION)
+    add_open_arguments(open_command)
+    open_command.set_defaults(run_action=run_open)
 
-    snapshot = commands.add_parser("snapshot", help="write what restores a moment", description=SNAPSHOT_DESCRIPTION)
-    _add_snapshot_arguments(snapshot)
-    snapshot.set_defaults(run_action=_run_snapshot)
+    snapshot_command = commands.add_parser(
+        "snapshot", help="write what restores a moment", description=SNAPSHOT_DESCRIPTION
+    )
+    _add_snapshot_arguments(snapshot_command)
+    snapshot_command.set_defaults(run_action=_run_snapshot)
     return parser
 
 
@@ -97,7 +101,8 @@ def _run_check(options: argparse.Namespace) -> int:
     say(json.dumps(report.to_json(folders), indent=2) if options.json else report.format_report(folders))
 
     results = [folder.result for folder in folders if folder.result is not None]
-    if len(results) < len(folders):
+    were_all_checked = len(results) == len(folders)
+    if not were_all_checked:
         return EXIT_NOT_CHECKED
     return 0 if all(result.outcome is Outcome.COMPLETE for result in results) else EXIT_FAILED
 
@@ -130,12 +135,12 @@ def _add_snapshot_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-o", "--output", required=True, type=Path, metavar="FOLDER", help="a new folder to write into")
     parser.add_argument("--logs", type=Path, metavar="FOLDER", help="its dataLogDir, if zkdash doesn't find it")
 
-    kinds = parser.add_mutually_exclusive_group()
-    kinds.add_argument(
+    output_kinds = parser.add_mutually_exclusive_group()
+    output_kinds.add_argument(
         "--zoo-cfg", type=Path, metavar="FILE", help="the new ensemble's zoo.cfg, for the servers in /zookeeper/config"
     )
-    kinds.add_argument(
-        "--subtree", type=_check_path, metavar="PATH", help="write scripts that restore only this subtree instead"
+    output_kinds.add_argument(
+        "--subtree", type=_parse_znode_path, metavar="PATH", help="write scripts that restore only this subtree instead"
     )
     parser.add_argument(
         "--servers",
@@ -145,7 +150,7 @@ def _add_snapshot_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _check_path(text: str) -> str:
+def _parse_znode_path(text: str) -> str:
     if not text.startswith("/"):
         raise argparse.ArgumentTypeError("write a znode's whole path, such as /kafka/config")
     return text.rstrip("/") or "/"

@@ -34,7 +34,7 @@ def add_open_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--logs", type=Path, metavar="FOLDER", help="its dataLogDir, if zkdash doesn't find it")
     parser.add_argument(
         "--port",
-        type=make_number_parser(65535),
+        type=make_number_parser(maximum=65535),
         default=DEFAULT_PORT,
         help="port to listen on at 127.0.0.1 (default: 2180; 0: any free port)",
     )
@@ -59,7 +59,7 @@ def run_open(options: argparse.Namespace) -> int:
 
     with tempfile.TemporaryDirectory(prefix="zkdash-files-") as state_folder:
         store_url = f"sqlite:///{state_folder}/zkdash.sqlite"
-        defaults = config.load([], {}, listen=f"127.0.0.1:{options.port}", store_url=store_url)
+        defaults = config.load(files=[], environ={}, listen=f"127.0.0.1:{options.port}", store_url=store_url)
         masking = replace(defaults.masking, unmask_without_sign_in=True)
         with_folders = replace(defaults, folders=tuple(folders), masking=masking)
         return app.run(with_folders, reload=lambda: with_folders)
@@ -83,13 +83,13 @@ def _open_folders(options: argparse.Namespace) -> list[FolderConfig]:
         zxid = None
         try:
             facts = run_in_worker(read_moment_facts, files, options.at)
-            say(f"{show_path(path)}: {_describe(facts)}")
+            say(f"{show_path(path)}: {_describe_moment(facts)}")
             zxid = facts.zxid
         except FileError as error:  # another folder may have the moment
             sys.stderr.write(f"{show_path(path)}: {error}\n")
 
         folder = FolderConfig(
-            name=_choose_name(path, taken=[other.name for other in folders]),
+            name=_choose_folder_name(path, taken=[other.name for other in folders]),
             folder=path.absolute(),
             log_folder=options.logs.absolute() if options.logs else None,
             ignores_acls=True,
@@ -103,7 +103,7 @@ def _open_folders(options: argparse.Namespace) -> list[FolderConfig]:
     return sorted(folders, key=lambda folder: folder.start_zxid or 0, reverse=True)
 
 
-def _describe(facts: MomentFacts) -> str:
+def _describe_moment(facts: MomentFacts) -> str:
     from zkdash.features.files.times import format_time
 
     text = hex(facts.zxid)
@@ -115,7 +115,7 @@ def _describe(facts: MomentFacts) -> str:
     return text
 
 
-def _choose_name(path: Path, taken: list[str]) -> str:
+def _choose_folder_name(path: Path, taken: list[str]) -> str:
     """Return what pages and URLs call a folder, such as "zk1" for /backup/zk1/version-2."""
     path = path.resolve()
     while path.name in USUAL_FOLDER_NAMES:
@@ -123,8 +123,8 @@ def _choose_name(path: Path, taken: list[str]) -> str:
     plain_name = re.sub(r"[^A-Za-z0-9._-]+", "-", path.name)[:MAX_NAME_CHARACTERS].strip(".-") or "files"
 
     name = plain_name
-    number = 1
+    suffix_number = 1
     while name in taken:
-        number += 1
-        name = f"{plain_name}-{number}"
+        suffix_number += 1
+        name = f"{plain_name}-{suffix_number}"
     return name

@@ -12,6 +12,7 @@ import json
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
@@ -113,7 +114,7 @@ async def _fetch_endpoints(session: aiohttp.ClientSession, url: str) -> dict[str
     """Return the endpoints of the zkdash at `url` by the names of their tools. Raises StartError."""
     try:
         async with session.get(f"{url}/api/openapi.json") as response:
-            if response.status == 401:
+            if response.status == HTTPStatus.UNAUTHORIZED:
                 raise StartError(
                     f"{url} needs a valid API token: create one under Account and put it into {TOKEN_VARIABLE}"
                 )
@@ -125,12 +126,12 @@ async def _fetch_endpoints(session: aiohttp.ClientSession, url: str) -> dict[str
 
 
 def _find_json_endpoints(openapi: Mapping[str, Any]) -> dict[str, _Endpoint]:
-    endpoints = {}
+    endpoints_by_tool_name = {}
     for path, operations in openapi["paths"].items():
         if path.startswith("/api/v1/") and "get" in operations and _returns_json(operations["get"]):
             tool = _to_tool(operations["get"])
-            endpoints[tool.name] = _Endpoint(tool, path)
-    return endpoints
+            endpoints_by_tool_name[tool.name] = _Endpoint(tool, path)
+    return endpoints_by_tool_name
 
 
 def _returns_json(operation: Mapping[str, Any]) -> bool:

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T", "AlertConfig", "ClusterConfig")
 
+_MAX_PARSED_DIGITS = 10
+"""Enough to see that a number is too large, without converting thousands of digits."""
 EXIT_FAILED = 1
 EXIT_MISUSED = 2
 EXIT_INTERRUPTED = 130
@@ -93,7 +95,7 @@ class Parser(argparse.ArgumentParser):
             self.error(f"the demo starts its own clusters: leave out {argument}")
 
         option = argument.partition("=")[0]
-        similar = difflib.get_close_matches(option, self._option_string_actions, 1)
+        similar = difflib.get_close_matches(option, self._option_string_actions, n=1)
         if similar:
             self.error(f"unknown option {argument}; did you mean {similar[0]}?")
         self.error(f"unknown option {argument}")
@@ -122,7 +124,7 @@ def check_cluster_argument(text: str) -> str:
     commands = (*COMMANDS, "--help", "--version")
     if text in commands:
         raise argparse.ArgumentTypeError(f"the command must be the first argument, as in: zkdash {text}")
-    if similar := difflib.get_close_matches(text, commands, 1):
+    if similar := difflib.get_close_matches(text, commands, n=1):
         raise argparse.ArgumentTypeError(f"there is no command {text}; did you mean {similar[0]}?")
     if Path(text).is_file():
         raise argparse.ArgumentTypeError(f"use -c for a configuration file: zkdash -c {text}")
@@ -133,7 +135,7 @@ def make_number_parser(maximum: int) -> Callable[[str], int]:
     """Return an argument type that accepts whole numbers from 0 to `maximum`."""
 
     def parse(text: str) -> int:
-        if not text.isascii() or not text.isdigit() or int(text[:10]) > maximum:
+        if not text.isascii() or not text.isdigit() or int(text[:_MAX_PARSED_DIGITS]) > maximum:
             raise argparse.ArgumentTypeError(f"write a number from 0 to {maximum}")
         return int(text)
 
@@ -168,7 +170,7 @@ def make_config_reader(options: argparse.Namespace, environ: Mapping[str, str] |
     from zkdash.config.kubernetes import Kubernetes
 
     # These remember their last answers from one call to the next.
-    dns: Answers = {}
+    dns_answers: Answers = {}
     kubernetes = Kubernetes()
 
     def read_config() -> Config:
@@ -178,7 +180,7 @@ def make_config_reader(options: argparse.Namespace, environ: Mapping[str, str] |
             options.clusters,
             listen=options.listen,
             store_url=options.store,
-            dns=dns,
+            dns=dns_answers,
             kubernetes=kubernetes,
         )
 
@@ -201,11 +203,11 @@ def read_or_report(read_config: Callable[[], Config]) -> Config:
 
 def find_by_name(items: Iterable[T], name: str, noun: str) -> T:
     """Return the cluster or alert route with this name. Raises StartError if there is none."""
-    by_name = {item.name: item for item in items}
-    if name not in by_name:
-        names = ", ".join(by_name) or "none; name the configuration file with -c FILE"
+    items_by_name = {item.name: item for item in items}
+    if name not in items_by_name:
+        names = ", ".join(items_by_name) or "none; name the configuration file with -c FILE"
         raise StartError(f"there is no {noun} {name} (configured: {names})")
-    return by_name[name]
+    return items_by_name[name]
 
 
 def say(text: str) -> None:

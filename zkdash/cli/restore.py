@@ -36,7 +36,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _report_access(restored_access: RestoredAccess) -> None:
     if restored_access.revoked:
-        say(f"Revoked or ended after the backup, and still so: {_count_by_kind(restored_access.revoked)}.")
+        say(f"Revoked or ended after the backup, and still so: {_format_counts_by_kind(restored_access.revoked)}.")
     if not restored_access.unverified:
         return
 
@@ -48,6 +48,6 @@ def _report_access(restored_access: RestoredAccess) -> None:
     say("Revoke those that shouldn't work: tokens and sessions on /account/everybody, and share links on /shares.")
 
 
-def _count_by_kind(credentials: Iterable[Credential]) -> str:
-    by_kind = Counter(credential.kind for credential in credentials)
-    return ", ".join(count(number, kind) for kind, number in by_kind.items())
+def _format_counts_by_kind(credentials: Iterable[Credential]) -> str:
+    count_by_kind = Counter(credential.kind for credential in credentials)
+    return ", ".join(count(credential_count, kind) for kind, credential_count in count_by_kind.items())

@@ -59,8 +59,8 @@ def parser() -> Parser:
 
 def version() -> str:
     """Return the version, with the commit if this is a built package."""
-    commit = Path(__file__).parents[1] / "commit.txt"
-    return f"{__version__} ({commit.read_text(encoding='ascii')})" if commit.exists() else __version__
+    commit_file = Path(__file__).parents[1] / "commit.txt"
+    return f"{__version__} ({commit_file.read_text(encoding='ascii')})" if commit_file.exists() else __version__
 
 
 def run(options: argparse.Namespace) -> int:

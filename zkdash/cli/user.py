@@ -98,7 +98,7 @@ def _change_users(users: dict[str, User], options: argparse.Namespace) -> str:
 
 
 def _check_name_is_free(users: dict[str, User], name: str) -> None:
-    spellings = _match_ignoring_case(users, name)
+    spellings = _find_names_ignoring_case(users, name)
     if spellings:
         existing = spellings[0] if len(spellings) == 1 else name
         raise StartError(f"{existing} already exists; to change the password: zkdash user password {existing}")
@@ -109,7 +109,7 @@ def _find_user(users: dict[str, User], name: str) -> User:
     if name in users:
         return users[name]
 
-    spellings = _match_ignoring_case(users, name)
+    spellings = _find_names_ignoring_case(users, name)
     if not spellings:
         raise StartError(f"there is no user {name}")
     if len(spellings) > 1:
@@ -117,7 +117,7 @@ def _find_user(users: dict[str, User], name: str) -> User:
     return users[spellings[0]]
 
 
-def _match_ignoring_case(users: dict[str, User], name: str) -> list[str]:
+def _find_names_ignoring_case(users: dict[str, User], name: str) -> list[str]:
     return [other for other in users if other.casefold() == name.casefold()]
 
 

@@ -11,24 +11,24 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.store.replicas import LEASE_MS
 
 
-async def unrecorded(config: Config) -> str:
+async def describe_unwatched_clusters(config: Config) -> str:
     """Return a sentence about the configured clusters that the active replica doesn't watch."""
     try:
-        active = await _read_active_replica(config.store.url)
+        active_replica = await _read_active_replica(config.store.url)
     except (StartError, StoreUnavailable) as error:
         return f"The running zkdash can't be asked which clusters it watches: {error}"
 
-    if active is None:
+    if active_replica is None:
         return "No zkdash records events and sends alerts now"
-    if not active.clusters:
-        return f"{active.name} records events and sends alerts now, but doesn't say which clusters it watches"
+    if not active_replica.clusters:
+        return f"{active_replica.name} records events and sends alerts now, but doesn't say which clusters it watches"
 
-    unwatched = sorted({cluster.name for cluster in config.clusters} - active.clusters)
+    unwatched = sorted({cluster.name for cluster in config.clusters} - active_replica.clusters)
     if unwatched:
-        return f"Until {active.name} has this configuration, nobody is notified about {', '.join(unwatched)}"
-    if active.config != hash_shared_config(config):
-        return f"{active.name} records events, with another configuration: only its own routes are notified"
-    return f"{active.name} records events and sends alerts about all of these clusters"
+        return f"Until {active_replica.name} has this configuration, nobody is notified about {', '.join(unwatched)}"
+    if active_replica.config != hash_shared_config(config):
+        return f"{active_replica.name} records events, with another configuration: only its own routes are notified"
+    return f"{active_replica.name} records events and sends alerts about all of these clusters"
 
 
 async def _read_active_replica(store_url: str) -> Replica | None:
@@ -43,6 +43,7 @@ async def _read_active_replica(store_url: str) -> Replica | None:
         await store.close()
 
     for row in replica_rows:
-        if row["id"] == lease.holder and now - row["seen_at"] < LEASE_MS:
+        is_alive = now - row["seen_at"] < LEASE_MS
+        if row["id"] == lease.holder and is_alive:
             return replica_from_row(row)
     return None

@@ -41,16 +41,16 @@ def update_signs_of_life(
     PostgreSQL's clock only tells how old the first sign is. A later one is at most one renewal old, or this replica was
     paused and must wait for the next.
     """
-    signs = {}
-    for name, timestamp in timestamps.items():
+    signs_by_key = {}
+    for key, timestamp in timestamps.items():
         age_s = max(database_now_ms - timestamp, 0) / 1000
-        if name not in previous:
-            signs[name] = SignOfLife(timestamp, now_s - age_s)
-        elif previous[name].database_ms != timestamp:
-            signs[name] = SignOfLife(timestamp, now_s - min(age_s, LEASE_RENEWAL_INTERVAL_S))
+        if key not in previous:  # only now must PostgreSQL's clock be trusted
+            signs_by_key[key] = SignOfLife(timestamp, now_s - age_s)
+        elif previous[key].database_ms != timestamp:  # a new sign, so it's at most one renewal old
+            signs_by_key[key] = SignOfLife(timestamp, now_s - min(age_s, LEASE_RENEWAL_INTERVAL_S))
         else:
-            signs[name] = previous[name]
-    return signs
+            signs_by_key[key] = previous[key]
+    return signs_by_key
 
 
 def choose_clock_offset_ms(offset_ms: int, previous_measured_ms: int, measured_ms: int) -> int:

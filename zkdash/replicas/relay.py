@@ -64,28 +64,28 @@ class Relay(Service):
 
     def subscribers(self) -> Iterable[Subscriber]:
         yield INCIDENT_CHANGED.subscriber(self._bus, self._on_incident_changed)
-        yield DELIVERY_CHANGED.subscriber(self._bus, self._on_local_change)
-        yield SILENCE_CHANGED.subscriber(self._bus, self._on_local_change)
-        yield EVENT_RECORDED.subscriber(self._bus, self._on_local_change)
-        yield ACCESS_CHANGED.subscriber(self._bus, self._on_local_change)
+        yield DELIVERY_CHANGED.subscriber(self._bus, self._queue_outgoing_change)
+        yield SILENCE_CHANGED.subscriber(self._bus, self._queue_outgoing_change)
+        yield EVENT_RECORDED.subscriber(self._bus, self._queue_outgoing_change)
+        yield ACCESS_CHANGED.subscriber(self._bus, self._queue_outgoing_change)
 
     def background(self) -> Iterable[Work]:
         return (self._exchange_notices,)
 
     async def start(self) -> None:
         """Start to relay events that are recorded from now on. Raises StoreUnavailable."""
-        newest = await self._events.find(limit=1)
-        self._events.newest_id = newest[0].id if newest else 0
+        newest_events = await self._events.find(limit=1)
+        self._events.newest_id = newest_events[0].id if newest_events else 0
         await super().start()
 
     async def stop(self) -> None:
         await super().stop()
         await self._channel.close()
 
-    def _on_incident_changed(self, message: str, incident: Incident) -> None:
-        self._on_local_change(f"{message}{incident.id}")
+    def _on_incident_changed(self, topic_name: str, incident: Incident) -> None:
+        self._queue_outgoing_change(f"{topic_name}{incident.id}")
 
-    def _on_local_change(self, change: str, *_: object) -> None:
+    def _queue_outgoing_change(self, change: str, *_: object) -> None:
         """Queue a notice about a change by this replica."""
         if self._is_publishing_remote_change:
             return
@@ -93,8 +93,8 @@ class Relay(Service):
         self._wakeup.wake()
 
     def _on_notice(self, notice: str) -> None:
-        sender, *changes = notice.split(" ")
-        if sender != self._replicas.id:
+        sender_id, *changes = notice.split(" ")
+        if sender_id != self._replicas.id:
             self._incoming_changes |= dict.fromkeys(changes)
             self._wakeup.wake()
 
@@ -105,7 +105,7 @@ class Relay(Service):
             await self._wakeup.sleep(POLL_INTERVAL_S)
             await batch_window.wait()
             try:
-                await self._send_and_publish()
+                await self._send_and_publish_changes()
             except StoreUnavailable as error:
                 if not has_warned:
                     L.warning("Changes of other replicas can't be followed.", struct_data={"why": str(error)})
@@ -117,7 +117,7 @@ class Relay(Service):
                 continue
             await asyncio.sleep(POLL_INTERVAL_S)
 
-    async def _send_and_publish(self) -> None:
+    async def _send_and_publish_changes(self) -> None:
         """Send this replica's changes and publish those of others. After an error, all of them are queued again."""
         outgoing = self._outgoing_changes
         incoming = self._incoming_changes
@@ -178,11 +178,11 @@ class Relay(Service):
             self._is_publishing_remote_change = False
 
 
-def _pack_notices(sender: str, changes: Iterable[str]) -> list[str]:
+def _pack_notices(sender_id: str, changes: Iterable[str]) -> list[str]:
     """Combine these changes into notices of at most MAX_NOTICE_LENGTH characters."""
-    notices = [sender]
+    notices = [sender_id]
     for change in changes:
-        if len(notices[-1]) + 1 + len(change) > MAX_NOTICE_LENGTH:
-            notices.append(sender)
+        if len(f"{notices[-1]} {change}") > MAX_NOTICE_LENGTH:
+            notices.append(sender_id)
         notices[-1] += f" {change}"
-    return [notice for notice in notices if notice != sender]
+    return [notice for notice in notices if notice != sender_id]

@@ -29,17 +29,17 @@ class ZoneRules(Service):
         yield TICK.subscriber(self._bus, self._on_tick)
 
     def _on_tick(self, _message: str) -> None:
-        # Rules belong to the first cluster on an ensemble, but zones may only disagree about another one.
-        disputed_by_first_cluster = {
+        # The first cluster on an ensemble owns its rules, but zones may only disagree about another one.
+        disputed_cluster_by_rule_owner = {
             self._clusters.on_same_ensemble(cluster)[0]: cluster for cluster in self._replicas.zone_disagreements
         }
         clusters_with_rule_states = [
             cluster for cluster, states in self._rule_tracker.states_by_cluster.items() if states
         ]
 
-        for cluster in {*clusters_with_rule_states, *disputed_by_first_cluster}:
+        for cluster in {*clusters_with_rule_states, *disputed_cluster_by_rule_owner}:
             if self._clusters.get(cluster) is not None:
-                comparison = self._compare_zones(disputed_by_first_cluster.get(cluster, cluster))
+                comparison = self._compare_zones(disputed_cluster_by_rule_owner.get(cluster, cluster))
                 self._rule_tracker.evaluate(cluster, comparison)
 
     def _compare_zones(self, cluster: str) -> ZoneComparison:
@@ -47,6 +47,6 @@ class ZoneRules(Service):
         required_zones = self._config().alerting.lost_from  # "any", "majority" or "all"
         return ZoneComparison(
             disagreement=self._replicas.zone_disagreements.get(cluster),
-            may_disagree=zones.differ or bool(zones.unknown),
+            may_disagree=zones.disagree or bool(zones.unknown),
             counts_as_lost=zones.is_lost_in_enough_zones(required_zones),
         )

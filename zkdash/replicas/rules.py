@@ -8,6 +8,9 @@ from zkdash.config.rules import RuleConfig
 from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Rule
 from zkdash.zookeeper.states import Severity
 
+_WHOLE_CLUSTER = ""
+"""The subject of a rule that isn't about one server."""
+
 
 @dataclass(frozen=True, slots=True)
 class ZoneComparison:
@@ -25,11 +28,15 @@ class ZoneComparison:
 def _evaluate_zones(zones: ZoneComparison, _settings: RuleConfig) -> Evaluations:
     if zones.disagreement is None:
         is_true = None if zones.may_disagree else False
-        return {"": Evaluation(is_true, summary="The zones no longer disagree")}
+        return {_WHOLE_CLUSTER: Evaluation(is_true, summary="The zones no longer disagree")}
 
     severity = Severity.CRITICAL if zones.counts_as_lost else Severity.WARNING
     summary = f"The cluster is {zones.disagreement}"
-    return {"": Evaluation(True, severity, summary=summary, advice="the network between the zones")}
+    return {
+        _WHOLE_CLUSTER: Evaluation(
+            is_true=True, severity=severity, summary=summary, advice="the network between the zones"
+        )
+    }
 
 
 RULES = (

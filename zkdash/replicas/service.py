@@ -63,6 +63,14 @@ CUT_OFF_REASON = "zkdash reaches none of its clusters, and another one reaches t
 PAUSED_REASON = "zkdash was paused"
 WATCHES_FEWER_REASON = "another zkdash watches more clusters"
 _LEASE_KEY = "the lease"
+"""Stands beside the replicas' ids in the signs of life."""
+_CONNECTED_CLUSTERS_KEY = ""
+"""In the column `away`, the connected clusters are listed under this name, which no cluster has."""
+_NOT_AWAKE_YET = 0
+_NO_TERM = 0
+_EXPIRY_MARGIN_S = 0.05
+_STABLE_ERROR_LENGTH = 40
+"""The start of an error stays the same; the counts at its end change all the time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,13 +97,21 @@ class Replica:
     clusters: frozenset[str] = frozenset()
     trouble: str = ""
 
+    def is_connected_to(self, cluster: str) -> bool:
+        return cluster not in self.away
+
+    @property
+    def log_time_minus_database_ms(self) -> int:
+        """How far the time that it gives to events is ahead of PostgreSQL's clock."""
+        return self.clock_ms + self.ahead_ms
+
 
 def replica_from_row(row: Row) -> Replica:
-    """Return a database row as a replica. Except in version 1.0, `away` also lists the connected clusters, under ""."""
-    disconnected = orjson.loads(row["away"])
-    connected = disconnected.pop("", None)
-    clusters = [] if connected is None else [*disconnected, *connected]
-    return from_row(Replica, row, away=disconnected, clusters=frozenset(clusters))
+    """Return a database row as a replica. Version 1.0 doesn't list its connected clusters."""
+    state_by_disconnected_cluster = orjson.loads(row["away"])
+    connected_clusters = state_by_disconnected_cluster.pop(_CONNECTED_CLUSTERS_KEY, None)
+    clusters = [] if connected_clusters is None else [*state_by_disconnected_cluster, *connected_clusters]
+    return from_row(Replica, row, away=state_by_disconnected_cluster, clusters=frozenset(clusters))
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,18 +178,18 @@ class ReplicaService(Service):
         self._takeover_task: asyncio.Task[None] | None = None
 
         self._held_lease = NO_LEASE
-        self._unconfirmed_term = 0
+        self._unconfirmed_term = _NO_TERM
         """The term of a lease that this replica has tried to take or release without an answer."""
         self._lease_trusted_until = 0.0
         """Until when (monotonic) no other replica can have taken the lease."""
         self._next_cycle_delay_s = LEASE_RENEWAL_INTERVAL_S
         self._signs_of_life: SignsOfLife = {}
 
-        self._ahead_of_database_ms = 0
+        self._clock_minus_database_ms = 0
         """How far this machine's clock is ahead of PostgreSQL's."""
         self._last_measured_offset_ms: int | None = None
-        self._awake_since = 0
-        """Since when this replica has been running without a pause, by PostgreSQL's clock; 0 until the next cycle."""
+        self._awake_since = _NOT_AWAKE_YET
+        """Since when this replica has been running without a pause, by PostgreSQL's clock."""
 
         self._cycles_cut_off = 0
         self._cycles_watching_fewer = 0
@@ -184,6 +200,15 @@ class ReplicaService(Service):
     def is_active(self) -> bool:
         """Whether this process records events and sends alerts, and no other one can be doing so."""
         return self.active_id == self.id and time.monotonic() < self._lease_trusted_until
+
+    @property
+    def _holds_lease(self) -> bool:
+        return self._held_lease is not NO_LEASE
+
+    @property
+    def _was_just_paused(self) -> bool:
+        """Whether no lease cycle has run since this replica stood still."""
+        return self._awake_since == _NOT_AWAKE_YET
 
     def now(self) -> int:
         """Return the log's time (UTC ms)."""
@@ -219,9 +244,11 @@ class ReplicaService(Service):
         return ""
 
     @property
-    def differed_lately(self) -> bool:
+    def config_differed_recently(self) -> bool:
         """Whether another replica has or recently had a different configuration, with routes that this one lacks."""
-        return bool(self.difference) or time.monotonic() - self._last_differed_at < RESTART_GRACE_S
+        replicas_differ_now = bool(self.difference)  # in their versions or configurations
+        seconds_since_difference = time.monotonic() - self._last_differed_at
+        return replicas_differ_now or seconds_since_difference < RESTART_GRACE_S
 
     @property
     def offline_replicas(self) -> list[Replica]:
@@ -244,18 +271,18 @@ class ReplicaService(Service):
     def describe_disagreement(self, cluster: str) -> str:
         """Say from which zones a cluster is lost and from which it's connected; "" if they agree."""
         zones = self.get_zone_states(cluster)
-        return str(zones) if zones.differ else ""
+        return str(zones) if zones.disagree else ""
 
     def get_zone_states(self, cluster: str, own_state: str | None = None) -> ZoneStates:
         """Return the zones by the cluster's state there. `own_state` replaces the state as seen by this replica."""
-        states = []
+        zone_state_pairs = []
         for replica in self._list_comparable_replicas():
             if replica.id == self.id:
                 state = own_state or self._host.get_cluster_state(cluster)
             else:
                 state = replica.away.get(cluster, State.CONNECTED)
-            states.append((f"zone {replica.zone}", state))
-        return group_zones_by_state(states)
+            zone_state_pairs.append((f"zone {replica.zone}", state))
+        return group_zones_by_state(zone_state_pairs)
 
     def counts_as_lost(self, cluster: str, at: int) -> bool:
         """Return whether enough zones have lost a cluster that this replica lost at `at` (UTC ms)."""
@@ -287,17 +314,17 @@ class ReplicaService(Service):
             disconnected_somewhere.update(replica.away)
 
         now = time.monotonic()
-        disagree_since = {}
+        disagree_since_by_cluster = {}
         lasting_disagreements = {}
         for cluster in disconnected_somewhere:
             zones = self.get_zone_states(cluster)
-            if not zones.differ:
+            if not zones.disagree:
                 continue
-            disagree_since[cluster] = self._zones_disagree_since.get(cluster, now)
-            if now - disagree_since[cluster] >= MIN_DISAGREEMENT_S:
+            disagree_since_by_cluster[cluster] = self._zones_disagree_since.get(cluster, now)
+            if now - disagree_since_by_cluster[cluster] >= MIN_DISAGREEMENT_S:
                 lasting_disagreements[cluster] = str(zones)
 
-        self._zones_disagree_since = disagree_since
+        self._zones_disagree_since = disagree_since_by_cluster
         self.zone_disagreements = lasting_disagreements
 
     # Starting and stopping
@@ -307,16 +334,18 @@ class ReplicaService(Service):
         if self._store.is_sqlite:
             self.active_id = self.id
             self._lease_trusted_until = math.inf
-            await self._host.become_active(False)
+            was_standby = False
+            await self._host.become_active(was_standby)
             return
 
         self._store.lease = NO_LEASE
-        await self._host.become_standby(False)
+        flush_pending = False  # it has recorded nothing yet
+        await self._host.become_standby(flush_pending)
         try:
             async with asyncio.timeout(LEASE_TRUST_S), self._store.begin() as connection:
                 await rows.delete_stale_replicas(connection)
                 self._awake_since = await rows.read_clock(connection)
-            self._ahead_of_database_ms = now_ms() - self._awake_since
+            self._clock_minus_database_ms = now_ms() - self._awake_since
             await self._run_lease_cycle()
         except (StoreUnavailable, TimeoutError) as error:
             raise StartError(f"can't find out which zkdash records events: {error or 'no answer in time'}") from error
@@ -335,7 +364,8 @@ class ReplicaService(Service):
         self._tasks = []
         await cancel(*tasks, at_most_s=GRACE_S)
 
-        if was_running and self._held_lease is not NO_LEASE and len(self.present) > 1:
+        has_successor = len(self.present) > 1
+        if was_running and self._holds_lease and has_successor:
             # Even a replica that can't check the clusters now is a better successor than none.
             await self._step_down(flush_pending=True)
             await self.stop()
@@ -354,10 +384,10 @@ class ReplicaService(Service):
     # Background tasks
 
     async def _repeat_lease_cycles(self) -> None:
-        announced_snapshot = self._snapshot_for_pages()
-        cycle_s = 0.0
+        announced_summary = self._summarize_for_pages()
+        last_cycle_took_s = 0.0
         while True:
-            await asyncio.sleep(max(0.0, self._next_cycle_delay_s - cycle_s))
+            await asyncio.sleep(max(0.0, self._next_cycle_delay_s - last_cycle_took_s))
             self._next_cycle_delay_s = LEASE_RENEWAL_INTERVAL_S
             started_at = time.monotonic()
 
@@ -370,17 +400,19 @@ class ReplicaService(Service):
             except Exception:
                 L.exception("Deciding which zkdash records has failed.")
 
-            snapshot = self._snapshot_for_pages()
-            if snapshot != announced_snapshot:
-                announced_snapshot = snapshot
+            summary = self._summarize_for_pages()
+            if summary != announced_summary:
+                announced_summary = summary
                 await self._host.replicas_changed()
-            cycle_s = min(time.monotonic() - started_at, LEASE_RENEWAL_INTERVAL_S / 2)
+            # Even after a slow cycle, wait for half of the interval.
+            last_cycle_took_s = min(time.monotonic() - started_at, LEASE_RENEWAL_INTERVAL_S / 2)
 
-    def _snapshot_for_pages(self) -> object:
+    def _summarize_for_pages(self) -> object:
         """Return a value that changes whenever pages say something else about replicas."""
-        # Clocks, the states of clusters and the counts at the end of an error change all the time.
+        # Leave out what changes all the time.
         replicas = [
-            replace(replica, clock_ms=0, ahead_ms=0, away={}, trouble=replica.trouble[:40]) for replica in self.present
+            replace(replica, clock_ms=0, ahead_ms=0, away={}, trouble=replica.trouble[:_STABLE_ERROR_LENGTH])
+            for replica in self.present
         ]
         return self._store.is_unavailable, self.active_id, self.zone_disagreements, replicas
 
@@ -396,9 +428,9 @@ class ReplicaService(Service):
             if slept_s <= MIN_PAUSE_S:
                 continue
 
-            self._awake_since = 0
+            self._awake_since = _NOT_AWAKE_YET
             self._lease_trusted_until = 0.0
-            if self._held_lease is not NO_LEASE and self._list_other_online_replicas():
+            if self._holds_lease and self._list_other_online_replicas():
                 self._store.lease = NO_LEASE  # the next one compares what it has seen with the log
 
     # The lease
@@ -413,13 +445,13 @@ class ReplicaService(Service):
         await self._release_if_takeover_failed()
 
         offline_reason = self._host.offline or self._get_cut_off_reason()
-        was_paused = not self._awake_since
+        was_paused = self._was_just_paused
         heartbeat = await self._exchange_heartbeat(offline_reason)
         self._update_replicas(heartbeat)
 
         # Both may have changed while it waited for the database.
         offline_reason = offline_reason or self._get_cut_off_reason()
-        was_paused = was_paused or not self._awake_since
+        was_paused = was_paused or self._was_just_paused
 
         if heartbeat.is_renewed:
             await self._stay_active(heartbeat, self._find_reason_to_resign(offline_reason, was_paused=was_paused))
@@ -438,7 +470,7 @@ class ReplicaService(Service):
         started_at = time.monotonic()
         asked_ms = now_ms()
         own_lease = self._held_lease
-        was_paused = not self._awake_since
+        was_paused = self._was_just_paused
 
         async with asyncio.timeout(LEASE_TRUST_S), self._store.begin(lease=True) as connection:
             if was_paused:
@@ -450,7 +482,7 @@ class ReplicaService(Service):
             answered_ms = now_ms()
             lease = current_lease or await rows.read_lease(connection)
 
-        self._ahead_of_database_ms = (asked_ms + answered_ms) // 2 - database_now_ms
+        self._clock_minus_database_ms = (asked_ms + answered_ms) // 2 - database_now_ms
         return _Heartbeat(
             started_at=started_at,
             database_now_ms=database_now_ms,
@@ -461,10 +493,13 @@ class ReplicaService(Service):
 
     def _update_replicas(self, heartbeat: _Heartbeat) -> None:
         """Note which replicas are alive, and how they compare with this one."""
-        timestamps = {row["id"]: row["seen_at"] for row in heartbeat.replica_rows}
-        timestamps[_LEASE_KEY] = heartbeat.lease.renewed_at
+        timestamps_by_key = {row["id"]: row["seen_at"] for row in heartbeat.replica_rows}
+        timestamps_by_key[_LEASE_KEY] = heartbeat.lease.renewed_at
         self._signs_of_life = update_signs_of_life(
-            self._signs_of_life, timestamps, database_now_ms=heartbeat.database_now_ms, now_s=heartbeat.started_at
+            self._signs_of_life,
+            timestamps_by_key,
+            database_now_ms=heartbeat.database_now_ms,
+            now_s=heartbeat.started_at,
         )
         alive_rows = [
             row
@@ -475,13 +510,16 @@ class ReplicaService(Service):
 
         if self.difference:
             self._last_differed_at = time.monotonic()
-        self._cycles_cut_off = self._cycles_cut_off + 1 if self._is_cut_off() else 0
+        self._cycles_cut_off = self._cycles_cut_off + 1 if self._is_cut_off_from_clusters() else 0
         self._cycles_watching_fewer = self._cycles_watching_fewer + 1 if self._watches_fewer_clusters() else 0
         self._update_zone_disagreements()
 
     def _get_seconds_since_sign_of_life(self, key: str, heartbeat: _Heartbeat) -> float:
         """Return the time since the last sign of life of a replica, or of the lease."""
         return heartbeat.started_at - self._signs_of_life[key].monotonic_s
+
+    def _get_lease_age_s(self, heartbeat: _Heartbeat) -> float:
+        return self._get_seconds_since_sign_of_life(_LEASE_KEY, heartbeat)
 
     def _find_reason_to_resign(self, offline_reason: str, *, was_paused: bool) -> str:
         """Return why another replica should be active instead of this one; "" if none should."""
@@ -491,7 +529,8 @@ class ReplicaService(Service):
             return offline_reason
         if was_paused:
             return PAUSED_REASON
-        if self._cycles_watching_fewer * LEASE_RENEWAL_INTERVAL_S > MIN_DISAGREEMENT_S:
+        watching_fewer_for_s = self._cycles_watching_fewer * LEASE_RENEWAL_INTERVAL_S
+        if watching_fewer_for_s > MIN_DISAGREEMENT_S:
             return WATCHES_FEWER_REASON
         return ""
 
@@ -511,20 +550,19 @@ class ReplicaService(Service):
     async def _stand_by(self, heartbeat: _Heartbeat, *, is_offline: bool) -> None:
         """Stop being active if this replica was, and take the lease if it's its turn."""
         stored_lease = heartbeat.lease
-        self._adopt_clock(stored_lease.holder)
+        self._adopt_clock_of_active(stored_lease.holder)
 
-        may_reclaim = self._may_reclaim(stored_lease)
-        if self._held_lease is not NO_LEASE:
-            if may_reclaim:
-                L.log(NOTICE, "PostgreSQL was restarted or restored.")
-            else:
-                L.log(NOTICE, "Another zkdash records events and sends alerts now.")
+        may_reclaim = self._may_reclaim_lease(stored_lease)
+        if self._holds_lease:
+            # The renewal has failed. If the lease is still ours by right, the database has lost it.
+            _log_lost_lease(was_lost_by_database=may_reclaim)
             await self._step_down()
 
-        lease_age_s = self._get_seconds_since_sign_of_life(_LEASE_KEY, heartbeat)
-        if not may_reclaim and stored_lease.holder and lease_age_s < LEASE_S:
+        lease_age_s = self._get_lease_age_s(heartbeat)
+        is_held = bool(stored_lease.holder) and lease_age_s < LEASE_S
+        if is_held and not may_reclaim:
             self.active_id = stored_lease.holder
-            just_after_expiry_s = LEASE_S - lease_age_s + 0.05
+            just_after_expiry_s = LEASE_S - lease_age_s + _EXPIRY_MARGIN_S
             self._next_cycle_delay_s = min(LEASE_RENEWAL_INTERVAL_S, just_after_expiry_s)
             await self._host.drop_recorded_events()
             return
@@ -534,30 +572,30 @@ class ReplicaService(Service):
         if may_reclaim or self._is_first_in_line(is_offline=is_offline) or is_abandoned:
             await self._take_lease(stored_lease)
 
-    def _may_reclaim(self, stored_lease: Lease) -> bool:
+    def _may_reclaim_lease(self, stored_lease: Lease) -> bool:
         """Return whether this replica may take the lease at once, although it hasn't renewed it."""
-        names_this_replica = stored_lease.holder == self.id
-        if self._held_lease is NO_LEASE:
+        is_recorded_as_holder = stored_lease.holder == self.id
+        if not self._holds_lease:
             # An attempt to take or release it got no answer, and has left it with this replica.
-            return names_this_replica and stored_lease.term == self._unconfirmed_term
-        if names_this_replica:
+            return is_recorded_as_holder and stored_lease.term == self._unconfirmed_term
+        if is_recorded_as_holder:
             return True
 
         # Nobody can have taken over this early, so the other holder comes from a restored database.
         return time.monotonic() < self._lease_trusted_until
 
-    def _adopt_clock(self, active_id: str) -> None:
+    def _adopt_clock_of_active(self, active_id: str) -> None:
         """Use the active replica's time for the log, if the machines' clocks differ."""
         active = self._find_replica(active_id)
         if active is None or active.id == self.id:
             return
 
-        measured_ms = active.clock_ms + active.ahead_ms - self._ahead_of_database_ms
+        measured_ms = active.log_time_minus_database_ms - self._clock_minus_database_ms
         previous_ms = measured_ms if self._last_measured_offset_ms is None else self._last_measured_offset_ms
         self.clock_offset_ms = choose_clock_offset_ms(self.clock_offset_ms, previous_ms, measured_ms)
         self._last_measured_offset_ms = measured_ms
 
-    def _is_cut_off(self) -> bool:
+    def _is_cut_off_from_clusters(self) -> bool:
         """Return whether this replica has lost all of its clusters (at least two) while another one reaches some."""
         clusters = [cluster.name for cluster in self._host.config.clusters]
         has_lost_all = all(
@@ -569,13 +607,14 @@ class ReplicaService(Service):
 
         for replica in self._list_other_online_replicas():
             watches_same_clusters = replica.config == own.config
-            if watches_same_clusters and any(cluster not in replica.away for cluster in clusters):
+            if watches_same_clusters and any(replica.is_connected_to(cluster) for cluster in clusters):
                 return True
         return False
 
     def _get_cut_off_reason(self) -> str:
         """One cycle isn't enough, because replicas report their states at different times."""
-        return CUT_OFF_REASON if self._cycles_cut_off > 1 else ""
+        is_confirmed = self._cycles_cut_off > 1
+        return CUT_OFF_REASON if is_confirmed else ""
 
     def _watches_fewer_clusters(self) -> bool:
         """Return whether another replica watches more clusters, for example during a change of the configuration."""
@@ -592,15 +631,15 @@ class ReplicaService(Service):
             return False
 
         by_priority = sorted(self.present, key=lambda replica: -len(replica.clusters))
-        positions = {replica.id: position for position, replica in enumerate(by_priority)}
-        return all(positions[self.id] < positions[other.id] for other in others)
+        position_by_id = {replica.id: position for position, replica in enumerate(by_priority)}
+        return all(position_by_id[self.id] < position_by_id[other.id] for other in others)
 
     async def _take_lease(self, previous: Lease) -> None:
         self._unconfirmed_term = max(previous.term, 0) + 1
         async with self._store.begin(lease=True) as connection:
             asked_at = time.monotonic()
             lease = await rows.take_lease(connection, self.id, previous)
-        self._unconfirmed_term = 0
+        self._unconfirmed_term = _NO_TERM
         if lease is None:
             return  # another replica was faster
 
@@ -609,8 +648,7 @@ class ReplicaService(Service):
         self.active_id = self.id
         self._lease_trusted_until = asked_at + LEASE_TRUST_S
 
-        was_just_paused = not self._awake_since
-        was_awake_at_last_renewal = not was_just_paused and self._awake_since <= previous.renewed_at
+        was_awake_at_last_renewal = not self._was_just_paused and self._awake_since <= previous.renewed_at
         is_starting = not self._tasks
         was_standby = was_awake_at_last_renewal and not is_starting
         # This can take long, so it runs in a task while the lease keeps being renewed.
@@ -636,26 +674,37 @@ class ReplicaService(Service):
         self._unconfirmed_term = self._held_lease.term  # until it's known that it's released
         await self._step_down()
         await self._store.write(rows.release_lease, self.id)
-        self._unconfirmed_term = 0
+        self._unconfirmed_term = _NO_TERM
 
     def _build_own_row(self, offline_reason: str) -> dict[str, object]:
         config = self._host.config
-        states = {cluster.name: self._host.get_cluster_state(cluster.name) for cluster in config.clusters}
-        disconnected = {name: state for name, state in states.items() if state != State.CONNECTED}
-        connected = sorted(states.keys() - disconnected.keys())
         return {
             "id": self.id,
             "name": self.name,
             "version": zkdash.__version__,
             "config": hash_shared_config(config),
             "offline": offline_reason,
-            "clock_ms": self._ahead_of_database_ms,
-            "ahead_ms": self.clock_offset_ms,
+            "clock_ms": self._clock_minus_database_ms,  # this machine's clock, compared with PostgreSQL's
+            "ahead_ms": self.clock_offset_ms,  # the log's time, compared with this machine's clock
             "started_at": self._awake_since,
             "zone": config.replicas.zone,
-            "away": orjson.dumps({**disconnected, "": connected}).decode(),
+            "away": self._encode_cluster_states(),
             "trouble": self._host.recording_trouble,
         }
+
+    def _encode_cluster_states(self) -> str:
+        clusters = [cluster.name for cluster in self._host.config.clusters]
+        state_by_cluster = {cluster: self._host.get_cluster_state(cluster) for cluster in clusters}
+        disconnected = {cluster: state for cluster, state in state_by_cluster.items() if state != State.CONNECTED}
+        connected = sorted(state_by_cluster.keys() - disconnected.keys())
+        return orjson.dumps({**disconnected, _CONNECTED_CLUSTERS_KEY: connected}).decode()
+
+
+def _log_lost_lease(*, was_lost_by_database: bool) -> None:
+    if was_lost_by_database:
+        L.log(NOTICE, "PostgreSQL was restarted or restored.")
+    else:
+        L.log(NOTICE, "Another zkdash records events and sends alerts now.")
 
 
 def hash_shared_config(config: Config) -> str:
@@ -671,14 +720,16 @@ def hash_shared_config(config: Config) -> str:
         "replicas",
         "kubernetes",
     }
-    shared = {
+    shared_settings = {
         setting.name: getattr(config, setting.name) for setting in fields(config) if setting.name not in local_sections
     }
-    shared["samples"] = config.store.samples
+    shared_settings["samples"] = config.store.samples
     # Leave out servers from DNS, because replicas may see a change there at different times.
-    shared["clusters"] = [replace(cluster, servers=()) if cluster.srv else cluster for cluster in config.clusters]
+    shared_settings["clusters"] = [
+        replace(cluster, servers=()) if cluster.srv else cluster for cluster in config.clusters
+    ]
 
-    text = orjson.dumps(shared, default=_to_json_value, option=orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS)
+    text = orjson.dumps(shared_settings, default=_to_json_value, option=orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS)
     return hashlib.sha256(text).hexdigest()[:8]
 
 

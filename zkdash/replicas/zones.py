@@ -27,7 +27,7 @@ class ZoneStates:
     unknown: tuple[str, ...] = ()
 
     @property
-    def differ(self) -> bool:
+    def disagree(self) -> bool:
         """Whether some zones have lost the cluster while others are connected."""
         return bool(self.lost and self.connected)
 

@@ -307,7 +307,7 @@ async def count_states_and_find_failing_routes(connection: Connection) -> tuple[
     return {row["state"]: row["number"] for row in count_rows}, {row["route"] for row in failing_rows}
 
 
-async def find_first_failure_times(connection: Connection, routes: Collection[str]) -> dict[str, int]:
+async def find_failing_since_by_route(connection: Connection, routes: Collection[str]) -> dict[str, int]:
     """Return when each of these routes, which fail now, failed first since it last accepted a message (UTC ms)."""
     if not routes:
         return {}

@@ -57,14 +57,14 @@ def can_acknowledge(route: AlertConfig) -> bool:
     return bool(getattr(route.settings, "acknowledges", False))
 
 
-def keeps_incidents(route: AlertConfig) -> bool:
+def is_pager(route: AlertConfig) -> bool:
     """Return whether a route's receiver keeps an incident for each thread, until zkdash resolves it."""
-    return can_acknowledge(route) or bool(getattr(route.settings, "keeps_incidents", False))
+    return can_acknowledge(route) or bool(getattr(route.settings, "can_resolve_incidents", False))
 
 
 def load_notifier_types() -> Mapping[str, NotifierType]:
     """Return all notifier types, keyed by name. Raises StartError if a module can't be loaded."""
-    types: dict[str, NotifierType] = {}
+    types_by_name: dict[str, NotifierType] = {}
     for module_info in pkgutil.iter_modules(__path__):
         try:
             notifier_type = getattr(importlib.import_module(f"{__name__}.{module_info.name}"), "KIND", None)
@@ -72,8 +72,8 @@ def load_notifier_types() -> Mapping[str, NotifierType]:
             file = f"{getattr(module_info.module_finder, 'path', '')}/{module_info.name}.py"
             raise StartError(f"{file}: this notifier can't be loaded: {type(error).__name__}: {error}") from error
         if notifier_type:
-            types[notifier_type.name] = notifier_type
-    return types
+            types_by_name[notifier_type.name] = notifier_type
+    return types_by_name
 
 
 async def send(
@@ -138,6 +138,10 @@ HIDDEN = "(hidden)"
 SIGNATURE = "webhook-signature"
 """Hidden, because it would let anybody send the same message again."""
 LONGEST_BYTES = 2048
+"""The maximum size of an excerpt of a request or response."""
+MAX_BYTES_SEARCHED_FOR_SECRETS = 4 * LONGEST_BYTES
+"""More than an excerpt shows, because a secret that is cut off wouldn't be found."""
+MAX_ERROR_LENGTH = 300
 _MIN_SECRET_LENGTH = 4
 _MIN_SECRET_SEGMENT_LENGTH = 6  # shorter path segments are usually words such as "api" and "v2"
 
@@ -171,7 +175,8 @@ def find_secrets_in_url(url: str) -> Iterator[str]:
         yield from (text for text in (user, password) if text)
         yield base64.b64encode(f"{user}:{password}".encode()).decode()  # as in the header Authorization
 
-    if parts.path.count("/") > 1 or len(parts.path) > _MIN_SECRET_SEGMENT_LENGTH:
+    path_may_hold_token = parts.path.count("/") > 1 or len(parts.path) > _MIN_SECRET_SEGMENT_LENGTH
+    if path_may_hold_token:
         yield parts.path
     for segment in parts.path.split("/"):
         if len(segment) >= _MIN_SECRET_SEGMENT_LENGTH:
@@ -192,13 +197,12 @@ def shown_url(url: str) -> str:
 
 def build_excerpt(first_line: str, headers: Mapping[str, str], body: bytes, secrets: Secrets) -> str:
     """Return the first 2 KB of a request or response without secrets. The `first_line` is shown unchanged."""
-    head = ""
+    header_lines = ""
     for name, value in headers.items():
-        head += f"{name.lower()}: {HIDDEN if name.lower() == SIGNATURE else value}\n"
+        header_lines += f"{name.lower()}: {HIDDEN if name.lower() == SIGNATURE else value}\n"
 
-    # Search more text than is shown, because a secret that is cut off wouldn't be found.
-    text = body[: 4 * LONGEST_BYTES].decode(errors="replace")
-    return bounded(f"{first_line}\n{secrets.hide(head)}\n{secrets.hide(text)}".rstrip())
+    body_text = body[:MAX_BYTES_SEARCHED_FOR_SECRETS].decode(errors="replace")
+    return bounded(f"{first_line}\n{secrets.hide(header_lines)}\n{secrets.hide(body_text)}".rstrip())
 
 
 def bounded(text: str) -> str:
@@ -219,7 +223,7 @@ def _escape_if_unprintable(char: str) -> str:
 
 def _list_encoded_spellings(secret: str) -> Iterator[str]:
     yield secret
-    yield json.dumps(secret)[1:-1]
+    yield json.dumps(secret)[1:-1]  # without the quotes
     yield json.dumps(secret, ensure_ascii=False)[1:-1]
     yield quote(secret)
     yield quote(secret, safe="")

@@ -21,7 +21,7 @@ from zkdash.config.options import SectionReader, combined, option, options_of
 from zkdash.zookeeper.states import Severity
 
 _ALERTS_PATH = "/api/v2/alerts"
-_MIN_REFRESHES_PER_HOLD = 5
+_MIN_REFRESHES_BEFORE_EXPIRY = 5
 """The minimum number of refreshes before an alert would expire."""
 _MAX_REFRESH_INTERVAL_S = 60.0
 _TEST_ALERT_LIFETIME_S = 60.0
@@ -50,15 +50,19 @@ def _strip_quotes(text: str) -> str:
 
 
 def _split_labels(text: str) -> Iterator[str]:
-    def begins_label(_before: object, _separator: object, part: str) -> bool:
-        return re.match(r"\w+=", part) is not None
+    def begins_label(_before: object, _separator: object, text_after: str) -> bool:
+        return re.match(r"\w+=", text_after) is not None
 
     for line in grammar.split_lines(text):
         for item in grammar.split_items(line.text, begins_label):
-            if item.is_verbatim:
-                yield item.text
-            else:
-                yield from _SEPARATOR_BEFORE_LABEL.split(item.text)
+            yield from _split_run_together_labels(item)
+
+
+def _split_run_together_labels(item: grammar.Item) -> list[str]:
+    """Split what the grammar of lists leaves as one item, such as "team=ops env = prod"."""
+    if item.is_verbatim:  # it was in backticks, so its separators belong to the value
+        return [item.text]
+    return _SEPARATOR_BEFORE_LABEL.split(item.text)
 
 
 _RESERVED_LABELS = ("alertname", "cluster", "rule", "server", "severity", "service")
@@ -94,12 +98,12 @@ class AlertmanagerSettings:
     @property
     def refresh_s(self) -> float:
         """How often open alerts are refreshed, in seconds."""
-        return min(self.hold_s / _MIN_REFRESHES_PER_HOLD, _MAX_REFRESH_INTERVAL_S)
+        return min(self.hold_s / _MIN_REFRESHES_BEFORE_EXPIRY, _MAX_REFRESH_INTERVAL_S)
 
     async def send(self, delivery: Delivery, message: Message, now: int) -> SendResult:
         """Post to each Alertmanager once."""
         if delivery.kind is DeliveryKind.TEST:
-            return await self._post([_build_test_alert(delivery.id, now, self)], now)
+            return await self._post_to_all([_build_test_alert(delivery.id, now, self)], now)
         return await self.refresh(message["data"]["incidents"], now)
 
     async def refresh(self, incidents: list[Mapping[str, Any]], now: int) -> SendResult:
@@ -107,17 +111,17 @@ class AlertmanagerSettings:
         alerts: list[dict[str, Any]] = []
         for incident in incidents:
             alerts += build_alerts(incident, now, self)
-        return await self._post(alerts, now)
+        return await self._post_to_all(alerts, now)
 
-    async def _post(self, alerts: list[dict[str, Any]], now: int) -> SendResult:
+    async def _post_to_all(self, alerts: list[dict[str, Any]], now: int) -> SendResult:
         headers = {**dict(self.connection.headers), "Content-Type": "application/json"}
         body = json.dumps(alerts).encode()
         secrets = self.secrets()
 
-        attempts = (
+        requests = (
             self.connection.send("POST", f"{url}{_ALERTS_PATH}", headers, body, secrets, now) for url in self.urls
         )
-        results = await asyncio.gather(*attempts)
+        results = await asyncio.gather(*requests)
         return _combine_results({shown_url(url): result for url, result in zip(self.urls, results, strict=True)})
 
 

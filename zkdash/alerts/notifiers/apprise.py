@@ -20,7 +20,15 @@ from typing import Any
 from urllib.parse import unquote
 
 from zkdash.alerts.deliveries import Delivery
-from zkdash.alerts.notifiers import Message, Secrets, SendResult, bounded, find_secrets_in_url, shown_url
+from zkdash.alerts.notifiers import (
+    MAX_ERROR_LENGTH,
+    Message,
+    Secrets,
+    SendResult,
+    bounded,
+    find_secrets_in_url,
+    shown_url,
+)
 from zkdash.alerts.notifiers.http import HttpOptions
 from zkdash.alerts.notifiers.refusals import explain_log, extract_reason
 from zkdash.alerts.notifiers.text import (
@@ -56,9 +64,16 @@ _URL_PATTERN_BY_NOTIFIER = {
     "apprise": r"(hooks\.slack(-gov)?\.com|outlook\.office(365)?\.com/webhook)/",
 }
 """The URLs of services that are recognised if nothing says that they are webhooks, by the notifiers' names."""
-_NOTIFY_TYPES = {"resolved": "success", "test": "info", "critical": "failure", "warning": "warning", "info": "info"}
-_MAX_BODY_BYTES = {"Ntfy": 4096}
+_NOTIFY_TYPE_BY_KIND_OR_SEVERITY = {
+    "resolved": "success",
+    "test": "info",
+    "critical": "failure",
+    "warning": "warning",
+    "info": "info",
+}
+_MAX_BODY_BYTES_BY_SERVICE = {"Ntfy": 4096}
 """Limits in bytes that Apprise doesn't respect. ntfy turns longer texts into attachments."""
+_DEFAULT_MAX_TITLE_BYTES = 250
 _MAX_TITLE_BYTES = 500
 """In bytes. In the header of a mail, each takes more, and all of them have to fit into a line of 998."""
 _MAX_PARTLY_ACCEPTED_DELIVERIES = 1000
@@ -84,7 +99,7 @@ _ESCAPE_BY_SERVICE: Mapping[str, Callable[[str], str]] = {
 
 
 _SendIncident = Callable[[PagerIncident], Awaitable[SendResult]]
-_ACCEPTED_PAGER_THREADS: dict[str, set[str]] = {}
+_ACCEPTED_THREADS_BY_DELIVERY: dict[str, set[str]] = {}
 """The threads that were accepted of deliveries that weren't accepted as a whole, by delivery and receiver."""
 
 
@@ -99,9 +114,9 @@ class AppriseSettings:
     timeout_s: float = 30.0
 
     @property
-    def keeps_incidents(self) -> bool:
+    def can_resolve_incidents(self) -> bool:
         """Whether the service opens an incident for each thread, and resolves it."""
-        return _keeps_incidents(parse_apprise_url(self.url))
+        return _can_resolve_incidents(parse_apprise_url(self.url))
 
     def shown(self) -> str:
         return shown_url(self.url) if self.url.startswith("http") else f"{self.url.partition(':')[0]}://(hidden)"
@@ -110,7 +125,7 @@ class AppriseSettings:
         """Return every part of the URL, because Apprise's URLs may have a token in place of the host."""
         parts = re.split(r"[:/?&=@,;]+", self.url.partition(":")[2])
         _scheme, _, after_scheme = self.url.partition("://")
-        return Secrets([self.url, after_scheme, *find_secrets_in_url(_strip_brackets(self.url)), *parts])
+        return Secrets([self.url, after_scheme, *find_secrets_in_url(_remove_square_brackets(self.url)), *parts])
 
     async def send(self, delivery: Delivery, message: Message, now: int) -> SendResult:
         """Make one attempt. If it fails, the library's log messages become the response."""
@@ -139,30 +154,30 @@ class AppriseSettings:
         _head, _, response_body = result.response.partition("\n\n")
         reason = extract_reason(response_body, self.secrets().hide)
         if result.error and reason:
-            return replace(result, error=f"{result.error}: {reason}"[:300])
+            return replace(result, error=f"{result.error}: {reason}"[:MAX_ERROR_LENGTH])
         return result
 
     async def send_incidents(
         self, delivery: Delivery, incidents: Iterable[PagerIncident], send: _SendIncident
     ) -> SendResult:
         """Send the incidents of a delivery, and return the first error. The next attempt skips what was accepted."""
-        key = f"{delivery.id} {self.url}"
-        accepted = _ACCEPTED_PAGER_THREADS.setdefault(key, set())
+        delivery_key = f"{delivery.id} {self.url}"
+        accepted_threads = _ACCEPTED_THREADS_BY_DELIVERY.setdefault(delivery_key, set())
         results = [SendResult()]
         for incident in incidents:
-            if incident.thread in accepted:
+            if incident.thread in accepted_threads:
                 continue
             result = await send(incident)
             results.append(result)
             if not result.error:
-                accepted.add(incident.thread)
+                accepted_threads.add(incident.thread)
             elif not result.permanent:
                 break  # the service is busy or away
 
-        error = next((result for result in results if result.error), None)
-        if error is None or len(_ACCEPTED_PAGER_THREADS) > _MAX_PARTLY_ACCEPTED_DELIVERIES:
-            del _ACCEPTED_PAGER_THREADS[key]
-        return error or results[-1]
+        first_failure = next((result for result in results if result.error), None)
+        if first_failure is None or len(_ACCEPTED_THREADS_BY_DELIVERY) > _MAX_PARTLY_ACCEPTED_DELIVERIES:
+            del _ACCEPTED_THREADS_BY_DELIVERY[delivery_key]
+        return first_failure or results[-1]
 
 
 async def reopen(incident: PagerIncident, *, close: _SendIncident, open_again: _SendIncident) -> SendResult:
@@ -170,16 +185,20 @@ async def reopen(incident: PagerIncident, *, close: _SendIncident, open_again: _
 
     What is added to an acknowledged incident pages nobody, so the attempt fails unless both requests are accepted.
     """
-    closed = await close(incident)
-    if not closed.error:
+    close_result = await close(incident)
+    if not close_result.error:
         return await open_again(incident)
 
-    if closed.permanent:
+    if close_result.permanent:
         await open_again(incident)  # this still pages if somebody has resolved the old incident at the pager
-    return replace(closed, error=f"the acknowledged incident couldn't be replaced with a new one: {closed.error}")
+    return replace(
+        close_result, error=f"the acknowledged incident couldn't be replaced with a new one: {close_result.error}"
+    )
 
 
-def _read_service(reader: SectionReader, settings_type: type[AppriseSettings], example: str) -> AppriseSettings | None:
+def _read_service_settings(
+    reader: SectionReader, settings_type: type[AppriseSettings], example: str
+) -> AppriseSettings | None:
     """Read the settings of a service. With options in the URL that only Apprise knows, the service is left to it."""
     reader.require("url", f"set the URL: url = {example}")
     url = reader.read("url")
@@ -187,7 +206,8 @@ def _read_service(reader: SectionReader, settings_type: type[AppriseSettings], e
     if not reader.is_valid:
         return None
 
-    if re.search(r"[?&](action|alias|dedup|template)=", url):
+    has_options_only_apprise_knows = re.search(r"[?&](action|alias|dedup|template)=", url)
+    if has_options_only_apprise_knows:
         return AppriseSettings(url, timeout_s)
     return settings_type(url, timeout_s)
 
@@ -204,7 +224,7 @@ def _read_settings(reader: SectionReader) -> Any:
     """Read the settings, with the notifier that zkdash has for the service, if there is one."""
     notifier_type = find_notifier_for_url(reader.read("url") or "")
     if notifier_type is None or notifier_type.name in (KIND.name, DEFAULT_TYPE):
-        return _read_service(reader, AppriseSettings, _EXAMPLE_URL)
+        return _read_service_settings(reader, AppriseSettings, _EXAMPLE_URL)
     return notifier_type.read(reader)
 
 
@@ -223,7 +243,8 @@ def _parse_url(text: str, example: str) -> str:
     if service is not None:
         return text
 
-    if scheme == "msteams" or re.search(r"//([\w-]+\.webhook|outlook)\.office(365)?\.com/", text):
+    is_teams_connector = scheme == "msteams" or re.search(r"//([\w-]+\.webhook|outlook)\.office(365)?\.com/", text)
+    if is_teams_connector:
         raise ValueError("Microsoft has retired connectors: create a workflow for webhooks in Teams, and use its URL")
     if scheme == "https":
         raise ValueError("this is only a part of the webhook's URL: copy all of it")
@@ -238,18 +259,19 @@ def _has_unencoded_credentials(after_scheme: str, service: Any, scheme: str) -> 
     authority = re.split("[/?#]", after_scheme)[0]
     credentials, at_sign, _host = authority.rpartition("@")
     user, _, password = credentials.partition(":")
-    password_start = re.split("[:@]", password)[0]
-    password_has_signs = password_start != password
+    password_before_delimiter = re.split("[:@]", password)[0]
+    password_has_delimiters = password_before_delimiter != password
 
     if service is not None:
-        return password_has_signs and service.password == unquote(password_start)
+        was_password_cut_short = password_has_delimiters and service.password == unquote(password_before_delimiter)
+        return bool(was_password_cut_short)
 
     # In "user:pass/word@host", the authority ends within the password. In "host:25/?to=a@b", it ends with a port.
     ends_within_password = not at_sign and re.search(r":\D.*@", after_scheme) is not None
-    return password_has_signs or "@" in user or (scheme.startswith("mailto") and ends_within_password)
+    return password_has_delimiters or "@" in user or (scheme.startswith("mailto") and ends_within_password)
 
 
-def _strip_brackets(url: str) -> str:
+def _remove_square_brackets(url: str) -> str:
     """Return the URL in a form that urlsplit accepts."""
     return re.sub(r"[\[\]]", "", url)
 
@@ -313,7 +335,7 @@ def define_apprise_notifier(
         Option("url", "", parse, f"The URL, such as {example}. Required.", secret=True, from_file=True, unset=None),
         Option("timeout", "30s", partial(values.seconds, low=0.1, high=300), "Timeout of an attempt, 100ms to 5m."),
     )
-    read = partial(_read_service, settings_type=settings, example=example)
+    read = partial(_read_service_settings, settings_type=settings, example=example)
     return NotifierType(name, description, options, read, url_patterns, settings=settings)
 
 
@@ -352,7 +374,7 @@ def _notify(url: str, delivery: Delivery, message: Message) -> tuple[bool, list[
     service = parse_apprise_url(url)
     if service is None:
         return False, ["Apprise doesn't accept the url"]
-    log_lines = _LOG_CAPTURE.begin()
+    log_lines = _LOG_CAPTURE.start_capturing()
 
     # Apprise calls `throttle` before each request.
     request_count = 0
@@ -366,10 +388,13 @@ def _notify(url: str, delivery: Delivery, message: Message) -> tuple[bool, list[
     service.throttle = count_and_throttle
 
     notify_type = _choose_notify_type(delivery, message)
-    accepted = [_notify_one(service, incident, notify_type) for incident in _fit_to_service(service, delivery, message)]
+    accepted = [
+        _notify_incident(service, incident, notify_type) for incident in _fit_to_service(service, delivery, message)
+    ]
     if not all(accepted):
         return False, log_lines
-    if request_count == 0 and _get_service_name(service) not in _SERVICES_WITHOUT_THROTTLE:
+    are_requests_counted = _get_service_name(service) not in _SERVICES_WITHOUT_THROTTLE
+    if are_requests_counted and request_count == 0:
         return False, ["Apprise sent nothing"]
     return True, log_lines
 
@@ -382,27 +407,29 @@ def _fit_to_service(service: Any, delivery: Delivery, message: Message) -> list[
     def count_bytes(text: str) -> int:
         return len(escape_text(text).encode())
 
-    title = cut(message["data"]["title"], min(service.title_maxlen or 250, _MAX_TITLE_BYTES), count_bytes)
-    bytes_after_title = _MAX_BODY_BYTES.get(name, service.body_maxlen) - count_bytes(title)
+    title = cut(
+        message["data"]["title"], min(service.title_maxlen or _DEFAULT_MAX_TITLE_BYTES, _MAX_TITLE_BYTES), count_bytes
+    )
+    bytes_after_title = _MAX_BODY_BYTES_BY_SERVICE.get(name, service.body_maxlen) - count_bytes(title)
     max_bytes = bytes_after_title * 9 // 10  # the rest is for Apprise's own escaping
 
-    if _keeps_incidents(service):
+    if _can_resolve_incidents(service):
         return build_pager_incidents(delivery, message, max_bytes, count_bytes)
     text = fit_paragraphs(extract_paragraphs(message["data"]), max_bytes, count_bytes)
     return [PagerIncident(thread="", title=title, text=text, severity="")]
 
 
-def _keeps_incidents(service: Any) -> bool:
+def _can_resolve_incidents(service: Any) -> bool:
     """Such a service has a key `dedup`, which is None unless the URL sets it."""
     supports_dedup_key = hasattr(service, "dedup")
-    return supports_dedup_key and service.dedup is None
+    return supports_dedup_key and service.dedup is None  # otherwise the URL has fixed the key
 
 
 def _get_service_name(service: Any) -> str:
     return type(service).__name__.removeprefix("Notify")
 
 
-def _notify_one(service: Any, incident: PagerIncident, notify_type: str) -> bool:
+def _notify_incident(service: Any, incident: PagerIncident, notify_type: str) -> bool:
     """Send one message. If the service keeps incidents, its thread names the one to open, update or resolve."""
     import apprise
 
@@ -425,7 +452,7 @@ class _LogCapture(logging.Filter):
         super().__init__()
         self._lines: ContextVar[list[str] | None] = ContextVar("lines", default=None)
 
-    def begin(self) -> list[str]:
+    def start_capturing(self) -> list[str]:
         """Return a list that will receive the lines logged in this context."""
         lines: list[str] = []
         self._lines.set(lines)
@@ -435,9 +462,10 @@ class _LogCapture(logging.Filter):
         lines = self._lines.get()
         if lines is not None and len(lines) < _MAX_LOG_LINES:
             text = record.getMessage()
-            if record.levelno >= logging.WARNING or re.match(r"[\w ]*Exception|Response Details", text):
+            explains_failure = re.match(r"[\w ]*Exception|Response Details", text)
+            if record.levelno >= logging.WARNING or explains_failure:
                 lines.append(text[:_MAX_LOG_LINE_LENGTH])
-        return False
+        return False  # no record may reach a log: it can contain tokens
 
 
 _LOG_CAPTURE = _LogCapture()
@@ -445,7 +473,9 @@ _LOG_CAPTURE = _LogCapture()
 
 def _choose_notify_type(delivery: Delivery, message: Message) -> str:
     """Return Apprise's word for the severity, which many services show as a colour."""
-    if delivery.kind.value in _NOTIFY_TYPES:
-        return _NOTIFY_TYPES[delivery.kind.value]
+    if delivery.kind.value in _NOTIFY_TYPE_BY_KIND_OR_SEVERITY:
+        return _NOTIFY_TYPE_BY_KIND_OR_SEVERITY[delivery.kind.value]
     severities = {incident["severity"] for incident in message["data"]["incidents"]}
-    return next((_NOTIFY_TYPES[severity] for severity in SEVERITIES if severity in severities), "warning")
+    return next(
+        (_NOTIFY_TYPE_BY_KIND_OR_SEVERITY[severity] for severity in SEVERITIES if severity in severities), "warning"
+    )

@@ -17,7 +17,7 @@ from zkdash.config.options import Option, SectionReader
 
 PROVIDERS = ("opsgenie", "pagerduty")
 _SECTION_PREFIX = "asab:alert:"
-_REQUIRED_OPTIONS = {"opsgenie": ("api_key",), "pagerduty": ("integration_key",)}
+_REQUIRED_OPTIONS_BY_PROVIDER = {"opsgenie": ("api_key",), "pagerduty": ("integration_key",)}
 Section: TypeAlias = tuple[str, tuple[tuple[str, str], ...]]
 """A provider's name, and the options of its section."""
 
@@ -36,18 +36,19 @@ class AsabSettings:
         return f"AsabSettings({self.shown()})"
 
     def shown(self) -> str:
-        return f"asab's {' and '.join(name for name, _ in self.sections)}"
+        return f"asab's {' and '.join(provider for provider, _ in self.sections)}"
 
     async def send(self, delivery: Delivery, message: Message, now: int) -> SendResult:
         """Make one attempt at each service. Returns the first error, if there is one."""
         results = [
-            await _create_receiver(name, dict(options)).send(delivery, message, now) for name, options in self.sections
+            await _create_receiver(provider, dict(options)).send(delivery, message, now)
+            for provider, options in self.sections
         ]
         return next((result for result in results if result.error), results[0])
 
 
-def _create_receiver(name: str, options: dict[str, str]) -> JiraSettings | PagerDutySettings:
-    if name == "pagerduty":
+def _create_receiver(provider: str, options: dict[str, str]) -> JiraSettings | PagerDutySettings:
+    if provider == "pagerduty":
         key = quote(options["integration_key"], safe="")
         return PagerDutySettings(
             f"pagerduty://{key}@asab", base_url=options.get("url") or "https://events.pagerduty.com"
@@ -58,26 +59,28 @@ def _create_receiver(name: str, options: dict[str, str]) -> JiraSettings | Pager
 
 def _read_settings(reader: SectionReader) -> AsabSettings | None:
     document = reader.document
-    configured = [name for name in PROVIDERS if f"{_SECTION_PREFIX}{name}" in document.values]
-    if not configured:
-        section_names = " or ".join(f"[{_SECTION_PREFIX}{name}]" for name in PROVIDERS)
+    configured_providers = [provider for provider in PROVIDERS if f"{_SECTION_PREFIX}{provider}" in document.values]
+    if not configured_providers:
+        section_names = " or ".join(f"[{_SECTION_PREFIX}{provider}]" for provider in PROVIDERS)
         reader.error("type", f"there is no {section_names} to send through")
         return None
 
-    requested = reader.read("providers") or configured
+    requested_providers = reader.read("providers") or configured_providers
     sections = []
-    for name in requested:
-        if name not in configured:
-            reader.error("providers", f"there is no [{_SECTION_PREFIX}{name}]: write {' or '.join(configured)}")
+    for provider in requested_providers:
+        if provider not in configured_providers:
+            reader.error(
+                "providers", f"there is no [{_SECTION_PREFIX}{provider}]: write {' or '.join(configured_providers)}"
+            )
             break
-        section = f"{_SECTION_PREFIX}{name}"
+        section = f"{_SECTION_PREFIX}{provider}"
         provider_reader = SectionReader(document, section, ALERT_PROVIDERS[section])
         provider_reader.read("url")
-        for key in _REQUIRED_OPTIONS[name]:
+        for key in _REQUIRED_OPTIONS_BY_PROVIDER[provider]:
             provider_reader.require(key, "it is needed to send alerts")
 
         options = tuple((key, value) for key, value in document.section(section).items() if value is not None)
-        sections.append((name, options))
+        sections.append((provider, options))
     return AsabSettings(tuple(sections)) if reader.is_valid else None
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from zkdash.alerts.deliveries import Delivery
-from zkdash.alerts.notifiers import LONGEST_BYTES, Message, Secrets, SendResult, bounded
+from zkdash.alerts.notifiers import MAX_BYTES_SEARCHED_FOR_SECRETS, Message, Secrets, SendResult, bounded
 from zkdash.common.tasks import end
 from zkdash.config import values
 from zkdash.config.alerts import NotifierType
@@ -20,6 +20,7 @@ from zkdash.config.options import SectionReader, option, options_of
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # sysexits.h: EX_USAGE, EX_DATAERR, EX_NOPERM, EX_CONFIG. Retrying won't help until somebody changes something.
 _PERMANENT_EXIT_CODES = (64, 65, 77, 78)
+_READ_CHUNK_BYTES = 65_536
 _EXIT_POLL_INTERVAL_S = 0.01
 _FINAL_OUTPUT_TIMEOUT_S = 0.1
 
@@ -30,12 +31,12 @@ def _parse_command(text: str) -> tuple[str, ...]:
         program, *arguments = shlex.split(text)
     except ValueError:
         raise ValueError("write a program and its arguments, as for a shell; a quote is not closed here") from None
-    file = shutil.which(program, path=PATH)
+    program_path = shutil.which(program, path=PATH)
     if "/" in program and not program.startswith("/"):
         raise ValueError("write the program's absolute path")
-    if file is None:
+    if program_path is None:
         raise ValueError(f"there is no such program, or it may not be run; without a path it is looked for in {PATH}")
-    return (file, *arguments)
+    return (program_path, *arguments)
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,8 +103,10 @@ def _read_settings(reader: SectionReader) -> CommandSettings | None:
     if not reader.is_valid:
         return None
     arguments = settings.words[1:]
-    hidden = sorted(secret for secret in reader.document.secrets if any(secret in word for word in arguments))
-    return replace(settings, hidden=tuple(hidden))
+    secrets_in_arguments = sorted(
+        secret for secret in reader.document.secrets if any(secret in word for word in arguments)
+    )
+    return replace(settings, hidden=tuple(secrets_in_arguments))
 
 
 KIND = NotifierType(
@@ -147,8 +150,9 @@ async def _write_input(process: asyncio.subprocess.Process, payload: bytes) -> N
 
 async def _collect_output(process: asyncio.subprocess.Process, output: bytearray) -> None:
     """Collect the beginning of the output, and discard the rest so that the program isn't blocked."""
-    while process.stdout is not None and (chunk := await process.stdout.read(65_536)):
-        output += chunk[: 4 * LONGEST_BYTES - len(output)]
+    while process.stdout is not None and (chunk := await process.stdout.read(_READ_CHUNK_BYTES)):
+        room_left = MAX_BYTES_SEARCHED_FOR_SECRETS - len(output)
+        output += chunk[:room_left]
 
 
 def _describe_exit_code(exit_code: int) -> str:

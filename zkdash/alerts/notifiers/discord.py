@@ -13,7 +13,7 @@ from zkdash.alerts.notifiers.text import cut, escape_markdown, extract_paragraph
 _URLS = ("https://discord.com/api/webhooks/*", "discord://*")
 _MAX_TITLE_LENGTH = 1000
 _MAX_TEXT_LENGTH = 4096
-_COLOURS = {"critical": 0xC62828, "warning": 0xEF8E00, "info": 0x1565C0, "resolved": 0x2E7D32}
+_COLOUR_BY_KIND_OR_SEVERITY = {"critical": 0xC62828, "warning": 0xEF8E00, "info": 0x1565C0, "resolved": 0x2E7D32}
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,10 +34,10 @@ def build_content(service: Any, delivery: Delivery, message: Message) -> dict[st
     data = message["data"]
     severity = next((incident["severity"] for incident in data["incidents"]), "info")
     text = fit_paragraphs(extract_paragraphs(data), _MAX_TEXT_LENGTH, lambda text: len(escape_markdown(text)))
-    colour = _COLOURS.get(delivery.kind.value, _COLOURS[severity])
+    colour = _COLOUR_BY_KIND_OR_SEVERITY.get(delivery.kind.value, _COLOUR_BY_KIND_OR_SEVERITY[severity])
 
-    ping = service.ping_payload(*(f"@{name.lstrip('<@').rstrip('>')}" for name in service.ping))
-    mentions = ping.get("allow_mentions", {})
+    ping_payload = service.ping_payload(*(f"@{name.lstrip('<@').rstrip('>')}" for name in service.ping))
+    allowed_mentions = ping_payload.get("allow_mentions", {})
     title = escape_markdown(cut(data["title"], _MAX_TITLE_LENGTH))
 
     url_options = {
@@ -47,9 +47,9 @@ def build_content(service: Any, delivery: Delivery, message: Message) -> dict[st
         "tts": service.tts,
     }
     return {
-        "content": " ".join(part for part in (ping.get("content"), title) if part),
+        "content": " ".join(part for part in (ping_payload.get("content"), title) if part),
         "embeds": [{"description": escape_markdown(text), "color": colour}],
-        "allowed_mentions": mentions | {"parse": ["everyone"] if mentions.get("parse") else []},
+        "allowed_mentions": allowed_mentions | {"parse": ["everyone"] if allowed_mentions.get("parse") else []},
         **{name: value for name, value in url_options.items() if value},
     }
 

@@ -23,16 +23,16 @@ class GoogleChatSettings(AppriseSettings):
         """Make one attempt."""
         service = parse_apprise_url(self.url)
         query = {"key": service.webhook_key, "token": service.webhook_token}
-        content = {}
+        thread_fields = {}
         if service.thread_key:
             query["messageReplyOption"] = "REPLY_MESSAGE_FALLBACK_TO_NEW_THREAD"
-            content["thread"] = {"threadKey": service.thread_key}
+            thread_fields["thread"] = {"threadKey": service.thread_key}
         url = f"https://chat.googleapis.com/v1/spaces/{service.workspace}/messages?{urlencode(query)}"
 
         data = message["data"]
         text = fit_paragraphs(extract_paragraphs(data), _MAX_TEXT_LENGTH, lambda text: len(_escape_for_chat(text)))
         text = _escape_for_chat(f"{cut(data['title'], _MAX_TITLE_LENGTH)}\n\n{text}")
-        return await self.post(url, {"text": text, "markupSyntax": "MARKUP_SYNTAX_MARKDOWN", **content}, now)
+        return await self.post(url, {"text": text, "markupSyntax": "MARKUP_SYNTAX_MARKDOWN", **thread_fields}, now)
 
 
 def _escape_for_chat(text: str) -> str:

@@ -33,6 +33,7 @@ from zkdash.zookeeper.addresses import resolve
 _TEMPORARY_CLIENT_ERRORS = (408, 421, 423, 425, 429)
 _PERMANENT_SERVER_ERRORS = (501, 505)
 _RESERVED_HEADERS = ("content-length", "host", "transfer-encoding", "connection", "expect")
+_MAX_RETRY_AFTER_DIGITS = 9
 _DNS_TIMEOUT_S = 5.0
 _MAX_RESPONSE_BYTES = 65_536
 _HEADERS_IN_EXCERPT = ("Content-Type", "Retry-After", "Location", "Server")
@@ -64,7 +65,7 @@ def parse_retry_after(value: str | None, now_ms: int) -> float | None:
     if value is None:
         return None
     if value.strip().isascii() and value.strip().isdigit():
-        return float(value.strip()[:9])
+        return float(value.strip()[:_MAX_RETRY_AFTER_DIGITS])
     try:
         return max(parsedate_to_datetime(value).timestamp() - now_ms / 1000, 0.0)
     except (ValueError, OverflowError, TypeError):
@@ -123,7 +124,7 @@ def _parse_proxy(text: str) -> str:
 
 def _parse_headers(text: str) -> tuple[tuple[str, str], ...]:
     """Parse headers from lines "Name: value". Errors never contain any part of them."""
-    headers: dict[str, tuple[str, str]] = {}
+    headers_by_lower_name: dict[str, tuple[str, str]] = {}
     for line in text.split("\n"):
         if not line.strip():
             continue
@@ -135,10 +136,10 @@ def _parse_headers(text: str) -> tuple[tuple[str, str], ...]:
             raise ValueError("a header's value may only contain printable ASCII characters")
         if name.lower() in _RESERVED_HEADERS:
             raise ValueError(f"{name.lower()} is set by zkdash itself")
-        if name.lower() in headers:
+        if name.lower() in headers_by_lower_name:
             raise ValueError(f"the header {name.lower()} is listed twice")
-        headers[name.lower()] = (name, value.strip())
-    return tuple(headers.values())
+        headers_by_lower_name[name.lower()] = (name, value.strip())
+    return tuple(headers_by_lower_name.values())
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,7 +230,8 @@ def read_connection(reader: SectionReader) -> HttpOptions:
     """Read the options for connecting to a receiver. Errors are added to the reader."""
     tls = read_tls_files(reader)
     options = reader.fields(HttpOptions)
-    if "authorization" in {name.lower() for name, _ in options["headers"]} and "@" in reader.text("url"):
+    has_authorization_header = any(name.lower() == "authorization" for name, _ in options["headers"])
+    if has_authorization_header and "@" in reader.text("url"):
         reader.error("headers", "write either a user in url or the header Authorization, not both")
     return HttpOptions(tls=None if tls == TlsConfig() else tls, **options)
 
@@ -243,7 +245,8 @@ class Resolver(AbstractResolver):
         """Resolve a host name. Raises OSError with a readable message."""
         addresses = []
         for address in await resolve(host, port, _DNS_TIMEOUT_S):
-            ip = ipaddress.ip_address(address.ip.partition("%")[0])
+            ip_without_scope = address.ip.partition("%")[0]
+            ip = ipaddress.ip_address(ip_without_scope)
             ip_family = socket.AF_INET6 if ip.version == 6 else socket.AF_INET
             if family in (socket.AF_UNSPEC, ip_family):
                 addresses.append(
@@ -283,7 +286,8 @@ def _bypasses_proxy(host: str, port: int | None, proxies: dict[str, str]) -> boo
         address = ipaddress.ip_address(host)
     except ValueError:
         return False
-    return address.is_loopback or any(address in network for network in _parse_networks(proxies.get("no", "")))
+    no_proxy = proxies.get("no", "")
+    return address.is_loopback or any(address in network for network in _parse_networks(no_proxy))
 
 
 def _parse_networks(no_proxy: str) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:

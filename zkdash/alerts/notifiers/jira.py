@@ -14,8 +14,9 @@ from zkdash.alerts.notifiers.apprise import AppriseSettings, define_apprise_noti
 from zkdash.alerts.notifiers.text import PagerIncident, build_pager_incidents, cut
 from zkdash.config import values
 
-_ACTIONS = {DeliveryKind.ACKNOWLEDGED: "acknowledge", DeliveryKind.RESOLVED: "close"}
-_PRIORITIES = {"critical": 1, "warning": 3, "info": 5}
+_ACTION_BY_KIND = {DeliveryKind.ACKNOWLEDGED: "acknowledge", DeliveryKind.RESOLVED: "close"}
+_PRIORITY_BY_SEVERITY = {"critical": 1, "warning": 3, "info": 5}
+_LOWEST_PRIORITY = 5
 _MAX_MESSAGE_LENGTH = 130
 _MAX_TEXT_LENGTH = 15_000
 _JIRA_ALERTS_URL = "https://api.atlassian.com/jsm/ops/integration/v2/alerts"
@@ -43,8 +44,8 @@ class JiraSettings(AppriseSettings):
             return await self.post(action_url, note, now, Authorization=authorization)
 
         async def send_incident(incident: PagerIncident) -> SendResult:
-            if delivery.kind in _ACTIONS:
-                return await change_alert(_ACTIONS[delivery.kind], incident)
+            if delivery.kind in _ACTION_BY_KIND:
+                return await change_alert(_ACTION_BY_KIND[delivery.kind], incident)
             if incident.reopened:
                 return await reopen(incident, close=partial(change_alert, "close"), open_again=create_alert)
             return await create_alert(incident)
@@ -63,9 +64,11 @@ class JiraSettings(AppriseSettings):
 
     def _build_alert(self, service: Any, incident: PagerIncident) -> dict[str, Any]:
         url_options = dict(parse_qsl(urlsplit(self.url).query))
-        priority = _PRIORITIES[incident.severity]
-        if "priority" in url_options:  # Apprise counts its words, such as "high", the other way round
-            priority = service.priority if re.match("p?[1-5]", url_options["priority"], re.I) else 6 - service.priority
+        priority = _PRIORITY_BY_SEVERITY[incident.severity]
+        if "priority" in url_options:
+            is_numeric = re.match("p?[1-5]", url_options["priority"], re.I)
+            # Apprise counts words such as "high" the other way round: its 5 is P1.
+            priority = service.priority if is_numeric else _LOWEST_PRIORITY + 1 - service.priority
         tags = values.words(url_options.get("tags", ""))
         optional_fields = {"tags": tags, "entity": service.entity or incident.cluster, "responders": service.targets}
         return {

@@ -11,7 +11,7 @@ from zkdash.alerts.notifiers import Message, SendResult
 from zkdash.alerts.notifiers.apprise import AppriseSettings, define_apprise_notifier, parse_apprise_url, reopen
 from zkdash.alerts.notifiers.text import PagerIncident, build_pager_incidents, cut
 
-_ACTIONS = {DeliveryKind.ACKNOWLEDGED: "acknowledge", DeliveryKind.RESOLVED: "resolve"}
+_ACTION_BY_KIND = {DeliveryKind.ACKNOWLEDGED: "acknowledge", DeliveryKind.RESOLVED: "resolve"}
 _MAX_SUMMARY_LENGTH = 1024
 _MAX_TEXT_LENGTH = 100_000
 """An event has 512 KB at most."""
@@ -39,7 +39,7 @@ class PagerDutySettings(AppriseSettings):
                 return await reopen(
                     incident, close=partial(send_event, "resolve"), open_again=partial(send_event, "trigger")
                 )
-            return await send_event(_ACTIONS.get(delivery.kind, "trigger"), incident)
+            return await send_event(_ACTION_BY_KIND.get(delivery.kind, "trigger"), incident)
 
         return await self.send_incidents(
             delivery, build_pager_incidents(delivery, message, _MAX_TEXT_LENGTH), send_incident

@@ -9,6 +9,8 @@ import re
 from collections.abc import Callable, Sequence
 
 _MAX_REASON_LENGTH = 160
+_MAX_LOG_LINE_LENGTH = 300
+_SMTP_AUTHENTICATION_FAILED = "535"
 _REASON_FIELDS = ("errors", "error", "message", "description", "detail", "error_description")
 _ADVICE_BY_STATUS = {
     401: "Check the key or token in its URL",
@@ -16,7 +18,7 @@ _ADVICE_BY_STATUS = {
     404: "Check whether the channel or webhook in its URL still exists",
     410: "Check whether the channel or webhook in its URL still exists",
 }
-_NETWORK_ERRORS = {
+_EXPLANATION_BY_NETWORK_ERROR = {
     "Connection refused": "refused the connection. Check the host and port in its URL",
     "NameResolutionError|Name or service not known|name resolution": "wasn't found in DNS. Check the host in its URL",
     "CERTIFICATE_VERIFY_FAILED": "has a TLS certificate that zkdash doesn't trust",
@@ -37,9 +39,9 @@ def explain_log(log_lines: Sequence[str], hide_secrets: Callable[[str], str]) ->
         advice = f". {_ADVICE_BY_STATUS[status]}" if status in _ADVICE_BY_STATUS else ""
         return f"the service answered {answer}{reason_clause}{advice}"
     if match := re.search(r"\(([45]\d\d), b['\"]", log):
-        advice = ". Check the user and password in its URL" if match[1] == "535" else ""
+        advice = ". Check the user and password in its URL" if match[1] == _SMTP_AUTHENTICATION_FAILED else ""
         return f"the mail server answered {match[1]}{reason_clause}{advice}"
-    for pattern, explanation in _NETWORK_ERRORS.items():
+    for pattern, explanation in _EXPLANATION_BY_NETWORK_ERROR.items():
         if re.search(pattern, log):
             return f"the service {explanation}"
     if reason:
@@ -47,7 +49,7 @@ def explain_log(log_lines: Sequence[str], hide_secrets: Callable[[str], str]) ->
     if not log_lines:
         return "Apprise could not send it"
     first_line = " ".join(hide_secrets(log_lines[0]).split())
-    return first_line[:300].rstrip(".")
+    return first_line[:_MAX_LOG_LINE_LENGTH].rstrip(".")
 
 
 def extract_reason(body: str, hide_secrets: Callable[[str], str]) -> str:
@@ -55,7 +57,8 @@ def extract_reason(body: str, hide_secrets: Callable[[str], str]) -> str:
     try:
         reason = _extract_reason_from_json(json.loads(body))
     except (ValueError, RecursionError):
-        reason = "" if body.lstrip().startswith(("<", "{", "[")) else body
+        is_html_or_broken_json = body.lstrip().startswith(("<", "{", "["))
+        reason = "" if is_html_or_broken_json else body
 
     one_line = " ".join(hide_secrets(reason).split())
     reason = "".join(char for char in one_line if char.isprintable()).rstrip(".")

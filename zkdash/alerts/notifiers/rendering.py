@@ -7,6 +7,7 @@ from typing import NamedTuple
 import jinja2
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 
+_MAX_ERROR_LENGTH = 300
 _MAX_RESULT_LENGTH = 262_144
 
 
@@ -35,5 +36,5 @@ def render_in_sandbox(template: str, values: dict[str, object]) -> Rendered:
     except RecursionError:
         return Rendered(error="it is nested too deeply")
     except Exception as error:  # an expression in a template may raise anything
-        return Rendered(error=f"{type(error).__name__}: {error}"[:300])
+        return Rendered(error=f"{type(error).__name__}: {error}"[:_MAX_ERROR_LENGTH])
     return Rendered("".join(pieces))

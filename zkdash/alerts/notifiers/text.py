@@ -55,7 +55,7 @@ def build_pager_incidents(
             title=_write_title(incidents, default=data["title"]),
             text=fit_paragraphs(extract_paragraphs(data, incidents), max_size, measure),
             severity=incidents[0]["severity"],
-            cluster=_name_clusters(incidents),
+            cluster=_describe_clusters(incidents),
             url=incidents[0].get("url") or "",
             reopened=thread in message.get("reopened", ()),
         )
@@ -69,7 +69,7 @@ def _write_title(incidents: Sequence[Mapping[str, Any]], *, default: str) -> str
     return f"{title}, and {other_cause_count} more" if other_cause_count else title
 
 
-def _name_clusters(incidents: Sequence[Mapping[str, Any]]) -> str:
+def _describe_clusters(incidents: Sequence[Mapping[str, Any]]) -> str:
     clusters = set()
     for incident in incidents:
         clusters.update(incident.get("clusters", [incident["cluster"]]))
@@ -85,10 +85,9 @@ def extract_paragraphs(data: Mapping[str, Any], incidents: Sequence[Mapping[str,
 
     paragraphs = []
     if incidents is not None:
-        text_may_say_more = data.get("kind") in _KINDS_WITH_FILTERED_INCIDENTS or len(incidents) < len(
-            data["incidents"]
-        )
-        if text_may_say_more:
+        is_subset = len(incidents) < len(data["incidents"])
+        text_may_cover_other_incidents = is_subset or data.get("kind") in _KINDS_WITH_FILTERED_INCIDENTS
+        if text_may_cover_other_incidents:
             paragraphs = [incident["text"] for incident in incidents if incident.get("text")]
     if not paragraphs:
         paragraphs = data["text"].removeprefix(own_problem_notice).split("\n\n")
@@ -109,57 +108,64 @@ def fit_paragraphs(paragraphs: Sequence[str], max_size: int, measure: Callable[[
         return text
 
     if len(paragraphs) == 1:
-        if measure(_cut_lines(text, _MIN_LINE_WIDTH)) <= max_size:
+        if measure(_cut_each_line(text, _MIN_LINE_WIDTH)) <= max_size:
             return _cut_lines_until_fitting(text, max_size, measure)
         lines = text.split("\n")
         if len(lines) > _KEPT_FIRST_LINES + _KEPT_LAST_LINES:
             return fit_paragraphs([_drop_middle_line(lines)], max_size, measure)
 
     if measure(paragraphs[0]) > max_size:
-        paragraphs = [_cut_lines(paragraphs[0], _MIN_LINE_WIDTH), *paragraphs[1:]]
+        paragraphs = [_cut_each_line(paragraphs[0], _MIN_LINE_WIDTH), *paragraphs[1:]]
     return _fit_as_summary(paragraphs, max_size, measure)
 
 
 def _fit_as_summary(paragraphs: Sequence[str], max_size: int, measure: Callable[[str], int]) -> str:
     """Keep the first paragraph complete, unless only without it all of them can be named."""
 
-    def count_fitting(*, with_details: bool) -> int:
+    def count_fitting_paragraphs(*, with_details: bool) -> int:
         counts = range(1, len(paragraphs) + 1)
-        return bisect_right(counts, max_size, key=lambda count: measure(_summarize(paragraphs, count, with_details)))
+        return bisect_right(
+            counts, max_size, key=lambda count: measure(_write_summary(paragraphs, count, with_details))
+        )
 
-    count_with_details = count_fitting(with_details=True)
-    count_without = count_fitting(with_details=False)
-    all_fit_only_without = count_without == len(paragraphs) and count_with_details < len(paragraphs)
+    count_with_details = count_fitting_paragraphs(with_details=True)
+    count_without_details = count_fitting_paragraphs(with_details=False)
+    details_crowd_out_headlines = count_without_details == len(paragraphs) and count_with_details < len(paragraphs)
 
-    if count_with_details and not all_fit_only_without:
-        return _summarize(paragraphs, count_with_details, with_details=True)
-    if count_without:
-        return _summarize(paragraphs, count_without, with_details=False)
+    if count_with_details and not details_crowd_out_headlines:
+        return _write_summary(paragraphs, count_with_details, with_details=True)
+    if count_without_details:
+        return _write_summary(paragraphs, count_without_details, with_details=False)
     return cut(paragraphs[0], max_size, measure)
 
 
-def _summarize(paragraphs: Sequence[str], count: int, with_details: bool) -> str:
-    """Return the first lines of `count` paragraphs, and count the rest. `with_details`: the first one is complete."""
-    details = paragraphs[0] if with_details else ""
-    start = 1 if details else 0
-    lines = [paragraph.partition("\n")[0] for paragraph in paragraphs[start:count]]
-    if count < len(paragraphs):
-        lines.append(f"… and {len(paragraphs) - count} more.")
-    return "\n\n".join(part for part in (details, "\n".join(lines)) if part)
+def _write_summary(paragraphs: Sequence[str], kept_count: int, with_details: bool) -> str:
+    """Return the first lines of `kept_count` paragraphs, and count the rest.
+
+    `with_details`: the first one is complete.
+    """
+    first_paragraph = paragraphs[0] if with_details else ""
+    first_headline_index = 1 if first_paragraph else 0
+    lines = [paragraph.partition("\n")[0] for paragraph in paragraphs[first_headline_index:kept_count]]
+    if kept_count < len(paragraphs):
+        lines.append(f"… and {len(paragraphs) - kept_count} more.")
+    return "\n\n".join(part for part in (first_paragraph, "\n".join(lines)) if part)
 
 
 def _drop_middle_line(lines: Sequence[str]) -> str:
     """Shorten a paragraph in its middle, where the details of single clusters are, and mark the gap."""
-    return "\n".join([*lines[: -_KEPT_LAST_LINES - 2], "…", *lines[-_KEPT_LAST_LINES:]])
+    last_lines = lines[-_KEPT_LAST_LINES:]
+    first_lines = lines[:-_KEPT_LAST_LINES][:-2]  # one line makes room for the "…", and one more goes
+    return "\n".join([*first_lines, "…", *last_lines])
 
 
 def _cut_lines_until_fitting(text: str, max_size: int, measure: Callable[[str], int]) -> str:
     widths = range(_MIN_LINE_WIDTH, len(text))
-    fitting_widths = bisect_right(widths, max_size, key=lambda width: measure(_cut_lines(text, width)))
-    return _cut_lines(text, widths[fitting_widths - 1])
+    fitting_count = bisect_right(widths, max_size, key=lambda width: measure(_cut_each_line(text, width)))
+    return _cut_each_line(text, widths[fitting_count - 1])
 
 
-def _cut_lines(text: str, width: int) -> str:
+def _cut_each_line(text: str, width: int) -> str:
     return "\n".join(cut(line, width) for line in text.split("\n"))
 
 

@@ -30,6 +30,7 @@ from zkdash.config.options import SectionReader, combined, option, options_of
 
 _CLOUDEVENT_CONTENT_TYPE = "application/cloudevents+json"
 _TYPE_PREFIX = "zkdash."
+_MAX_EVENT_SUBJECT_LENGTH = 1000
 _DEFAULT_EVENT_SOURCE = "urn:zkdash"
 _BASE64_KEY_PREFIX = "whsec_"
 METHODS = ("POST", "PUT", "PATCH")
@@ -77,7 +78,8 @@ def _build_binary_headers(message_id: str, message: Mapping[str, Any]) -> dict[s
 
     Unprintable and non-ASCII characters, " and % are written as %XX (HTTP protocol binding 3.1.3.2).
     """
-    unescaped_characters = "".join(chr(code) for code in range(0x21, 0x7F) if chr(code) not in '"%')
+    printable_ascii = (chr(code) for code in range(ord("!"), ord("~") + 1))
+    unescaped_characters = "".join(character for character in printable_ascii if character not in '"%')
     return {
         f"ce-{name}": quote(value, safe=unescaped_characters)
         for name, value in _build_event_attributes(message_id, message).items()
@@ -94,7 +96,7 @@ def _build_event_attributes(message_id: str, message: Mapping[str, Any]) -> dict
         "source": _find_event_source(data),
         "type": f"{_TYPE_PREFIX}{message.get('type', 'message')}",
         "time": str(message.get("timestamp", "")),
-        "subject": subject[:1000],
+        "subject": subject[:_MAX_EVENT_SUBJECT_LENGTH],
     }
     return {name: value for name, value in attributes.items() if value}
 
@@ -135,12 +137,12 @@ def _derive_signing_keys(secret: bytes) -> list[bytes]:
 
     Without the prefix, text that is also base64 is used in both ways, because the reference libraries decode it.
     """
-    text = secret.removeprefix(_BASE64_KEY_PREFIX.encode())
+    without_prefix = secret.removeprefix(_BASE64_KEY_PREFIX.encode())
     try:
-        decoded = base64.b64decode(text, validate=True)
+        decoded = base64.b64decode(without_prefix, validate=True)
     except binascii.Error:
         return [secret]
-    has_prefix = text != secret
+    has_prefix = without_prefix != secret
     return [decoded] if has_prefix else [secret, decoded]
 
 
@@ -260,10 +262,10 @@ class WebhookSettings:
 def _report_if_not_a_webhook(reader: SectionReader, url: str) -> None:
     """Note an error if the URL is known to reject zkdash's JSON, or a warning if the route insists on a webhook."""
     parts = urlsplit(url)
-    address = parts._replace(scheme="", netloc=parts.hostname or "").geturl().removeprefix("//")
+    url_without_scheme = parts._replace(scheme="", netloc=parts.hostname or "").geturl().removeprefix("//")
 
     for pattern, replacement in _REPLACEMENT_BY_NON_WEBHOOK_URL.items():
-        if not re.match(pattern, address):
+        if not re.match(pattern, url_without_scheme):
             continue
         advice = f"this address doesn't understand webhooks: write url = {replacement}"
         if reader.has("type"):
@@ -275,7 +277,8 @@ def _report_if_not_a_webhook(reader: SectionReader, url: str) -> None:
 def _choose_notifier(reader: SectionReader, url: str) -> NotifierType:
     """Return the notifier for the service behind the URL, unless the route asks for a webhook."""
     webhook_options = {option.key for option in KIND.options if reader.has(option.key)} - _OPTIONS_OF_ALL_SERVICES
-    if webhook_options or reader.has("type"):
+    asks_for_webhook = webhook_options or reader.has("type")
+    if asks_for_webhook:
         return KIND
     if _WORKFLOW_URL.search(url) and parse_apprise_url(url) is None:
         return KIND  # somebody's own workflow, not one that posts to a chat
@@ -303,8 +306,8 @@ def _read_settings(reader: SectionReader) -> Any:
     if not reader.is_valid:
         return None
 
-    hidden = tuple(sorted(secret for secret in reader.document.secrets if secret in options["template"]))
-    return WebhookSettings(connection=connection, hidden=hidden, **options)
+    secrets_in_template = tuple(sorted(secret for secret in reader.document.secrets if secret in options["template"]))
+    return WebhookSettings(connection=connection, hidden=secrets_in_template, **options)
 
 
 KIND = NotifierType(

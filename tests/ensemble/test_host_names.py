@@ -109,7 +109,7 @@ async def test_a_pod_that_starts_behind_a_shared_name_is_found_soon(
         await probing.verdict(lambda v: v.servers == 2)
         names["headless"].append("127.0.0.4")  # nobody listens there yet
         probing.service._prober_by_cluster["c"]._server_search._searched_at = 0.0
-        await until(lambda: probing.service._prober_by_cluster["c"]._server_search._unidentified_since)
+        await until(lambda: probing.service._prober_by_cluster["c"]._server_search._unidentified_since_by_endpoint)
         async with server(port, "127.0.0.4", role="follower", received=50):
             await probing.verdict(lambda v: v.servers == 3)
 

@@ -100,7 +100,7 @@ def view_of(words: str, known: str = "") -> EnsembleStatus:
             servers = [replace(one, peer=MemberType.UNKNOWN) for one in servers]
         elif match := re.fullmatch(r"(zk\d) last served as an? (\w+)", fact):
             role = ServerRole(match[2])
-            servers = [one.last_served_as(role) if one.host == match[1] else one for one in servers]
+            servers = [one.with_member_type_from_role(role) if one.host == match[1] else one for one in servers]
         elif match := re.fullmatch(r"(zk\d) isn't listed there", fact):
             servers = [replace(server, confirmed=server.host != match[1]) for server in servers]
         elif match := re.fullmatch(r"(\w+) is configured, but not listed", fact):

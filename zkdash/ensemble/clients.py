@@ -41,6 +41,9 @@ MAX_PATHS_PER_SESSION = 20
 REQUEST_COUNTING_S = 1.0
 """How long requests are counted when somebody opens the list of clients, unless they have been counted lately."""
 REQUEST_COUNT_MAX_AGE_MS = 10_000
+_AFTER_ALL_IP_VERSIONS = 9
+"""Sorts host names after IPv4 and IPv6 addresses."""
+
 ConnectionKey = tuple[str, str]
 """(server, "address:port" of the client)."""
 
@@ -81,11 +84,11 @@ async def fetch_clients(
         watches=answers_by_command.get(Command.WCHP),
     )
 
-    def combine() -> ConnectedClients:
+    def combine_answers() -> ConnectedClients:
         request_rates = counts.update_rates(cluster.name, answers.count_received_packets())
         return build_client_list(answers, find_missing_answers(members, ()), cluster.config.path, request_rates)
 
-    return await asyncio.to_thread(combine)
+    return await asyncio.to_thread(combine_answers)
 
 
 async def ask_for_connections(targets: Iterable[CommandTarget]) -> Sequence[CommandAnswer | CommandFailure]:
@@ -95,17 +98,18 @@ async def ask_for_connections(targets: Iterable[CommandTarget]) -> Sequence[Comm
 
 def count_received_packets(answers: Sequence[CommandAnswer | CommandFailure]) -> PacketCounts:
     """Return how many packets each connection has sent, according to the servers' answers to `cons`."""
-    counts: dict[ConnectionKey, int] = {}
+    packets_by_connection: dict[ConnectionKey, int] = {}
     for answer in _drop_failures(answers):
-        counts |= {(answer.server, client): packets for client, packets in parse_received_counts(answer)}
-    return PacketCounts(max((answer.at for answer in _drop_failures(answers)), default=0), counts)
+        packets_by_connection |= {(answer.server, client): packets for client, packets in parse_received_counts(answer)}
+    return PacketCounts(max((answer.at for answer in _drop_failures(answers)), default=0), packets_by_connection)
 
 
 def compute_request_rates(before: PacketCounts, after: PacketCounts) -> dict[ConnectionKey, float]:
     """Return the requests per second of each connection between two counts. New connections count from 0."""
-    seconds = (after.at - before.at) / 1000
+    elapsed_s = (after.at - before.at) / 1000
     return {
-        key: max(0, count - before.by_connection.get(key, 0)) / seconds for key, count in after.by_connection.items()
+        connection: max(0, packets - before.by_connection.get(connection, 0)) / elapsed_s
+        for connection, packets in after.by_connection.items()
     }
 
 
@@ -141,7 +145,7 @@ class ConnectionCount:
     limit: int | None
 
     @property
-    def share(self) -> float:
+    def share_of_limit(self) -> float:
         """The share of the limit that is in use, or 0 if there is no known limit."""
         return self.connections / self.limit if self.limit else 0.0
 
@@ -170,7 +174,7 @@ class Client:
     @property
     def tightest(self) -> ConnectionCount:
         """The server where the client is closest to its limit, or else has the most connections."""
-        return max(self.servers, key=lambda server: (server.share, server.connections))
+        return max(self.servers, key=lambda count: (count.share_of_limit, count.connections))
 
     @property
     def last_requests(self) -> tuple[str, ...]:
@@ -185,7 +189,7 @@ class Client:
 
     @property
     def near_limit(self) -> bool:
-        return any(server.share >= NEAR_LIMIT for server in self.servers)
+        return any(connection_count.share_of_limit >= NEAR_LIMIT for connection_count in self.servers)
 
 
 @dataclass(frozen=True)
@@ -204,12 +208,14 @@ class ServerAnswers:
 
     def count_received_packets(self) -> PacketCounts:
         """Return how many packets each connection has sent."""
-        counts: dict[ConnectionKey, int] = {}
+        packets_by_connection: dict[ConnectionKey, int] = {}
         for server, connections in self.connections_by_server:
             for connection in connections:
                 if connection.received is not None:
-                    counts[server, connection.client] = connection.received
-        return PacketCounts(max((answer.at for answer in _drop_failures(self.connections)), default=0), counts)
+                    packets_by_connection[server, connection.client] = connection.received
+        return PacketCounts(
+            max((answer.at for answer in _drop_failures(self.connections)), default=0), packets_by_connection
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -260,18 +266,18 @@ def build_client_list(
     """
     connection_lists = _drop_failures(answers.connections)
     dumps = _drop_failures(answers.ephemerals)
-    owned_paths = _group_ephemerals(dumps[0]) if dumps else {}
+    ephemeral_paths_by_session = _group_ephemerals_by_session(dumps[0]) if dumps else {}
     watch_counts_per_server = [count_watches(answer) for answer in _drop_failures(answers.watches or ())]
     watch_counts = sum(watch_counts_per_server, Counter[int]()) if watch_counts_per_server else None
-    limits = _parse_connection_limits(answers.limits)
+    limit_by_server = _parse_connection_limits(answers.limits)
 
-    by_address: dict[str, list[ClientSession]] = defaultdict(list)
-    unconnected_owners = dict(owned_paths)
+    sessions_by_address: dict[str, list[ClientSession]] = defaultdict(list)
+    unconnected_owners = dict(ephemeral_paths_by_session)
     for server, connections in sorted(answers.connections_by_server, key=itemgetter(0)):
         for connection in sorted(connections, key=lambda connection: connection.since or 0):
-            ephemeral_count = len(owned_paths.get(connection.session, ())) if dumps else None
+            ephemeral_count = len(ephemeral_paths_by_session.get(connection.session, ())) if dumps else None
             watch_count = None if watch_counts is None else watch_counts[connection.session]
-            by_address[get_client_address(connection)].append(
+            sessions_by_address[get_client_address(connection)].append(
                 ClientSession(server, connection, ephemeral_count, watch_count)
             )
             unconnected_owners.pop(connection.session, None)
@@ -280,12 +286,13 @@ def build_client_list(
     failures = [MissingAnswer.from_failure(answer) for answer in all_answers if isinstance(answer, CommandFailure)]
     return ConnectedClients(
         clients=tuple(
-            _summarize_client(address, sessions, limits, rates) for address, sessions in sorted(by_address.items())
+            _summarize_client(address, sessions, limit_by_server, rates)
+            for address, sessions in sorted(sessions_by_address.items())
         ),
         heard=tuple(answer.server for answer in connection_lists),
         gaps=(*unasked_servers, *failures),
-        limits=limits,
-        ephemeral_paths_by_session=owned_paths,
+        limits=limit_by_server,
+        ephemeral_paths_by_session=ephemeral_paths_by_session,
         chroot=chroot,
         away={session: len(paths) for session, paths in unconnected_owners.items()},
         one_port=any(answer.transport is Transport.WORD for answer in connection_lists),
@@ -310,7 +317,9 @@ def sort_clients(clients: Iterable[Client], order: ClientSort) -> list[Client]:
         case ClientSort.ADDRESS:
             return by_address
         case ClientSort.CONNECTIONS:
-            return sorted(by_address, key=lambda client: (client.tightest.share, len(client.sessions)), reverse=True)
+            return sorted(
+                by_address, key=lambda client: (client.tightest.share_of_limit, len(client.sessions)), reverse=True
+            )
         case ClientSort.OLDEST:
             return sorted(by_address, key=lambda client: (client.oldest is None, client.oldest or 0))
         case ClientSort.BUSIEST:
@@ -360,26 +369,26 @@ def _summarize_client(
             [ConnectionCount(server, count, limits.get(server)) for server, count in count_by_server.items()]
         ),
         oldest=min([connection.since for connection in connections if connection.since is not None], default=None),
-        received=_sum_known([connection.received for connection in connections]),
-        queued=_sum_known([connection.queued for connection in connections]),
+        received=_sum_known_values([connection.received for connection in connections]),
+        queued=_sum_known_values([connection.queued for connection in connections]),
         last_latency_ms=max(
             [connection.last_latency_ms for connection in connections if connection.last_latency_ms is not None],
             default=None,
         ),
-        ephemerals=_sum_known([session.ephemerals for session in distinct_sessions]),
-        watches=_sum_known([session.watches for session in distinct_sessions]),
-        rate=_sum_known([rates.get((session.server, session.connection.client)) for session in sessions]),
+        ephemerals=_sum_known_values([session.ephemerals for session in distinct_sessions]),
+        watches=_sum_known_values([session.watches for session in distinct_sessions]),
+        rate=_sum_known_values([rates.get((session.server, session.connection.client)) for session in sessions]),
     )
 
 
-def _group_ephemerals(dump: CommandAnswer) -> dict[int, list[str]]:
-    paths: dict[int, list[str]] = {}
+def _group_ephemerals_by_session(dump: CommandAnswer) -> dict[int, list[str]]:
+    paths_by_session: dict[int, list[str]] = {}
     for session, path in parse_all_ephemerals(dump):
-        paths.setdefault(session, []).append(path)
-    return paths
+        paths_by_session.setdefault(session, []).append(path)
+    return paths_by_session
 
 
-def _sum_known(values: Iterable[Number | None]) -> Number | None:
+def _sum_known_values(values: Iterable[Number | None]) -> Number | None:
     """Return the sum of the known values, or None if all are unknown."""
     known = [value for value in values if value is not None]
     return sum(known) if known else None
@@ -393,7 +402,7 @@ def _address_sort_key(address: str) -> tuple[int, int, str]:
     try:
         parsed = ipaddress.ip_address(address)
     except ValueError:
-        return (9, 0, address)
+        return (_AFTER_ALL_IP_VERSIONS, 0, address)
     return (parsed.version, int(parsed), "")
 
 
@@ -401,21 +410,22 @@ class RequestCounts:
     """The latest count of requests of each cluster's clients."""
 
     def __init__(self) -> None:
-        self._last_by_cluster: dict[str, tuple[PacketCounts, dict[ConnectionKey, float]]] = {}
+        self._count_and_rates_by_cluster: dict[str, tuple[PacketCounts, dict[ConnectionKey, float]]] = {}
         """The last count of each connection's requests, and their rates at that time."""
 
     def has_recent_rates(self, cluster: str) -> bool:
         """Return whether a cluster's requests were counted twice, and lately."""
-        if cluster not in self._last_by_cluster:
+        if cluster not in self._count_and_rates_by_cluster:
             return False
-        count, rates = self._last_by_cluster[cluster]
-        return bool(rates) and now_ms() - count.at < REQUEST_COUNT_MAX_AGE_MS
+        packet_counts, rates = self._count_and_rates_by_cluster[cluster]
+        return bool(rates) and now_ms() - packet_counts.at < REQUEST_COUNT_MAX_AGE_MS
 
     def update_rates(self, cluster: str, count: PacketCounts) -> dict[ConnectionKey, float]:
         """Add a count of requests. Return each connection's requests per second since the previous count."""
-        previous_count, rates = self._last_by_cluster.get(cluster, (count, {}))
+        previous_count, rates = self._count_and_rates_by_cluster.get(cluster, (count, {}))
         before, after = sorted((previous_count, count), key=attrgetter("at"))  # counts may be added out of order
-        if 0 < before.at < after.at:
+        has_earlier_answer = before.at > 0
+        if has_earlier_answer and before.at < after.at:
             rates = compute_request_rates(before, after)
-        self._last_by_cluster[cluster] = after, rates
+        self._count_and_rates_by_cluster[cluster] = after, rates
         return rates

@@ -56,11 +56,12 @@ GONE_AFTER_S = 10.0
 """A server that hasn't answered for this long may have been replaced."""
 MAX_LOOKUP_INTERVAL_S = 60.0
 """How often host names are looked up again."""
+LOOKUP_INTERVAL_SHARE_OF_SILENCE = 0.25
 MIN_LOOKUP_INTERVAL_S = 5.0
 """The shortest interval while a server doesn't answer, because it may have a new address."""
-Lookup = Sequence[Address | tuple[str, str]]
+DnsResult = Sequence[Address | tuple[str, str]]
 """The addresses of a name, or (name, the reason why there are none)."""
-ListedMember = tuple[Member, Lookup]
+ListedMember = tuple[Member, DnsResult]
 """A member that the ensemble lists, and the addresses of its host."""
 UnprobedMembers = tuple[str, str]
 """(description, reason) of members that can't be identified or probed."""
@@ -129,8 +130,8 @@ class ServerSearch:
         self._suspect_endpoints: set[Endpoint] = set()
         self._member_id_by_endpoint: dict[Endpoint, int] = {}
         """The ids of members that have been listed at their configured address, even if they aren't any more."""
-        self._silent_since: dict[str, float] = {}
-        self._unidentified_since: dict[Endpoint, float] = {}
+        self._silent_since_by_server: dict[str, float] = {}
+        self._unidentified_since_by_endpoint: dict[Endpoint, float] = {}
 
     def note_samples(
         self, previous: Mapping[str, Sample], samples: Mapping[str, Sample], targets: Mapping[str, CommandTarget]
@@ -141,7 +142,7 @@ class ServerSearch:
         """
         now = time.monotonic()
         silent_servers = [name for name, sample in samples.items() if is_silent(sample)]
-        self._silent_since = {name: self._silent_since.get(name, now) for name in silent_servers}
+        self._silent_since_by_server = {name: self._silent_since_by_server.get(name, now) for name in silent_servers}
 
         identities = self._last_knowledge.identities
         for name, sample in samples.items():
@@ -150,7 +151,9 @@ class ServerSearch:
                 continue
             # An address that answers for the first time may be a known server's second address.
             is_first_answer = (
-                sample.ok and endpoint in self._unidentified_since and endpoint not in identities.uncompared_endpoints
+                sample.ok
+                and endpoint in self._unidentified_since_by_endpoint
+                and endpoint not in identities.uncompared_endpoints
             )
             if is_first_answer or may_be_from_different_servers(previous.get(name), sample):
                 self._suspect_endpoints.add(endpoint)
@@ -168,9 +171,11 @@ class ServerSearch:
             return True
 
         now = time.monotonic()
-        last_fell_silent_at = max([*self._silent_since.values(), *self._unidentified_since.values()], default=0.0)
+        last_fell_silent_at = max(
+            [*self._silent_since_by_server.values(), *self._unidentified_since_by_endpoint.values()], default=0.0
+        )
         silent_s = now - last_fell_silent_at
-        interval_s = min(MAX_LOOKUP_INTERVAL_S, max(MIN_LOOKUP_INTERVAL_S, silent_s / 4))
+        interval_s = min(MAX_LOOKUP_INTERVAL_S, max(MIN_LOOKUP_INTERVAL_S, silent_s * LOOKUP_INTERVAL_SHARE_OF_SILENCE))
         return now - self._searched_at > interval_s
 
     async def run(
@@ -186,7 +191,7 @@ class ServerSearch:
             self._dynamic_config = dynamic_config
         member_list = self._dynamic_config or voters_by_admin
 
-        knowledge = self._add_own_knowledge(knowledge)
+        knowledge = self._add_knowledge_from_searches(knowledge)
         is_unchanged = member_list == self._last_member_list and knowledge.server_ids == self._last_knowledge.server_ids
         if is_unchanged and not self.is_due(knowledge.foreign_servers):
             return None
@@ -201,7 +206,7 @@ class ServerSearch:
         self._remember_result(discovered, identities)
         return discovered
 
-    def _add_own_knowledge(self, knowledge: ServerKnowledge) -> ServerKnowledge:
+    def _add_knowledge_from_searches(self, knowledge: ServerKnowledge) -> ServerKnowledge:
         gone_endpoints = self._find_gone_endpoints()
         return replace(
             knowledge,
@@ -232,7 +237,9 @@ class ServerSearch:
 
         endpoints_to_identify = {to_endpoint(target) for target in discovered.targets_to_identify}
         unidentified = endpoints_to_identify - identities.identified_endpoints
-        self._unidentified_since = {endpoint: self._unidentified_since.get(endpoint, now) for endpoint in unidentified}
+        self._unidentified_since_by_endpoint = {
+            endpoint: self._unidentified_since_by_endpoint.get(endpoint, now) for endpoint in unidentified
+        }
 
     def _find_gone_endpoints(self) -> set[Endpoint]:
         """Return the addresses of servers that haven't answered for GONE_AFTER_S, or aren't members any more."""
@@ -241,7 +248,7 @@ class ServerSearch:
 
         gone: set[Endpoint] = set()
         cutoff = time.monotonic() - GONE_AFTER_S
-        for name, silent_since in self._silent_since.items():
+        for name, silent_since in self._silent_since_by_server.items():
             if silent_since < cutoff:
                 gone.update(to_endpoint(target) for target in self.discovered.targets.get(name, ()))
         for endpoints in self.discovered.outsider_endpoints.values():
@@ -258,16 +265,20 @@ async def discover_servers(
 ) -> tuple[DiscoveredServers, Identities]:
     """Find a cluster's servers, and identify the server at each address. `dynamic_config` is b"" if unknown."""
     members = _replace_loopback_hosts(config, parse_dynamic_config(dynamic_config))
-    configured_lookups = await asyncio.gather(*(resolve_servers([server]) for server in config.servers))
-    member_lookups = await asyncio.gather(*map(resolve_member, members))
-    listed_members = list(zip(members, member_lookups, strict=True))
-    majority = uses_majority_quorum(dynamic_config)
+    configured_dns_results = await asyncio.gather(*(resolve_servers([server]) for server in config.servers))
+    member_dns_results = await asyncio.gather(*map(resolve_member, members))
+    listed_members = list(zip(members, member_dns_results, strict=True))
+    has_majority_quorum = uses_majority_quorum(dynamic_config)
 
-    servers = match_servers_with_members(config, configured_lookups, listed_members, knowledge, majority=majority)
+    servers = match_servers_with_members(
+        config, configured_dns_results, listed_members, knowledge, majority=has_majority_quorum
+    )
     if servers.targets_to_identify:
         new_identities = await identify_servers(client, servers.targets_to_identify, timeout_s)
         knowledge = replace(knowledge, identities=knowledge.identities.merge_newer(new_identities))
-        servers = match_servers_with_members(config, configured_lookups, listed_members, knowledge, majority=majority)
+        servers = match_servers_with_members(
+            config, configured_dns_results, listed_members, knowledge, majority=has_majority_quorum
+        )
     return servers, knowledge.identities
 
 
@@ -296,7 +307,8 @@ class _Candidate:
     lookup_error: str = ""
     explicit_name: str = ""
     """Empty if the name is derived from host and port."""
-    is_listed: bool = False
+    is_matched: bool = False
+    """Whether the ensemble lists it as a member. `member` stays None if it's unclear as which."""
     member: Member | None = None
     member_type: MemberType = MemberType.UNKNOWN
     is_port_guessed: bool = False
@@ -304,7 +316,7 @@ class _Candidate:
     is_listed_at_address: bool = False
 
     def assign_member(self, member: Member) -> None:
-        self.is_listed = True
+        self.is_matched = True
         self.member = member
         self.member_type = _get_member_type(member)
 
@@ -332,7 +344,7 @@ class _Candidate:
             peer=self.member_type,
             admin=admin_url,
             configured=self.is_configured,
-            listed=self.is_listed,
+            listed=self.is_matched,
             guessed=self.is_port_guessed,
             balanced=self.is_load_balancer,
             confirmed=self.is_listed_at_address,
@@ -341,7 +353,7 @@ class _Candidate:
 
 def match_servers_with_members(
     config: ClusterConfig,
-    configured_lookups: Sequence[Lookup],
+    configured_dns_results: Sequence[DnsResult],
     listed_members: Sequence[ListedMember],
     knowledge: ServerKnowledge,
     *,
@@ -353,14 +365,14 @@ def match_servers_with_members(
     are assumed to be the same servers, except for members that are known to answer at their listed address.
     """
     matching = _Matching(config, listed_members, knowledge)
-    matching.add_configured_servers(configured_lookups)
+    matching.add_configured_servers(configured_dns_results)
     matching.match_by_name()
     matching.match_by_host()
     matching.set_aside_former_members()
     matching.match_by_elimination()
     matching.set_aside_unlisted_servers()
     matching.add_unconfigured_members()
-    return matching.build_result(majority=majority)
+    return matching.build_result(has_majority_quorum=majority)
 
 
 class _Matching:
@@ -371,7 +383,7 @@ class _Matching:
     ) -> None:
         if config.tls is not None:
             # The client ports that the ensemble lists are usually the ones without TLS.
-            listed_members = [(replace(member, port=None), lookup) for member, lookup in listed_members]
+            listed_members = [(replace(member, port=None), dns_result) for member, dns_result in listed_members]
 
         self._config = config
         self._listed_members = listed_members
@@ -390,10 +402,10 @@ class _Matching:
 
     # The configured servers, matched by id or address
 
-    def add_configured_servers(self, lookups: Sequence[Lookup]) -> None:
-        self._locate_members(lookups)
-        for (host, port), lookup in zip(self._config.servers, lookups, strict=True):
-            self._add_configured_name(host, port, lookup)
+    def add_configured_servers(self, dns_results: Sequence[DnsResult]) -> None:
+        self._map_endpoints_to_members(dns_results)
+        for (host, port), dns_result in zip(self._config.servers, dns_results, strict=True):
+            self._add_configured_name(host, port, dns_result)
 
         if self._may_have_duplicates():
             for candidate in self._candidates:
@@ -402,34 +414,36 @@ class _Matching:
         # Two members may be equal, so they are told apart by identity.
         matched_object_ids = {id(candidate.member) for candidate in self._candidates}
         self._unmatched_members = [
-            (member, lookup) for member, lookup in self._unmatched_members if id(member) not in matched_object_ids
+            (member, dns_result)
+            for member, dns_result in self._unmatched_members
+            if id(member) not in matched_object_ids
         ]
 
-    def _locate_members(self, configured_lookups: Sequence[Lookup]) -> None:
+    def _map_endpoints_to_members(self, configured_dns_results: Sequence[DnsResult]) -> None:
         """Find the member at each address. The id that a server has reported counts more than the list."""
-        configured: set[Endpoint] = set()
-        for lookup in configured_lookups:
-            configured.update(to_endpoint(address) for address in _get_addresses(lookup))
+        configured_endpoints: set[Endpoint] = set()
+        for dns_result in configured_dns_results:
+            configured_endpoints.update(to_endpoint(address) for address in _get_addresses(dns_result))
 
-        for member, lookup in self._listed_members:
-            for endpoint in self._find_member_endpoints(member, _get_ips(lookup), configured):
+        for member, dns_result in self._listed_members:
+            for endpoint in self._find_member_endpoints(member, _get_ips(dns_result), configured_endpoints):
                 self._member_by_endpoint.setdefault(endpoint, member)
 
         member_by_id = {member.number: member for member, _ in self._listed_members}
         for endpoint, server_id in self._knowledge.server_ids.items():
-            if endpoint in configured and server_id in member_by_id:
+            if endpoint in configured_endpoints and server_id in member_by_id:
                 self._member_by_endpoint[endpoint] = member_by_id[server_id]
 
     def _find_member_endpoints(
-        self, member: Member, ips: frozenset[str], configured: Collection[Endpoint]
+        self, member: Member, ips: frozenset[str], configured_endpoints: Collection[Endpoint]
     ) -> list[Endpoint]:
         if member.port is not None:
             return [(ip, member.port) for ip in ips]
 
         # Without a port, only a host with a single member and a single port is clear.
-        configured_on_host = [(ip, port) for ip, port in configured if ip in ips]
+        configured_on_host = [(ip, port) for ip, port in configured_endpoints if ip in ips]
         ports_on_host = {port for _, port in configured_on_host}
-        members_on_host = [other for other, lookup in self._listed_members if ips & _get_ips(lookup)]
+        members_on_host = [other for other, dns_result in self._listed_members if ips & _get_ips(dns_result)]
         if len(members_on_host) != 1 or len(ports_on_host) > 1:
             return []
 
@@ -437,11 +451,11 @@ class _Matching:
             return [(ip, self._common_port) for ip in ips]
         return configured_on_host
 
-    def _add_configured_name(self, host: str, port: int, lookup: Lookup) -> None:
+    def _add_configured_name(self, host: str, port: int, dns_result: DnsResult) -> None:
         """Add a candidate for each server behind a name, unless another name has led to it already."""
-        addresses = _get_addresses(lookup)
+        addresses = _get_addresses(dns_result)
         if not addresses:
-            error = _get_lookup_error(lookup) or "host name not found"
+            error = _get_lookup_error(dns_result) or "host name not found"
             self._candidates.append(_Candidate(host, port, addresses=[], lookup_error=error))
             return
 
@@ -461,8 +475,9 @@ class _Matching:
             self._add_configured_candidate(key, candidate)
 
     def _needs_identification(self, endpoints: Sequence[Endpoint]) -> bool:
-        if len(endpoints) > 1 and any(endpoint not in self._member_by_endpoint for endpoint in endpoints):
-            return True
+        has_unmatched_endpoint = any(endpoint not in self._member_by_endpoint for endpoint in endpoints)
+        if len(endpoints) > 1 and has_unmatched_endpoint:
+            return True  # the name may stand for one server or for several
         return any(
             endpoint in self._knowledge.suspect_endpoints or endpoint in self._identities.load_balancers
             for endpoint in endpoints
@@ -511,7 +526,7 @@ class _Matching:
             candidate.host = member.host
 
     def _may_have_duplicates(self) -> bool:
-        if len(self._candidates) < 2 or all(candidate.is_listed for candidate in self._candidates):
+        if len(self._candidates) < 2 or all(candidate.is_matched for candidate in self._candidates):
             return False
         identified = self._identities.identified_endpoints
         return any(not identified.issuperset(candidate.endpoints) for candidate in self._candidates)
@@ -521,37 +536,41 @@ class _Matching:
     def match_by_name(self) -> None:
         """Match servers and members with the same host name, even if it can't be looked up."""
         still_unmatched = []
-        for member, lookup in self._unmatched_members:
+        for member, dns_result in self._unmatched_members:
             namesakes = [candidate for candidate in self._candidates if _has_same_name(candidate, member)]
-            if len(namesakes) == 1 and not namesakes[0].is_listed:
+            if len(namesakes) == 1 and not namesakes[0].is_matched:
                 namesakes[0].assign_member(member)
             else:
-                still_unmatched.append((member, lookup))
+                still_unmatched.append((member, dns_result))
         self._unmatched_members = still_unmatched
 
     def match_by_host(self) -> None:
         """Match members without a known client port with the configured servers on the same host."""
         still_unmatched = []
         members_by_ips: dict[frozenset[str], list[Member]] = {}
-        for member, lookup in self._unmatched_members:
-            ips = _get_ips(lookup)
+        for member, dns_result in self._unmatched_members:
+            ips = _get_ips(dns_result)
             if member.port is None and any(candidate.has_any_ip(ips) for candidate in self._candidates):
                 members_by_ips.setdefault(ips, []).append(member)
             else:
-                still_unmatched.append((member, lookup))
+                still_unmatched.append((member, dns_result))
         self._unmatched_members = still_unmatched
 
         for ips, members in members_by_ips.items():
-            on_host = [server for server in self._candidates if not server.is_listed and server.has_any_ip(ips)]
-            _assign_members(on_host, members)
-            surplus = len(members) - len(on_host)
-            if surplus > 0:
-                self._unprobed_members.append((f"{surplus} more of the ensemble, on {members[0].host}", NO_CLIENT_PORT))
+            servers_on_host = [
+                server for server in self._candidates if not server.is_matched and server.has_any_ip(ips)
+            ]
+            _assign_members(servers_on_host, members)
+            surplus_count = len(members) - len(servers_on_host)
+            if surplus_count > 0:
+                self._unprobed_members.append(
+                    (f"{surplus_count} more of the ensemble, on {members[0].host}", NO_CLIENT_PORT)
+                )
 
     def set_aside_former_members(self) -> None:
         former_endpoints = self._find_former_endpoints()
         for candidate in self._candidates:
-            if not candidate.is_listed and candidate.endpoints and former_endpoints.issuperset(candidate.endpoints):
+            if not candidate.is_matched and candidate.endpoints and former_endpoints.issuperset(candidate.endpoints):
                 self._outsiders.append(candidate)
 
     def _find_former_endpoints(self) -> set[Endpoint]:
@@ -563,15 +582,17 @@ class _Matching:
             return set()
 
         endpoints_by_id = {}
-        for member, lookup in self._listed_members:
-            endpoints_by_id[member.number] = {(ip, member.port or self._common_port) for ip in _get_ips(lookup)}
+        for member, dns_result in self._listed_members:
+            endpoints_by_id[member.number] = {(ip, member.port or self._common_port) for ip in _get_ips(dns_result)}
 
         former_endpoints = set()
         for endpoint, server_id in self._knowledge.gone_member_ids.items():
             current_endpoints = endpoints_by_id.get(server_id)
             if current_endpoints is None:
                 former_endpoints.add(endpoint)  # removed
-            elif endpoint not in current_endpoints and current_endpoints & self._identities.server_by_endpoint.keys():
+                continue
+            answers_at_listed_address = not current_endpoints.isdisjoint(self._identities.server_by_endpoint)
+            if endpoint not in current_endpoints and answers_at_listed_address:
                 former_endpoints.add(endpoint)  # replaced
         return former_endpoints
 
@@ -581,122 +602,128 @@ class _Matching:
         With mapped ports, NAT or servers that list themselves as 0.0.0.0, a server's address here differs from the
         listed one.
         """
-        unlisted = self._get_unlisted_servers()
-        if not unlisted or not self._unmatched_members:
+        unmatched_servers = self._get_unmatched_servers()
+        if not unmatched_servers or not self._unmatched_members:
             return
 
         unusable_hosts = self._find_unusable_hosts()
-        without_address = [member for member, _ in self._unmatched_members if member.host in unusable_hosts]
-        with_address = [
-            (member, lookup) for member, lookup in self._unmatched_members if member.host not in unusable_hosts
+        members_without_address = [member for member, _ in self._unmatched_members if member.host in unusable_hosts]
+        members_with_address = [
+            (member, dns_result) for member, dns_result in self._unmatched_members if member.host not in unusable_hosts
         ]
-        answering, unreached = self._split_into_answering_and_unreached(with_address, unlisted)
+        answering, unreached = self._split_into_answering_and_unreached(members_with_address, unmatched_servers)
 
-        if len(unlisted) == len(without_address):
-            _assign_members(unlisted, without_address)
+        if len(unmatched_servers) == len(members_without_address):
+            _assign_members(unmatched_servers, members_without_address)
             self._unmatched_members = answering + unreached
             return
 
-        members = without_address + [member for member, _ in unreached]
-        _assign_members(unlisted, members)
+        members = members_without_address + [member for member, _ in unreached]
+        _assign_members(unmatched_servers, members)
         self._unmatched_members = answering
 
         # Even a member that answers may be a configured server, if answers were missing in an earlier comparison.
-        for candidate in unlisted:
+        for candidate in unmatched_servers:
             self._addresses_to_identify += candidate.addresses
-        for member, lookup in with_address:
-            self._addresses_to_identify += self._get_client_addresses(member, lookup)
+        for member, dns_result in members_with_address:
+            self._addresses_to_identify += self._get_client_addresses(member, dns_result)
 
-        surplus = len(members) - len(unlisted)
-        if surplus > 0 and not any(candidate.is_load_balancer for candidate in unlisted):
+        surplus_count = len(members) - len(unmatched_servers)
+        if surplus_count > 0 and not any(candidate.is_load_balancer for candidate in unmatched_servers):
             hosts = ", ".join(dict.fromkeys(member.host for member in members))
-            self._unprobed_members.append((f"{surplus} more of the ensemble (among {hosts})", NOT_REACHABLE))
+            self._unprobed_members.append((f"{surplus_count} more of the ensemble (among {hosts})", NOT_REACHABLE))
 
     def _find_unusable_hosts(self) -> set[str]:
         """Return the listed hosts that only mean "this server", such as 0.0.0.0, and can't be used from here.
 
         Several members on loopback are servers on one machine. If zkdash runs there too, it can use these addresses.
         """
-        hosts = [member.host for member, _ in self._listed_members if is_local_only(member.host)]
-        if len(hosts) > 1 and any(is_loopback(ip) for ip, _ in _collect_endpoints(self._candidates)):
-            return {host for host in hosts if host in WILDCARD_HOSTS}
-        return set(hosts)
+        local_only_hosts = [member.host for member, _ in self._listed_members if is_local_only(member.host)]
+        runs_on_same_machine = any(is_loopback(ip) for ip, _ in _collect_endpoints(self._candidates))
+        if len(local_only_hosts) > 1 and runs_on_same_machine:
+            return {host for host in local_only_hosts if host in WILDCARD_HOSTS}
+        return set(local_only_hosts)
 
     def _split_into_answering_and_unreached(
-        self, listed_members: Iterable[ListedMember], unlisted: Iterable[_Candidate]
+        self, listed_members: Iterable[ListedMember], unmatched_servers: Iterable[_Candidate]
     ) -> tuple[list[ListedMember], list[ListedMember]]:
         # A slow server may be any of the members until it has been compared with them.
-        is_any_server_unsure = not self._identities.uncompared_endpoints.isdisjoint(_collect_endpoints(unlisted))
+        is_any_server_uncompared = not self._identities.uncompared_endpoints.isdisjoint(
+            _collect_endpoints(unmatched_servers)
+        )
 
         answering = []
         unreached = []
-        for member, lookup in listed_members:
-            if not is_any_server_unsure and self._answers_at_listed_address(member, lookup):
-                answering.append((member, lookup))
+        for member, dns_result in listed_members:
+            if not is_any_server_uncompared and self._answers_at_listed_address(member, dns_result):
+                answering.append((member, dns_result))
             else:
-                unreached.append((member, lookup))
+                unreached.append((member, dns_result))
         return answering, unreached
 
-    def _answers_at_listed_address(self, member: Member, lookup: Lookup) -> bool:
-        endpoints = {to_endpoint(address) for address in self._get_client_addresses(member, lookup)}
+    def _answers_at_listed_address(self, member: Member, dns_result: DnsResult) -> bool:
+        endpoints = {to_endpoint(address) for address in self._get_client_addresses(member, dns_result)}
         if endpoints & self._identities.uncompared_endpoints:
             return False
 
         name = server_name(member.host, member.port or self._common_port or 0)
         return name in self._knowledge.reached_servers or not endpoints.isdisjoint(self._identities.server_by_endpoint)
 
-    def _get_client_addresses(self, member: Member, lookup: Lookup) -> list[Address]:
+    def _get_client_addresses(self, member: Member, dns_result: DnsResult) -> list[Address]:
         port = member.port or self._common_port
         if not port:
             return []
-        return [replace(address, port=port) for address in _get_addresses(lookup)]
+        return [replace(address, port=port) for address in _get_addresses(dns_result)]
 
     # Servers that aren't members, and members that aren't configured
 
-    def _get_servers(self) -> list[_Candidate]:
+    def _get_servers_without_outsiders(self) -> list[_Candidate]:
         return [candidate for candidate in self._candidates if candidate not in self._outsiders]
 
-    def _get_unlisted_servers(self) -> list[_Candidate]:
+    def _get_unmatched_servers(self) -> list[_Candidate]:
         """Return the servers that haven't been matched with a member, and don't belong to another ensemble."""
         foreign = self._knowledge.foreign_servers
         return [
-            server for server in self._get_servers() if not server.is_listed and server.host_and_port not in foreign
+            server
+            for server in self._get_servers_without_outsiders()
+            if not server.is_matched and server.host_and_port not in foreign
         ]
 
     def set_aside_unlisted_servers(self) -> None:
         """Take the servers that the ensemble doesn't list for outsiders, unless there is any doubt."""
-        servers = self._get_servers()
-        unlisted = [server for server in self._get_unlisted_servers() if not server.is_load_balancer]
+        servers = self._get_servers_without_outsiders()
+        unmatched_servers = [server for server in self._get_unmatched_servers() if not server.is_load_balancer]
         if not self._listed_members:
             return
-        if any(server.is_listed and server.member is None for server in servers):
+        if any(server.is_matched and server.member is None for server in servers):
             return  # it's unclear which servers are the listed ones
-        if any(
+        has_possible_duplicate = any(
             self._may_be_duplicate(server) and server.host_and_port in self._knowledge.reached_servers
-            for server in unlisted
-        ):
+            for server in unmatched_servers
+        )
+        if has_possible_duplicate:
             return
-        if len(unlisted) > len(servers) / 2:
+        if len(unmatched_servers) > len(servers) / 2:
             return  # the list may be that of another ensemble
 
-        self._outsiders += unlisted
+        self._outsiders += unmatched_servers
 
     def _may_be_duplicate(self, candidate: _Candidate) -> bool:
         """Return whether an unlisted server hasn't been compared with the listed ones yet."""
-        if candidate.is_listed:
+        if candidate.is_matched:
             return False
 
-        listed_servers = [server for server in self._candidates if server.is_listed]
+        matched_servers = [server for server in self._candidates if server.is_matched]
         has_answered = any(endpoint in self._identities.server_by_endpoint for endpoint in candidate.endpoints)
-        if listed_servers and not has_answered:
+        if matched_servers and not has_answered:
             return True
-        return not self._identities.uncompared_endpoints.isdisjoint(_collect_endpoints([candidate, *listed_servers]))
+        return not self._identities.uncompared_endpoints.isdisjoint(_collect_endpoints([candidate, *matched_servers]))
 
     def add_unconfigured_members(self) -> None:
-        for member, lookup in self._unmatched_members:
+        for member, dns_result in self._unmatched_members:
             port = member.port or self._common_port
-            addresses = [Address(address.host, port or 0, address.ip) for address in _get_addresses(lookup)]
-            taken_endpoints = _collect_endpoints(self._get_servers())
+            addresses = [Address(address.host, port or 0, address.ip) for address in _get_addresses(dns_result)]
+            taken_endpoints = _collect_endpoints(self._get_servers_without_outsiders())
             is_taken = any(to_endpoint(address) in taken_endpoints for address in addresses)
             if port is None or member.host in WILDCARD_HOSTS or is_taken:
                 self._unprobed_members.append((f"1 more of the ensemble, on {member.host}", NO_CLIENT_PORT))
@@ -707,7 +734,7 @@ class _Matching:
                 port=port,
                 addresses=addresses,
                 is_configured=False,
-                lookup_error=_get_lookup_error(lookup),
+                lookup_error=_get_lookup_error(dns_result),
                 is_port_guessed=member.port is None,
             )
             candidate.assign_member(member)
@@ -715,34 +742,34 @@ class _Matching:
 
     # The result
 
-    def build_result(self, *, majority: bool) -> DiscoveredServers:
-        candidates = self._get_servers()[:MAX_TARGETS]
+    def build_result(self, *, has_majority_quorum: bool) -> DiscoveredServers:
+        candidates = self._get_servers_without_outsiders()[:MAX_TARGETS]
         named_candidates = list(zip(_choose_unique_names(candidates), candidates, strict=True))
-        targets = self._build_targets(named_candidates)
+        targets_by_name = self._build_targets(named_candidates)
 
         servers = []
-        unresolved = {}
+        lookup_error_by_name = {}
         for name, candidate in named_candidates:
-            admin_url = targets[name][0].admin if name in targets else ""
+            admin_url = targets_by_name[name][0].admin if name in targets_by_name else ""
             servers.append(candidate.to_server(name, admin_url))
             if not candidate.addresses:
-                unresolved[name] = candidate.lookup_error
+                lookup_error_by_name[name] = candidate.lookup_error
 
-        pending = [name for name, candidate in named_candidates if self._may_be_duplicate(candidate)]
-        if len(pending) == len(servers):
-            pending = pending[1:]  # they can't all be duplicates
+        possible_duplicates = [name for name, candidate in named_candidates if self._may_be_duplicate(candidate)]
+        if len(possible_duplicates) == len(servers):
+            possible_duplicates = possible_duplicates[1:]  # they can't all be duplicates
 
         voter_count = sum(not member.is_observer for member, _ in self._listed_members)
         doubtful_addresses = list(dict.fromkeys(self._addresses_to_identify))
         return DiscoveredServers(
             servers=tuple(servers),
-            targets=targets,
-            lookup_errors=unresolved,
+            targets=targets_by_name,
+            lookup_errors=lookup_error_by_name,
             unnamed=tuple(self._unprobed_members),
             voter_count=voter_count or None,
-            has_majority_quorum=majority,
+            has_majority_quorum=has_majority_quorum,
             targets_to_identify=tuple(build_command_targets(self._config, doubtful_addresses)),
-            possible_duplicates=frozenset(pending),
+            possible_duplicates=frozenset(possible_duplicates),
             outsider_endpoints={server.name: tuple(server.endpoints) for server in self._outsiders},
             outsider_targets={
                 server.name: build_command_targets(self._config, server.addresses) for server in self._outsiders
@@ -759,15 +786,17 @@ class _Matching:
                 addresses.append(address)
                 names.append(name)
 
-        targets: dict[str, tuple[CommandTarget, ...]] = {}
+        targets_by_name: dict[str, tuple[CommandTarget, ...]] = {}
         for target in build_command_targets(self._config, addresses, names):
-            targets[target.name] = (*targets.get(target.name, ()), target)
-        return targets
+            targets_by_name[target.name] = (*targets_by_name.get(target.name, ()), target)
+        return targets_by_name
 
 
 def _has_same_name(candidate: _Candidate, member: Member) -> bool:
     member_hosts = {host.rstrip(".") for host in member.hosts}
-    return normalize_host(candidate.host).rstrip(".") in member_hosts and member.port in (None, candidate.port)
+    has_same_host = normalize_host(candidate.host).rstrip(".") in member_hosts
+    may_have_same_port = member.port is None or member.port == candidate.port
+    return has_same_host and may_have_same_port
 
 
 def _collect_endpoints(candidates: Iterable[_Candidate]) -> set[Endpoint]:
@@ -786,7 +815,7 @@ def _assign_members(candidates: Sequence[_Candidate], members: Sequence[Member])
     member_types = {_get_member_type(member) for member in members}
     common_type = member_types.pop() if len(member_types) == 1 else MemberType.UNKNOWN
     for candidate in candidates[: len(members)]:
-        candidate.is_listed = True
+        candidate.is_matched = True
         candidate.member_type = common_type
 
 
@@ -803,22 +832,26 @@ def _choose_unique_names(candidates: Sequence[_Candidate]) -> list[str]:
     return names
 
 
-def _get_addresses(lookup: Lookup) -> list[Address]:
+def _get_addresses(dns_result: DnsResult) -> list[Address]:
     """Return the addresses of a name, IPv4 first, so that their order doesn't depend on DNS."""
-    addresses = [entry for entry in lookup if isinstance(entry, Address)]
-    return sorted(addresses, key=lambda address: (":" in address.ip, address.ip))
+    addresses = [entry for entry in dns_result if isinstance(entry, Address)]
+    return sorted(addresses, key=lambda address: (_is_ipv6(address.ip), address.ip))
 
 
-def _get_ips(lookup: Lookup) -> frozenset[str]:
-    return frozenset(address.ip for address in _get_addresses(lookup))
+def _is_ipv6(ip: str) -> bool:
+    return ":" in ip
 
 
-def _get_lookup_error(lookup: Lookup) -> str:
+def _get_ips(dns_result: DnsResult) -> frozenset[str]:
+    return frozenset(address.ip for address in _get_addresses(dns_result))
+
+
+def _get_lookup_error(dns_result: DnsResult) -> str:
     """Return the reason why a name has no address; "" if it has one."""
-    if _get_addresses(lookup):
+    if _get_addresses(dns_result):
         return ""
 
-    for entry in lookup:
+    for entry in dns_result:
         if not isinstance(entry, Address):
             _name, reason = entry
             return reason

@@ -31,6 +31,8 @@ _SETTING_BY_CONF_KEY = {
 """Settings in the answer to `conf`. AdminServer doesn't report the limits."""
 _MAX_DIGITS = 10
 """The settings are Java's ints."""
+_MAX_PORT = 65_535
+_ZXIDS_PER_EPOCH = 1 << 32
 _MAX_SIZE_DIGITS = 18
 VOTERS_SETTING = "voters"
 MAX_DIGESTS = 64
@@ -69,7 +71,9 @@ def parse_server_config(answers: Mapping[Command, Mapping[str, Any]], zxid: int 
     """Parse AdminServer's answers to these commands, each {} if missing. `zxid` is the server's last transaction."""
     configuration = answers.get(Command.CONF, {})
     server_id = configuration.get("server_id")
-    settings = {name: str(configuration[name]) for name in COMPARED_SETTINGS if _is_integer(configuration.get(name))}
+    settings = {
+        name: str(configuration[name]) for name in COMPARED_SETTINGS if _is_64_bit_integer(configuration.get(name))
+    }
 
     voting_view = answers.get(Command.VOTING_VIEW, {}).get("current_config")
     if not isinstance(voting_view, dict):
@@ -80,7 +84,7 @@ def parse_server_config(answers: Mapping[Command, Mapping[str, Any]], zxid: int 
         voter_lines = _to_config_lines(voting_view)
 
     return ServerConfig(
-        number=server_id if _is_integer(server_id) else None,
+        number=server_id if _is_64_bit_integer(server_id) else None,
         settings=settings,
         digests=_parse_digests(answers.get(Command.HASH, {}).get("digests")),
         voters=voter_lines,
@@ -95,47 +99,51 @@ def parse_server_config(answers: Mapping[Command, Mapping[str, Any]], zxid: int 
 def parse_conf_settings(answer: bytes) -> dict[str, str]:
     """Return the settings in an answer to the four-letter word `conf`, under AdminServer's names."""
     pairs = (line.partition(b"=") for line in answer.splitlines())
-    numbers = {key: value for key, _, value in pairs if value.isdigit() and len(value) <= _MAX_DIGITS}
-    return {_SETTING_BY_CONF_KEY[key]: value.decode() for key, value in numbers.items() if key in _SETTING_BY_CONF_KEY}
+    numeric_value_by_key = {key: value for key, _, value in pairs if value.isdigit() and len(value) <= _MAX_DIGITS}
+    return {
+        _SETTING_BY_CONF_KEY[key]: value.decode()
+        for key, value in numeric_value_by_key.items()
+        if key in _SETTING_BY_CONF_KEY
+    }
 
 
 def add_conf_answer(config: ServerConfig, answer: bytes) -> ServerConfig:
     """Add an answer to the four-letter word `conf`, which has the sizes and the election port without AdminServer."""
-    values = {}
+    value_by_key = {}
     for line in answer.splitlines():
         key, _, value = line.partition(b"=")
-        values[key] = value
+        value_by_key[key] = value
 
     return replace(
         config,
         settings={**(config.settings or {}), **parse_conf_settings(answer)},
-        disk_bytes=_parse_conf_disk_bytes(values) or config.disk_bytes,
-        election_port=_parse_conf_election_port(values) or config.election_port,
+        disk_bytes=_parse_conf_disk_bytes(value_by_key) or config.disk_bytes,
+        election_port=_parse_conf_election_port(value_by_key) or config.election_port,
         refuses_conf=False,
     )
 
 
-def _parse_conf_disk_bytes(values: Mapping[bytes, bytes]) -> int | None:
-    data_bytes, log_bytes = values.get(b"dataDirSize", b""), values.get(b"dataLogSize", b"")
+def _parse_conf_disk_bytes(value_by_key: Mapping[bytes, bytes]) -> int | None:
+    data_bytes, log_bytes = value_by_key.get(b"dataDirSize", b""), value_by_key.get(b"dataLogSize", b"")
     if not all(size.isdigit() and len(size) <= _MAX_SIZE_DIGITS for size in (data_bytes, log_bytes)):
         return None
-    if values.get(b"dataDir") == values.get(b"dataLogDir"):
+    if value_by_key.get(b"dataDir") == value_by_key.get(b"dataLogDir"):
         return int(data_bytes)
     return int(data_bytes) + int(log_bytes)
 
 
-def _parse_conf_election_port(values: Mapping[bytes, bytes]) -> int | None:
+def _parse_conf_election_port(value_by_key: Mapping[bytes, bytes]) -> int | None:
     """Return the first port: a server with several addresses lists them as 3888|3889."""
-    port = values.get(b"electionPort", b"").partition(b"|")[0]
-    return int(port) if re.fullmatch(b"[0-9]{1,5}", port) and int(port) <= 0xFFFF else None
+    port = value_by_key.get(b"electionPort", b"").partition(b"|")[0]
+    return int(port) if re.fullmatch(b"[0-9]{1,5}", port) and int(port) <= _MAX_PORT else None
 
 
 def _count_transactions_since_snapshot(snapshot_zxid_hex: object, last_zxid: int | None) -> int | None:
     if last_zxid is None or not re.fullmatch("[0-9a-f]{1,16}", f"{snapshot_zxid_hex}"):
         return None
 
-    snapshot_epoch, snapshot_counter = divmod(int(f"{snapshot_zxid_hex}", 16), 1 << 32)
-    last_epoch, last_counter = divmod(last_zxid, 1 << 32)
+    snapshot_epoch, snapshot_counter = divmod(int(f"{snapshot_zxid_hex}", 16), _ZXIDS_PER_EPOCH)
+    last_epoch, last_counter = divmod(last_zxid, _ZXIDS_PER_EPOCH)
     if snapshot_epoch != last_epoch:
         return last_counter  # each epoch counts from 0, so only this epoch's transactions are known
     return max(last_counter - snapshot_counter, 0)
@@ -143,7 +151,7 @@ def _count_transactions_since_snapshot(snapshot_zxid_hex: object, last_zxid: int
 
 def _sum_disk_bytes(sizes: Mapping[str, Any], configuration: Mapping[str, Any]) -> int | None:
     data_bytes, log_bytes = sizes.get("datadir_size"), sizes.get("logdir_size")
-    if not _is_integer(data_bytes) or not _is_integer(log_bytes):
+    if not _is_64_bit_integer(data_bytes) or not _is_64_bit_integer(log_bytes):
         return None
     is_same_directory = configuration.get("data_dir") == configuration.get("data_log_dir")
     return data_bytes if is_same_directory else data_bytes + log_bytes
@@ -166,7 +174,7 @@ def _parse_election_port(voter: object) -> int | None:
 
 
 def _to_config_lines(voting_view: Mapping[str, Any]) -> dict[int, str]:
-    lines: dict[int, str] = {}
+    line_by_server_id: dict[int, str] = {}
     for server_id, entry in voting_view.items():
         voter = entry if isinstance(entry, dict) else {}
         quorum_addresses = voter.get("server_addresses")
@@ -174,8 +182,8 @@ def _to_config_lines(voting_view: Mapping[str, Any]) -> dict[int, str]:
         client_address = voter.get("client_address")
         if _ADDRESS.fullmatch(f"{quorum_address}"):
             client_suffix = f";{client_address}" if _ADDRESS.fullmatch(f"{client_address}") else ""
-            lines[int(server_id)] = f"server.{int(server_id)}={quorum_address}{client_suffix}"
-    return lines
+            line_by_server_id[int(server_id)] = f"server.{int(server_id)}={quorum_address}{client_suffix}"
+    return line_by_server_id
 
 
 def _parse_digests(entries: object) -> dict[int, str]:
@@ -189,26 +197,26 @@ def _parse_digests(entries: object) -> dict[int, str]:
         zxid = entry.get("zxid")
         digest = entry.get("digest")  # 0 without zookeeper.digest.enabled
         version = entry.get("digest_version")
-        if _is_integer(zxid) and _is_integer(digest) and _is_integer(version) and digest != 0:
+        if _is_64_bit_integer(zxid) and _is_64_bit_integer(digest) and _is_64_bit_integer(version) and digest != 0:
             digest_by_zxid[zxid] = f"v{version}:{digest:x}"
     return digest_by_zxid
 
 
-def _is_integer(value: object) -> TypeGuard[int]:
+def _is_64_bit_integer(value: object) -> TypeGuard[int]:
     return isinstance(value, int) and not isinstance(value, bool) and -(1 << 63) <= value < 1 << 64
 
 
 def find_outdated_voter_lists(configs: Mapping[str, ServerConfig]) -> set[str]:
     """Return the servers whose list of voters differs from the newest one, but was read long before it."""
-    readings = {}
-    for name, config in configs.items():
+    time_and_voters_by_server = {}
+    for server, config in configs.items():
         if config.settings and config.settings.get(VOTERS_SETTING):
-            readings[name] = (config.read_at, config.settings[VOTERS_SETTING])
+            time_and_voters_by_server[server] = (config.read_at, config.settings[VOTERS_SETTING])
 
-    newest_read_at, newest_voters = max(readings.values(), default=(0.0, ""))
+    newest_read_at, newest_voters = max(time_and_voters_by_server.values(), default=(0.0, ""))
     return {
-        name
-        for name, (read_at, voters) in readings.items()
+        server
+        for server, (read_at, voters) in time_and_voters_by_server.items()
         if voters != newest_voters and newest_read_at - read_at > MAX_READING_SKEW_S
     }
 
@@ -218,15 +226,19 @@ def find_config_drift(configs: Mapping[str, ServerConfig]) -> dict[str, dict[str
 
     The voters can change while the servers run, so only lists that were read at the same time are compared.
     """
-    outdated = find_outdated_voter_lists(configs)
-    by_setting: dict[str, dict[str, tuple[str, ...]]] = {}
+    outdated_servers = find_outdated_voter_lists(configs)
+    values_by_setting: dict[str, dict[str, tuple[str, ...]]] = {}
     for server, config in configs.items():
-        for name, value in (config.settings or {}).items():
-            if name == VOTERS_SETTING and server in outdated:
+        for setting, value in (config.settings or {}).items():
+            if setting == VOTERS_SETTING and server in outdated_servers:
                 continue
-            values = by_setting.setdefault(name, {})
-            values[value] = (*values.get(value, ()), server)
-    return {name: values for name, values in by_setting.items() if len(values) > 1}
+            servers_by_value = values_by_setting.setdefault(setting, {})
+            servers_by_value[value] = (*servers_by_value.get(value, ()), server)
+    return {
+        setting: servers_by_value
+        for setting, servers_by_value in values_by_setting.items()
+        if len(servers_by_value) > 1
+    }
 
 
 def find_diverged_digests(configs: Mapping[str, ServerConfig]) -> dict[str, tuple[str, ...]]:
@@ -234,14 +246,14 @@ def find_diverged_digests(configs: Mapping[str, ServerConfig]) -> dict[str, tupl
 
     Different digests at the same zxid mean that a server has wrong data.
     """
-    by_zxid: dict[int, dict[str, tuple[str, ...]]] = {}
+    digests_by_zxid: dict[int, dict[str, tuple[str, ...]]] = {}
     for server, config in configs.items():
         for zxid, digest in (config.digests or {}).items():
-            digests = by_zxid.setdefault(zxid, {})
-            digests[digest] = (*digests.get(digest, ()), server)
-    for _, digests in sorted(by_zxid.items(), reverse=True):
+            servers_by_digest = digests_by_zxid.setdefault(zxid, {})
+            servers_by_digest[digest] = (*servers_by_digest.get(digest, ()), server)
+    for _, servers_by_digest in sorted(digests_by_zxid.items(), reverse=True):
         # Digests of different versions can't be compared.
-        versions = {digest.partition(":")[0] for digest in digests}
-        if len(digests) > 1 and len(versions) == 1:
-            return digests
+        versions = {digest.partition(":")[0] for digest in servers_by_digest}
+        if len(servers_by_digest) > 1 and len(versions) == 1:
+            return servers_by_digest
     return {}

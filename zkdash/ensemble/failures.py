@@ -106,43 +106,44 @@ def choose_first_step(status: EnsembleStatus, advice: str, fallback_address: tup
     `fallback_address` is a configured server, for the command if no member is known to have failed.
     """
     verdict = status.verdict
-    labels = shorten_server_names(status.servers)
+    short_names = shorten_server_names(status.servers)
     failed_servers = verdict.down or verdict.silent or verdict.closing or verdict.looking
     if not failed_servers:
         host, port = fallback_address
         return FirstStep(advice, command=f"nc -vz {shlex.quote(host)} {port}")
 
-    addresses = {server.name: (server.host, server.port) for server in status.servers}
-    host, port = addresses.get(failed_servers[0], fallback_address)
+    address_by_server = {server.name: (server.host, server.port) for server in status.servers}
+    host, port = address_by_server.get(failed_servers[0], fallback_address)
     host = shlex.quote(host)
-    names = " or ".join(labels.get(name, name) for name in failed_servers[:MAX_NAMED_SERVERS])
+    server_names = " or ".join(short_names.get(name, name) for name in failed_servers[:MAX_NAMED_SERVERS])
     if len(failed_servers) > MAX_NAMED_SERVERS:
-        names += f" or {len(failed_servers) - MAX_NAMED_SERVERS} more"
+        server_names += f" or {len(failed_servers) - MAX_NAMED_SERVERS} more"
 
     command = f"echo srvr | nc {host} {port}"
     if verdict.down:
-        what = f"Whether the server runs on {names}."
+        what = f"Whether the server runs on {server_names}."
         command = STATUS_COMMAND.format(host=host)
     elif verdict.silent:
-        what = f"The machine of {names}, and the network to it."
+        what = f"The machine of {server_names}, and the network to it."
         command = f"echo srvr | nc -w 5 {host} {port}"
     elif verdict.closing:
-        what = f"The log of {names}, and its number of connections."
+        what = f"The log of {server_names}, and its number of connections."
     elif verdict.servers == 1:
-        what = f"The log of {names}."
+        what = f"The log of {server_names}."
     else:
-        what = f"The log of {names}, and the network between the servers."
+        what = f"The log of {server_names}, and the network between the servers."
     return FirstStep(what, _describe_servers_needed_for_quorum(verdict, len(failed_servers)), command)
 
 
 def _describe_servers_needed_for_quorum(verdict: Verdict, failed_count: int) -> str:
     """Return a sentence if only some of the failed servers must come back for a quorum, else ""."""
-    missing = (verdict.quorum_size or 0) - count_answering_servers(verdict)
-    if not 0 < missing < min(failed_count, len(NUMBER_WORDS)):
+    missing_count = (verdict.quorum_size or 0) - count_answering_servers(verdict)
+    are_only_some_needed = 0 < missing_count < failed_count
+    if not are_only_some_needed or missing_count >= len(NUMBER_WORDS):
         return ""
-    if missing == 1:
+    if missing_count == 1:
         return "One of them is enough for a quorum."
-    return f"{NUMBER_WORDS[missing]} of them are enough for a quorum."
+    return f"{NUMBER_WORDS[missing_count]} of them are enough for a quorum."
 
 
 def count_answering_servers(verdict: Verdict) -> int:
@@ -163,6 +164,9 @@ def describe_quorum_loss(status: EnsembleStatus | None) -> QuorumLoss | None:
     """Return what is known if an ensemble has no quorum. None if it has one, or if probes can't tell."""
     if status is None or status.verdict.health is not Health.NO_QUORUM or not are_all_members_known(status.verdict):
         return None
-    step = choose_first_step(status, "The logs of the servers.", ("", 0))
+    unused_address = ("", 0)  # it's only for the step's command, which isn't shown
+    step = choose_first_step(status, advice="The logs of the servers.", fallback_address=unused_address)
     advice = f"{step.what} {step.why}".rstrip()
-    return QuorumLoss("".join(explain_lost_quorum(status)), describe_effect_on_clients(status.verdict), advice)
+    return QuorumLoss(
+        why="".join(explain_lost_quorum(status)), clients=describe_effect_on_clients(status.verdict), look_at=advice
+    )

@@ -35,6 +35,7 @@ MAX_MEMBER_LAG_S = 30.0
 """The maximum lag between members of one ensemble: leaders drop followers after syncLimit, which is usually 10 s."""
 EVIDENCE_TTL_S = 300.0
 """How long a server counts as part of another ensemble after the last evidence."""
+ZXID_COUNTER_BITS = 32
 ZXID_COUNTER_MASK = 0xFFFFFFFF
 """The lower half of a zxid, which counts the transactions of an epoch."""
 Endpoint = tuple[str, int]
@@ -75,7 +76,7 @@ class Identities:
         A server that doesn't answer now keeps its identity, but may be a duplicate of any server with which it was
         never compared.
         """
-        answering = newer.server_by_endpoint.keys()
+        answering_endpoints = newer.server_by_endpoint.keys()
 
         # A server is known by its first address, which may be another one now.
         new_key_by_old = {
@@ -88,20 +89,24 @@ class Identities:
             endpoint: new_key_by_old.get(key, key) for endpoint, key in self.server_by_endpoint.items()
         }
         server_by_endpoint.update(newer.server_by_endpoint)
-        compared = self.compared_pairs | {frozenset(pair) for pair in itertools.combinations(answering, 2)}
+        compared_pairs = self.compared_pairs | {
+            frozenset(pair) for pair in itertools.combinations(answering_endpoints, 2)
+        }
 
         def is_uncompared(endpoint: Endpoint) -> bool:
             if endpoint not in server_by_endpoint or endpoint in self.uncompared_endpoints:
                 return True
-            other_servers = [other for other in answering if server_by_endpoint[other] != server_by_endpoint[endpoint]]
-            return any(frozenset((endpoint, other)) not in compared for other in other_servers)
+            other_servers = [
+                other for other in answering_endpoints if server_by_endpoint[other] != server_by_endpoint[endpoint]
+            ]
+            return any(frozenset((endpoint, other)) not in compared_pairs for other in other_servers)
 
-        silent = {*server_by_endpoint, *newer.uncompared_endpoints} - answering
+        silent_endpoints = {*server_by_endpoint, *newer.uncompared_endpoints} - answering_endpoints
         return Identities(
             server_by_endpoint=server_by_endpoint,
-            load_balancers=(self.load_balancers - answering) | newer.load_balancers,
-            uncompared_endpoints=frozenset(filter(is_uncompared, silent)),
-            compared_pairs=compared,
+            load_balancers=(self.load_balancers - answering_endpoints) | newer.load_balancers,
+            uncompared_endpoints=frozenset(filter(is_uncompared, silent_endpoints)),
+            compared_pairs=compared_pairs,
         )
 
 
@@ -145,7 +150,8 @@ async def _collect_reports(
                 if (report := await _fetch_report(client, target, timeout_s, slow_endpoints)) is not None:
                     reports.append(report)
 
-        if time.monotonic() - started_at > ANSWER_TIMEOUT_S:
+        is_out_of_time = time.monotonic() - started_at > ANSWER_TIMEOUT_S
+        if is_out_of_time:
             break
         server_by_endpoint = group_addresses_by_server(reports).server_by_endpoint
         address_counts = Counter(server_by_endpoint.values())
@@ -193,14 +199,14 @@ def group_addresses_by_server(reports: Sequence[Report]) -> Identities:
     reports_by_endpoint: dict[Endpoint, list[Report]] = {}
     for report in reports:
         reports_by_endpoint.setdefault(to_endpoint(report.target), []).append(report)
-    balanced = frozenset(
+    load_balancers = frozenset(
         endpoint for endpoint in reports_by_endpoint if _are_from_several_servers(reports_by_endpoint[endpoint])
     )
 
     def is_same_server(endpoint: Endpoint, other: Endpoint) -> bool:
-        if endpoint in balanced or other in balanced:
+        if endpoint in load_balancers or other in load_balancers:
             have_same_name = reports_by_endpoint[endpoint][0].target.host == reports_by_endpoint[other][0].target.host
-            return endpoint in balanced and other in balanced and have_same_name
+            return endpoint in load_balancers and other in load_balancers and have_same_name
         if _have_packet_counts(reports_by_endpoint[endpoint]) and _have_packet_counts(reports_by_endpoint[other]):
             return _may_be_from_one_server(
                 [report for report in reports if to_endpoint(report.target) in (endpoint, other)]
@@ -212,15 +218,18 @@ def group_addresses_by_server(reports: Sequence[Report]) -> Identities:
         earlier_servers = dict.fromkeys(server_by_endpoint.values())
         matches = (server for server in earlier_servers if is_same_server(endpoint, server))
         server_by_endpoint[endpoint] = next(matches, endpoint)
-    return Identities(server_by_endpoint, balanced)
+    return Identities(server_by_endpoint, load_balancers)
 
 
 def may_be_from_different_servers(before: Sample | None, after: Sample) -> bool:
     """Return whether two successive samples may be from different servers: the role differs, or the count is lower."""
-    if before is None or not (before.ok and after.ok and before.way is after.way is Transport.WORD):
+    if before is None or not before.ok or not after.ok:
         return False
-    metric = "packets_received"
-    return before.role is not after.role or after.metrics.get(metric, 0.0) < before.metrics.get(metric, 0.0)
+    are_both_from_client_port = before.way is Transport.WORD and after.way is Transport.WORD
+    if not are_both_from_client_port:
+        return False
+    has_fewer_packets = after.metrics.get("packets_received", 0.0) < before.metrics.get("packets_received", 0.0)
+    return before.role is not after.role or has_fewer_packets
 
 
 def to_endpoint(target: CommandTarget | Address) -> Endpoint:
@@ -270,7 +279,7 @@ class ForeignServers:
 
     def __init__(self) -> None:
         self.evidence_by_server: dict[str, str] = {}
-        self._evidence_seen_at: dict[str, float] = {}
+        self._evidence_seen_at_by_server: dict[str, float] = {}
         self._past_members: set[str] = set()
         """Servers that were members at some time. After a removal, their transactions prove nothing."""
         self._earlier_samples: Mapping[str, Sample] = {}
@@ -287,17 +296,21 @@ class ForeignServers:
             earlier_samples = self._earlier_samples
             self._earlier_samples = samples
             self._earlier_samples_at = now
-        new_evidence = find_foreign_servers(servers, samples, earlier_samples, configs)
+        new_evidence_by_server = find_foreign_servers(servers, samples, earlier_samples, configs)
 
-        serving = {name for name, sample in samples.items() if sample.ok and name not in new_evidence}
+        serving = {name for name, sample in samples.items() if sample.ok and name not in new_evidence_by_server}
         self._past_members |= {server.name for server in servers if server.confirmed and server.name in serving}
         removed_members = self._past_members.difference(server.name for server in servers if server.listed)
-        new_evidence = {name: text for name, text in new_evidence.items() if name not in removed_members}
+        new_evidence_by_server = {
+            name: evidence for name, evidence in new_evidence_by_server.items() if name not in removed_members
+        }
 
-        self._evidence_seen_at |= dict.fromkeys(new_evidence, now)
-        all_evidence = self.evidence_by_server | new_evidence
+        self._evidence_seen_at_by_server |= dict.fromkeys(new_evidence_by_server, now)
+        all_evidence = self.evidence_by_server | new_evidence_by_server
         self.evidence_by_server = {
-            name: text for name, text in all_evidence.items() if now - self._evidence_seen_at[name] < EVIDENCE_TTL_S
+            name: evidence
+            for name, evidence in all_evidence.items()
+            if now - self._evidence_seen_at_by_server[name] < EVIDENCE_TTL_S
         }
 
     def mark_servers(self, servers: Iterable[Server]) -> tuple[Server, ...]:
@@ -318,7 +331,7 @@ def find_foreign_servers(
     the first.
     """
 
-    def find_difference(name: str, ensemble: Iterable[str]) -> str:
+    def find_evidence_of_other_data(name: str, ensemble: Iterable[str]) -> str:
         for member in ensemble:
             may_be_member = not _have_different_member_lists(configs.get(name), configs.get(member))
             if evidence := compare_with_member(name, member, samples, earlier_samples, may_be_member=may_be_member):
@@ -333,7 +346,7 @@ def find_foreign_servers(
 
     ensembles: list[list[str]] = []
     for name in serving:
-        matching = next((ensemble for ensemble in ensembles if not find_difference(name, ensemble)), None)
+        matching = next((ensemble for ensemble in ensembles if not find_evidence_of_other_data(name, ensemble)), None)
         if matching is None:
             ensembles.append([name])
         else:
@@ -342,7 +355,7 @@ def find_foreign_servers(
     configured = {server.name for server in servers if server.configured}
     own_ensemble = max(ensembles, key=lambda names: (len(configured.intersection(names)), len(names)))
     ensembles.remove(own_ensemble)
-    return {name: find_difference(name, own_ensemble) for name in itertools.chain.from_iterable(ensembles)}
+    return {name: find_evidence_of_other_data(name, own_ensemble) for name in itertools.chain.from_iterable(ensembles)}
 
 
 def _have_different_member_lists(config: ServerConfig | None, other_config: ServerConfig | None) -> bool:
@@ -370,8 +383,8 @@ def compare_with_member(
     if samples[member].role is ServerRole.STANDALONE:
         return f"it is in an ensemble, and {member} runs standalone"
 
-    is_behind = _is_out_of_step(server, member, samples, earlier_samples, may_be_slow=may_be_member)
-    is_ahead = _is_out_of_step(member, server, samples, earlier_samples, may_be_slow=may_be_member)
+    is_behind = _lags_too_far_behind(server, member, samples, earlier_samples, may_be_slow=may_be_member)
+    is_ahead = _lags_too_far_behind(member, server, samples, earlier_samples, may_be_slow=may_be_member)
     if is_behind or is_ahead:
         return f"its transactions ({samples[server].zxid:#x}) aren't those of {member} ({samples[member].zxid:#x})"
     return ""
@@ -382,17 +395,19 @@ def _get_quorum_addresses(config: ServerConfig | None) -> dict[int, str]:
     if config is None:
         return {}
 
-    addresses = {}
+    own_id = config.number
+    address_by_server_id = {}
     for server_id, line in config.voters.items():
         address = line.partition("=")[2].partition(";")[0]  # server.N=QUORUM_ADDRESS;CLIENT_ADDRESS
         host = address.rpartition(":")[0].strip("[]")
-        may_be_itself = config.number in (None, server_id)
-        if not (may_be_itself and is_local_only(host)):
-            addresses[server_id] = address
-    return addresses
+        may_be_own_entry = own_id is None or own_id == server_id
+        if may_be_own_entry and is_local_only(host):
+            continue  # others know this server by another address
+        address_by_server_id[server_id] = address
+    return address_by_server_id
 
 
-def _is_out_of_step(
+def _lags_too_far_behind(
     lagging_server: str,
     other_server: str,
     samples: Mapping[str, Sample],
@@ -422,6 +437,6 @@ def _is_out_of_step(
     if zxid >= other_earlier_zxid:
         return False
 
-    is_in_older_epoch = zxid >> 32 < other_earlier_zxid >> 32
+    is_in_older_epoch = zxid >> ZXID_COUNTER_BITS < other_earlier_zxid >> ZXID_COUNTER_BITS
     has_led_throughout = samples[lagging_server].role is earlier_samples[lagging_server].role is ServerRole.LEADER
     return not may_be_slow or is_in_older_epoch or has_led_throughout

@@ -13,18 +13,19 @@ def may_send_names(access: AccessConfig, clusters: Collection[str]) -> bool:
 
     They may if everybody who sees any part of one of the clusters sees all of them completely.
     """
-    names = set(clusters)
-    if any(access.limits_paths(name) for name in names):
+    cluster_names = set(clusters)
+    if any(access.limits_paths(name) for name in cluster_names):
         return False
-    if len(names) == 1:
+    if len(cluster_names) == 1:
         return True
 
     for grant in access.grants:
-        granted_names = {name for name in names if _matches(name, grant.clusters)}
-        if granted_names and granted_names != names:
+        granted_clusters = {name for name in cluster_names if _matches_any_pattern(name, grant.clusters)}
+        grants_only_some = granted_clusters and granted_clusters != cluster_names
+        if grants_only_some:
             return False
     return True
 
 
-def _matches(cluster: str, patterns: Collection[str]) -> bool:
+def _matches_any_pattern(cluster: str, patterns: Collection[str]) -> bool:
     return any(fnmatchcase(cluster, pattern) for pattern in patterns)

@@ -45,7 +45,8 @@ def find_own_problem(clusters: Collection[Reachability], *, late_s: float, late_
 
     `late_s` is the last long delay of the event loop, which ended `late_ago_s` ago.
     """
-    if late_s > MAX_LOOP_DELAY_S and late_ago_s < LOOP_DELAY_AFTEREFFECT_S:
+    was_loop_delayed_recently = late_s > MAX_LOOP_DELAY_S and late_ago_s < LOOP_DELAY_AFTEREFFECT_S
+    if was_loop_delayed_recently:
         return OwnProblem(f"zkdash is overloaded, or was stopped: it was late by {late_s:.0f} s", is_pause=True)
     reason = find_connectivity_problem(clusters)
     return OwnProblem(reason) if reason else None

@@ -29,45 +29,44 @@ class Outsiders:
         self._earlier_samples: Mapping[str, Sample] = {}
         self._earlier_samples_at = -math.inf
 
-    async def check(self, targets: Mapping[str, Sequence[CommandTarget]], status: EnsembleStatus) -> None:
+    async def check(self, targets_by_server: Mapping[str, Sequence[CommandTarget]], status: EnsembleStatus) -> None:
         """Ask each outsider at its addresses, and compare its answer with the members'. Raises nothing."""
-        self.foreign = {name: evidence for name, evidence in self.foreign.items() if name in targets}
-        if targets:
+        self.foreign = {server: evidence for server, evidence in self.foreign.items() if server in targets_by_server}
+        if targets_by_server:
             answers = await asyncio.gather(
-                *(self._fetch_sample(status.cluster, name, targets[name]) for name in targets)
+                *(self._fetch_sample(status.cluster, server, targets_by_server[server]) for server in targets_by_server)
             )
             self.compare([sample for sample in answers if sample is not None], status, time.monotonic())
 
     def compare(self, outsider_samples: Sequence[Sample], status: EnsembleStatus, now_s: float) -> None:
         """Update `foreign`. An outsider that hasn't answered stays what it was."""
         verdict = status.verdict
-        member = verdict.leader or next(iter((*verdict.followers, *verdict.standalone)), None)
-        if member is None:
+        serving_member = verdict.leader or next(iter((*verdict.followers, *verdict.standalone)), None)
+        if serving_member is None:
             return
 
         samples = {**status.samples, **{sample.server: sample for sample in outsider_samples}}
-        is_old_enough = now_s - self._earlier_samples_at >= MAX_MEMBER_LAG_S
-        earlier_samples = self._earlier_samples if is_old_enough else {}
+        are_earlier_samples_old_enough = now_s - self._earlier_samples_at >= MAX_MEMBER_LAG_S
+        earlier_samples = self._earlier_samples if are_earlier_samples_old_enough else {}
         for sample in outsider_samples:
-            evidence = compare_with_member(sample.server, member, samples, earlier_samples)
+            evidence = compare_with_member(sample.server, serving_member, samples, earlier_samples)
             if evidence:
                 self.foreign[sample.server] = evidence
-            elif sample.server in earlier_samples and member in earlier_samples:
-                self.foreign.pop(sample.server, None)
+            elif sample.server in earlier_samples and serving_member in earlier_samples:
+                self.foreign.pop(sample.server, None)  # a full comparison has found no difference
 
-        if is_old_enough:
+        if are_earlier_samples_old_enough:
             self._earlier_samples, self._earlier_samples_at = samples, now_s
 
-    async def _fetch_sample(self, cluster: str, name: str, targets: Sequence[CommandTarget]) -> Sample | None:
+    async def _fetch_sample(self, cluster: str, server: str, targets: Sequence[CommandTarget]) -> Sample | None:
         """Return the first answer from one of a server's addresses; None if it doesn't serve there."""
         for target in targets:
             try:
                 async with asyncio.timeout(ANSWER_TIMEOUT_S):
-                    stats = parse_srvr(
-                        validate_answer("srvr", await self._client.send_four_letter_word(target, Command.SRVR))
-                    )
+                    body = await self._client.send_four_letter_word(target, Command.SRVR)
+                    stats = parse_srvr(validate_answer("srvr", body))
             except (CommandError, TimeoutError):
                 continue
             if stats is not None and stats.state != ServerRole.READ_ONLY:
-                return Sample(cluster, name, now_ms(), ok=True, role=ServerRole(stats.state), zxid=stats.zxid)
+                return Sample(cluster, server, now_ms(), ok=True, role=ServerRole(stats.state), zxid=stats.zxid)
         return None

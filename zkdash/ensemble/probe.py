@@ -39,6 +39,8 @@ from zkdash.zookeeper.admin.four_letter import RawSocketAnswer, validate_answer
 from zkdash.zookeeper.admin.stats import ServerStats, parse_mntr, parse_monitor, parse_server_stats, parse_srvr
 from zkdash.zookeeper.handshake import explain_wrong_server
 
+_LONG_AGO = -math.inf
+"""A monotonic time after which anything is due again."""
 CONFIG_READ_INTERVAL_S = 300.0
 """How often rarely changing information is read."""
 CLIENT_PORT_INTERVAL_S = 15.0
@@ -105,10 +107,10 @@ class Probe:
         self._wrong_server_reason = ""
         """Why the port doesn't seem to be ZooKeeper's, if no ZooKeeper server has answered there yet; "" if unknown."""
         self._started_at = 0.0
-        self._config_read_at = -math.inf
+        self._config_read_at = _LONG_AGO
         self._is_admin_url_verified = not self.target.guessed
         self._does_admin_answer = False
-        self._last_srvr_at = -math.inf
+        self._last_srvr_at = _LONG_AGO
         self._zxid: int | None = None
         self._packets_received = 0.0
 
@@ -120,8 +122,10 @@ class Probe:
     @property
     def verified_target(self) -> CommandTarget:
         """The address that answered last, without its AdminServer if that may belong to another server."""
-        is_safe = self.target.tls is None or self._is_admin_url_verified  # without TLS, each request compares the ports
-        return self.target if is_safe else replace(self.target, admin="")
+        is_admin_url_safe = (
+            self.target.tls is None or self._is_admin_url_verified
+        )  # without TLS, each request compares the ports
+        return self.target if is_admin_url_safe else replace(self.target, admin="")
 
     # The cheap probe
     #
@@ -279,7 +283,8 @@ class Probe:
             sample = await self._add_all_metrics(cheap_sample, timeout_s)
 
         is_zookeeper = sample.ok or self._has_ever_served or sample.role is ServerRole.LOOKING
-        if not is_zookeeper and (self.was_reached or self._did_hang_up):
+        is_something_listening = self.was_reached or self._did_hang_up
+        if is_something_listening and not is_zookeeper:
             address = Address(self.target.host, self.target.port, self.target.ip)
             self._wrong_server_reason = await explain_wrong_server(address, uses_tls=self.target.tls is not None)
 
@@ -300,10 +305,9 @@ class Probe:
                 continue
 
             self._does_admin_answer = request is ADMIN_MONITOR
-            if (
-                self._does_admin_answer and not self.server_config.read_at
-            ):  # it didn't answer when the settings were due
-                self._config_read_at = -math.inf
+            was_config_ever_read = bool(self.server_config.read_at)
+            if self._does_admin_answer and not was_config_ever_read:
+                self._config_read_at = _LONG_AGO  # so that it's read now
             transport, _ = request
             return _merge_stats(cheap_sample, transport, stats, took_ms=(time.monotonic() - started_at) * 1000)
         return cheap_sample
@@ -342,9 +346,9 @@ class Probe:
                     # An old size must not pass for today's.
                     self.server_config = replace(self.server_config, disk_bytes=None)
                 self._config_read_at = time.monotonic() + random.uniform(0, CONFIG_READ_INTERVAL_S / 10)  # noqa: S311 - jitter, no secret
-                await self._read_conf()
+                await self._read_config_from_client_port()
 
-    async def _read_conf(self) -> None:
+    async def _read_config_from_client_port(self) -> None:
         try:
             answer = validate_answer("conf", await self._client.send_four_letter_word(self.target, Command.CONF))
         except CommandError as failure:
@@ -378,9 +382,8 @@ class Probe:
         transport, command = request
         if transport is Transport.WORD:
             body = validate_answer(command.word, await self._client.send_four_letter_word(self.target, command))
-            return _require_stats(
-                await _parse_without_blocking(parse_srvr if command is Command.SRVR else parse_mntr, body)
-            )
+            parse_body = parse_srvr if command is Command.SRVR else parse_mntr
+            return _require_stats(await _parse_without_blocking(parse_body, body))
         try:
             async with asyncio.timeout(admin_timeout_s):
                 await self._verify_admin_url()
@@ -388,9 +391,8 @@ class Probe:
         except TimeoutError:
             reason = f"its AdminServer at {self.target.admin} gave no complete answer in time"
             raise LateAnswer(FailureReason.NO_ADMIN_SERVER, reason) from None
-        return _require_stats(
-            await _parse_without_blocking(parse_server_stats if command is Command.SRVR else parse_monitor, answer)
-        )
+        parse_answer = parse_server_stats if command is Command.SRVR else parse_monitor
+        return _require_stats(await _parse_without_blocking(parse_answer, answer))
 
     async def _verify_admin_url(self) -> None:
         """Check that the AdminServer belongs to this server, because several may share an address."""
@@ -434,12 +436,13 @@ class Probe:
     def forget_settings(self) -> None:
         """Try refused commands and read the facts again, because the server may have restarted with other settings."""
         self._refused_commands.forget_all_but_srvr()
-        self._config_read_at = -math.inf
+        self._config_read_at = _LONG_AGO
 
     def _detect_restart_by_packet_count(self, stats: ServerStats) -> None:
         """A lower count suggests a restart between two probes, also of a server that doesn't report its uptime."""
         received = stats.metrics.get("packets_received", self._packets_received)
-        if received < self._packets_received and not self.server.balanced:
+        has_count_dropped = received < self._packets_received
+        if has_count_dropped and not self.server.balanced:  # a load balancer's count jumps between servers
             self.forget_settings()
         self._packets_received = received
 
@@ -494,7 +497,8 @@ class Probe:
 
 def discard_request(future: asyncio.Future[Any]) -> None:
     """Cancel a request whose answer is no longer needed."""
-    if not future.cancel() and not future.cancelled():
+    was_pending = future.cancel()
+    if not was_pending and not future.cancelled():
         future.exception()  # otherwise asyncio logs that the exception was never retrieved
 
 
@@ -512,18 +516,26 @@ def mark_never_reached(
         for probe in probes
         if not is_silent(samples[probe.server.name])
     }
-    marked = []
+
+    def is_known_to_be_down(probe: Probe, sample: Sample) -> bool:
+        rejects_connections = to_server_state(sample) in (ServerState.DOWN, ServerState.CLOSING)
+        is_at_answering_site = guess_network(probe.target.ip, *SITE_PREFIX_BITS) in answering_sites
+        return rejects_connections and probe.server.configured and is_at_answering_site
+
+    marked_samples = []
     for probe in probes:
         sample = samples[probe.server.name]
-        refusal = sample.refusal
-        if refusal is not None and is_silent(sample) and probe.server.name not in reached_servers:
-            rejects_connections = to_server_state(sample) in (ServerState.DOWN, ServerState.CLOSING)
-            is_at_answering_site = guess_network(probe.target.ip, *SITE_PREFIX_BITS) in answering_sites
-            has_failed = rejects_connections and probe.server.configured and is_at_answering_site
-            if not has_failed:
-                sample = replace(sample, refusal=replace(refusal, kind=FailureReason.NEVER_REACHED))
-        marked.append(sample)
-    return marked
+        has_never_answered = is_silent(sample) and probe.server.name not in reached_servers
+        if has_never_answered and not is_known_to_be_down(probe, sample):
+            sample = _with_failure_reason(sample, FailureReason.NEVER_REACHED)
+        marked_samples.append(sample)
+    return marked_samples
+
+
+def _with_failure_reason(sample: Sample, reason: FailureReason) -> Sample:
+    if sample.refusal is None:
+        return sample
+    return replace(sample, refusal=replace(sample.refusal, kind=reason))
 
 
 def is_silent(sample: Sample) -> bool:
@@ -587,12 +599,15 @@ class RefusedCommands:
 
     def add(self, request: StatsRequest, failure: CommandError) -> None:
         """Remember a failed command if it would probably fail again."""
-        if failure.kind not in LASTING_FAILURES or (request == WORD_SRVR and failure.kind is FailureReason.HUNG_UP):
+        if failure.kind not in LASTING_FAILURES:
+            return
+        if request == WORD_SRVR and failure.kind is FailureReason.HUNG_UP:
             return  # a server that hangs up on srvr may answer again at any time
         previous_refusal = self._refusal_by_request.get(request)
         retry_count = previous_refusal.retry_count + 1 if previous_refusal else 0
         last_index = len(RETRY_DELAYS_S) - 1
-        delay_s = RETRY_DELAYS_S[last_index if failure.kind in DELIBERATE_REFUSALS else min(retry_count, last_index)]
+        delay_index = last_index if failure.kind in DELIBERATE_REFUSALS else min(retry_count, last_index)
+        delay_s = RETRY_DELAYS_S[delay_index]
         retry_at = self._monotonic() + delay_s * random.uniform(0.9, 1.1)  # noqa: S311 - jitter, no secret
         self._refusal_by_request[request] = _Refusal(failure, retry_count, retry_at)
 
@@ -613,5 +628,5 @@ class RefusedCommands:
         return tuple(
             to_command_failure(target, command, [refusal.failure])
             for (transport, command), refusal in self._refusal_by_request.items()
-            if transport is Transport.WORD or command is not Command.SRVR
+            if (transport, command) != ADMIN_STATS
         )

@@ -52,6 +52,11 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
 L = get_logger(__name__)
+ROUND_TIMEOUT_SHARE_OF_INTERVAL = 0.75
+MIN_ROUND_TIMEOUT_S = 0.5
+MAX_ROUND_TIMEOUT_S = 3.0
+MAX_ROUND_JITTER_S = 0.5
+LEADER_QUESTION_TIMEOUT_S = 1.0
 FULL_PROBE_TIMEOUT_S = 4.0
 """The timeout of a full probe, including all fallbacks."""
 BALANCER_TIMEOUT_S = 3.0
@@ -116,7 +121,7 @@ class EnsembleProber:
         self._clock = ClockWatch(self._shift_times)
         self._interval_s = config.probe_every_s
         self._full_interval_s = config.probe_full_every_s
-        self._round_timeout_s = min(3.0, max(0.5, self._interval_s * 0.75))
+        self._round_timeout_s = _choose_round_timeout_s(self._interval_s)
         self._initial_delay_s = initial_delay_s
         self._server_search = ServerSearch(client)
         self._foreign_servers = ForeignServers()
@@ -124,11 +129,11 @@ class EnsembleProber:
         self._probes: list[Probe] = []
         self._overdue_requests: dict[Probe, asyncio.Future[Any]] = {}
         """Requests of the last round that slow servers may still answer in the next one."""
-        self._balancer_failures: dict[str, list[Sample]] = {}
+        self._failures_by_balancer: dict[str, list[Sample]] = {}
         """For each load balancer, the failures of the last BALANCER_FAILURE_WINDOW_MS, if others were answered."""
-        self._last_answered_at: dict[str, int] = {}
+        self._answered_at_by_server: dict[str, int] = {}
         """The time (UTC ms) of each server's last answer, without servers that have never answered."""
-        self._last_roles: dict[str, ServerRole] = {}
+        self._last_role_by_server: dict[str, ServerRole] = {}
         """The role that each server had when it last served."""
         self._server_that_answered_read: str | None = None
         """The server that zkdash's session read from in the last round. It only reads if the samples aren't enough."""
@@ -139,7 +144,7 @@ class EnsembleProber:
         self._full_round_task: asyncio.Task[None] | None = None
         self._search_task: asyncio.Task[None] | None = None
         self._move_test_task: asyncio.Task[None] | None = None
-        self._move_tests: dict[Address, _MoveTest] = {}
+        self._move_test_by_address: dict[Address, _MoveTest] = {}
         self._task = asyncio.get_running_loop().create_task(self._run(), name=f"probes of {self.name}")
 
     async def stop(self) -> None:
@@ -157,7 +162,7 @@ class EnsembleProber:
         if not self.status.samples:
             return None
         hosts = frozenset(probe.target.ip for probe in self._probes)
-        return Reachability(self.answered_at, not self.has_any_server_answered(), hosts)
+        return Reachability(answered_at=self.answered_at, is_silent=not self.has_any_server_answered(), hosts=hosts)
 
     def has_any_server_answered(self) -> bool:
         """Return whether any server answered in the last round."""
@@ -166,8 +171,8 @@ class EnsembleProber:
     @property
     def writes(self) -> WriteStatus:
         """Whether the ensemble accepts writes, according to the checks of its clusters."""
-        stuck = (cluster.writes for cluster in self.clusters if cluster.writes.stuck_since)
-        return next(stuck, self.clusters[0].writes)
+        stuck_statuses = (cluster.writes for cluster in self.clusters if cluster.writes.stuck_since)
+        return next(stuck_statuses, self.clusters[0].writes)
 
     def _shift_times(self, by_ms: int) -> None:
         """Shift all remembered times after the wall clock was set, so that the durations since then remain right."""
@@ -186,9 +191,9 @@ class EnsembleProber:
             restarts=shift_timestamps(self.status.restarts),
             last_unavailable_at=shift_timestamps(self.status.last_unavailable_at),
         )
-        self._last_answered_at = shift_timestamps(self._last_answered_at)
+        self._answered_at_by_server = shift_timestamps(self._answered_at_by_server)
         self._last_uptime_samples = shift_samples(self._last_uptime_samples)
-        self._balancer_failures = {}
+        self._failures_by_balancer = {}
         if self.answered_at:
             self.answered_at += by_ms
 
@@ -240,7 +245,7 @@ class EnsembleProber:
         """Return when (monotonic) the next round is due. After a slow round, the missed ones are skipped."""
         elapsed_intervals = max(1, math.ceil((time.monotonic() - last_due_at) / self._interval_s))
         # The jitter adds up: it keeps the clusters out of step, and the probes out of step with a server's pauses.
-        jitter_s = random.uniform(-1, 1) * min(0.5, self._interval_s / 4)  # noqa: S311 - no secret
+        jitter_s = random.uniform(-1, 1) * min(MAX_ROUND_JITTER_S, self._interval_s / 4)  # noqa: S311 - no secret
         return last_due_at + elapsed_intervals * self._interval_s + jitter_s
 
     async def _find_servers(self) -> None:
@@ -252,7 +257,7 @@ class EnsembleProber:
         }
         knowledge = ServerKnowledge(
             server_ids,
-            reached_servers=frozenset(self._last_answered_at),
+            reached_servers=frozenset(self._answered_at_by_server),
             foreign_servers=self._foreign_servers.evidence_by_server.keys(),
         )
         discovered = await self._server_search.run(self._connected_cluster, self._merge_voter_lists(), knowledge)
@@ -260,9 +265,13 @@ class EnsembleProber:
             return
 
         self._probes = [self._reuse_or_create_probe(server, discovered) for server in discovered.servers]
-        names = {server.name for server in discovered.servers}
-        self._last_answered_at = {name: at for name, at in self._last_answered_at.items() if name in names}
-        self._last_roles = {name: role for name, role in self._last_roles.items() if name in names}
+        server_names = {server.name for server in discovered.servers}
+        self._answered_at_by_server = {
+            name: at for name, at in self._answered_at_by_server.items() if name in server_names
+        }
+        self._last_role_by_server = {
+            name: role for name, role in self._last_role_by_server.items() if name in server_names
+        }
 
         self.status = replace(self.status, unprobed_members=discovered.unnamed)
         self._update_visible_servers(hidden_names=discovered.possible_duplicates)
@@ -283,16 +292,16 @@ class EnsembleProber:
     def _update_visible_servers(self, hidden_names: Collection[str] = ()) -> None:
         """Update the servers in `status`. Those in `hidden_names` are left out, because they may be duplicates."""
         servers = self._foreign_servers.mark_servers(
-            probe.server.last_served_as(self._last_roles.get(probe.server.name))
+            probe.server.with_member_type_from_role(self._last_role_by_server.get(probe.server.name))
             for probe in self._probes
             if probe.server.name not in hidden_names
         )
-        names = {server.name for server in servers}
+        visible_names = {server.name for server in servers}
         self.status = replace(
             self.status,
             servers=servers,
-            samples={name: sample for name, sample in self.status.samples.items() if name in names},
-            full_samples={name: sample for name, sample in self.status.full_samples.items() if name in names},
+            samples={name: sample for name, sample in self.status.samples.items() if name in visible_names},
+            full_samples={name: sample for name, sample in self.status.full_samples.items() if name in visible_names},
         )
 
     def _merge_voter_lists(self) -> bytes:
@@ -330,8 +339,8 @@ class EnsembleProber:
             name = probe.server.name
             if probe.server.balanced:
                 samples[name] = await self._sample_load_balancer(probe, samples[name])
-            self._note_answer(probe, samples[name])
-        self._last_roles |= {name: sample.role for name, sample in samples.items() if sample.ok}
+            self._note_whether_answered(probe, samples[name])
+        self._last_role_by_server |= {name: sample.role for name, sample in samples.items() if sample.ok}
         self._server_search.note_samples(
             self.status.samples, samples, {probe.server.name: probe.target for probe in probes}
         )
@@ -344,16 +353,17 @@ class EnsembleProber:
             return
 
         self._update_visible_servers(hidden_names=self._find_possible_duplicates(samples))
-        await self._confirm_quorum_and_update(mark_never_reached(probes, samples, self._last_answered_at))
+        await self._confirm_quorum_and_update(mark_never_reached(probes, samples, self._answered_at_by_server))
         self._healthy_status = self.status if self.status.verdict.health is Health.HEALTHY else None
 
     def _is_still_healthy(self, samples: Mapping[str, Sample]) -> bool:
-        if self.status is not self._healthy_status:
+        is_last_healthy_status = self.status is self._healthy_status
+        if not is_last_healthy_status:
             return False
         previous = self.status.samples
         return all(serves_as_before(previous.get(name), sample) for name, sample in samples.items())
 
-    def _note_answer(self, probe: Probe, sample: Sample) -> None:
+    def _note_whether_answered(self, probe: Probe, sample: Sample) -> None:
         """Remember when a server last answered. If it has only served a session, its first failure counts instead."""
         for cluster in self.clusters:
             if any(has_address(probe, address) for address in cluster.connection.addresses):
@@ -363,32 +373,33 @@ class EnsembleProber:
 
         # A server that accepts connections but has never answered a probe may just be slow, so a timeout doesn't count.
         has_failed = sample.refusal is not None and sample.refusal.kind in CONNECTION_FAILURES
-        is_first_failure = has_failed and probe.server.name not in self._last_answered_at
+        is_first_failure = has_failed and probe.server.name not in self._answered_at_by_server
         if is_first_failure or not is_silent(sample):
-            self._last_answered_at[probe.server.name] = sample.at
+            self._answered_at_by_server[probe.server.name] = sample.at
 
     def _detect_foreign_servers(self, probes: Sequence[Probe], samples: Mapping[str, Sample]) -> bool:
         """Find out which servers belong to another ensemble. Return whether that has changed."""
-        previous = set(self._foreign_servers.evidence_by_server)
+        foreign_before = set(self._foreign_servers.evidence_by_server)
         self._foreign_servers.check_samples(
             [probe.server for probe in probes], samples, self._get_server_configs(probes)
         )
-        if previous == set(self._foreign_servers.evidence_by_server):
+        if foreign_before == set(self._foreign_servers.evidence_by_server):
             return False
 
-        self._move_tests = {}  # zkdash's session may have been connected to one of them
+        self._move_test_by_address = {}  # zkdash's session may have been connected to one of them
         self._avoid_non_members()
         return True
 
     def _finish_unchanged_round(self, samples: Mapping[str, Sample]) -> None:
         """Process a round in which all servers serve as before. Of the verdict, only the lag may differ."""
         self.answered_at = now_ms()
-        self._last_answered_at |= {name: sample.at for name, sample in samples.items()}
+        self._answered_at_by_server |= {name: sample.at for name, sample in samples.items()}
         verdict = self.status.verdict
         if (current_lag := compute_lag(verdict.leader, samples)) != verdict.lag:
             verdict = replace(verdict, lag=current_lag)
         self.status = self._healthy_status = replace(self.status, samples=samples, verdict=verdict, writes=self.writes)
-        self._on_sampled(self, list(samples.values()), False)
+        has_verdict_changed = False
+        self._on_sampled(self, list(samples.values()), has_verdict_changed)
 
     def _find_possible_duplicates(self, samples: Mapping[str, Sample]) -> list[str]:
         """Return the servers that may be duplicates of others, and so aren't shown yet."""
@@ -437,7 +448,7 @@ class EnsembleProber:
         if not was_asked(sample):
             return sample
 
-        earlier_failures = self._balancer_failures.get(sample.server, ())
+        earlier_failures = self._failures_by_balancer.get(sample.server, ())
         recent_failures = [
             failure for failure in earlier_failures if sample.at - failure.at < BALANCER_FAILURE_WINDOW_MS
         ]
@@ -446,7 +457,7 @@ class EnsembleProber:
             previous = self.status.samples.get(sample.server)
             if previous is None or previous.ok:
                 sample = await probe.ask_other_backends(BALANCER_TIMEOUT_S) or sample
-        self._balancer_failures[sample.server] = recent_failures if sample.ok else []
+        self._failures_by_balancer[sample.server] = recent_failures if sample.ok else []
 
         if len(recent_failures) > 1:
             sample = replace(sample, refusal=recent_failures[-1].refusal)
@@ -509,21 +520,21 @@ class EnsembleProber:
         foreign_before = set(self._outsiders.foreign)
         await self._outsiders.check(discovered.outsider_targets, self.status)
         if foreign_before != self._outsiders.foreign.keys():
-            self.update([])
+            self.update(samples=[])
 
     def _note_restarts_and_refusals(self, samples: Iterable[Sample]) -> None:
         """Update what `status` says about the servers' processes: their restarts, and the commands that they refuse."""
-        restarts = dict(self.status.restarts)
-        first_samples = dict(self.status.first_full_samples)
+        restarted_at_by_server = dict(self.status.restarts)
+        first_sample_by_server = dict(self.status.first_full_samples)
         for sample in samples:
             if sample.uptime_ms is None:
                 continue
             previous = self._last_uptime_samples.get(sample.server)
             if has_restarted(previous, sample):
-                restarts[sample.server] = sample.at - sample.uptime_ms
+                restarted_at_by_server[sample.server] = sample.at - sample.uptime_ms
                 self._forget_server_settings(sample.server)
-            first_samples[sample.server] = choose_first_sample_of_process(
-                first_samples.get(sample.server), previous, sample
+            first_sample_by_server[sample.server] = choose_first_sample_of_process(
+                first_sample_by_server.get(sample.server), previous, sample
             )
             self._last_uptime_samples[sample.server] = sample
 
@@ -534,8 +545,8 @@ class EnsembleProber:
         refusals = {probe.server.name: probe.refusals for probe in self._probes if probe.refusals}
         self.status = replace(
             self.status,
-            restarts=restarts,
-            first_full_samples=first_samples,
+            restarts=restarted_at_by_server,
+            first_full_samples=first_sample_by_server,
             last_unavailable_at=maybe_restarted,
             refusals=refusals,
         )
@@ -578,20 +589,24 @@ class EnsembleProber:
             for probe in self._probes
             if not probe.server.configured and probe.server.name in serving
         ]
-        usable = tuple(address for address in addresses if self._move_tests.get(address, NOT_TESTED).has_passed)
+        usable_addresses = tuple(
+            address for address in addresses if self._move_test_by_address.get(address, NOT_TESTED).has_passed
+        )
         for cluster in self.clusters:
-            cluster.connection.others = usable
+            cluster.connection.others = usable_addresses
 
         now = time.monotonic()
-        to_test = [address for address in addresses if now > self._move_tests.get(address, NOT_TESTED).repeat_at]
-        if to_test and self._connected_cluster.is_connected() and _is_finished(self._move_test_task):
-            self._move_test_task = self._start_background_task(partial(self._test_session_moves, to_test))
+        addresses_to_test = [
+            address for address in addresses if now > self._move_test_by_address.get(address, NOT_TESTED).repeat_at
+        ]
+        if addresses_to_test and self._connected_cluster.is_connected() and _is_finished(self._move_test_task):
+            self._move_test_task = self._start_background_task(partial(self._test_session_moves, addresses_to_test))
 
     async def _test_session_moves(self, addresses: Sequence[Address]) -> None:
         results = await asyncio.gather(*map(self._connected_cluster.can_move_to, addresses))
         for address, can_move in zip(addresses, results, strict=True):
             repeat_at = math.inf if can_move else time.monotonic() + MOVE_TEST_RETRY_DELAY_S
-            self._move_tests[address] = _MoveTest(has_passed=bool(can_move), repeat_at=repeat_at)
+            self._move_test_by_address[address] = _MoveTest(has_passed=bool(can_move), repeat_at=repeat_at)
 
     def _add_write_latency(self, samples: Sequence[Sample]) -> list[Sample]:
         """Return the samples, with the write latency added to the leader's metrics, or else to a serving server's."""
@@ -612,15 +627,15 @@ class EnsembleProber:
     def _list_members(self) -> Members:
         """Return the servers to query for users' requests, each with one address at which it answers."""
         samples = self.status.samples
-        unknown = list(self.status.unprobed_members)
+        unreachable_with_reasons = list(self.status.unprobed_members)
         targets = []
         for probe in self._probes:
             sample = samples.get(probe.server.name)
             if sample is not None and sample.never_reached and sample.refusal is not None:
-                unknown.append((probe.server.name, f"{sample.refusal.kind} ({sample.refusal.reason})"))
+                unreachable_with_reasons.append((probe.server.name, f"{sample.refusal.kind} ({sample.refusal.reason})"))
             elif probe.targets and probe.server.name not in self._foreign_servers.evidence_by_server:
                 targets.append(probe.verified_target)
-        return Members(tuple(targets), tuple(unknown))
+        return Members(tuple(targets), tuple(unreachable_with_reasons))
 
     async def _confirm_quorum_and_update(self, samples: Sequence[Sample]) -> None:
         """Process new samples. If they alone don't prove a healthy ensemble, zkdash's session has to read first."""
@@ -653,8 +668,8 @@ class EnsembleProber:
             self._was_standalone = bool(verdict.standalone) and verdict.servers == 1
         self.status = replace(status, verdict=verdict, last_unavailable_at=last_unavailable_at, writes=writes)
 
-        has_changed = replace(previous.verdict, lag=verdict.lag) != verdict  # the lag changes all the time
-        self._on_sampled(self, samples, has_changed)
+        has_verdict_changed = replace(previous.verdict, lag=verdict.lag) != verdict  # the lag changes all the time
+        self._on_sampled(self, samples, has_verdict_changed)
 
     def _keep_usable_samples(self, samples: Sequence[Sample]) -> list[Sample]:
         current_servers = {server.name for server in self.status.servers}
@@ -674,19 +689,22 @@ class EnsembleProber:
         )
 
         discovered = self._server_search.discovered or NOTHING_DISCOVERED
-        names = [server.name for server in status.servers]
+        voter_count = discovered.voter_count
+        if voter_count is None and self._was_standalone:
+            voter_count = 1
+        server_names = [server.name for server in status.servers]
         verdict = assess_ensemble(
             status.servers,
             status.samples,
             now_ms(),
             full=status.full_samples,
-            facts={name: status.server_configs[name] for name in names if name in status.server_configs},
+            facts={name: status.server_configs[name] for name in server_names if name in status.server_configs},
             leads=self._is_leader_by_admin,
-            voters=1 if discovered.voter_count is None and self._was_standalone else discovered.voter_count,
+            voters=voter_count,
             majority=discovered.has_majority_quorum,
             session=session_server,
             sessions=self._find_servers_with_sessions(),
-            answered=self._last_answered_at,
+            answered=self._answered_at_by_server,
             outsiders=tuple(discovered.outsider_endpoints),
             foreign_outsiders=self._outsiders.foreign,
         )
@@ -714,6 +732,10 @@ class EnsembleProber:
         return asyncio.get_running_loop().create_task(run_and_log_errors())
 
 
+def _choose_round_timeout_s(interval_s: float) -> float:
+    return min(MAX_ROUND_TIMEOUT_S, max(MIN_ROUND_TIMEOUT_S, interval_s * ROUND_TIMEOUT_SHARE_OF_INTERVAL))
+
+
 async def _wait_for_requests(requests: Sequence[asyncio.Future[Any]], timeout_s: float) -> None:
     """Wait until all are done. They keep running after the timeout, but not if the waiting is cancelled."""
     if not requests:
@@ -729,8 +751,12 @@ async def _wait_for_requests(requests: Sequence[asyncio.Future[Any]], timeout_s:
 async def _ask_admin_servers_who_leads(probes: Sequence[Probe], samples: Sequence[Sample]) -> dict[str, bool]:
     """Return whether the servers that claim to lead do so according to their AdminServers, as far as that's known."""
     claimants = [probe for probe, sample in zip(probes, samples, strict=True) if sample.role is ServerRole.LEADER]
-    replies = await asyncio.gather(*(probe.ask_whether_leader(1.0) for probe in claimants))
-    return {probe.server.name: leads for probe, leads in zip(claimants, replies, strict=True) if leads is not None}
+    replies = await asyncio.gather(*(probe.ask_whether_leader(LEADER_QUESTION_TIMEOUT_S) for probe in claimants))
+    return {
+        probe.server.name: is_leader
+        for probe, is_leader in zip(claimants, replies, strict=True)
+        if is_leader is not None
+    }
 
 
 def is_host_reachable(sample: Sample) -> bool:

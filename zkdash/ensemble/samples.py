@@ -11,6 +11,8 @@ from typing import NamedTuple
 
 from zkdash.zookeeper.admin import CommandFailure, FailureReason, PathLoad, Transport
 
+_ZXID_COUNTER_BITS = 32
+
 
 class ServerRole(enum.StrEnum):
     """The role that a server reports."""
@@ -63,7 +65,7 @@ class Server:
     balanced: bool = False
     confirmed: bool = False
 
-    def last_served_as(self, role: ServerRole | None) -> Server:
+    def with_member_type_from_role(self, role: ServerRole | None) -> Server:
         """Return the server with its member type set according to its last role, unless it's listed as an observer."""
         member_roles = ServerRole.LEADER, ServerRole.FOLLOWER, ServerRole.OBSERVER
         if self.balanced or self.peer is MemberType.OBSERVER or role not in member_roles:
@@ -106,7 +108,7 @@ class Sample:
     @property
     def epoch(self) -> int | None:
         """The epoch of the last transaction: the upper half of its zxid."""
-        return None if self.zxid is None else self.zxid >> 32
+        return None if self.zxid is None else self.zxid >> _ZXID_COUNTER_BITS
 
 
 ENSEMBLE_WIDE_METRICS = ("znode_count", "ephemerals_count", "approximate_data_size")
@@ -123,11 +125,11 @@ def drop_values_of_single_server(sample: Sample) -> Sample:
 
 def find_version_skew(samples: Mapping[str, Sample]) -> dict[str, tuple[str, ...]]:
     """Group the servers by version. Return {} if all run the same version."""
-    by_version: dict[str, tuple[str, ...]] = {}
-    for name, sample in samples.items():
+    servers_by_version: dict[str, tuple[str, ...]] = {}
+    for server, sample in samples.items():
         if sample.ok and sample.version:
-            by_version[sample.version] = (*by_version.get(sample.version, ()), name)
-    return by_version if len(by_version) > 1 else {}
+            servers_by_version[sample.version] = (*servers_by_version.get(sample.version, ()), server)
+    return servers_by_version if len(servers_by_version) > 1 else {}
 
 
 def compute_lag(leader: str | None, samples: Mapping[str, Sample]) -> dict[str, int]:
@@ -140,9 +142,10 @@ def compute_lag(leader: str | None, samples: Mapping[str, Sample]) -> dict[str, 
         return {}
 
     lag_by_server = {}
-    for name, sample in samples.items():
-        if sample.ok and sample.zxid is not None and sample.epoch == leader_epoch and sample.zxid < leader_zxid:
-            lag_by_server[name] = leader_zxid - sample.zxid
+    for server, sample in samples.items():
+        serves_in_leaders_epoch = sample.ok and sample.epoch == leader_epoch
+        if serves_in_leaders_epoch and sample.zxid is not None and sample.zxid < leader_zxid:
+            lag_by_server[server] = leader_zxid - sample.zxid
     return lag_by_server
 
 
@@ -150,8 +153,11 @@ def may_have_restarted(before: Sample | None, after: Sample) -> bool:
     """Return whether a server may have restarted between two cheap samples: it isn't serving, or its count is lower."""
     if not after.ok:
         return True
-    earlier_count = None if before is None else before.metrics.get("packets_received")
-    return earlier_count is not None and after.metrics.get("packets_received", earlier_count) < earlier_count
+    earlier_packet_count = None if before is None else before.metrics.get("packets_received")
+    return (
+        earlier_packet_count is not None
+        and after.metrics.get("packets_received", earlier_packet_count) < earlier_packet_count
+    )
 
 
 def serves_as_before(before: Sample | None, after: Sample) -> bool:
@@ -206,9 +212,11 @@ def choose_first_sample_of_process(first: Sample | None, before: Sample | None, 
     started may restart within it, and a sample that wrongly counts as the first one still has the right uptime. For the
     same reason, every sample counts that can't show a restart.
     """
-    if first is not None and can_show_restarts(after) and not has_restarted(before, after, slack_ms=0):
+    is_same_process = can_show_restarts(after) and not has_restarted(before, after, slack_ms=0)
+    if first is not None and is_same_process:
         return first
-    return replace(after, metrics={name: value for name, value in after.metrics.items() if name == "looking_count"})
+    election_metrics = {name: value for name, value in after.metrics.items() if name == "looking_count"}
+    return replace(after, metrics=election_metrics)  # the other metrics would only take memory
 
 
 def add_recent_latency(sample: Sample, before: Sample | None) -> Sample:
@@ -224,11 +232,11 @@ def add_recent_latency(sample: Sample, before: Sample | None) -> Sample:
         return sample
 
     if sample.full:
-        recent = _compute_latencies_between(earlier_metrics, sample.metrics)
+        recent_latencies = _compute_latencies_between(earlier_metrics, sample.metrics)
     else:
-        recent = {name: earlier_metrics[name] for name in RECENT_LATENCY_METRICS if name in earlier_metrics}
+        recent_latencies = {name: earlier_metrics[name] for name in RECENT_LATENCY_METRICS if name in earlier_metrics}
     other_metrics = {name: value for name, value in sample.metrics.items() if name not in RECENT_LATENCY_METRICS}
-    return replace(sample, metrics=other_metrics | recent)
+    return replace(sample, metrics=other_metrics | recent_latencies)
 
 
 def _compute_latencies_between(earlier: Mapping[str, float], later: Mapping[str, float]) -> dict[str, float]:
@@ -354,11 +362,11 @@ class Counters:
         The growth is never negative, because a lower value means that the counter has restarted.
         """
         points = [(at, metrics[name]) for at, metrics in self._history_by_server.get(server, ()) if name in metrics]
-        before_window = sum(at <= now - window_ms for at, _ in points)
-        points = points[max(before_window - 1, 0) :]  # the last one before the window is the baseline
+        count_before_window = sum(at <= now - window_ms for at, _ in points)
+        points = points[max(count_before_window - 1, 0) :]  # the last one before the window is the baseline
         if len(points) < 2:
             return None, 0
 
         times, values = zip(*points, strict=True)
-        total = sum(compute_counter_increase(before, after) for before, after in pairwise(values))
-        return total, times[-1] - times[0]
+        growth = sum(compute_counter_increase(before, after) for before, after in pairwise(values))
+        return growth, times[-1] - times[0]

@@ -144,7 +144,8 @@ def find_resumed_leaders(changes: Iterable[ServerStateChange]) -> dict[ServerSta
     still_leads_by_change = {}
     for change in changes:
         if change.now is ServerState.LEADER and change.epoch is not None:
-            if change.was is not ServerState.LEADER and last_epoch_by_leader.get(change.server) == change.epoch:
+            has_led_in_this_epoch = last_epoch_by_leader.get(change.server) == change.epoch
+            if change.was is not ServerState.LEADER and has_led_in_this_epoch:
                 still_leads_by_change[change] = change.epoch == max(last_epoch_by_leader.values())
             last_epoch_by_leader[change.server] = change.epoch
     return still_leads_by_change
@@ -152,28 +153,28 @@ def find_resumed_leaders(changes: Iterable[ServerStateChange]) -> dict[ServerSta
 
 def find_states_at(changes: Iterable[ServerStateChange], at: int) -> dict[str, ServerState]:
     """Return the state at a time (UTC ms) of each server that was probed then. `changes` are sorted by time."""
-    states: dict[str, ServerState] = {}
+    state_by_server: dict[str, ServerState] = {}
     for change in changes:
         if change.at > at:
             break
         if change.now is ServerState.NOT_PROBED:
-            states.pop(change.server, None)
+            state_by_server.pop(change.server, None)
         else:
-            states[change.server] = change.now
-    return states
+            state_by_server[change.server] = change.now
+    return state_by_server
 
 
 def find_states_during(
     changes: Sequence[ServerStateChange], since: int, until: int
 ) -> Mapping[str, frozenset[ServerState]]:
     """Return all states that each probed server had in [since, until] (UTC ms)."""
-    by_server: dict[str, set[ServerState]] = {
+    states_by_server: dict[str, set[ServerState]] = {
         server: {state} for server, state in find_states_at(changes, since).items()
     }
     for change in changes:
         if since < change.at <= until and change.now is not ServerState.NOT_PROBED:
-            by_server.setdefault(change.server, set()).add(change.now)
-    return {server: frozenset(states) for server, states in by_server.items()}
+            states_by_server.setdefault(change.server, set()).add(change.now)
+    return {server: frozenset(states) for server, states in states_by_server.items()}
 
 
 def to_server_state(sample: Sample) -> ServerState:
@@ -220,32 +221,34 @@ def build_state_periods(
     (start, end) when zkdash was watching, sorted by time. A state lasts until the next change or the end of such a
     period.
     """
-    by_server: dict[str, list[ServerStateChange]] = {}
+    changes_by_server: dict[str, list[ServerStateChange]] = {}
     for change in changes:
-        by_server.setdefault(change.server, []).append(change)
-    periods: dict[str, tuple[StatePeriod, ...]] = {}
-    for server, server_history in by_server.items():
-        spans: list[StatePeriod] = []
-        ends = [change.at for change in server_history[1:]] + [until]
-        for change, end in zip(server_history, ends, strict=True):
+        changes_by_server.setdefault(change.server, []).append(change)
+    periods_by_server: dict[str, tuple[StatePeriod, ...]] = {}
+    for server, server_changes in changes_by_server.items():
+        server_periods: list[StatePeriod] = []
+        ends = [change.at for change in server_changes[1:]] + [until]
+        for change, end in zip(server_changes, ends, strict=True):
             start = max(change.at, since)
             end = _cut_at_end_of_watching(watched_periods, start, min(end, until))
             if end > start and change.now is not ServerState.NOT_PROBED:
-                spans.append(StatePeriod(change.now, start, end))
-        periods[server] = tuple(spans)
-    return periods
+                server_periods.append(StatePeriod(change.now, start, end))
+        periods_by_server[server] = tuple(server_periods)
+    return periods_by_server
 
 
 def find_elections(periods: Mapping[str, Sequence[StatePeriod]]) -> list[tuple[int, str]]:
     """Return (time, server) of each change of leader, sorted by time."""
-    terms = sorted(
+    leadership_starts = sorted(
         (period.start, server)
-        for server, server_history in periods.items()
-        for period in server_history
+        for server, server_periods in periods.items()
+        for period in server_periods
         if period.state is ServerState.LEADER
     )
     # The first leader may have led before, so it isn't a change.
-    return [(at, server) for (_, previous_leader), (at, server) in pairwise(terms) if server != previous_leader]
+    return [
+        (at, server) for (_, previous_leader), (at, server) in pairwise(leadership_starts) if server != previous_leader
+    ]
 
 
 def list_newest_periods(periods: Mapping[str, Sequence[StatePeriod]], limit: int) -> list[tuple[str, StatePeriod]]:
@@ -273,7 +276,7 @@ def _merge_adjacent_periods(periods: Iterable[StatePeriod]) -> list[StatePeriod]
 
 def _cut_at_end_of_watching(watched_periods: Sequence[tuple[int, int]], start: int, end: int) -> int:
     """Return the time until which a state observed at `start` is known, at most `end`."""
-    for begin, stop in watched_periods:
-        if begin <= start < stop:
-            return min(end, stop)
-    return start
+    for watched_from, watched_until in watched_periods:
+        if watched_from <= start < watched_until:
+            return min(end, watched_until)
+    return start  # zkdash wasn't watching, so the period is empty

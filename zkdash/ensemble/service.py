@@ -46,6 +46,7 @@ SELF_CHECK_INTERVAL_S = 1.0
 """How often zkdash checks itself."""
 RECEIVER_CHECK_INTERVAL_S = 10.0
 """How often to check whether a receiver of alerts can be reached while no cluster answers."""
+SESSION_HEAD_START_S = 0.1
 START_STAGGER_S = 0.005
 """The delay between the first rounds of two clusters, so that a thousand don't all start at once."""
 
@@ -72,7 +73,7 @@ class EnsembleService(Service):
         self._clusters = clusters
         self._hold_alerts = hold_alerts
         self._client = ProbeClient()
-        self._probers: dict[Hashable, EnsembleProber] = {}
+        self._prober_by_ensemble: dict[Hashable, EnsembleProber] = {}
         self._prober_by_cluster: dict[str, EnsembleProber] = {}
         self._stopping_tasks: set[asyncio.Task[None]] = set()
         self._last_loop_delay_s = 0.0
@@ -86,19 +87,19 @@ class EnsembleService(Service):
         yield WRITES_CHECKED.subscriber(self._bus, self._on_writes_checked)
 
     def background(self) -> Iterable[Work]:
-        return (self._check_regularly,)
+        return (self._check_own_health_regularly,)
 
     async def start(self) -> None:
         """Start probing all clusters."""
         await super().start()
-        self._on_clusters_changed("")
+        self._start_and_stop_probers()
 
     async def stop(self) -> None:
         """Stop all probes immediately."""
         await super().stop()
-        for prober in self._probers.values():
+        for prober in self._prober_by_ensemble.values():
             add_task(self._stopping_tasks, prober.stop())
-        self._probers = {}
+        self._prober_by_ensemble = {}
         self._prober_by_cluster = {}
         await asyncio.gather(*self._stopping_tasks, return_exceptions=True)
         await self._client.close()
@@ -117,27 +118,31 @@ class EnsembleService(Service):
             cluster, verdict=account_for_stuck_writes(NOT_PROBED, container.writes), writes=container.writes
         )
 
-    def _on_clusters_changed(self, message_type: str) -> None:
+    def _on_clusters_changed(self, _message: str) -> None:
+        self._start_and_stop_probers()
+
+    def _start_and_stop_probers(self) -> None:
         """Start probing new ensembles, and stop probing removed ones."""
         clusters_by_ensemble: dict[Hashable, list[ClusterContainer]] = {}
         for container in self._clusters:
             if container.config.probe:
                 clusters_by_ensemble.setdefault(container.config.ensemble, []).append(container)
-        for ensemble in self._probers.keys() - clusters_by_ensemble.keys():
-            add_task(self._stopping_tasks, self._probers.pop(ensemble).stop())
+        for ensemble in self._prober_by_ensemble.keys() - clusters_by_ensemble.keys():
+            add_task(self._stopping_tasks, self._prober_by_ensemble.pop(ensemble).stop())
         started_count = 0
         for ensemble, clusters in clusters_by_ensemble.items():
-            if ensemble in self._probers:
-                self._probers[ensemble].clusters = clusters
+            if ensemble in self._prober_by_ensemble:
+                self._prober_by_ensemble[ensemble].clusters = clusters
                 continue
             # zkdash's session connects first, because it reads the list of servers.
-            initial_delay_s = 0.1 + started_count * START_STAGGER_S % (clusters[0].config.probe_every_s * 2)
+            max_stagger_s = 2 * clusters[0].config.probe_every_s
+            initial_delay_s = SESSION_HEAD_START_S + (started_count * START_STAGGER_S) % max_stagger_s
             prober = EnsembleProber(clusters, self._client, self._on_sampled, initial_delay_s=initial_delay_s)
             prober.status = replace(prober.status, restarts=self.earlier_restarts.get(prober.name, {}))
-            self._probers[ensemble] = prober
+            self._prober_by_ensemble[ensemble] = prober
             started_count += 1
         self._prober_by_cluster = {
-            cluster.name: prober for prober in self._probers.values() for cluster in prober.clusters
+            cluster.name: prober for prober in self._prober_by_ensemble.values() for cluster in prober.clusters
         }
 
     def _on_writes_checked(self, _message: str, clusters: Sequence[str], writes: WriteStatus) -> None:
@@ -150,19 +155,19 @@ class EnsembleService(Service):
         if not published_stuck_since and not writes.stuck_since:
             return  # the usual case, in which `prober.writes` needn't look at all clusters of the ensemble
         if published_stuck_since != prober.writes.stuck_since:
-            prober.update([])
+            prober.update(samples=[])
 
     def _on_sampled(self, prober: EnsembleProber, samples: list[Sample], has_verdict_changed: bool) -> None:
         if self._prober_by_cluster.get(prober.clusters[0].name) is not prober:
             return  # it has been removed
-        names = [cluster.name for cluster in prober.clusters]
-        self._bus.publish(SERVERS_SAMPLED, names, samples)
+        cluster_names = [cluster.name for cluster in prober.clusters]
+        self._bus.publish(SERVERS_SAMPLED, cluster_names, samples)
         if not has_verdict_changed:
             return
-        for name in names:
+        for name in cluster_names:
             self._bus.publish(VERDICT_CHANGED, name, replace(prober.status, cluster=name))
 
-    async def _check_regularly(self) -> None:
+    async def _check_own_health_regularly(self) -> None:
         while True:
             has_started = len(self._clusters) > 0
             due_at = time.monotonic() + SELF_CHECK_INTERVAL_S
@@ -176,11 +181,11 @@ class EnsembleService(Service):
             self.check_for_own_problem(loop_delay_s, receiver_answers)
 
     def _collect_reachabilities(self) -> list[Reachability]:
-        reachabilities = (prober.get_reachability() for prober in self._probers.values())
+        reachabilities = (prober.get_reachability() for prober in self._prober_by_ensemble.values())
         return [reachability for reachability in reachabilities if reachability is not None]
 
     def _has_any_server_answered(self) -> bool:
-        return any(prober.has_any_server_answered() for prober in self._probers.values())
+        return any(prober.has_any_server_answered() for prober in self._prober_by_ensemble.values())
 
     def check_for_own_problem(self, loop_delay_s: float, receiver_answers: bool = False) -> None:
         """Check whether zkdash itself has a problem, and hold or release the alerts accordingly."""
@@ -197,7 +202,8 @@ class EnsembleService(Service):
             problem = OwnProblem(shortage)
 
         reason = "" if problem is None else problem.reason
-        if bool(reason) == bool(self.offline) and shortage == self._file_shortage:
+        has_begun_or_ended = bool(reason) != bool(self.offline)
+        if not has_begun_or_ended and shortage == self._file_shortage:
             return  # keep the first reason, unless a shortage of open files begins or ends
         self.offline = reason
         self._file_shortage = shortage

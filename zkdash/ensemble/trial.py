@@ -73,24 +73,27 @@ async def try_cluster(config: ClusterConfig) -> ConnectionTest:
             advice += f"If {server_name(host, port)} expects TLS or authentication, add the option tls, auth or sasl."
         return ConnectionTest(config, problems=(f"No connection: {reason}.", advice))
     return ConnectionTest(
-        config, (*findings, *_describe_servers(status)), (*problems, *_advise_on_refused_commands(status)), status
+        config,
+        found=(*findings, *_describe_servers(status)),
+        problems=(*problems, *_advise_on_refused_commands(status)),
+        status=status,
     )
 
 
 async def _probe_until_complete(container: ClusterContainer) -> EnsembleStatus:
     """Probe the servers until their status is complete, for at most PROBE_TIMEOUT_S."""
-    done = asyncio.Event()
+    is_complete = asyncio.Event()
 
     def on_sampled(prober: EnsembleProber, _samples: list[Sample], _changed: bool) -> None:
         if is_probing_complete(prober.status):
-            done.set()
+            is_complete.set()
 
     client = ProbeClient()
     prober = EnsembleProber([container], client, on_sampled, initial_delay_s=0)
     try:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PROBE_TIMEOUT_S):
-                await done.wait()
+                await is_complete.wait()
         return prober.status
     finally:
         await prober.stop()
@@ -125,8 +128,8 @@ def _advise_on_refused_commands(status: EnsembleStatus) -> list[str]:
     if not settings:
         return []
 
-    changes = [f"set {setting}" if setting == ADMIN_SERVER else setting for setting in settings]
-    advice = f"The servers refuse some commands. To see more, on each of them {', or '.join(changes)}."
+    instructions = [f"set {setting}" if setting == ADMIN_SERVER else setting for setting in settings]
+    advice = f"The servers refuse some commands. To see more, on each of them {', or '.join(instructions)}."
     if ADMIN_SERVER in settings:
         advice += " If AdminServer is already on, set the option admin in zkdash's configuration to its address."
     return [advice]

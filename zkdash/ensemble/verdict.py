@@ -349,19 +349,22 @@ def _describe_verdict(verdict: Verdict, groups: AllGroups, votes: Votes, evidenc
     if not evidence.samples:
         return NOT_ASKED.sentence
 
-    labels = shorten_server_names(evidence.servers)
+    short_names = shorten_server_names(evidence.servers)
     own_servers = [server.name for server in evidence.servers if server.name not in verdict.foreign]
     if not own_servers:
-        return f"of another ensemble: {_format_names([labels[name] for name in verdict.foreign])}"
+        return f"of another ensemble: {_format_names([short_names[name] for name in verdict.foreign])}"
 
     leader_remark = _remark_on_leader(verdict, groups, votes)
     if verdict.servers == 1:
         failure_reason = _get_failure_reason_of_only_server(own_servers, evidence.samples)
-        clauses = [_describe_only_server(verdict, labels[own_servers[0]], leader_remark, failure_reason)]
+        clauses = [_describe_only_server(verdict, short_names[own_servers[0]], leader_remark, failure_reason)]
     else:
-        clauses = [_describe_ensemble(verdict, labels, leader_remark), *_describe_servers_not_serving(verdict, labels)]
+        clauses = [
+            _describe_ensemble(verdict, short_names, leader_remark),
+            *_describe_servers_not_serving(verdict, short_names),
+        ]
 
-    clauses += _describe_non_members(verdict, labels)
+    clauses += _describe_non_members(verdict, short_names)
     if verdict.diverged:
         clauses.append("the data of its servers differs")
     return "; ".join(clauses)
@@ -372,9 +375,10 @@ def _remark_on_leader(verdict: Verdict, groups: AllGroups, votes: Votes) -> str:
     if verdict.leader is not None and verdict.leader not in groups.leaders:
         return " (takes no clients)"
 
+    # If zkdash itself sees too few servers for a quorum, the leader's own count explains why there is one.
     if votes.synced_count and votes.serving_count < (votes.quorum_size or votes.synced_count):
-        followers = votes.synced_count - 1
-        return " with 1 follower in sync" if followers == 1 else f" with {followers} followers in sync"
+        follower_count = votes.synced_count - 1
+        return " with 1 follower in sync" if follower_count == 1 else f" with {follower_count} followers in sync"
     return ""
 
 
@@ -388,7 +392,7 @@ def _get_failure_reason_of_only_server(names: Sequence[str], samples: Mapping[st
 
 
 def _describe_only_server(verdict: Verdict, name: str, leader_remark: str, failure_reason: str) -> str:
-    for group, sentence in (
+    for servers_in_group, sentence in (
         (verdict.standalone, "standalone server, serving"),
         (verdict.unsteady, "serving through a load balancer, but some connections get no answer"),
         (verdict.balanced, "serving through a load balancer"),
@@ -400,7 +404,7 @@ def _describe_only_server(verdict: Verdict, name: str, leader_remark: str, failu
         (verdict.looking, f"{name} isn't serving"),
         (verdict.out_of_quorum, f"{name} has lost its quorum"),
     ):
-        if group:
+        if servers_in_group:
             return sentence
 
     if verdict.unreachable:
@@ -415,7 +419,7 @@ def _describe_only_server(verdict: Verdict, name: str, leader_remark: str, failu
     return f"{name} doesn't say how it is"
 
 
-def _describe_ensemble(verdict: Verdict, labels: Mapping[str, str], leader_remark: str) -> str:
+def _describe_ensemble(verdict: Verdict, short_names: Mapping[str, str], leader_remark: str) -> str:
     if len(verdict.standalone) > 1:
         return f"{verdict.serving} standalone servers, which form no ensemble"
     if verdict.standalone:
@@ -423,7 +427,11 @@ def _describe_ensemble(verdict: Verdict, labels: Mapping[str, str], leader_remar
     if verdict.is_behind_balancer:
         return "serving through a load balancer"
 
-    phrases = (_describe_serving(verdict), _describe_leader(verdict, labels, leader_remark), _describe_quorum(verdict))
+    phrases = (
+        _describe_serving(verdict),
+        _describe_leader(verdict, short_names, leader_remark),
+        _describe_quorum(verdict),
+    )
     return ", ".join(phrase for phrase in phrases if phrase)
 
 
@@ -440,9 +448,9 @@ def _describe_serving(verdict: Verdict) -> str:
     return f"{verdict.serving} of {verdict.servers} serving"
 
 
-def _describe_leader(verdict: Verdict, labels: Mapping[str, str], leader_remark: str) -> str:
+def _describe_leader(verdict: Verdict, short_names: Mapping[str, str], leader_remark: str) -> str:
     if verdict.leader is not None:
-        return f"leader {labels[verdict.leader]}{leader_remark}"
+        return f"leader {short_names[verdict.leader]}{leader_remark}"
     if verdict.contested:
         return "can't tell who leads"
     if verdict.quorum and verdict.serving:
@@ -465,12 +473,12 @@ def _describe_quorum(verdict: Verdict) -> str:
     return f"{verdict.may_fail} more may fail"
 
 
-def _describe_servers_not_serving(verdict: Verdict, labels: Mapping[str, str]) -> list[str]:
+def _describe_servers_not_serving(verdict: Verdict, short_names: Mapping[str, str]) -> list[str]:
     clauses = []
 
     def add_clause(heading: str, names: Names, nameless_count: int = 0) -> None:
         if names or nameless_count:
-            clauses.append(f"{heading}: {_format_names([labels[name] for name in names], nameless_count)}")
+            clauses.append(f"{heading}: {_format_names([short_names[name] for name in names], nameless_count)}")
 
     add_clause("down", verdict.down)
     add_clause("no answer to some connections", verdict.unsteady)
@@ -478,13 +486,14 @@ def _describe_servers_not_serving(verdict: Verdict, labels: Mapping[str, str]) -
     add_clause("closing connections", verdict.closing)
     add_clause("looking for a leader", verdict.looking)
     add_clause("claiming to lead" if verdict.contested else "out of the quorum", verdict.out_of_quorum)
-    add_clause("not reachable from zkdash", verdict.unreachable, 0 if verdict.balanced else verdict.nameless)
+    nameless_count = 0 if verdict.balanced else verdict.nameless  # they may be behind the load balancer
+    add_clause("not reachable from zkdash", verdict.unreachable, nameless_count)
     add_clause("status unknown", verdict.unknown)
     return clauses
 
 
-def _describe_non_members(verdict: Verdict, labels: Mapping[str, str]) -> list[str]:
-    foreign = [labels[name] for name in verdict.foreign] + list(verdict.foreign_outsiders)
+def _describe_non_members(verdict: Verdict, short_names: Mapping[str, str]) -> list[str]:
+    foreign = [short_names[name] for name in verdict.foreign] + list(verdict.foreign_outsiders)
     harmless_outsiders = [name for name in verdict.outsiders if name not in verdict.foreign_outsiders]
 
     clauses = []
@@ -498,12 +507,12 @@ def _describe_non_members(verdict: Verdict, labels: Mapping[str, str]) -> list[s
 def shorten_server_names(servers: Sequence[Server]) -> Mapping[str, str]:
     """Return a short name for each server: its host name if that's unique, else its full name."""
     hosts = [server.host for server in servers]
-    labels = {}
+    short_names = {}
     for server in servers:
         is_ip_address = bool(guess_network(server.host))  # not a useful name, because several may share 127.0.0.1
         is_host_unique = hosts.count(server.host) == 1
-        labels[server.name] = server.host if is_host_unique and not is_ip_address else server.name
-    return labels
+        short_names[server.name] = server.host if is_host_unique and not is_ip_address else server.name
+    return short_names
 
 
 def _format_names(names: Sequence[str], nameless_count: int = 0) -> str:

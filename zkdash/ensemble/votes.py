@@ -16,6 +16,8 @@ from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole
 
 MAX_SYNCED_COUNT_AGE_MS = 20_000
 """The maximum age of a leader's own count of its followers."""
+SMALLEST_QUORUM = 2
+UNKNOWN_COUNT = -1
 MAX_PLAUSIBLE_FOLLOWERS = 1 << 31
 MIN_SERVERS_FOR_WHOLE_ENSEMBLE = 3
 """If an ensemble doesn't list its members, this many configured servers or more are assumed to be all of them."""
@@ -104,7 +106,9 @@ class Votes:
 
     @property
     def are_all_synced(self) -> bool:
-        return (self.synced_count or 0) >= (self.voter_count or 1)
+        if not self.synced_count:
+            return False
+        return self.voter_count is None or self.synced_count >= self.voter_count
 
     @property
     def has_quorum(self) -> bool | None:
@@ -112,7 +116,8 @@ class Votes:
         # A leader keeps serving until it notices that it's alone.
         if self.are_too_few_left:
             return None if self.is_service_proven else False
-        if self.max_remaining - self.recently_silent_count < (self.quorum_size or 0):
+        depends_on_silent_voters = self.max_remaining - self.recently_silent_count < (self.quorum_size or 0)
+        if depends_on_silent_voters:
             return None
 
         if self.is_service_proven:
@@ -120,7 +125,7 @@ class Votes:
 
         # A server's claim to lead proves nothing, but its count of followers does.
         supporters = max(self.serving_count, self.synced_count or 0)
-        if self.leader is not None and supporters >= (self.quorum_size or 2):
+        if self.leader is not None and supporters >= (self.quorum_size or SMALLEST_QUORUM):
             return True
         return None
 
@@ -132,13 +137,13 @@ class Votes:
 
         # A server that refuses zkdash's connections may serve others, at another port or behind a firewall.
         # So a leader that has counted since knows better.
-        closing = 0 if self.is_synced_up_to_date else self.closing_count
-        down_or_silent = 0 if self.is_synced_up_to_date else self.down_or_silent_count
+        closing_count = 0 if self.is_synced_up_to_date else self.closing_count
+        down_or_silent_count = 0 if self.is_synced_up_to_date else self.down_or_silent_count
 
-        certainly_serving = min(self.serving_count, self.voter_count - closing)
+        certainly_serving = min(self.serving_count, self.voter_count - closing_count)
         minimum = max(certainly_serving, self.quorum_size)
-        maximum = self.voter_count - self.out_of_quorum_count - down_or_silent
-        if self.synced_count is not None and not closing:
+        maximum = self.voter_count - self.out_of_quorum_count - down_or_silent_count
+        if self.synced_count is not None and not closing_count:
             minimum = max(minimum, min(self.synced_count, maximum))
             maximum = min(maximum, minimum)
 
@@ -166,28 +171,28 @@ class Votes:
 
 
 def count_votes(groups: AllGroups, evidence: Evidence) -> Votes:
-    voting = _find_voting_servers(evidence).difference(groups.foreign)
+    voting_servers = _find_voting_servers(evidence).difference(groups.foreign)
     leader = _choose_leader(groups.leaders, evidence)
     synced_count = _count_synced_voters(leader, evidence)
 
     # With leaderServes=no, the leader says that it isn't serving, like a server that is looking for a leader.
     is_leader_hidden = groups.has_followers and not groups.leaders
-    leader_candidates = voting.intersection(groups.looking) if is_leader_hidden else set()
+    leader_candidates = voting_servers.intersection(groups.looking) if is_leader_hidden else set()
 
-    has_unknown_voters = (is_leader_hidden and not leader_candidates) or (synced_count or 0) > len(voting)
-    voter_count = _count_voters(groups, voting, evidence, has_unknown_voters=has_unknown_voters)
-    nameless_count = max(0, (voter_count or 0) - len(voting))
+    has_unknown_voters = (is_leader_hidden and not leader_candidates) or (synced_count or 0) > len(voting_servers)
+    voter_count = _count_voters(groups, voting_servers, evidence, has_unknown_voters=has_unknown_voters)
+    nameless_count = max(0, (voter_count or 0) - len(voting_servers))
 
     possible_leader = next(iter(leader_candidates)) if len(leader_candidates) == 1 else None
-    in_unknown_state = voting & {*groups.silent, *groups.closing, *groups.unreachable, *groups.unknown}
+    in_unknown_state = voting_servers & {*groups.silent, *groups.closing, *groups.unreachable, *groups.unknown}
     if voter_count is not None and not nameless_count and not in_unknown_state:
         leader = leader or possible_leader  # no other server can be the leader
         possible_leader = None
 
-    out_of_quorum = voting & _find_servers_out_of_quorum(groups, leader)
-    down = voting.intersection(groups.down)
-    silent = voting.intersection(groups.silent)
-    closing = voting.intersection(groups.closing)
+    out_of_quorum = voting_servers & _find_servers_out_of_quorum(groups, leader)
+    down = voting_servers.intersection(groups.down)
+    silent = voting_servers.intersection(groups.silent)
+    closing = voting_servers.intersection(groups.closing)
     failed = (out_of_quorum | down) & _find_certain_voters(evidence)
     hidden_leader_count = 1 if leader_candidates and leader is None else 0  # one of those that seem to be out
 
@@ -202,14 +207,14 @@ def count_votes(groups: AllGroups, evidence: Evidence) -> Votes:
         possible_leader=possible_leader,
         voter_count=voter_count,
         quorum_size=voter_count // 2 + 1 if voter_count and evidence.has_majority_quorum else None,
-        serving_count=len(voting.intersection(groups.followers)) + leader_count,
+        serving_count=len(voting_servers.intersection(groups.followers)) + leader_count,
         out_of_quorum_count=len(out_of_quorum) - hidden_leader_count,
         failed_count=len(failed) - hidden_leader_count,
         down_or_silent_count=len(down | silent),
         recently_silent_count=sum(not _has_leader_noticed([name], evidence.now, evidence) for name in silent),
         closing_count=len(closing),
         nameless_count=nameless_count,
-        have_all_failed=len(voting) > 1 and failed == voting,
+        have_all_failed=len(voting_servers) > 1 and failed == voting_servers,
         synced_count=synced_count,
         is_synced_up_to_date=is_synced_up_to_date,
         is_service_proven=evidence.session_server is not None or groups.has_followers,
@@ -223,15 +228,15 @@ def _has_member_list(evidence: Evidence) -> bool:
 def _find_voting_servers(evidence: Evidence) -> set[str]:
     """Return the members that aren't known to be observers."""
     has_member_list = _has_member_list(evidence)
-    voting = set()
+    voting_servers = set()
     for server in evidence.servers:
         sample = evidence.samples.get(server.name)
         reports_as_observer = sample is not None and sample.role is ServerRole.OBSERVER
         is_observer = server.peer is MemberType.OBSERVER or reports_as_observer
         is_member = server.listed or not has_member_list
         if is_member and not is_observer and not server.balanced:
-            voting.add(server.name)
-    return voting
+            voting_servers.add(server.name)
+    return voting_servers
 
 
 def _find_certain_voters(evidence: Evidence) -> set[str]:
@@ -273,9 +278,9 @@ def _choose_leader(claimants: Names, evidence: Evidence) -> str | None:
 def _count_synced_followers(full_sample: Sample | None) -> float:
     """Return how many voting followers a leader has in sync; negative if unknown."""
     if full_sample is None:
-        return -1
+        return UNKNOWN_COUNT
     metrics = full_sample.metrics
-    return metrics.get("synced_followers", -1) - metrics.get("synced_non_voting_followers", 0)
+    return metrics.get("synced_followers", UNKNOWN_COUNT) - metrics.get("synced_non_voting_followers", 0)
 
 
 def _count_synced_voters(leader: str | None, evidence: Evidence) -> int | None:
@@ -286,34 +291,37 @@ def _count_synced_voters(leader: str | None, evidence: Evidence) -> int | None:
     sample = evidence.full_samples[leader]
     if evidence.now - sample.at > MAX_SYNCED_COUNT_AGE_MS:
         return None
-    if sample.version and not sample.version.startswith("3."):
+    is_other_product = sample.version and not sample.version.startswith("3.")
+    if is_other_product:
         return None  # ClickHouse Keeper's leader keeps counting followers that are down
 
     followers = _count_synced_followers(sample)
     return int(followers) + 1 if 0 <= followers < MAX_PLAUSIBLE_FOLLOWERS else None
 
 
-def _count_voters(groups: AllGroups, voting: set[str], evidence: Evidence, *, has_unknown_voters: bool) -> int | None:
+def _count_voters(
+    groups: AllGroups, voting_servers: set[str], evidence: Evidence, *, has_unknown_voters: bool
+) -> int | None:
     """Return the number of voting servers, None if unknown.
 
     It's taken from the ensemble's list of members, else from the servers' own counts, else from the configuration.
     """
     if evidence.listed_voter_count is not None:
-        serving = voting & {*groups.leaders, *groups.followers}
+        serving = voting_servers & {*groups.leaders, *groups.followers}
         return max(evidence.listed_voter_count, len(serving))  # if more serve than are listed, the list is out of date
     if groups.standalone:
-        return len(voting)
+        return len(voting_servers)
 
     for names in (groups.leaders, groups.followers):
         samples = [evidence.full_samples[name] for name in names if name in evidence.full_samples]
         reported_counts = [sample.metrics.get("quorum_size", 0) for sample in samples]  # all voters, despite its name
         if any(reported_counts):
-            return max(int(max(reported_counts)), len(voting))
+            return max(int(max(reported_counts)), len(voting_servers))
 
-    may_have_old_addresses = not voting.isdisjoint(groups.unreachable)
-    if has_unknown_voters or may_have_old_addresses or len(voting) < MIN_SERVERS_FOR_WHOLE_ENSEMBLE:
+    may_have_old_addresses = not voting_servers.isdisjoint(groups.unreachable)
+    if has_unknown_voters or may_have_old_addresses or len(voting_servers) < MIN_SERVERS_FOR_WHOLE_ENSEMBLE:
         return None
-    return len(voting)
+    return len(voting_servers)
 
 
 def _has_leader_noticed(failed_servers: Collection[str], at: int, evidence: Evidence) -> bool:

@@ -66,7 +66,7 @@ def known_by(*expected: str) -> Signature:
             grandchildren.append((child, grandchild))
 
     def has_expected_children(names: ChildNames, path: str) -> bool:
-        if not children <= names.get_children(path):
+        if not children.issubset(names.get_children(path)):
             return False
         return all(grandchild in names.get_children(paths.join(path, child)) for child, grandchild in grandchildren)
 
@@ -103,11 +103,11 @@ class Subtree:
         if path == self.path:
             return True
 
-        names = self.split_below_root(path)
-        if not names:
+        names_below_root = self.split_below_root(path)
+        if not names_below_root:
             return False
         own_children = {*self.children_to_read, *self.other_own_children}
-        return "*" in own_children or names[0] in own_children
+        return "*" in own_children or names_below_root[0] in own_children
 
     def split_below_root(self, path: str) -> list[str]:
         """Return the names on the way from the root to a znode; none if it isn't below the root."""
@@ -146,6 +146,11 @@ class Meaning:
     path: str
     text: str
     holder: str = ""
+
+    @property
+    def describes_member(self) -> bool:
+        """Whether such a znode is ephemeral, and stands for a member or the holder of a role."""
+        return bool(self.holder)
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,11 +191,11 @@ def application_type(
 
     `fits` is the signature of a form that has no `known_by`. For `more` see ApplicationType.
     """
-    description = read_toml(module, Path(module).with_suffix(".toml").name)
-    is_lasting = bool(description.get("lasting"))
-    forms = tuple(_parse_form(form, fits, is_lasting=is_lasting) for form in description.pop("forms"))
-    meanings = tuple(Meaning(path, *texts) for path, texts in description.pop("meanings").items())
-    return ApplicationType(Path(module).stem, forms=forms, read=read, meanings=meanings, **description, **more)
+    toml_fields = read_toml(module, Path(module).with_suffix(".toml").name)
+    is_lasting = bool(toml_fields.get("lasting"))
+    forms = tuple(_parse_form(form, fits, is_lasting=is_lasting) for form in toml_fields.pop("forms"))
+    meanings = tuple(Meaning(path, *text_and_holder) for path, text_and_holder in toml_fields.pop("meanings").items())
+    return ApplicationType(Path(module).stem, forms=forms, read=read, meanings=meanings, **toml_fields, **more)
 
 
 def _parse_form(table: Mapping[str, Any], signature: Signature | None, *, is_lasting: bool) -> Form:
@@ -246,13 +251,15 @@ def keep_applications_without_members(
 
     ZooKeeper deletes the containers of an election when nobody takes part in it any more.
     """
-    by_key = {application.key: application for application in current}
+    applications_by_key = {application.key: application for application in current}
     for old in earlier:
         if old.type.lasting:  # it's still there when all its members have failed
-            new = by_key.get(old.key, old)
+            new = applications_by_key.get(old.key, old)
             subtree_by_path = {subtree.path: subtree for subtree in (*old.places, *new.places)}
-            by_key[old.key] = replace(new, places=tuple(subtree_by_path[path] for path in sorted(subtree_by_path)))
-    return list(by_key.values())
+            applications_by_key[old.key] = replace(
+                new, places=tuple(subtree_by_path[path] for path in sorted(subtree_by_path))
+            )
+    return list(applications_by_key.values())
 
 
 class ZnodeDescription(NamedTuple):
@@ -268,27 +275,27 @@ def describe_znode(application: Application, path: str) -> ZnodeDescription | No
         if not subtree.contains(path):
             continue
 
-        names = subtree.split_below_root(path)
+        names_below_root = subtree.split_below_root(path)
         for meaning in application.type.meanings:
-            wildcards = _match_wildcards(meaning.path, names)
-            if wildcards is not None:
-                return ZnodeDescription(meaning.text.format(*wildcards), meaning.holder.format(*wildcards))
+            matched_names = _match_wildcards(meaning.path, names_below_root)
+            if matched_names is not None:
+                return ZnodeDescription(meaning.text.format(*matched_names), meaning.holder.format(*matched_names))
     return None
 
 
 def _match_wildcards(pattern: str, names: Sequence[str]) -> list[str] | None:
     """Return the decoded names for which the pattern has a *; None if the names don't match it."""
-    parts = pattern.split("/") if pattern else []
-    if len(parts) != len(names):
+    pattern_names = pattern.split("/") if pattern else []
+    if len(pattern_names) != len(names):
         return None
 
-    wildcards = []
-    for part, name in zip(parts, names, strict=True):
-        if part == "*":
-            wildcards.append(unquote(name))
-        elif part != name:
+    matched_names = []
+    for pattern_name, name in zip(pattern_names, names, strict=True):
+        if pattern_name == "*":
+            matched_names.append(unquote(name))
+        elif pattern_name != name:
             return None
-    return wildcards
+    return matched_names
 
 
 @dataclass(frozen=True, slots=True)
@@ -366,9 +373,9 @@ class ClusterApplications:
 
 
 def sort_worst_first(statuses: Sequence[ApplicationStatus]) -> tuple[ApplicationStatus, ...]:
-    severities = [*Severity, None]
+    worst_first = [*Severity, None]
 
     def sort_key(status: ApplicationStatus) -> tuple[int, str, str]:
-        return severities.index(status.severity), status.application.type.title, status.application.root
+        return worst_first.index(status.severity), status.application.type.title, status.application.root
 
     return tuple(sorted(statuses, key=sort_key))

@@ -19,8 +19,8 @@ def describe_changes(previous: ApplicationStatus, current: ApplicationStatus) ->
     before = previous.model.membership()
     after = current.model.membership()
     if before is not None and after is not None:
-        texts += _describe_members(before, after, _find_recreated_names(previous, current))
-        texts += _describe_roles(before, after)
+        texts += _describe_member_changes(before, after, _find_recreated_names(previous, current))
+        texts += _describe_role_changes(before, after)
 
     failures = _find_new_failures(previous.model, current.model)
     if failures:
@@ -38,11 +38,12 @@ def _find_recreated_names(previous: ApplicationStatus, current: ApplicationStatu
     names: set[str] = set()
     for path, czxid in current.member_czxids.items():
         if path in previous.member_czxids and previous.member_czxids[path] != czxid:
-            names.update(path.split("/")[-2:])
+            parent_and_own_name = path.split("/")[-2:]  # either may be the member's id
+            names.update(parent_and_own_name)
     return names
 
 
-def _describe_members(before: Membership, after: Membership, recreated_names: set[str]) -> list[str]:
+def _describe_member_changes(before: Membership, after: Membership, recreated_names: set[str]) -> list[str]:
     texts = []
     if departed := before.members - after.members:
         texts.append(f"{listed(sorted(departed), MAX_LISTED_NAMES)} left")
@@ -50,12 +51,12 @@ def _describe_members(before: Membership, after: Membership, recreated_names: se
         texts.append(f"{listed(sorted(joined), MAX_LISTED_NAMES)} joined")
 
     still_present = before.members & after.members
-    if returned := {member for member in still_present if _extract_id(member) in recreated_names}:
+    if returned := {member for member in still_present if _extract_member_id(member) in recreated_names}:
         texts.append(f"{listed(sorted(returned), MAX_LISTED_NAMES)} left and joined again")
     return texts
 
 
-def _describe_roles(before: Membership, after: Membership) -> list[str]:
+def _describe_role_changes(before: Membership, after: Membership) -> list[str]:
     texts = []
     for role, holder in after.roles.items():
         if holder and holder != before.roles.get(role):
@@ -66,18 +67,18 @@ def _describe_roles(before: Membership, after: Membership) -> list[str]:
 def _find_new_failures(before: Model, after: Model) -> list[Problem]:
     old_subjects = {problem.subject for problem in before.problems if problem.rule in FAILURE_RULES}
     membership = before.membership()
-    old_member_ids = set() if membership is None else {_extract_id(member) for member in membership.members}
+    old_member_ids = set() if membership is None else {_extract_member_id(member) for member in membership.members}
 
     failures = []
     for problem in after.problems:
         if problem.rule not in FAILURE_RULES or problem.brief or problem.subject in old_subjects:
             continue
-        if problem.rule is not Rule.UNAVAILABLE and _extract_id(problem.subject) in old_member_ids:
+        if problem.rule is not Rule.UNAVAILABLE and _extract_member_id(problem.subject) in old_member_ids:
             continue  # the timeline already says that this member has left
         failures.append(problem)
     return failures
 
 
-def _extract_id(member: str) -> str:
+def _extract_member_id(member: str) -> str:
     """Return "2" for "broker 2"."""
     return member.rpartition(" ")[2]

@@ -6,7 +6,6 @@ Nothing here raises an exception because of bad data. Unexpected data is noted w
 from __future__ import annotations
 
 import enum
-import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -199,7 +198,7 @@ class Fields:
         value = self._values.get(name)
         if isinstance(value, str) and (number := parse_integer(value)) is not None:
             return number
-        if isinstance(value, float) and math.isfinite(value) and value == int(value):
+        if isinstance(value, float) and value.is_integer():
             return int(value)
 
         integer = self._get_typed(name, int, None)
@@ -240,7 +239,8 @@ class Fields:
         value = self._values.get(name)
         if value is None:
             return default
-        if not isinstance(value, expected_type) or (expected_type is int and isinstance(value, bool)):
+        is_bool_instead_of_int = expected_type is int and isinstance(value, bool)  # in Python, a bool is an int
+        if not isinstance(value, expected_type) or is_bool_instead_of_int:
             self._note_unexpected_data(f"{name[:MAX_FIELD_NAME_CHARS]} isn't {_TYPE_NAMES[expected_type]}")
             return default
         return value
@@ -335,23 +335,27 @@ class Znodes:
 
     def json(self, path: str = "") -> Fields:
         """Return the JSON object in a znode; an empty one if there is none."""
-        json_object = self.array(path, kind=dict)
+        json_object = self._parse_json_as(path, dict)
         return Fields(json_object, note=partial(self.note, path))
 
     def array(self, path: str, kind: type = list) -> Any:
         """Return the JSON array in a znode, or another `kind` of value; an empty one if there is none."""
+        return self._parse_json_as(path, expected_type=kind)
+
+    def _parse_json_as(self, path: str, expected_type: type) -> Any:
+        """Return an empty value of the type if the znode has none."""
         data = self.data(path)
         if not data:
-            return kind()
+            return expected_type()
         try:
             value = orjson.loads(bytes(data))  # orjson doesn't accept a MaskedValue
         except ValueError:
             self.note(path, "it isn't valid JSON")
-            return kind()
+            return expected_type()
 
-        if not isinstance(value, kind):
-            self.note(path, f"it isn't {_TYPE_NAMES[kind]}")
-            return kind()
+        if not isinstance(value, expected_type):
+            self.note(path, f"it isn't {_TYPE_NAMES[expected_type]}")
+            return expected_type()
         return value
 
     def message(self, path: str) -> ProtobufMessage:

@@ -20,7 +20,7 @@ async def build_status(
     application: Application, snapshot: Snapshot, previous: ApplicationStatus | None = None
 ) -> ApplicationStatus | None:
     """Return an application's status; None if the data shows that it isn't of this type."""
-    if application.type.lasting:
+    if application.type.lasting:  # it's there as long as its root znode is, even without members
         existing_subtrees = tuple(subtree for subtree in application.places if subtree.path in snapshot.znodes)
         if not existing_subtrees:
             return None
@@ -65,24 +65,24 @@ async def build_status(
 
 def _find_member_paths(application: Application, snapshot: Snapshot) -> list[str]:
     """Return the znodes whose changes show that a member has left, joined or taken over a role."""
+    member_patterns = [meaning.path for meaning in application.type.meanings if meaning.describes_member]
     member_paths = []
     for subtree in application.places:
-        for meaning in application.type.meanings:
-            if meaning.holder:
-                pattern = meaning.path.removesuffix("*")  # one watch of the parent covers all children
-                member_paths += _expand_pattern(subtree.path, pattern, snapshot)
+        for pattern in member_patterns:
+            watched_pattern = pattern.removesuffix("*")  # one watch of the parent covers all children
+            member_paths += _expand_pattern(subtree.path, watched_pattern, snapshot)
     return member_paths
 
 
 def _expand_pattern(root: str, pattern: str, snapshot: Snapshot) -> list[str]:
     """Return the paths that a pattern below `root` matches, in which * stands for any name."""
-    matches = [root]
-    for part in filter(None, pattern.split("/")):
-        if part == "*":
-            matches = _list_children(matches, snapshot)
+    matching_paths = [root]
+    for pattern_name in filter(None, pattern.split("/")):
+        if pattern_name == "*":
+            matching_paths = _list_children(matching_paths, snapshot)
             continue
-        matches = [paths.join(path, part) for path in matches]
-    return matches
+        matching_paths = [paths.join(path, pattern_name) for path in matching_paths]
+    return matching_paths
 
 
 def _list_children(parents: Iterable[str], snapshot: Snapshot) -> list[str]:
@@ -94,9 +94,9 @@ def _list_children(parents: Iterable[str], snapshot: Snapshot) -> list[str]:
 
 def _find_ephemeral_czxids(member_paths: list[str], snapshot: Snapshot) -> dict[str, int]:
     """Return the czxid of each ephemeral znode at or directly below these paths."""
-    czxids = {}
+    czxid_by_path = {}
     for path in member_paths + _list_children(member_paths, snapshot):
         znode = snapshot.znodes.get(path)
         if znode is not None and znode.stat is not None and znode.stat.ephemeralOwner:
-            czxids[path] = znode.stat.czxid
-    return czxids
+            czxid_by_path[path] = znode.stat.czxid
+    return czxid_by_path

@@ -62,24 +62,25 @@ class ApplicationReader:
 
     def __init__(self, application: Application) -> None:
         self.application = application
-        self._child_names: dict[str, tuple[str, ...]] = {}
-        self._znodes: dict[str, Znode | None] = {}
-        self._listing_errors: dict[str, str] = {}
+        self._child_names_by_path: dict[str, tuple[str, ...]] = {}
+        self._znodes_by_path: dict[str, Znode | None] = {}
+        self._listing_error_by_path: dict[str, str] = {}
 
     def forget(self, change: ZnodeChange) -> None:
         """Remove changed znodes from the cache, so that the next read() fetches them again."""
-        if change.kind is ChangeKind.GAP:
-            self._child_names.clear()
-            self._znodes.clear()
-            self._listing_errors.clear()
+        if change.kind is ChangeKind.GAP:  # changes may have been missed
+            self._child_names_by_path.clear()
+            self._znodes_by_path.clear()
+            self._listing_error_by_path.clear()
             return
 
-        self._znodes.pop(change.path, None)
-        if change.kind is not ChangeKind.CHANGED:
+        self._znodes_by_path.pop(change.path, None)
+        may_affect_children = change.kind is not ChangeKind.CHANGED
+        if may_affect_children:
             parent = paths.parent(change.path) or "/"
             for path in (change.path, parent):
-                self._child_names.pop(path, None)
-                self._znodes.pop(path, None)
+                self._child_names_by_path.pop(path, None)
+                self._znodes_by_path.pop(path, None)
 
     async def read(self, reads: BulkReads) -> Snapshot:
         """Return the application's current znodes. Raises ClusterUnavailable."""
@@ -93,16 +94,16 @@ class ApplicationReader:
             subtrees = subtrees[: len(subtrees) // 2]
             plan = await self._expand_patterns(reads, subtrees)
 
-        await self._read_data(reads, [path for path in plan.paths if path not in self._znodes])
+        await self._read_data(reads, [path for path in plan.paths if path not in self._znodes_by_path])
 
         # The cache keeps only what is still needed.
-        self._znodes = {path: self._znodes.get(path) for path in plan.paths}
-        self._child_names = plan.child_names
+        self._znodes_by_path = {path: self._znodes_by_path.get(path) for path in plan.paths}
+        self._child_names_by_path = plan.child_names
         return Snapshot(
             at=began_at,
-            znodes={path: znode for path, znode in self._znodes.items() if znode is not None},
+            znodes={path: znode for path, znode in self._znodes_by_path.items() if znode is not None},
             child_names=plan.child_names,
-            listing_errors=dict(self._listing_errors),
+            listing_errors=dict(self._listing_error_by_path),
             complete=is_complete,
         )
 
@@ -111,46 +112,53 @@ class ApplicationReader:
         plan = _ReadPlan()
         partial_matches: list[_PartialMatch] = []
         for subtree in subtrees:
-            partial_matches += [_start_match(subtree, pattern) for pattern in subtree.read_patterns]
+            partial_matches += [_begin_pattern_match(subtree, pattern) for pattern in subtree.read_patterns]
 
         while partial_matches:
             # "*" needs the names of the children, and so does the "" after a final slash.
-            parents = dict.fromkeys(path for path, parts in partial_matches if parts and parts[0] in ("*", ""))
-            await self._read_child_names(reads, [path for path in parents if path not in self._child_names])
-            plan.child_names |= {path: self._child_names[path] for path in parents}
+            parents = dict.fromkeys(
+                path for path, pattern_rest in partial_matches if pattern_rest and pattern_rest[0] in ("*", "")
+            )
+            await self._read_child_names(reads, [path for path in parents if path not in self._child_names_by_path])
+            plan.child_names |= {path: self._child_names_by_path[path] for path in parents}
 
-            plan.paths |= dict.fromkeys(path for path, parts in partial_matches if not parts)
+            plan.paths |= dict.fromkeys(path for path, pattern_rest in partial_matches if not pattern_rest)
             partial_matches = self._match_next_part(partial_matches)
 
-            budget = MAX_ZNODES - len(plan.paths)
+            remaining_znode_budget = MAX_ZNODES - len(plan.paths)
             # Patterns may share paths, so only different ones count.
-            if len(partial_matches) > budget and len({path for path, _ in partial_matches}) > budget:
-                partial_matches = partial_matches[:budget]
+            if (
+                len(partial_matches) > remaining_znode_budget
+                and len({path for path, _ in partial_matches}) > remaining_znode_budget
+            ):
+                partial_matches = partial_matches[:remaining_znode_budget]
                 plan.is_complete = False
         return plan
 
     def _match_next_part(self, partial_matches: Iterable[_PartialMatch]) -> list[_PartialMatch]:
         next_matches: list[_PartialMatch] = []
-        for path, parts in partial_matches:
-            if not parts or not parts[0]:
+        for path, pattern_rest in partial_matches:
+            if not pattern_rest or not pattern_rest[0]:
                 continue  # the pattern is complete, or ends with a slash
-            names = self._child_names[path] if parts[0] == "*" else parts[:1]
-            remaining_parts = parts[1:]
+            names = self._child_names_by_path[path] if pattern_rest[0] == "*" else pattern_rest[:1]
+            remaining_parts = pattern_rest[1:]
             next_matches += [(paths.join(path, name), remaining_parts) for name in names]
         return next_matches
 
     async def _read_child_names(self, reads: BulkReads, parents: list[str]) -> None:
         for batch in _split_into_batches(parents):
             for path, answer in zip(batch, await reads.children(batch), strict=True):
-                self._listing_errors.pop(path, None)
+                self._listing_error_by_path.pop(path, None)
                 if isinstance(answer, NoAuthError):
-                    self._listing_errors[path] = DENIED
+                    self._listing_error_by_path[path] = DENIED
                 elif isinstance(answer, Exception) and not isinstance(answer, NoNodeError):
-                    self._listing_errors[path] = str(answer)
+                    self._listing_error_by_path[path] = str(answer)
 
-                self._child_names[path] = () if isinstance(answer, Exception) else self._sort_and_limit(answer)
+                self._child_names_by_path[path] = (
+                    () if isinstance(answer, Exception) else self._sort_and_limit_children(answer)
+                )
 
-    def _sort_and_limit(self, names: list[str]) -> tuple[str, ...]:
+    def _sort_and_limit_children(self, names: list[str]) -> tuple[str, ...]:
         limit = self.application.type.children_max
         if limit is not None and len(names) > limit:
             names = sorted(names, key=_sequence_sort_key)[:limit]
@@ -160,16 +168,16 @@ class ApplicationReader:
         for batch in _split_into_batches(znode_paths):
             for path, answer in zip(batch, await reads.data(batch), strict=True):
                 if isinstance(answer, NoNodeError):
-                    self._znodes[path] = None
+                    self._znodes_by_path[path] = None
                 elif isinstance(answer, NoAuthError):
-                    self._znodes[path] = Znode(error=DENIED)
+                    self._znodes_by_path[path] = Znode(error=DENIED)
                 elif isinstance(answer, Exception):
-                    self._znodes[path] = Znode(error=str(answer))
+                    self._znodes_by_path[path] = Znode(error=str(answer))
                 else:
-                    self._znodes[path] = Znode(*answer)
+                    self._znodes_by_path[path] = Znode(*answer)
 
 
-def _start_match(subtree: Subtree, pattern: str) -> _PartialMatch:
+def _begin_pattern_match(subtree: Subtree, pattern: str) -> _PartialMatch:
     if not pattern:
         return subtree.path, []
     start = "/" if pattern.startswith("/") else subtree.path
@@ -232,12 +240,12 @@ class ApplicationWatcher:
             application = self._get_application()
             if container is not None and application is not None:
                 try:
-                    await self._follow(container, application)
+                    await self._follow_until_replaced(container, application)
                 except Exception:
                     L.exception("Following an application failed.")
             await asyncio.sleep(RETRY_DELAY_S)
 
-    async def _follow(self, container: ClusterContainer, application: Application) -> None:
+    async def _follow_until_replaced(self, container: ClusterContainer, application: Application) -> None:
         """Read the application after each change, until its description or its cluster changes."""
         reader = ApplicationReader(application)
         subscriptions: list[Subscription] = []
@@ -263,7 +271,7 @@ class ApplicationWatcher:
         for change in changes:
             reader.forget(change)
 
-        began = time.monotonic()
+        started_at = time.monotonic()
         try:
             snapshot = await reader.read(self._open_reads(container))
             await self._on_snapshot(snapshot)
@@ -274,7 +282,7 @@ class ApplicationWatcher:
             if container.is_connected():
                 self._pending_changes = [*changes, *self._pending_changes]
                 self._wakeup.wake()
-        await pause_after_work(began, PAUSE_FACTOR, MIN_PAUSE_BETWEEN_READS_S)
+        await pause_after_work(started_at, PAUSE_FACTOR, MIN_PAUSE_BETWEEN_READS_S)
 
     async def _collect_changes(self, subscription: Subscription) -> None:
         async for change in subscription:

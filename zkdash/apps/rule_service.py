@@ -138,15 +138,15 @@ class ContentRules(Service, ABC):
         )
         self.tracker.states_by_cluster[cluster] = states
 
-        resolved = {}
+        resolved_evaluations = {}
         for key in states.keys() - evaluations.keys():
             if reason := explain_absence(key):
-                resolved[key] = Evaluation(is_true=False, summary=reason)
+                resolved_evaluations[key] = Evaluation(is_true=False, summary=reason)
 
-        confirmed = self._mark_confirmed(cluster, evaluations, now)
-        self.tracker.report(cluster, {**confirmed, **resolved, **evaluations_of_old_names}, now)
+        confirmed_evaluations = self._mark_confirmed_evaluations(cluster, evaluations, now)
+        self.tracker.report(cluster, {**confirmed_evaluations, **resolved_evaluations, **evaluations_of_old_names}, now)
 
-    def _mark_confirmed(
+    def _mark_confirmed_evaluations(
         self, cluster: str, evaluations: Mapping[RuleKey, Evaluation], now: int
     ) -> Mapping[RuleKey, Evaluation]:
         """Let a rule fire only if data that was read after its delay still shows the problem."""
@@ -174,9 +174,9 @@ class ApplicationRules(ContentRules):
     def __init__(self, bus: Bus, clusters: ClusterService, apps: ApplicationService, engine: RuleEngine) -> None:
         super().__init__(bus, clusters, engine, engine.track(APPLICATION_RULES))
         self._apps = apps
-        self._last_statuses: dict[str, dict[tuple[str, str], ApplicationStatus]] = {}
+        self._last_statuses_by_cluster: dict[str, dict[tuple[str, str], ApplicationStatus]] = {}
         """The last status of each application, by cluster and application key."""
-        self._vanished_at: dict[str, dict[str, int]] = {}
+        self._vanished_at_by_cluster: dict[str, dict[str, int]] = {}
         """Since when applications are missing that were unavailable (UTC ms), by cluster and subject."""
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -205,7 +205,7 @@ class ApplicationRules(ContentRules):
         evaluations = self.tracker.check_conditions(cluster, evidence)
 
         if applications.complete:
-            self._note_vanished(cluster, applications)
+            self._note_vanished_applications(cluster, applications)
             self._report_evaluations(
                 cluster, evaluations, explain_absence=lambda key: self._explain_absence(cluster, key)
             )
@@ -213,7 +213,7 @@ class ApplicationRules(ContentRules):
             # The search may have missed an application, so none counts as gone.
             self._report_evaluations(cluster, evaluations, explain_absence=lambda _key: "")
 
-    def _note_vanished(self, cluster: str, applications: ClusterApplications) -> None:
+    def _note_vanished_applications(self, cluster: str, applications: ClusterApplications) -> None:
         """Remember which applications have vanished during an outage, and record that once.
 
         ZooKeeper deletes container znodes when the last member has left, which looks as if somebody had removed them.
@@ -223,15 +223,15 @@ class ApplicationRules(ContentRules):
             present_subjects.add(to_incident_subject(status.application, with_path=True))
             present_subjects.add(to_incident_subject(status.application, with_path=False))
 
-        vanished_earlier = self._vanished_at.get(cluster, {})
-        vanished_at: dict[str, int] = {}
-        self._vanished_at[cluster] = vanished_at
+        vanished_earlier = self._vanished_at_by_cluster.get(cluster, {})
+        vanished_at_by_subject: dict[str, int] = {}
+        self._vanished_at_by_cluster[cluster] = vanished_at_by_subject
         now = self._rule_log.now()
         for (rule, subject), state in self.tracker.states_by_cluster.get(cluster, {}).items():
             is_unavailable = rule == Rule.UNAVAILABLE and state.firing_severity is not None
             if not is_unavailable or subject in present_subjects:
                 continue
-            vanished_at[subject] = vanished_earlier.get(subject, now)
+            vanished_at_by_subject[subject] = vanished_earlier.get(subject, now)
             if subject not in vanished_earlier:
                 event = Observation(cluster, now, EventKind.APPLICATION, Cause.APPLICATION, subject=subject)
                 self._engine.record(event, VANISHED_REASON)
@@ -239,19 +239,21 @@ class ApplicationRules(ContentRules):
     def _explain_absence(self, cluster: str, key: RuleKey) -> str:
         """Return why a rule about an application that is no longer found resolves; "" if it doesn't yet."""
         _, subject = key
-        vanished_at = self._vanished_at[cluster].get(subject)
+        vanished_at = self._vanished_at_by_cluster[cluster].get(subject)
         if vanished_at is None:
             return GONE_REASON
-        return NOT_RETURNED_REASON if self._rule_log.now() - vanished_at >= VANISHED_GRACE_PERIOD_MS else ""
+        is_grace_period_over = self._rule_log.now() - vanished_at >= VANISHED_GRACE_PERIOD_MS
+        return NOT_RETURNED_REASON if is_grace_period_over else ""
 
     def _on_applications_changed(self, _message: str, cluster: str) -> None:
         self.record_changes(cluster, self._apps.latest(cluster))
 
     def record_changes(self, cluster: str, applications: ClusterApplications) -> None:
         """Record how a cluster's applications have changed since the last call."""
-        last_statuses = self._last_statuses.setdefault(cluster, {})
+        last_statuses = self._last_statuses_by_cluster.setdefault(cluster, {})
         for status in applications.statuses:
-            if status.model is None or any(note.reason == DENIED for note in status.unclear):
+            has_unreadable_znodes = any(note.reason == DENIED for note in status.unclear)
+            if status.model is None or has_unreadable_znodes:
                 continue  # members that can't be read may still exist
 
             previous = last_statuses.get(status.application.key)

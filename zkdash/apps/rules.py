@@ -49,11 +49,13 @@ class _Finding:
 
 
 def _evaluate_applications(rule: str, evidence: ApplicationEvidence, settings: RuleConfig) -> Evaluations:
-    by_subject: dict[str, list[DataEvaluation]] = defaultdict(list)
+    evaluations_by_subject: dict[str, list[DataEvaluation]] = defaultdict(list)
     for status in evidence.applications.statuses:
         subject = to_incident_subject(status.application, with_path=evidence.may_name_paths)
-        by_subject[subject].append(_evaluate_application(status, rule=rule, settings=settings, now=evidence.now))
-    return {subject: pick_worst(evaluations) for subject, evaluations in by_subject.items()}
+        evaluations_by_subject[subject].append(
+            _evaluate_application(status, rule=rule, settings=settings, now=evidence.now)
+        )
+    return {subject: pick_worst(evaluations) for subject, evaluations in evaluations_by_subject.items()}
 
 
 def pick_worst(evaluations: list[AnyEvaluation]) -> AnyEvaluation:
@@ -64,7 +66,7 @@ def pick_worst(evaluations: list[AnyEvaluation]) -> AnyEvaluation:
 
 def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: RuleConfig, now: int) -> DataEvaluation:
     if status.model is None or status.outdated:
-        return DataEvaluation(None, at=status.at)
+        return DataEvaluation(is_true=None, at=status.at)
 
     problems = [problem for problem in status.problems if problem.rule == rule]
     findings = [_Finding(problem.severity, problem.text.rstrip(".")) for problem in problems]
@@ -92,10 +94,10 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
         )
 
     if any(_find_severity_of_duration(now - timed_problem.earliest, settings) for timed_problem in timed_problems):
-        return DataEvaluation(None, at=status.at)  # zkdash hasn't watched for long enough to know
+        return DataEvaluation(is_true=None, at=status.at)  # zkdash hasn't watched for long enough to know
 
     summary = Phrase(f"{title}: {status.summary_at(now)}", instead=f"{title} has recovered", path="/")
-    return DataEvaluation(False, summary=summary, at=status.at)
+    return DataEvaluation(is_true=False, summary=summary, at=status.at)
 
 
 def _find_severity_of_duration(duration_ms: int, settings: RuleConfig) -> Severity | None:

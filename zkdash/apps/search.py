@@ -90,7 +90,8 @@ class _Search:
         self._deep_search_paths: set[str] = set()
         """The znodes in trees that have been listed, or will be next."""
         for app_type, path in configured:
-            if app_type.tree is None:
+            needs_deep_search = app_type.tree is not None
+            if not needs_deep_search:
                 default_layout = app_type.forms[0]
                 self._matches_by_path[path] = _Match(app_type, subtree=default_layout.at(path))
             else:
@@ -183,31 +184,31 @@ class _Search:
 
     def _find_exclusive_roots(self) -> dict[str, Subtree]:
         """Return the root znodes of applications below which no other application is looked for."""
-        roots = {}
+        subtree_by_root = {}
         for path, match in self._matches_by_path.items():
             # Other applications may be below a lock, which can be anywhere.
             owns_its_subtree = match.type.tree is not None or not match.type.is_one_per_cluster
             if match.type.certain and owns_its_subtree:  # certain: names alone identify it
-                roots[path] = match.subtree
-        return roots
+                subtree_by_root[path] = match.subtree
+        return subtree_by_root
 
     def build_result(self) -> SearchResult:
         """Return the applications, except those inside another application."""
-        roots = self._find_exclusive_roots()
+        exclusive_roots = self._find_exclusive_roots()
         applications = []
-        matches_to_merge: dict[str, list[_Match]] = {}
+        matches_to_merge_by_type: dict[str, list[_Match]] = {}
 
         for path, match in sorted(self._matches_by_path.items()):
-            if _is_inside_application(path, roots):
+            if _is_inside_application(path, exclusive_roots):
                 continue
-            if not match.type.certain and any(path in paths.ancestors(root) for root in roots):
+            if not match.type.certain and any(path in paths.ancestors(root) for root in exclusive_roots):
                 continue  # the znodes that look like this type belong to an application further down
             if match.type.is_one_per_cluster:
-                matches_to_merge.setdefault(match.type.name, []).append(match)
+                matches_to_merge_by_type.setdefault(match.type.name, []).append(match)
             else:
-                applications.append(Application(match.type, path, (match.subtree,)))
+                applications.append(Application(match.type, root=path, places=(match.subtree,)))
 
-        applications += [self._merge_matches(matches) for matches in matches_to_merge.values()]
+        applications += [self._merge_matches(matches) for matches in matches_to_merge_by_type.values()]
         return SearchResult(tuple(applications), complete=self._has_searched_everything())
 
     def _merge_matches(self, matches: Sequence[_Match]) -> Application:

@@ -100,9 +100,9 @@ class ApplicationService(Service):
         self._bus = bus
         self._config = config
         self._clusters = clusters
-        self._states: dict[str, _ClusterState] = {}
+        self._states_by_cluster: dict[str, _ClusterState] = {}
         self._watchers: dict[_WatcherKey, ApplicationWatcher] = {}
-        self._running_reads: dict[str, asyncio.Task[None]] = {}
+        self._running_read_by_cluster: dict[str, asyncio.Task[None]] = {}
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in STATE_CHANGES:
@@ -112,7 +112,7 @@ class ApplicationService(Service):
         return (self._schedule_reads,)
 
     async def stop(self) -> None:
-        self._tasks = [*self._tasks, *self._running_reads.values()]  # the base class cancels these
+        self._tasks = [*self._tasks, *self._running_read_by_cluster.values()]  # the base class cancels these
         await super().stop()
         for watcher in self._watchers.values():
             watcher.stop()
@@ -134,7 +134,7 @@ class ApplicationService(Service):
         state = self._get_state(container)
         async with state.lock:
             if time.monotonic() - state.last_read_at > max_age_s:
-                await self._refresh(container, state)
+                await self._refresh_cluster(container, state)
         return state.applications
 
     def _find_status(self, cluster: str, type_name: str, root: str) -> ApplicationStatus | None:
@@ -143,15 +143,15 @@ class ApplicationService(Service):
 
     def _get_state(self, container: ClusterContainer) -> _ClusterState:
         """Return a cluster's state, which begins anew when its configuration changes."""
-        state = self._states.get(container.name)
+        state = self._states_by_cluster.get(container.name)
         if state is None or state.config != container.config:
             state = _ClusterState(container.config, next_read_at=time.monotonic() + FIRST_READ_DELAY_S)
-            self._states[container.name] = state
+            self._states_by_cluster[container.name] = state
         return state
 
     def _on_connection_change(self, _message: str, cluster: ClusterFacts) -> None:
         """Mark the data as outdated when a cluster disconnects, and read it again after it reconnects."""
-        state = self._states.get(cluster.name)
+        state = self._states_by_cluster.get(cluster.name)
         container = self._clusters.get(cluster.name)
         if state is None or container is None or container is not cluster:
             return  # not read yet, or being removed by a reload
@@ -169,7 +169,8 @@ class ApplicationService(Service):
         previous = state.applications
         state.applications = applications if container.is_connected() else applications.as_outdated()
 
-        if is_moment(container.name):
+        is_past_snapshot = is_moment(container.name)
+        if is_past_snapshot:
             return  # what was wrong in the past causes no events or alerts
         if state.applications.without_timestamps() != previous.without_timestamps():
             self._bus.publish(APPLICATIONS_CHANGED, container.name)
@@ -185,7 +186,9 @@ class ApplicationService(Service):
             await asyncio.sleep(POLL_INTERVAL_S)
             for container in self._clusters:
                 self._start_read_if_due(container, slots)
-            self._states = {name: state for name, state in self._states.items() if self._clusters.get(name) is not None}
+            self._states_by_cluster = {
+                name: state for name, state in self._states_by_cluster.items() if self._clusters.get(name) is not None
+            }
 
     def _start_read_if_due(self, container: ClusterContainer, slots: asyncio.Semaphore) -> None:
         state = self._get_state(container)
@@ -196,9 +199,9 @@ class ApplicationService(Service):
         interval_s = container.config.applications_every_s
         if not interval_s or not container.is_connected():
             return
-        if state.next_read_at <= now and container.name not in self._running_reads:
+        if state.next_read_at <= now and container.name not in self._running_read_by_cluster:
             read = self._read_and_reschedule(container.name, state, interval_s=interval_s, slots=slots)
-            self._running_reads[container.name] = asyncio.create_task(read)
+            self._running_read_by_cluster[container.name] = asyncio.create_task(read)
 
     async def _read_and_reschedule(
         self, cluster: str, state: _ClusterState, *, interval_s: float, slots: asyncio.Semaphore
@@ -214,11 +217,11 @@ class ApplicationService(Service):
         except Exception:  # nobody awaits this task, so the error must be logged here
             L.exception("Reading applications failed.", struct_data={"cluster": cluster})
         finally:
-            del self._running_reads[cluster]
+            del self._running_read_by_cluster[cluster]
 
     def read_again_soon(self, cluster: str) -> None:
         """Read a cluster's applications again in a few seconds, because a rule waits to see whether a problem lasts."""
-        state = self._states.get(cluster)
+        state = self._states_by_cluster.get(cluster)
         if state is not None:
             pause_s = max(FIRST_READ_DELAY_S, PAUSE_FACTOR * state.read_duration_s)
             state.next_read_at = min(state.next_read_at, state.last_read_at + pause_s)
@@ -227,18 +230,20 @@ class ApplicationService(Service):
         """Return an object that reads all of a cluster's znodes, with secrets masked."""
         return ClusterReader(container, EVERYTHING, self._config().masking).bulk(beside_crawls=True)
 
-    async def _refresh(self, container: ClusterContainer, state: _ClusterState) -> None:
-        began = time.monotonic()
+    async def _refresh_cluster(self, container: ClusterContainer, state: _ClusterState) -> None:
+        started_at = time.monotonic()
         try:
-            applications = await self._find_and_read(container, state)
+            applications = await self._find_and_read_applications(container, state)
         except (ClusterUnavailable, InvalidPath) as error:
             applications = replace(state.applications.as_outdated(), trouble=str(error))
         finally:
             state.last_read_at = time.monotonic()
-            state.read_duration_s = state.last_read_at - began
+            state.read_duration_s = state.last_read_at - started_at
         self._store_and_publish(container, state, applications)
 
-    async def _find_and_read(self, container: ClusterContainer, state: _ClusterState) -> ClusterApplications:
+    async def _find_and_read_applications(
+        self, container: ClusterContainer, state: _ClusterState
+    ) -> ClusterApplications:
         """Look for the cluster's applications, and read those that no watcher keeps current."""
         if container.config.applications is None:
             return ClusterApplications(trouble="They are switched off for this cluster.")
@@ -346,7 +351,7 @@ class ApplicationService(Service):
             return
 
         new_status = await self._build_status(container, application, snapshot)
-        state = self._states.get(key.cluster)
+        state = self._states_by_cluster.get(key.cluster)
         if new_status is None or state is None or self._clusters.get(key.cluster) is not container:
             return
 
@@ -368,6 +373,6 @@ def _choose_paths_to_watch(statuses: Iterable[ApplicationStatus]) -> set[str]:
     """Return the znodes that show the members, or an even sample if there are too many."""
     member_paths: set[str] = set()
     for status in statuses:
-        step = len(status.member_paths) // MAX_WATCHES_PER_APPLICATION + 1
-        member_paths.update(status.member_paths[::step])
+        sampling_step = len(status.member_paths) // MAX_WATCHES_PER_APPLICATION + 1
+        member_paths.update(status.member_paths[::sampling_step])
     return member_paths

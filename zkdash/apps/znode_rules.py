@@ -37,6 +37,7 @@ RECENT_CHANGE_MS = 5 * MINUTE_MS
 MAX_MATCHES = 100
 """How many znodes a rule checks. If more match, it only checks the first ones."""
 RULE_APPLICATION_TYPE = ApplicationType(name="rule", title="Rule", forms=(), read=lambda _: None)
+_UNNAMED_PATH = ""
 ZNODE_GONE_REASON = "The znode no longer exists"
 
 
@@ -69,11 +70,11 @@ def evaluate_znode_rule(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> 
         may_have_missed_some = bool(snapshot.listing_errors) or not snapshot.complete
         return {rule.path: _check_match_count(rule, len(matching_paths), may_have_missed_some=may_have_missed_some)}
 
-    evaluations = {}
+    evaluations_by_path = {}
     for path in sorted(matching_paths)[:MAX_MATCHES]:
         is_true, description = _check_condition(rule.condition, snapshot.znodes[path], now)
-        evaluations[path] = Evaluation(is_true, Severity(rule.severity), f"{path} {description}")
-    return evaluations
+        evaluations_by_path[path] = Evaluation(is_true, Severity(rule.severity), f"{path} {description}")
+    return evaluations_by_path
 
 
 def _matches_patterns(path: str, patterns: list[str]) -> bool:
@@ -169,13 +170,17 @@ class _ZnodeTracker(RuleTracker[None]):
     def record_change(self, cluster: str, change: RuleTransition, now: int) -> None:
         phrases = to_phrases(change.reason)
         if RENAMED_REASON not in phrases:  # the rule hasn't resolved then, and no znode is named
-            name, _, path = change.subject.partition(" ")
-            without_path = f"The rule {name} is firing." if change.firing else f"The rule {name} has resolved."
-            reason = Phrase(to_full_text(phrases), instead=without_path, path=path or self._find_root(cluster, name))
+            rule_name, _, path = change.subject.partition(" ")
+            without_path = (
+                f"The rule {rule_name} is firing." if change.firing else f"The rule {rule_name} has resolved."
+            )
+            reason = Phrase(
+                to_full_text(phrases), instead=without_path, path=path or self._find_root_of_rule(cluster, rule_name)
+            )
             change = replace(change, reason=reason)
         super().record_change(cluster, change, now)
 
-    def _find_root(self, cluster: str, rule: str) -> str:
+    def _find_root_of_rule(self, cluster: str, rule: str) -> str:
         """Return the deepest znode whose subtree contains all that a rule can match."""
         watched = self._watched_rules.get((cluster, rule))
         if watched is None:
@@ -203,19 +208,19 @@ class ZnodeRules(ContentRules):
 
     def _on_clusters_changed(self, _message: str) -> None:
         """Update the watches after the rules or the clusters have changed."""
-        configured = {}
+        rule_by_cluster_and_name = {}
         for cluster in self._clusters.names():
             for rule in self._engine.config().znode_rules:
                 if any(fnmatchcase(cluster, pattern) for pattern in rule.clusters):
-                    configured[cluster, rule.name] = rule
+                    rule_by_cluster_and_name[cluster, rule.name] = rule
 
         for key, watched in list(self._watched_rules.items()):
-            if configured.get(key) != watched.rule:
+            if rule_by_cluster_and_name.get(key) != watched.rule:
                 watched.watcher.stop()
                 del self._watched_rules[key]
 
-        for (cluster, name), rule in configured.items():
-            if (cluster, name) not in self._watched_rules:
+        for (cluster, rule_name), rule in rule_by_cluster_and_name.items():
+            if (cluster, rule_name) not in self._watched_rules:
                 self._start_watching(cluster, rule)
 
     def _start_watching(self, cluster: str, rule: ZnodeRuleConfig) -> None:
@@ -247,7 +252,7 @@ class ZnodeRules(ContentRules):
             watched.snapshot = None
 
     def _list_watched_rules(self, cluster: str) -> list[_WatchedRule]:
-        return [watched for (name, _rule), watched in self._watched_rules.items() if name == cluster]
+        return [watched for (rule_cluster, _rule), watched in self._watched_rules.items() if rule_cluster == cluster]
 
     def evaluate_rules(self, cluster: str) -> None:
         """Evaluate the rules of a cluster, and log changes."""
@@ -260,10 +265,10 @@ class ZnodeRules(ContentRules):
                 continue
             evaluated_rules.add(watched.rule.name)
 
-            by_path = evaluate_znode_rule(watched.rule, watched.snapshot, now)
+            evaluations_by_path = evaluate_znode_rule(watched.rule, watched.snapshot, now)
             if not self._may_name_paths(cluster):
-                by_path = {"": _merge_evaluations(list(by_path.values()))}
-            for path, evaluation in by_path.items():
+                evaluations_by_path = {_UNNAMED_PATH: _merge_evaluations(list(evaluations_by_path.values()))}
+            for path, evaluation in evaluations_by_path.items():
                 evaluations[ZNODE_RULE, to_subject(watched.rule.name, path)] = evaluation
 
         def explain_absence(key: RuleKey) -> str:
@@ -273,4 +278,4 @@ class ZnodeRules(ContentRules):
 
 
 def _merge_evaluations(evaluations: list[Evaluation]) -> Evaluation:
-    return pick_worst(evaluations) if evaluations else Evaluation(False, summary=ZNODE_GONE_REASON)
+    return pick_worst(evaluations) if evaluations else Evaluation(is_true=False, summary=ZNODE_GONE_REASON)

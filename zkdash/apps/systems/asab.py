@@ -59,15 +59,17 @@ def _read_model(reading: Reading) -> Services | None:
     instances.sort(key=lambda instance: (not instance.attention, instance.service, instance.id))
     needing_attention = [instance for instance in instances if instance.attention]
     services = {instance.service for instance in instances}
-    parts = [f"{count(len(instances), 'instance')} of {count(len(services), 'service')}"]
+    summary_parts = [f"{count(len(instances), 'instance')} of {count(len(services), 'service')}"]
     if needing_attention:
-        parts.append(f"{len(needing_attention):,} {'needs' if len(needing_attention) == 1 else 'need'} attention")
+        summary_parts.append(
+            f"{len(needing_attention):,} {'needs' if len(needing_attention) == 1 else 'need'} attention"
+        )
 
     problems = tuple(
         Problem(Rule.ATTENTION, f"{instance.id}: {'; '.join(instance.attention)}", instance.id, path=instance.path)
         for instance in needing_attention
     )
-    return Services(summary=", ".join(parts), problems=problems, instances=tuple(instances))
+    return Services(summary=", ".join(summary_parts), problems=problems, instances=tuple(instances))
 
 
 def _read_instance(znodes: Znodes, name: str) -> Instance:

@@ -33,15 +33,19 @@ def _read_model(reading: Reading) -> BookKeeper:
     znodes = reading.root
     writable = tuple(name for name in znodes.names("available") if name != "readonly")
     read_only = znodes.names("available/readonly")
-    missing = tuple(name for name in znodes.names("cookies") if name not in {*writable, *read_only})
+    missing_bookies = tuple(name for name in znodes.names("cookies") if name not in {*writable, *read_only})
     live_count = len(writable) + len(read_only)
-    parts = [f"{live_count} of {live_count + len(missing)} bookies" if missing else count(live_count, "bookie")]
+    summary_parts = [
+        f"{live_count} of {live_count + len(missing_bookies)} bookies"
+        if missing_bookies
+        else count(live_count, "bookie")
+    ]
     if read_only:
-        parts.append(f"{len(read_only)} read-only")
+        summary_parts.append(f"{len(read_only)} read-only")
 
     problems = [
         Problem(Rule.MEMBER_MISSING, f"{name} is missing.", name, path=znodes.path(f"cookies/{name}"))
-        for name in missing
+        for name in missing_bookies
     ]
     if not writable:
         text = "No bookie accepts data, so nothing can be written."
@@ -50,17 +54,17 @@ def _read_model(reading: Reading) -> BookKeeper:
         text = f"{name} is read-only: its disks may be full."
         problems.append(Problem(Rule.BEHIND, text, name, path=znodes.path(f"available/readonly/{name}")))
     if under_replicated := _count_at_depth(znodes, UNDER_REPLICATED_PATH, levels=4):
-        parts.append(f"{under_replicated:,} under-replicated")
+        summary_parts.append(f"{under_replicated:,} under-replicated")
         note = ". Automatic recovery is disabled" if znodes.has("underreplication/disable") else ""
         text = f"{count(under_replicated, 'ledger')} {'has' if under_replicated == 1 else 'have'} too few copies{note}."
         problems.append(Problem(Rule.BEHIND, text, "ledgers", path=znodes.path(UNDER_REPLICATED_PATH)))
 
     return BookKeeper(
-        summary=", ".join(parts),
+        summary=", ".join(summary_parts),
         problems=tuple(problems),
         writable=writable,
         read_only=read_only,
-        missing=missing,
+        missing=missing_bookies,
         under_replicated=under_replicated,
     )
 

@@ -31,6 +31,7 @@ STUCK_AFTER_MS = 600_000
 """A statement is stuck if some hosts haven't run it after this time."""
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 QUOTED_HOST = re.compile(r"'([^']+)'")
+MAX_QUOTED_CHARS = 80
 MAX_STATEMENT_CHARS = 300
 
 
@@ -99,11 +100,11 @@ class ClickHouse(Model):
 
 def _find_liveness_by_server(tables: Iterable[ReplicatedTable]) -> dict[str, bool]:
     """Return whether each server is alive, that is, whether any of its replicas is active."""
-    alive: dict[str, bool] = {}
+    is_alive_by_server: dict[str, bool] = {}
     for table in tables:
         for replica in table.replicas:
-            alive[replica.server] = alive.get(replica.server, False) or replica.active
-    return alive
+            is_alive_by_server[replica.server] = is_alive_by_server.get(replica.server, False) or replica.active
+    return is_alive_by_server
 
 
 def _is_ddl_queue(child_names: ChildNames, path: str) -> bool:
@@ -142,12 +143,16 @@ def _read_table(znodes: Znodes, previous_table: ReplicatedTable | None) -> Repli
 
     remaining_names = {replica.name for replica in replicas}
     # DROP TABLE removes one replica, and leaves those that are down.
-    if _saw_removal_while_down(previous_table, remaining_names):
+    if _saw_replica_removed_while_others_were_down(previous_table, remaining_names):
         return ReplicatedTable(znodes.root, replicas, dropped=True)
-    return ReplicatedTable(znodes.root, replicas, dropped=_stats_show_removal_while_down(znodes, remaining_names))
+    return ReplicatedTable(
+        znodes.root, replicas, dropped=_was_replica_removed_after_others_went_down(znodes, remaining_names)
+    )
 
 
-def _saw_removal_while_down(previous_table: ReplicatedTable | None, remaining_names: set[str]) -> bool:
+def _saw_replica_removed_while_others_were_down(
+    previous_table: ReplicatedTable | None, remaining_names: set[str]
+) -> bool:
     """Return whether zkdash has seen a replica disappear while the remaining ones were already down."""
     if previous_table is None:
         return False
@@ -156,15 +161,24 @@ def _saw_removal_while_down(previous_table: ReplicatedTable | None, remaining_na
     return has_lost_replica and remaining_names <= were_down
 
 
-def _stats_show_removal_while_down(znodes: Znodes, remaining_names: set[str]) -> bool:
+def _was_replica_removed_after_others_went_down(znodes: Znodes, remaining_names: set[str]) -> bool:
     """Return whether the list of replicas has changed since each of the remaining ones lost its `is_active`."""
-    parent = znodes.stat("replicas")
-    if not znodes.pzxid_counts_deletions or parent is None or parent.cversion == parent.numChildren:
-        return False  # it isn't known when a replica was removed, or none ever was
+    replica_list = znodes.stat("replicas")
+    if replica_list is None or not znodes.pzxid_counts_deletions:
+        return False  # it isn't known when a replica was removed
+    was_any_replica_removed = replica_list.cversion != replica_list.numChildren
+    if not was_any_replica_removed:
+        return False
 
-    # A replica's pzxid is when its child is_active was deleted.
-    stats = [znodes.stat(f"replicas/{name}") for name in remaining_names]
-    return all(stat is not None and stat.pzxid < parent.pzxid for stat in stats)
+    last_removal_zxid = replica_list.pzxid
+    for name in remaining_names:
+        replica = znodes.stat(f"replicas/{name}")
+        if replica is None:
+            return False
+        went_down_zxid = replica.pzxid  # when its child is_active was deleted
+        if went_down_zxid >= last_removal_zxid:
+            return False
+    return True
 
 
 def _read_replica(znodes: Znodes, name: str, log_numbers: Iterable[int]) -> TableReplica:
@@ -193,10 +207,13 @@ def _read_statement(znodes: Znodes, name: str) -> DdlStatement:
         text=fields.get("query", "").replace("\\'", "'")[:MAX_STATEMENT_CHARS],
         at=0 if stat is None else stat.ctime,
         waiting=tuple(_unescape_host(host) for host in hosts if host not in result_by_host),
-        failed=tuple(
-            _unescape_host(host) for host, result in result_by_host.items() if result.partition("\n")[0] != "0"
-        ),
+        failed=tuple(_unescape_host(host) for host, result in result_by_host.items() if _is_failure(result)),
     )
+
+
+def _is_failure(result: str) -> bool:
+    error_code = result.partition("\n")[0]
+    return error_code != "0"
 
 
 def _parse_fields(text: str) -> dict[str, str]:
@@ -213,16 +230,16 @@ def _unescape_host(name: str) -> str:
 
 
 def _build_model(tables: Sequence[ReplicatedTable], statements: Sequence[DdlStatement], now: int) -> ClickHouse:
-    in_use = [table for table in tables if not table.dropped]
-    dead_servers = frozenset(server for server, alive in _find_liveness_by_server(in_use).items() if not alive)
+    tables_in_use = [table for table in tables if not table.dropped]
+    dead_servers = frozenset(server for server, alive in _find_liveness_by_server(tables_in_use).items() if not alive)
     stuck_statements = list(_find_stuck_statements(statements, dead_servers, now))
 
-    problems = list(_report_dead_servers(in_use, dead_servers))
+    problems = list(_report_dead_servers(tables_in_use, dead_servers))
     for table in tables:
         problems += _find_problems(table, dead_servers)
 
     return ClickHouse(
-        summary=_summarize(in_use, stuck_statements=len(stuck_statements)),
+        summary=_summarize(tables_in_use, stuck_statements=len(stuck_statements)),
         problems=(*problems, *stuck_statements),
         tables=tuple(tables),
         statements=tuple(statements),
@@ -232,13 +249,13 @@ def _build_model(tables: Sequence[ReplicatedTable], statements: Sequence[DdlStat
 
 def _summarize(tables: Sequence[ReplicatedTable], stuck_statements: int) -> str:
     replicas = [replica for table in tables for replica in table.replicas]
-    down = sum(not replica.active for replica in replicas)
+    down_count = sum(not replica.active for replica in replicas)
 
-    parts = [count(len(tables), "replicated table")]
-    parts.append(f"{count(down, 'replica')} down" if down else f"{len(replicas)} replicas")
+    summary_parts = [count(len(tables), "replicated table")]
+    summary_parts.append(f"{count(down_count, 'replica')} down" if down_count else f"{len(replicas)} replicas")
     if stuck_statements:
-        parts.append(f"{count(stuck_statements, 'statement')} stuck")
-    return ", ".join(parts)
+        summary_parts.append(f"{count(stuck_statements, 'statement')} stuck")
+    return ", ".join(summary_parts)
 
 
 def _find_stuck_statements(
@@ -250,7 +267,8 @@ def _find_stuck_statements(
         is_slow = bool(statement.waiting) and now - statement.at > STUCK_AFTER_MS
         if is_slow or any(_strip_domain(host) in down_hosts for host in statement.waiting):
             hosts = [f"{host} (down)" if _strip_domain(host) in down_hosts else host for host in statement.waiting]
-            text = f"An ON CLUSTER statement hasn't run on {listed(hosts, MAX_LISTED_NAMES)}: {statement.text[:80]}"
+            quoted = statement.text[:MAX_QUOTED_CHARS]
+            text = f"An ON CLUSTER statement hasn't run on {listed(hosts, MAX_LISTED_NAMES)}: {quoted}"
             yield Problem(Rule.BEHIND, text, paths.last_name(statement.path), path=statement.path)
 
 
@@ -265,8 +283,8 @@ def _report_dead_servers(tables: Iterable[ReplicatedTable], dead_servers: Iterab
     """Report each server that is down once, however many tables it has."""
     for server in sorted(dead_servers):
         replicas = [(table, replica) for table in tables for replica in table.replicas if replica.server == server]
-        tasks = sum((replica.behind or 0) + replica.queue for _, replica in replicas)
-        backlog_note = f", {count(tasks, 'task')} behind" if tasks else ""
+        task_count = sum((replica.behind or 0) + replica.queue for _, replica in replicas)
+        backlog_note = f", {count(task_count, 'task')} behind" if task_count else ""
         text = f"{server} is down: it has replicas of {count(len(replicas), 'table')}{backlog_note}."
         first_table, first_replica = replicas[0]
         yield Problem(Rule.MEMBER_MISSING, text, server, path=f"{first_table.path}/replicas/{first_replica.name}")
@@ -287,16 +305,16 @@ def _find_problems(table: ReplicatedTable, dead_servers: Collection[str]) -> Ite
     for replica in table.replicas:
         path = f"{table.path}/replicas/{replica.name}"
         subject = f"{table.path} {replica.name}"
-        tasks = (replica.behind or 0) + replica.queue
-        backlog_note = f", {count(tasks, 'task')} behind" if tasks else ""
+        task_count = (replica.behind or 0) + replica.queue
+        backlog_note = f", {count(task_count, 'task')} behind" if task_count else ""
         if replica.lost:
             text = f"{replica.name} of {table.path} is lost: it has to be cloned."
             yield Problem(Rule.MEMBER_MISSING, text, subject, path=path)
         elif not replica.active and replica.server not in dead_servers:
             text = f"{replica.name} of {table.path} is down{backlog_note}, though its server {replica.server} is up."
             yield Problem(Rule.MEMBER_MISSING, text, subject, path=path)
-        elif replica.active and tasks >= MIN_TASKS_BEHIND:
-            text = f"{replica.name} of {table.path} is {count(tasks, 'task')} behind."
+        elif replica.active and task_count >= MIN_TASKS_BEHIND:
+            text = f"{replica.name} of {table.path} is {count(task_count, 'task')} behind."
             yield Problem(Rule.BEHIND, text, subject, path=path)
 
 

@@ -57,8 +57,10 @@ def _read_model(reading: Reading) -> Registry | None:
     services = tuple(service for service in services if service.instances)
     if not services:
         return None
-    total = sum(len(service.instances) for service in services)
-    return Registry(summary=f"{count(len(services), 'service')}, {count(total, 'instance')}", services=services)
+    instance_count = sum(len(service.instances) for service in services)
+    return Registry(
+        summary=f"{count(len(services), 'service')}, {count(instance_count, 'instance')}", services=services
+    )
 
 
 def _read_instances(znodes: Znodes, service: str) -> tuple[RegisteredInstance, ...]:

@@ -65,9 +65,9 @@ def _read_model(reading: Reading) -> Druid:
     znodes = reading.root
     roles = tuple(_read_roles(reading))
 
-    parts = [count(len({server for role in roles for server in role.servers}), "server")]
-    parts += [f"no {role.name}" for role in roles if not role.servers]
-    return Druid(summary=", ".join(parts), problems=tuple(_find_problems(znodes, roles)), roles=roles)
+    summary_parts = [count(len({server for role in roles for server in role.servers}), "server")]
+    summary_parts += [f"no {role.name}" for role in roles if not role.servers]
+    return Druid(summary=", ".join(summary_parts), problems=tuple(_find_problems(znodes, roles)), roles=roles)
 
 
 def _read_roles(reading: Reading) -> Iterator[DruidRole]:
@@ -94,7 +94,8 @@ def _find_problems(znodes: Znodes, roles: Sequence[DruidRole]) -> Iterator[Probl
             yield Problem(Rule.UNAVAILABLE, text, role.name, Severity.CRITICAL, znodes.path(SERVERS_PATH))
 
     for role in roles:
-        if role.servers and role.leader == "":
+        is_leader_missing = role.leader == ""  # None means that the role needs none
+        if role.servers and is_leader_missing:
             text = f"No {role.name} leads: {EFFECT_BY_REQUIRED_ROLE[role.name]}."
             yield Problem(
                 Rule.UNAVAILABLE,

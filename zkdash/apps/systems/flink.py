@@ -49,13 +49,14 @@ def _read_model(reading: Reading) -> Flink:
         for id in znodes.names("jobgraphs")
     )
 
+    has_leader = bool(candidate_count or dispatcher)
     problems = []
-    if not candidate_count and not dispatcher:
+    if not has_leader:
         text = "No job manager leads" + (f", and {count(len(jobs), 'job')} should run." if jobs else ".")
         problems.append(Problem(Rule.UNAVAILABLE, text, "job manager", Severity.CRITICAL, znodes.path("leader")))
 
     standby_count = max(0, candidate_count - 1)
-    if not candidate_count and not dispatcher:
+    if not has_leader:
         state = "no leader"
     elif not standby_count:
         state = "no standby"

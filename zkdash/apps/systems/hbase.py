@@ -13,6 +13,7 @@ from zkdash.common.words import count
 from zkdash.zookeeper.states import Severity
 
 TABLE_STATES = {0: "enabled", 1: "disabled", 2: "disabling", 3: "enabling"}
+DEFAULT_TABLE_STATE = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,10 +65,10 @@ def _read_model(reading: Reading) -> HBase:
     if is_running and not servers:
         text = "No region server is running: no data can be read."
         problems.append(Problem(Rule.UNAVAILABLE, text, "region servers", Severity.CRITICAL, znodes.path("rs")))
-    parts = [f"master {master}" if master else "no master", count(len(servers), "region server")]
+    summary_parts = [f"master {master}" if master else "no master", count(len(servers), "region server")]
 
     return HBase(
-        summary=", ".join(parts if is_running else ["shut down", *parts]),
+        summary=", ".join(summary_parts if is_running else ["shut down", *summary_parts]),
         problems=tuple(problems),
         master=master,
         backup_masters=backups,
@@ -92,7 +93,7 @@ def _parse_server_name(name: str, *, draining: bool = False) -> HBaseServer:
 
 def _read_table(znodes: Znodes, name: str) -> HBaseTable:
     state = znodes.message(f"table/{name}").number(field_number=1)
-    return HBaseTable(name, TABLE_STATES.get(0 if state is None else state, "unknown"))
+    return HBaseTable(name, TABLE_STATES.get(DEFAULT_TABLE_STATE if state is None else state, "unknown"))
 
 
 APPLICATION = application_type(__file__, _read_model)

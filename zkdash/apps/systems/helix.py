@@ -48,15 +48,17 @@ def _read_model(reading: Reading) -> Helix:
     controller = znodes.json("CONTROLLER/LEADER").text("id")
     resources = tuple(_read_resource(znodes, name) for name in znodes.names("IDEALSTATES"))
     faulty_partitions = sum(len({*resource.short, *resource.errors}) for resource in resources)
-    parts = [f"{len(live)} of {len(live) + len(missing)} instances" if missing else count(len(live), "instance")]
-    parts.append(
+    summary_parts = [
+        f"{len(live)} of {len(live) + len(missing)} instances" if missing else count(len(live), "instance")
+    ]
+    summary_parts.append(
         f"{count(faulty_partitions, 'partition')} not as configured"
         if faulty_partitions
         else count(len(resources), "resource")
     )
 
     return Helix(
-        summary=f"{paths.last_name(znodes.root)}: {', '.join(parts)}",
+        summary=f"{paths.last_name(znodes.root)}: {', '.join(summary_parts)}",
         problems=tuple(_find_problems(znodes, missing, resources)),
         controller=controller,
         instances=live,
@@ -70,19 +72,24 @@ def _read_resource(znodes: Znodes, name: str) -> Resource:
     external_view = znodes.json(f"EXTERNALVIEW/{name}").fields("mapFields")
     settings = ideal_state.fields("simpleFields")
     partitions = sorted({*ideal_state.fields("mapFields"), *ideal_state.fields("listFields"), *external_view})
-    replicas = settings.number("REPLICAS") if settings.text("REPLICAS").isdigit() else None
+    required_replicas = settings.number("REPLICAS") if settings.text("REPLICAS").isdigit() else None
 
     under_replicated = []
     in_error = []
     for partition in partitions:
-        by_instance = external_view.fields(partition)
-        states = [by_instance.text(instance) for instance in by_instance]
+        state_by_instance = external_view.fields(partition)
+        states = [state_by_instance.text(instance) for instance in state_by_instance]
         if "ERROR" in states:
             in_error.append(partition)
-        if replicas is not None and sum(state not in NOT_SERVING_STATES for state in states) < replicas:
+        serving_count = sum(state not in NOT_SERVING_STATES for state in states)
+        if required_replicas is not None and serving_count < required_replicas:
             under_replicated.append(partition)
     return Resource(
-        name=name, partitions=len(partitions), replicas=replicas, short=tuple(under_replicated), errors=tuple(in_error)
+        name=name,
+        partitions=len(partitions),
+        replicas=required_replicas,
+        short=tuple(under_replicated),
+        errors=tuple(in_error),
     )
 
 

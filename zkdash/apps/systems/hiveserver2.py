@@ -59,8 +59,9 @@ def _read_model(reading: Reading) -> SqlServers | None:
     registries = {}
     for znodes in reading.places:
         stat = znodes.stat()
-        if stat is None or not stat.cversion:
-            continue  # it was never used
+        has_ever_had_children = stat is not None and stat.cversion != 0
+        if not has_ever_had_children:
+            continue
 
         instances = tuple(_read_instances(znodes))
         # Engines end when they're idle, and leave an empty registry behind.
@@ -104,10 +105,10 @@ def _build_model(registries: Mapping[str, tuple[SqlServer, ...]]) -> SqlServers 
             text = f"No instance is registered in {path}, so clients can't connect."
             problems.append(Problem(Rule.UNAVAILABLE, text, path, Severity.CRITICAL, path))
 
-    engines = sum(instance.engine for instance in instances)
-    summary = count(len(instances) - engines, "server")
-    if engines:
-        summary += f", {count(engines, 'engine')}"
+    engine_count = sum(instance.engine for instance in instances)
+    summary = count(len(instances) - engine_count, "server")
+    if engine_count:
+        summary += f", {count(engine_count, 'engine')}"
     return SqlServers(summary=summary, problems=tuple(problems), registries=registries)
 
 

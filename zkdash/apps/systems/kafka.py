@@ -29,6 +29,8 @@ from zkdash.zookeeper.states import Severity
 
 MAX_TOPIC_PROBLEMS = 100
 """If more topics than this have the same problem, the rest are combined into one problem."""
+MAX_QUOTED_KEY_CHARS = 20
+MAX_QUOTED_VALUE_CHARS = 80
 NO_LEADER = -1
 MAX_MIGRATION_SILENCE_MS = 120_000
 """During a migration, the KRaft controller updates /migration every second, even if nothing changes."""
@@ -244,7 +246,7 @@ def _read_model(reading: Reading) -> Kafka:
     znodes = reading.root
     controller, kraft_state = _read_controller(znodes, reading.at)
     znode_name_by_id = {
-        number: name for name in znodes.names("brokers/ids") if (number := parse_integer(name)) is not None
+        broker_id: name for name in znodes.names("brokers/ids") if (broker_id := parse_integer(name)) is not None
     }
 
     default_min_isr = znodes.json("config/brokers/<default>").fields("config").number("min.insync.replicas")
@@ -330,17 +332,17 @@ def _read_topic(
 
     partitions = []
     for key in replicas:
-        number = parse_integer(key)
-        if number is None:
-            znodes.note(path, f"{key[:20]} isn't a partition's number")
+        partition_number = parse_integer(key)
+        if partition_number is None:
+            znodes.note(path, f"{key[:MAX_QUOTED_KEY_CHARS]} isn't a partition's number")
             continue
 
-        state_path = f"{path}/partitions/{number}/state"
+        state_path = f"{path}/partitions/{partition_number}/state"
         state = znodes.json(state_path)
         leader = state.number("leader") if is_current else None
         stat = znodes.stat(state_path) if leader == NO_LEADER else None
         partition = Partition(
-            number=number,
+            number=partition_number,
             replicas=replicas.numbers(key),
             leader=leader,
             isr=state.numbers("isr") if is_current else (),
@@ -361,7 +363,7 @@ def _correct_for_dead_brokers(partition: Partition, live_ids: frozenset[int]) ->
     """Compare a partition's state with the live brokers: one may have died before a controller has noticed."""
     if partition.leader in live_ids:
         partition = replace(partition, isr=tuple(id for id in partition.isr if id in live_ids))
-    elif partition.leader not in (None, NO_LEADER):
+    elif partition.leader not in (None, NO_LEADER):  # its leader has died
         partition = replace(partition, leader=NO_LEADER, electing=not live_ids.isdisjoint(partition.isr))
     elif partition.leader is None and partition.replicas and live_ids.isdisjoint(partition.replicas):
         partition = replace(partition, leader=NO_LEADER)
@@ -381,33 +383,33 @@ def _read_brokers(znodes: Znodes, kafka: Kafka, znode_name_by_id: Mapping[int, s
     """Return the registered brokers, and those that are missing. During a migration, nobody knows which are."""
     leader_counts: Counter[int | None] = Counter()
     replica_ids: list[int] = []
-    sole_replica_topics: dict[int, list[str]] = defaultdict(list)
+    sole_replica_topics_by_broker: dict[int, list[str]] = defaultdict(list)
     for topic in kafka.topics_in_use:
         for partition in topic.partitions:
             leader_counts[partition.leader] += 1
             replica_ids += partition.replicas
             if len(partition.isr) == 1 and not partition.is_offline:
-                sole_replica_topics[partition.isr[0]].append(topic.name)
+                sole_replica_topics_by_broker[partition.isr[0]].append(topic.name)
     replica_counts = Counter(replica_ids)
 
     all_ids = set(znode_name_by_id)
     if not kafka.kraft:
         all_ids.update(replica_counts)  # those that have replicas but aren't registered are missing
 
-    for id in sorted(all_ids):
-        fields = znodes.json(f"brokers/ids/{znode_name_by_id.get(id, id)}")
+    for broker_id in sorted(all_ids):
+        fields = znodes.json(f"brokers/ids/{znode_name_by_id.get(broker_id, broker_id)}")
         endpoints = fields.texts("endpoints")
-        if not endpoints and id in znode_name_by_id:
+        if not endpoints and broker_id in znode_name_by_id:
             endpoints = (f"{fields.text('host')}:{fields.text('port')}",)
         yield Broker(
-            id=id,
-            live=id in znode_name_by_id,
+            id=broker_id,
+            live=broker_id in znode_name_by_id,
             endpoints=endpoints,
             rack=fields.text("rack"),
             since=fields.number("timestamp"),
-            leads=leader_counts[id],
-            replicas=replica_counts[id],
-            only_copies=tuple(dict.fromkeys(sole_replica_topics[id])),
+            leads=leader_counts[broker_id],
+            replicas=replica_counts[broker_id],
+            only_copies=tuple(dict.fromkeys(sole_replica_topics_by_broker[broker_id])),
         )
 
 
@@ -488,34 +490,34 @@ def _check_deletions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
         return
     live_ids = {broker.id for broker in kafka.brokers if broker.live}
 
-    waiting_topics = 0
+    waiting_topic_count = 0
     missing_ids: set[int] = set()
     for topic in kafka.topics:
         if topic.name not in kafka.deleting:
             continue
         replica_ids = set[int]().union(*(partition.replicas for partition in topic.partitions))
         if not replica_ids <= live_ids:
-            waiting_topics += 1
+            waiting_topic_count += 1
             missing_ids |= replica_ids - live_ids
 
-    if waiting_topics:
+    if waiting_topic_count:
         verb = "returns" if len(missing_ids) == 1 else "return"
-        text = (
-            f"{count(waiting_topics, 'topic')} can't be deleted until {_describe_brokers(sorted(missing_ids))} {verb}."
-        )
+        missing_brokers = _describe_brokers(sorted(missing_ids))
+        text = f"{count(waiting_topic_count, 'topic')} can't be deleted until {missing_brokers} {verb}."
         yield Problem(Rule.BEHIND, text, "deletion", path=znodes.path("admin/delete_topics"))
 
 
 def _check_reassignments(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
     """Report reassignments that stand still, and what they have left behind."""
     stalled_by_reason = Counter(partition.stalled for _, partition in kafka.reassignments if partition.stalled)
-    for reason, number in stalled_by_reason.items():
-        text = f"The reassignment of {count(number, 'partition')} stands still: {reason}."
+    for reason, partition_count in stalled_by_reason.items():
+        text = f"The reassignment of {count(partition_count, 'partition')} stands still: {reason}."
         yield Problem(Rule.BEHIND, text, f"reassignment {reason}", path=znodes.path("brokers/topics"))
 
     # A rate has no effect without a list of replicas, nor the list without a rate.
     throttle_texts = " ".join(setting.text for setting in kafka.throttles)
-    if "throttled.rate" in throttle_texts and "throttled.replicas" in throttle_texts and not kafka.reassignments:
+    is_throttled = "throttled.rate" in throttle_texts and "throttled.replicas" in throttle_texts
+    if is_throttled and not kafka.reassignments:
         text = (
             "Replication is still throttled, though no partition is being reassigned, so a broker may never catch up "
             "after a restart. kafka-reassign-partitions.sh --verify, with the file of the last reassignment, removes "
@@ -530,17 +532,17 @@ def _summarize(kafka: Kafka) -> str:
         return f"{count(len(topics), 'topic')}, no longer written by the KRaft controller"
 
     live_count = sum(broker.live for broker in kafka.brokers)
-    parts = [
+    summary_parts = [
         f"{live_count} of {len(kafka.brokers)} brokers"
         if live_count < len(kafka.brokers)
         else count(live_count, "broker")
     ]
-    parts += _describe_partitions(kafka) or [count(len(topics), "topic")]
+    summary_parts += _describe_partitions(kafka) or [count(len(topics), "topic")]
     if kafka.kraft:
-        parts.append("migrating to KRaft")
+        summary_parts.append("migrating to KRaft")
     if kafka.controller is None:
-        parts.append("no controller")
-    return ", ".join(parts)
+        summary_parts.append("no controller")
+    return ", ".join(summary_parts)
 
 
 def _describe_partitions(kafka: Kafka) -> list[str]:
@@ -567,7 +569,7 @@ def _read_settings(znodes: Znodes, entity_types: Iterable[str], *prefixes: str) 
             path = f"config/{entity_type}/{name}"
             settings = znodes.json(path).fields("config")
             for key in sorted(key for key in settings if key.startswith(prefixes)):
-                value = "" if entity_type == "users" else f" = {settings.text(key)[:80]}"
+                value = "" if entity_type == "users" else f" = {settings.text(key)[:MAX_QUOTED_VALUE_CHARS]}"
                 yield KafkaSetting(f"{entity_type.removesuffix('s')} {unquote(name)}: {key}{value}", znodes.path(path))
 
 

@@ -149,7 +149,8 @@ def _looks_like_root(child_names: ChildNames, path: str) -> bool:
     for name in child_names.get_children(path):
         if (match := ENTRY_NAME.search(name)) and not TASK_ENTRY_NAME.search(name):
             recipe_markers.append(match["recipe"])  # "" for an unknown recipe
-    return any(recipe_markers) or 0 < len(recipe_markers) <= MAX_ENTRIES_OF_UNKNOWN_RECIPE
+    has_known_recipe = any(recipe_markers)
+    return has_known_recipe or 0 < len(recipe_markers) <= MAX_ENTRIES_OF_UNKNOWN_RECIPE
 
 
 def _read_model(reading: Reading) -> Locks | None:
@@ -254,13 +255,13 @@ def _read_entries(znodes: Znodes) -> list[Entry]:
             continue
 
         match = ENTRY_NAME.search(name)
-        number = int(match["number"]) if match else None
+        sequence_number = int(match["number"]) if match else None
         is_reader = match is not None and match["recipe"] in READER_MARKERS
         data = znodes.text(name)[:MAX_DATA_CHARS]
         entries.append(
             Entry(
                 path=znodes.path(name),
-                number=number,
+                number=sequence_number,
                 holds=False,
                 shared=is_reader,
                 data=data,
@@ -305,14 +306,14 @@ def _build_model(queues: Iterable[Queue]) -> Locks:
         queue.waiting_since for queue in sorted_queues if queue.kind is not QueueKind.ELECTION and queue.waiting_since
     ]
 
-    parts = _describe_counts_by_kind(sorted_queues)
+    summary_parts = _describe_counts_by_kind(sorted_queues)
     if cycles:
-        parts.insert(0, "possible deadlock")
+        summary_parts.insert(0, "possible deadlock")
     if wait_start_times:
-        parts.append("longest wait")  # pages append the duration
+        summary_parts.append("longest wait")  # pages append the duration
 
     return Locks(
-        summary=", ".join(parts),
+        summary=", ".join(summary_parts),
         problems=tuple(_describe_deadlock(cycle) for cycle in cycles),
         since=min(wait_start_times, default=None),
         queues=tuple(sorted_queues),
@@ -329,19 +330,19 @@ def _describe_counts_by_kind(queues: Sequence[Queue]) -> list[str]:
     }
     parts = []
     for noun, kinds in kinds_by_noun.items():
-        if number := sum(queue.kind in kinds for queue in queues):
-            parts.append(count(number, noun))
+        if queue_count := sum(queue.kind in kinds for queue in queues):
+            parts.append(count(queue_count, noun))
     return parts
 
 
 def _list_owner_roles(queues: Iterable[Queue]) -> dict[str, str]:
-    roles = {}
+    role_by_path = {}
     for queue in queues:
         if queue.kind in (QueueKind.ELECTION, QueueKind.QUEUE):
             continue
         for entry in queue.entries:
-            roles[entry.path] = "lock holder" if entry.holds else "waiting for a lock"
-    return roles
+            role_by_path[entry.path] = "lock holder" if entry.holds else "waiting for a lock"
+    return role_by_path
 
 
 def _describe_deadlock(cycle: Sequence[tuple[Entry, Queue]]) -> Problem:
@@ -374,7 +375,8 @@ def find_deadlocks(queues: Sequence[Queue]) -> Iterator[list[tuple[Entry, Queue]
         try:
             TopologicalSorter(holders_by_waiter).prepare()
         except CycleError as error:
-            cycle_edges = list(pairwise(reversed(error.args[1])))
+            _message, cycle_sessions = error.args
+            cycle_edges = list(pairwise(reversed(cycle_sessions)))
             yield [wait_by_edge[edge] for edge in cycle_edges]
             del wait_by_edge[cycle_edges[0]]  # break this cycle to find the next one
         else:

@@ -63,8 +63,8 @@ def _read_model(reading: Reading) -> Patroni:
     sync = znodes.json("sync")
 
     members = tuple(_read_member(znodes, name, status.number("optime")) for name in znodes.names("members"))
-    names = {member.name for member in members}
-    missing = tuple(sorted(name for name in status.texts("retain_slots") if name not in names))
+    member_names = {member.name for member in members}
+    missing = tuple(sorted(name for name in status.texts("retain_slots") if name not in member_names))
     standby = tuple(filter(None, (name.strip() for name in sync.text("sync_standby").split(","))))
     paused = config.flag("pause")
 
@@ -73,16 +73,16 @@ def _read_model(reading: Reading) -> Patroni:
         text = "Synchronous mode is on, but no standby is in sync: if the primary fails, none is promoted."
         problems.append(Problem(Rule.BEHIND, text, "synchronous standby", path=znodes.path("sync")))
 
-    total = len(members) + len(missing)
-    parts = [
+    expected_count = len(members) + len(missing)
+    summary_parts = [
         f"primary {primary}" if primary else "no primary",
-        f"{len(members)} of {total} members" if missing else count(len(members), "member"),
+        f"{len(members)} of {expected_count} members" if missing else count(len(members), "member"),
     ]
     if paused:
-        parts.append("paused")
+        summary_parts.append("paused")
 
     return Patroni(
-        summary=f"{paths.last_name(znodes.root)}: {', '.join(parts)}",
+        summary=f"{paths.last_name(znodes.root)}: {', '.join(summary_parts)}",
         problems=tuple(problems),
         primary=primary,
         members=tuple(sorted(members, key=lambda member: (member.name != primary, member.name))),

@@ -50,9 +50,8 @@ class Pulsar(Model):
 
 
 def _looks_like_root(child_names: ChildNames, path: str) -> bool:
-    return "managed-ledgers" in child_names.get_children(path) and not TYPICAL_ROOT_CHILDREN.isdisjoint(
-        child_names.get_children(path)
-    )
+    children = child_names.get_children(path)
+    return "managed-ledgers" in children and not TYPICAL_ROOT_CHILDREN.isdisjoint(children)
 
 
 def _read_model(reading: Reading) -> Pulsar:

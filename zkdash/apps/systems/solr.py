@@ -115,8 +115,8 @@ def _read_model(reading: Reading) -> Solr:
         text = f"{waiting_operations:,} operations wait for the overseer."
         problems.append(Problem(Rule.BEHIND, text, "overseer", path=znodes.path("overseer")))
 
-    all_nodes = len(live_nodes) + len(missing_nodes)
-    nodes_summary = f"{len(live_nodes)} of {all_nodes} nodes" if missing_nodes else count(all_nodes, "node")
+    node_count = len(live_nodes) + len(missing_nodes)
+    nodes_summary = f"{len(live_nodes)} of {node_count} nodes" if missing_nodes else count(node_count, "node")
     shard_faults = _describe_shard_faults([shard for _, shard in active_shards])
     return Solr(
         summary=f"{nodes_summary}, {shard_faults or count(len(collections), 'collection')}",
@@ -163,16 +163,18 @@ def _parse_per_replica_states(names: Iterable[str]) -> dict[str, _ReplicaState]:
 
     The highest version of each replica counts.
     """
-    highest_versions: dict[str, int] = {}
-    states = {}
+    highest_version_by_replica: dict[str, int] = {}
+    state_by_replica = {}
     for name in names:
         replica, _, rest = name.partition(":")
         version_text, _, letters = rest.partition(":")
         version = parse_integer(version_text)
-        if version is not None and version >= highest_versions.get(replica, version):
-            highest_versions[replica] = version
-            states[replica] = _ReplicaState(STATE_BY_LETTER.get(letters[:1], ""), is_leader=letters.endswith(":L"))
-    return states
+        if version is not None and version >= highest_version_by_replica.get(replica, version):
+            highest_version_by_replica[replica] = version
+            state_by_replica[replica] = _ReplicaState(
+                STATE_BY_LETTER.get(letters[:1], ""), is_leader=letters.endswith(":L")
+            )
+    return state_by_replica
 
 
 def _read_replicas(

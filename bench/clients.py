@@ -89,7 +89,7 @@ def measure(runs: int) -> Measured:
     bodies = make_bodies()
     ways = {"zkdash": lambda: asyncio.run(open_page(bodies)), "parsing cons": lambda: parse(bodies)}
     garbage = GarbageTuner()  # as in a running zkdash
-    garbage.begin()
+    garbage.freeze_and_tune_collector()
     try:
         return alternate(ways, runs)
     finally:

@@ -28,7 +28,7 @@ class House:
         self.keeper = GarbageTuner(lambda: self.at, lambda: self.bytes)
 
     def settle(self) -> None:
-        self.keeper.begin()
+        self.keeper.freeze_and_tune_collector()
         self.at = BASELINE_DELAY_S
         gc.collect()
 
@@ -110,7 +110,7 @@ def test_full_collection_sets_the_new_baseline(house: House) -> None:
 
 
 def test_full_collection_waits_until_memory_has_settled(house: House) -> None:
-    house.keeper.begin()
+    house.keeper.freeze_and_tune_collector()
     house.bytes = 1000
     ring = left_out_ring()
     house.at = BASELINE_DELAY_S

@@ -20,6 +20,9 @@ _CHECK_INTERVAL_S = 1.0
 _MAX_READING_S = 0.1
 """If reading both clocks takes longer, this process was paused in between, and their times don't belong together."""
 _UNITS_S = ((86_400, "d"), (3600, "h"), (60, "min"), (1, "s"))
+_MILLISECONDS_BELOW_MS = 100
+_TENTHS_BELOW_MS = 9_950
+"""More would be rounded to 10.0 s."""
 _TWO_UNITS_BELOW = 10
 
 
@@ -86,9 +89,10 @@ def format_duration(ms: float | None) -> str:
     """
     if ms is None:
         return "–"
-    if 0 < ms < 100:
+    if 0 < ms < _MILLISECONDS_BELOW_MS:
         return f"{ms:.0f} ms"
-    if ms < 9_950 and ms % 1000:
+    has_fraction_of_second = ms % 1000 != 0
+    if ms < _TENTHS_BELOW_MS and has_fraction_of_second:
         return f"{max(ms, 0) / 1000:.1f} s"
     return _format_seconds(round(ms / 1000))
 
@@ -97,8 +101,8 @@ def _format_seconds(seconds: int) -> str:
     for (unit_s, unit), (smaller_unit_s, smaller_unit) in pairwise(_UNITS_S):
         if seconds < unit_s:
             continue
-        number, rest_s = divmod(seconds, unit_s)
-        if number < _TWO_UNITS_BELOW and rest_s >= smaller_unit_s:
-            return f"{number} {unit} {rest_s // smaller_unit_s} {smaller_unit}"
-        return f"{number} {unit}"
+        unit_count, rest_s = divmod(seconds, unit_s)
+        if unit_count < _TWO_UNITS_BELOW and rest_s >= smaller_unit_s:
+            return f"{unit_count} {unit} {rest_s // smaller_unit_s} {smaller_unit}"
+        return f"{unit_count} {unit}"
     return f"{max(seconds, 0)} s"

@@ -15,5 +15,8 @@ ARMED, _, FILE = os.environ.get("ZKDASH_CRASH_AT", "").partition("@")
 
 def crash_if_enabled(name: str) -> None:
     """Kill the process with SIGKILL if the crash point `name` is enabled."""
-    if ARMED and name == ARMED and (not FILE or Path(FILE).exists()):
+    if not ARMED or name != ARMED:
+        return
+    is_waiting_for_file = FILE and not Path(FILE).exists()
+    if not is_waiting_for_file:
         os.kill(os.getpid(), signal.SIGKILL)

@@ -11,7 +11,8 @@ from types import ModuleType
 
 def read_docstring(described: type | ModuleType) -> str:
     """Return the docstring of a class or module. With `python -OO`, which drops them, it's read from the source."""
-    if sys.flags.optimize < 2:
+    are_docstrings_kept = sys.flags.optimize < 2  # python -OO drops them
+    if are_docstrings_kept:
         return inspect.cleandoc(described.__doc__ or "")
     source = ast.parse(textwrap.dedent(inspect.getsource(described)))
     definition = source if isinstance(described, ModuleType) else source.body[0]

@@ -10,6 +10,8 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
+_ROOT_ID = 0
+
 
 def read_toml(module: str, name: str) -> Any:
     """Return the content of a TOML file beside a module: `read_toml(__file__, "texts.toml")`."""
@@ -43,12 +45,13 @@ def copy_owner_and_mode(new: Path, target: Path, mode: int) -> None:
     group of a folder of root may read it, because that is how services get their configuration.
     """
     if target.exists():
-        model_stat = target.stat()
-        mode = stat.S_IMODE(model_stat.st_mode)
-        os.chown(new, model_stat.st_uid, model_stat.st_gid)
-    elif os.geteuid() == 0:
-        model_stat = target.parent.stat()
-        if model_stat.st_uid == 0 and model_stat.st_gid != 0:
+        target_stat = target.stat()
+        mode = stat.S_IMODE(target_stat.st_mode)
+        os.chown(new, target_stat.st_uid, target_stat.st_gid)
+    elif os.geteuid() == _ROOT_ID:
+        folder_stat = target.parent.stat()
+        is_for_service_group = folder_stat.st_uid == _ROOT_ID and folder_stat.st_gid != _ROOT_ID
+        if is_for_service_group:
             mode |= stat.S_IRGRP
-        os.chown(new, model_stat.st_uid, model_stat.st_gid)
+        os.chown(new, folder_stat.st_uid, folder_stat.st_gid)
     new.chmod(mode)

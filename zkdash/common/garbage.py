@@ -27,7 +27,8 @@ FULL_COLLECTION_THRESHOLD = 2
 def read_resident_bytes() -> int:
     """Return this process's resident memory in bytes; 0 if the system doesn't report it."""
     with contextlib.suppress(OSError):
-        return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+        _total_pages, resident_pages, *_ = Path("/proc/self/statm").read_text().split()
+        return int(resident_pages) * os.sysconf("SC_PAGE_SIZE")
     return 0
 
 
@@ -54,14 +55,15 @@ class GarbageTuner(Service):
         self._original_thresholds = gc.get_threshold()
 
     async def start(self) -> None:
-        self.begin()
+        self.freeze_and_tune_collector()
 
-    def begin(self) -> None:
+    def freeze_and_tune_collector(self) -> None:
         """Freeze existing objects, and let Python collect new ones. The baseline is taken BASELINE_DELAY_S later."""
         gc.freeze()
         gc.enable()
         self._next_check_at = self._clock() + BASELINE_DELAY_S
-        gc.set_threshold(self._original_thresholds[0], self._original_thresholds[1], FULL_COLLECTION_THRESHOLD)
+        young_threshold, middle_threshold, _ = self._original_thresholds
+        gc.set_threshold(young_threshold, middle_threshold, FULL_COLLECTION_THRESHOLD)
         if self._on_collection not in gc.callbacks:
             gc.callbacks.append(self._on_collection)
         # Python skips full collections until there are enough new objects: a quarter of those that survived the last

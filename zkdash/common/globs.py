@@ -16,7 +16,7 @@ def glob_to_regex(glob: str, wild: Mapping[str, str]) -> str:
     for token in _SET_OR_CHARACTER.findall(glob):
         if wild.get(token):
             expressions.append(wild[token])
-        elif len(token) > 1:
+        elif len(token) > 1:  # a set in brackets
             expressions.append(_convert_set(token[1:-1]))
         else:
             expressions.append(re2.escape(token))

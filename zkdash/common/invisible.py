@@ -30,18 +30,18 @@ def split_at_invisible(
     text: str, limit: int = MAX_PIECES, invisible_pattern: re.Pattern[str] = INVISIBLE_CHARACTERS
 ) -> tuple[tuple[Piece, ...], int]:
     """Split a text into pieces, at most `limit` of them marked. Also returns how many characters they cover."""
-    parts: list[Piece] = []
+    pieces: list[Piece] = []
     position = 0
-    for number, match in enumerate(invisible_pattern.finditer(text)):
-        if number == limit:
-            return tuple(parts), position
+    for marked_count, match in enumerate(invisible_pattern.finditer(text)):
+        if marked_count == limit:
+            return tuple(pieces), position
         if match.start() > position:
-            parts.append(Piece(text[position : match.start()]))
-        parts.append(Piece("".join(map(_escape_character, match.group())), marked=True))
+            pieces.append(Piece(text[position : match.start()]))
+        pieces.append(Piece("".join(map(_escape_character, match.group())), marked=True))
         position = match.end()
     if position < len(text):
-        parts.append(Piece(text[position:]))
-    return tuple(parts), len(text)
+        pieces.append(Piece(text[position:]))
+    return tuple(pieces), len(text)
 
 
 def is_plain(name: str) -> bool:
@@ -51,7 +51,8 @@ def is_plain(name: str) -> bool:
 
 def split_name_at_invisible(name: str) -> tuple[Piece, ...]:
     """Split a znode's name into pieces; tabs and line breaks are marked as well."""
-    return split_at_invisible(name, invisible_pattern=INVISIBLE_IN_NAMES)[0]
+    pieces, _covered_length = split_at_invisible(name, invisible_pattern=INVISIBLE_IN_NAMES)
+    return pieces
 
 
 def escape_invisible(name: str) -> str:
@@ -62,8 +63,9 @@ def escape_invisible(name: str) -> str:
 def _escape_character(character: str) -> str:
     r"""Return a readable escape sequence. `\x80` and above stand for bytes that aren't UTF-8."""
     code = ord(character)
-    if 0xDC80 <= code <= 0xDCFF:
+    is_undecodable_byte = 0xDC80 <= code <= 0xDCFF  # as Python's surrogateescape writes it
+    if is_undecodable_byte:
         return f"\\x{code - 0xDC00:02x}"
-    if code < 0x80:
+    if character.isascii():
         return SHORT_ESCAPES.get(character, f"\\x{code:02x}")
     return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"

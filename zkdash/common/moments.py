@@ -33,15 +33,16 @@ def parse_moment_name(name: str) -> MomentName | None:
     return MomentName(match["cluster"], match["folder"], int(match["zxid"], 16))
 
 
-def is_moment(name: str) -> bool:
+def is_moment(cluster_or_moment_name: str) -> bool:
     """Return whether a name stands for a moment instead of a cluster."""
-    return SEPARATOR in name
+    return SEPARATOR in cluster_or_moment_name
 
 
-def is_moment_without_cluster(name: str) -> bool:
-    return name.startswith(SEPARATOR)
+def is_moment_without_cluster(cluster_or_moment_name: str) -> bool:
+    return cluster_or_moment_name.startswith(SEPARATOR)  # CLUSTER is empty in CLUSTER~FOLDER~ZXID
 
 
-def to_cluster_name(name: str) -> str:
+def to_cluster_name(cluster_or_moment_name: str) -> str:
     """Return the cluster that a moment belongs to. A cluster's own name is returned unchanged."""
-    return name.partition(SEPARATOR)[0]
+    cluster, _, _folder_and_zxid = cluster_or_moment_name.partition(SEPARATOR)
+    return cluster

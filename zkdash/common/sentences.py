@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass, replace
 from typing import TypeAlias
 
+_WHOLE_TREE = "/"
 MAX_PHRASE_CHARS = 2_000
 MaySee = Callable[[tuple[str, ...], str], bool]
 """Returns whether a reader sees all below a path in each of some clusters."""
@@ -31,8 +32,10 @@ class Phrase:
 
     @classmethod
     def about_clients(cls, text: str, instead: str) -> Phrase:
-        """Return a phrase that names clients. They may use any znode of any cluster on the same servers."""
-        return cls(text, instead, path="/", is_shared=True)
+        """Return a phrase that names clients."""
+        # Clients may use any znode of any cluster on their servers, so only who sees all of that may read the text.
+        # Others read `instead`.
+        return cls(text, instead, path=_WHOLE_TREE, is_shared=True)
 
 
 Text: TypeAlias = str | Phrase | tuple[Phrase, ...]
@@ -76,8 +79,8 @@ class Sentence:
         """Return it with only what a reader may see."""
         phrases = []
         for phrase in self.phrases:
-            clusters = (self.cluster, *self.together) if phrase.is_shared else (self.cluster,)
-            is_readable = not phrase.path or may_see(clusters, phrase.path)
+            required_clusters = (self.cluster, *self.together) if phrase.is_shared else (self.cluster,)
+            is_readable = not phrase.path or may_see(required_clusters, phrase.path)
             text = phrase.text if is_readable else phrase.instead
             phrases.append(Phrase(text, is_advice=phrase.is_advice, is_timing=phrase.is_timing))
         return replace(self, phrases=tuple(phrases), together=())
@@ -92,4 +95,10 @@ class Sentence:
         """Return a sentence that `to_json` has written."""
         fields = json.loads(stored)
         phrases = tuple(Phrase(**phrase) for phrase in fields["phrases"])
-        return cls(phrases, fields["cluster"], tuple(fields["together"]), fields.get("since"), fields.get("advice", ""))
+        return cls(
+            phrases,
+            cluster=fields["cluster"],
+            together=tuple(fields["together"]),
+            since=fields.get("since"),
+            advice=fields.get("advice", ""),
+        )

@@ -12,9 +12,17 @@ _UNITS_MS = {"m": MINUTE_MS, "h": HOUR_MS, "d": DAY_MS}
 
 def parse_spans_ms(*names: str) -> dict[str, int]:
     """Return the lengths (ms) of spans of time by their names, as in URLs and the configuration: "15m", "24h", "7d"."""
-    return {name: int(name[:-1]) * _UNITS_MS[name[-1]] for name in names}
+    ms_by_name = {}
+    for name in names:
+        amount, unit = name[:-1], name[-1]
+        ms_by_name[name] = int(amount) * _UNITS_MS[unit]
+    return ms_by_name
 
 
 def format_spans(names: Iterable[str]) -> dict[str, str]:
     """Return how people read spans of time, by their names: "15 min", "24 h", "7 d"."""
-    return {name: f"{name[:-1]} {name[-1].replace('m', 'min')}" for name in names}
+    text_by_name = {}
+    for name in names:
+        amount, unit = name[:-1], name[-1]
+        text_by_name[name] = f"{amount} {'min' if unit == 'm' else unit}"
+    return text_by_name

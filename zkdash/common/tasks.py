@@ -23,7 +23,7 @@ Later = Callable[[float, Callable[[], object]], asyncio.TimerHandle]
 """A function that calls `callback` after a number of seconds. Tests replace it to control time."""
 GRACE_S = 0.5
 STEP_S = 0.0002
-"""The estimated time that a task runs after `TimeSlicedQueue.turn` returns."""
+"""The estimated time that a task runs after `TimeSlicedQueue.wait_for_turn` returns."""
 SLICE_S = 0.005
 """How long queued functions may run before other work on the event loop gets a turn."""
 NAMES_PER_BATCH = 10
@@ -66,7 +66,9 @@ async def pause_after_work(began: float, times: float, at_least_s: float = 0.0, 
 
     That includes what the work has waited for, such as a timeout. Set `at_most_s` if an open page depends on it.
     """
-    await asyncio.sleep(min(max(at_least_s, times * (time.monotonic() - began)), at_most_s))
+    work_took_s = time.monotonic() - began
+    pause_s = max(at_least_s, times * work_took_s)
+    await asyncio.sleep(min(pause_s, at_most_s))
 
 
 @contextlib.asynccontextmanager
@@ -177,13 +179,13 @@ class TimeSlicedQueue:
     """Runs functions in order: immediately if there are few, otherwise spread over iterations of the event loop."""
 
     def __init__(self) -> None:
-        self._waiting: deque[Callable[[], None]] = deque()
+        self._waiting_calls: deque[Callable[[], None]] = deque()
         self._spent_s = 0.0
         self._is_next_slice_scheduled = False
 
     def do(self, call: Callable[[], None]) -> None:
         """Call the function now, or later if SLICE_S of this event loop iteration is used up."""
-        self._waiting.append(call)
+        self._waiting_calls.append(call)
         self._run_waiting_calls()
 
     async def wait_for_turn(self) -> None:
@@ -199,10 +201,11 @@ class TimeSlicedQueue:
 
     def _run_waiting_calls(self) -> None:
         try:
-            while self._waiting and self._spent_s <= SLICE_S:
+            while self._waiting_calls and self._spent_s <= SLICE_S:
                 started_at = time.perf_counter()
                 try:
-                    self._waiting.popleft()()
+                    call = self._waiting_calls.popleft()
+                    call()
                 finally:
                     self._spent_s += time.perf_counter() - started_at
         finally:
@@ -213,7 +216,7 @@ class TimeSlicedQueue:
     def _begin_next_slice(self) -> None:
         self._spent_s = 0.0
         self._is_next_slice_scheduled = False
-        if self._waiting:
+        if self._waiting_calls:
             self._run_waiting_calls()
 
 

@@ -17,12 +17,12 @@ def count(number: int, singular: str, plural: str = "") -> str:
 def format_size(size: float) -> str:
     """Format a number of bytes: "1 byte", "999 bytes", "1.5 KiB", "51 GiB"."""
     highest_bit = max(int(size).bit_length() - 1, 0)
-    power = min(highest_bit // 10, len(SIZE_UNITS))
+    unit_index = min(highest_bit // 10, len(SIZE_UNITS))
     units = ("byte" if size == 1 else "bytes", *SIZE_UNITS)
 
-    number = size / 1024**power
-    digits = 3 if number < 10 else 4  # "2.008 KiB" reads as thousands in half of the world
-    return f"{number:,.{digits}g} {units[power]}"
+    size_in_unit = size / 1024**unit_index
+    significant_digits = 3 if size_in_unit < 10 else 4  # "2.008 KiB" reads as thousands in half of the world
+    return f"{size_in_unit:,.{significant_digits}g} {units[unit_index]}"
 
 
 def format_exact_size(size: int) -> str:
@@ -37,7 +37,8 @@ def capitalise(text: str) -> str:
 
 def as_sentence(text: str) -> str:
     """Capitalise a text, unless its first word isn't purely letters, such as a server's address."""
-    return capitalise(text) if text.partition(" ")[0].rstrip(",;").isalpha() else text
+    first_word = text.partition(" ")[0].rstrip(",;")
+    return capitalise(text) if first_word.isalpha() else text
 
 
 def listed(names: Iterable[object], most: int | None = None) -> str:

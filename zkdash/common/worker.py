@@ -47,6 +47,7 @@ _QUICK_KILL_S = 1.0
 """The CPU time after which a quick attempt costs its process, because code in C can't be interrupted."""
 _WAIT_S = 30.0
 """The limit of elapsed time, because a process may have to wait for a CPU."""
+_STDIN_DESCRIPTOR = 0
 _OUT_OF_MEMORY_STATUS = 12
 _CRASH_STATUSES = {_OUT_OF_MEMORY_STATUS, -signal.SIGSEGV, -signal.SIGABRT, -signal.SIGFPE, -signal.SIGILL}
 """The exit statuses that a function causes itself. Others, such as SIGKILL, come from outside."""
@@ -267,7 +268,7 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES, MEMORY_BYTES))
     resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    connection = Connection(os.dup(0))
+    connection = Connection(os.dup(_STDIN_DESCRIPTOR))
     try:
         while True:
             connection.send_bytes(_reply_to(_Call(*connection.recv())))

@@ -34,17 +34,17 @@ async def test_sessions_and_tokens_are_valid_on_every_replica(stores: Pair) -> N
     session, secret = await here.begin("ada", ("ops",), "basic", lifetime_s=IDLE_S)
     assert there.find(secret) is None
     with away(stores[1]):
-        await there.look_up(secret)
+        await there.cache_from_store(secret)
     assert there.find(secret) is None
-    await there.look_up(secret)
+    await there.cache_from_store(secret)
     assert there.find(secret) == session
-    await there.look_up("a" * 43)
+    await there.cache_from_store("a" * 43)
     assert there.find("a" * 43) is None
 
     tokens = Tokens(stores[0]), Tokens(stores[1])
     made = {"role": Role.VIEWER, "clusters": ("prod",), "lifetime_ms": 60_000}
     token, text = await tokens[0].make("a script", "ada", (), "basic", **made)
-    await tokens[1].look_up(text)
+    await tokens[1].cache_from_store(text)
     assert tokens[1].find(text) == token
 
 

@@ -85,7 +85,7 @@ async def test_changes_reach_other_replicas_immediately(
     await until(lambda: first.alerts.current("a").silence is not None)
 
     session, secret = await first.access.sessions.begin("ada", (), "none", lifetime_s=3600.0)
-    await other.access.sessions.look_up(secret)
+    await other.access.sessions.cache_from_store(secret)
     await first.access.end([session])
     await until(lambda: other.access.sessions.find(secret) is None)
     await until(lambda: other.bus.heard["Access.changed!"])

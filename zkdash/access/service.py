@@ -303,7 +303,7 @@ class AccessService(Service):
         return await self._identify_by_cookie(request)
 
     async def _identify_by_token(self, secret: str, address: str) -> Person | None:
-        await self.tokens.look_up(secret)
+        await self.tokens.cache_from_store(secret)
         token = self.tokens.find(secret)
         if token is None:
             return None
@@ -315,7 +315,7 @@ class AccessService(Service):
 
     async def _identify_by_cookie(self, request: web.Request) -> Person | None:
         if cookie := request.cookies.get(self.cookie_name(request)):
-            await self.sessions.look_up(cookie)
+            await self.sessions.cache_from_store(cookie)  # another replica may have created the session
         session = self.find_valid_session(request)
         if session is None:
             return None

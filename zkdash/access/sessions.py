@@ -124,7 +124,7 @@ class _Entries(Generic[Entry]):
         self._look_up_lock = asyncio.Lock()
         """Held during a look-up, so that a flood of invalid secrets uses only one connection."""
 
-    async def look_up(self, secret: str) -> None:
+    async def cache_from_store(self, secret: str) -> None:
         """Load the entry for an unknown secret, in case another replica created it."""
         secret_hash = hash_secret(secret)
         if self._store.is_sqlite or self._store.is_unavailable or secret_hash in self._by_secret_hash:

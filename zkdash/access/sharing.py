@@ -45,15 +45,18 @@ class SavedView:
 
 
 class SavedViews:
-    """All saved views. Every method raises StoreUnavailable. `normalize` returns the same name for each spelling."""
+    """All saved views. Every method raises StoreUnavailable.
 
-    def __init__(self, store: Store, normalize: Callable[[str], str] = str) -> None:
+    `normalize_user_name` returns the same name for each spelling.
+    """
+
+    def __init__(self, store: Store, normalize_user_name: Callable[[str], str] = str) -> None:
         self._store = store
-        self._normalize = normalize
+        self._normalize_user_name = normalize_user_name
 
     async def all(self, user: str) -> list[SavedView]:
         """Return the views of the team and of `user`, pinned ones first, then sorted by name."""
-        rows = await self._store.read(access.find_views, user, MAX_VIEWS_LISTED, self._normalize)
+        rows = await self._store.read(access.find_views, user, MAX_VIEWS_LISTED, self._normalize_user_name)
         return list(map(self._from_row, rows))
 
     async def list_for_everybody(self, limit: int) -> list[SavedView]:
@@ -66,13 +69,13 @@ class SavedViews:
         return None if row is None else self._from_row(row)
 
     def _from_row(self, row: Row) -> SavedView:
-        return from_row(SavedView, row, owner=self._normalize(row["owner"]))
+        return from_row(SavedView, row, owner=self._normalize_user_name(row["owner"]))
 
     async def save(self, name: str, address: str, owner: str, made_by: str, *, pinned: bool) -> int:
         """Save a view and return its id. Raises ValueError if the owner has too many."""
         row = {"name": name, "address": address, "owner": owner, "pinned": pinned, "made_by": made_by}
         async with self._store.begin() as connection:
-            if await access.count_views(connection, owner, self._normalize) >= MAX_VIEWS_PER_OWNER:
+            if await access.count_views(connection, owner, self._normalize_user_name) >= MAX_VIEWS_PER_OWNER:
                 raise ValueError(f"there are already {MAX_VIEWS_PER_OWNER} saved views; remove one first")
             return await insert_one(connection, schema.saved_views, row | {"made_at": now_ms()})
 

@@ -23,7 +23,7 @@ from zkdash.config.grammar import Item
 from zkdash.config.ini import Document, file_text
 from zkdash.config.lists import LegacyItems, find_legacy_items, read_deny_or_mask_list, warn_of_unclear_grant
 from zkdash.config.options import SectionReader, combined, option, options_of, path
-from zkdash.config.readings import ListType, NameList, PathList, begins_path, parse_granting_list
+from zkdash.config.readings import ListType, NameList, PathList, begins_path, parse_list_that_grants_access
 from zkdash.config.values import matching, yes_no
 
 Network: TypeAlias = IPv4Network | IPv6Network
@@ -86,7 +86,7 @@ GRANT_LIST_TYPES: dict[str, ListType] = {
 
 
 def _parse_paths(text: str) -> tuple[str, ...]:
-    paths = parse_granting_list(GRANT_LIST_TYPES["paths"], text)
+    paths = parse_list_that_grants_access(GRANT_LIST_TYPES["paths"], text)
     if not paths:
         raise ValueError("write at least one path, such as /")
     return paths
@@ -103,12 +103,12 @@ class GrantConfig:
     name: str
     _: KW_ONLY
     users: tuple[str, ...] = option(
-        "users", "", partial(parse_granting_list, GRANT_LIST_TYPES["users"]), form=Form.NAMES
+        "users", "", partial(parse_list_that_grants_access, GRANT_LIST_TYPES["users"]), form=Form.NAMES
     )
     """Names of users, or patterns with * and ?, separated by commas. Put names with spaces in quotes.
     * is everybody."""
     groups: tuple[str, ...] = option(
-        "groups", "", partial(parse_granting_list, GRANT_LIST_TYPES["groups"]), form=Form.NAMES
+        "groups", "", partial(parse_list_that_grants_access, GRANT_LIST_TYPES["groups"]), form=Form.NAMES
     )
     """Groups of users, or patterns, separated by commas. Put names with spaces in quotes."""
     role: str = option("role", "viewer", lambda text: _parse_role(text.lower()))

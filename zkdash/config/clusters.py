@@ -19,7 +19,7 @@ from zkdash.config.connection_strings import ConnectionString, parse_connection_
 from zkdash.config.grammar import Item
 from zkdash.config.ini import ConfigProblem, Document, SourceLocation, redact
 from zkdash.config.options import Option, SectionReader, combined, option, options_of, readable_file
-from zkdash.config.readings import PathList, parse_granting_list
+from zkdash.config.readings import PathList, parse_list_that_grants_access
 from zkdash.config.values import yes_no
 
 DEFAULTS = "zookeeper"
@@ -107,7 +107,7 @@ def _split_application_type(item: str) -> tuple[str, str | None]:
 def _parse_subtrees(text: str) -> tuple[str, ...]:
     """Parse a list of paths. Paths below other listed paths are dropped."""
     roots: list[str] = []
-    for path in sorted(parse_granting_list(_SUBTREES, text)):  # so each path comes after those above it
+    for path in sorted(parse_list_that_grants_access(_SUBTREES, text)):  # so each path comes after those above it
         if not any(is_within(path, root) for root in roots):
             roots.append(path)
     return tuple(roots)
@@ -431,7 +431,7 @@ def _normalize_servers(document: Document, section: str) -> None:
             del section_values[key]
 
     if text := section_values.get("servers"):
-        _split_servers(document, section, text)
+        _apply_connection_string(document, section, text)
     if document.has(section, "z_path"):
         _split_z_path(document, section)
 
@@ -458,7 +458,7 @@ def _split_z_path(document: Document, section: str) -> None:
         settings["path"] = connection.path
 
 
-def _split_servers(document: Document, section: str, text: str) -> None:
+def _apply_connection_string(document: Document, section: str, text: str) -> None:
     """Leave only the servers in the option servers, and move what else it says to path and tls."""
     settings = document.values[section]
     try:

@@ -23,7 +23,7 @@ def warn_of_unclear_grant(reader: SectionReader, key: str, list_type: ListType) 
     """Warn of each line that gives less than its writer may have meant."""
     for line in _read_lines(reader, key, list_type):
         if line.looks_mistyped:
-            items = list_type.format_items(line.granted_items) or "nothing"
+            items = list_type.format_items(line.items_if_granting) or "nothing"
             _warn_of_unclear_line(reader, key, list_type, line, how_it_is_read=f"it's read as {items}")
 
 

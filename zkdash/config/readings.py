@@ -28,13 +28,14 @@ _MAY_BE_SEVERAL_PATHS = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Readings:
-    """What a line can mean. `granted_items` is for whatever gives access. `possible_readings` has each way to read it.
+    """What a line can mean.
 
+    `items_if_granting` is the reading for whatever gives access. `possible_readings` has each way to read it.
     `looks_mistyped` is whether the grammar itself leaves a doubt. Otherwise, any further readings are version 1.1's.
     """
 
     text: str
-    granted_items: Items
+    items_if_granting: Items
     possible_readings: tuple[Items, ...]
     looks_mistyped: bool
 
@@ -68,7 +69,7 @@ class PathList:
         possible_readings = _parse_readings(self.parse, readings)
         return Readings(
             line.text,
-            granted_items=possible_readings[0],
+            items_if_granting=possible_readings[0],
             possible_readings=possible_readings,
             looks_mistyped=self._looks_mistyped(line, whole_line),
         )
@@ -119,7 +120,7 @@ class NameList:
         names_with_hash = [item for item in grammar.split_names(line.possible_comment) if re.match(r"#\w", item.text)]
         granted = unique(self.parse(item) for item in without_comment + names_with_hash)
         return Readings(
-            line.text, granted_items=granted, possible_readings=possible_readings, looks_mistyped=looks_mistyped
+            line.text, items_if_granting=granted, possible_readings=possible_readings, looks_mistyped=looks_mistyped
         )
 
     def _may_have_long_names(self, text: str) -> bool:
@@ -147,9 +148,9 @@ def read_lines(list_type: ListType, text: str) -> list[Readings]:
     return [list_type.read_line(line) for line in grammar.split_lines(text)]
 
 
-def parse_granting_list(list_type: ListType, text: str) -> Items:
+def parse_list_that_grants_access(list_type: ListType, text: str) -> Items:
     """Parse a list for something that gives access."""
-    return unique(item for line in read_lines(list_type, text) for item in line.granted_items)
+    return unique(item for line in read_lines(list_type, text) for item in line.items_if_granting)
 
 
 def parse_restricting_list(list_type: ListType, text: str) -> Items:
